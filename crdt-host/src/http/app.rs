@@ -71,6 +71,8 @@ pub struct App {
     pub(crate) stored_placement: AtomicU64,
     /// Signals that the tokens or the placement were read again.
     pub(crate) reloads: watch::Sender<()>,
+    /// One socket at a time watches for the end of writing.
+    pub(crate) write_watch: tokio::sync::Mutex<()>,
     /// Becomes true when the host stops.
     stopping: watch::Sender<bool>,
 }
@@ -116,6 +118,7 @@ impl App {
             placements: AtomicU64::new(1),
             stored_placement: AtomicU64::new(0),
             reloads: watch::Sender::new(()),
+            write_watch: tokio::sync::Mutex::new(()),
             stopping: watch::Sender::new(false),
         }
     }

@@ -8,6 +8,7 @@
 // - `request_metrics`: the count and the log of answers
 // - `event_source`: the events of a document, computed once for all followers
 // - `app`: the state that all routes share
+// - `write_gate`: whether the host may take and confirm a write
 // - `accounting`: charges changes to the quotas, and frees usage
 // - `auth`: the user and the origin of a request, and the checks for pages
 // - `request`: a request about one document, with its session and its placement
@@ -31,6 +32,7 @@ mod routes;
 mod server;
 mod users;
 mod write;
+mod write_gate;
 #[cfg(feature = "yjs")]
 mod yjs;
 

@@ -93,6 +93,7 @@ pub struct Verifier {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Rejection {
     Invalid(String),
+    Expired,
     /// The host may lack the key of the token.
     UnknownKey(&'static str),
     /// The host lacks the key of the token, and cannot read its JWKS.
@@ -103,6 +104,7 @@ impl fmt::Display for Rejection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Invalid(text) => text,
+            Self::Expired => EXPIRED,
             Self::UnknownKey(text) => text,
             Self::NoKeys => "this host cannot read the keys of --jwt-keys at present; try again later",
         })
@@ -244,7 +246,7 @@ impl Verifier {
         let expires = expires.ok_or_else(|| invalid("the claim `exp` is not valid"))?;
         // A link ends at `exp`. If the page then sends the same token again, its next link lasts for the leeway.
         let ends = [expires, expires.saturating_add(*leeway)].into_iter().find(|end| now() < *end);
-        let ends = ends.ok_or_else(|| invalid(EXPIRED))?;
+        let ends = ends.ok_or(Rejection::Expired)?;
         let name = match claim(claims, user_claim) {
             Value::String(name) => name.clone(),
             Value::Number(number) if !number.is_f64() => number.to_string(),
@@ -336,7 +338,7 @@ fn claim<'a>(claims: &'a Value, name: &str) -> &'a Value {
 
 fn explain(error: &ErrorKind) -> Rejection {
     match error {
-        ErrorKind::ExpiredSignature => invalid(EXPIRED),
+        ErrorKind::ExpiredSignature => Rejection::Expired,
         ErrorKind::ImmatureSignature => invalid("the token is not valid yet (`nbf`); compare the clocks"),
         ErrorKind::InvalidIssuer => invalid("the token has the wrong issuer; `iss` must equal --jwt-issuer"),
         ErrorKind::InvalidAudience => {

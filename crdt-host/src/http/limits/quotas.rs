@@ -46,7 +46,7 @@ pub struct Quotas {
     /// The file that keeps the usage for the next start.
     file: Option<PathBuf>,
     pub(crate) usage: Mutex<Usage>,
-    changes: Rates,
+    pub(crate) changes: Rates,
     pub(crate) effort: Rates,
     /// The users with a page at the limit of bytes, and the sum below which their change fits.
     pub(crate) waiting: Mutex<HashMap<Arc<str>, u64>>,

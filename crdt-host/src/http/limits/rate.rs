@@ -46,6 +46,12 @@ impl Rates {
         })
     }
 
+    /// Returns whether a user has less than half of the reserve.
+    #[cfg(feature = "yjs")]
+    pub(crate) fn is_low(&self, user: &Arc<str>, now: Instant) -> bool {
+        self.with_count(user, now, |count| *count < self.per_second * BURST / 2.0)
+    }
+
     /// Counts work that is done already. The user can get into debt.
     pub(crate) fn spend(&self, user: &Arc<str>, share: f64, now: Instant) {
         self.with_count(user, now, |count| *count -= share);

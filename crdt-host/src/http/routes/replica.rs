@@ -103,7 +103,8 @@ async fn admit(
     share: f64,
 ) -> Result<Admitted<Json>, Refusal> {
     let app = socket.app.clone();
-    let (user, permit) = take_place(&app, &socket.places, &name, token, share).await?;
+    let user = sign_in(&app, token, 4401).await?;
+    let permit = take_place(&app, &socket.places, &name, &user, share).await?;
     // Only the host writes the parts of a Yjs document.
     let right =
         user.right(&name).min(if app.options.yjs.names.has(&name) { Right::Read } else { Right::Write });
@@ -115,7 +116,7 @@ async fn admit(
             .await
             .map_err(|_| Refusal::new(close_code::AGAIN, "this host lacks changes of the session"))?;
     }
-    let hold = if right == Right::Write { hold(&app, &user, &name)? } else { None };
+    let hold = if right == Right::Write { admit_writer(&app, &user, &name)? } else { None };
     let node = app.documents.follow(&name, right).await;
     let node = node.map_err(|error| Refusal::new(4400, error.to_string()))?;
     let node = node.ok_or_else(|| Refusal::new(4404, "there is no such document"))?;
@@ -123,12 +124,14 @@ async fn admit(
         allowance.lift();
     }
     let (user_name, checks) = (user.name.to_string(), page_checks::of_page(&app, &user, &name));
+    let watched = node.clone();
     // The page connects again. It then sends a new token, and gets its new rights, a refusal, or another host.
     let until = async move {
         let _places = (permit, hold);
         let reason = tokio::select! {
             reason = app.access_ends(&user, &name, Right::Write) => reason,
             () = app.stopped() => "the host stops",
+            end = app.writing_ends(&watched), if right == Right::Write => return end.into(),
         };
         Refusal::new(close_code::RESTART, reason)
     };
@@ -141,19 +144,24 @@ async fn admit(
     Ok(if matches!(socket.app.users, Users::Local(_)) { admitted } else { admitted.named() })
 }
 
-/// Checks the token, the rate and the placement for one document of a socket, and takes its place among the followers.
+/// Returns the user of a socket's token. `expired` is the code for a token whose time has passed.
+pub(crate) async fn sign_in(app: &App, token: &str, expired: u16) -> Result<Arc<User>, Refusal> {
+    app.authenticate(Some(token)).await.map_err(|rejection| match rejection {
+        Some(rejection @ Rejection::NoKeys) => Refusal::new(close_code::AGAIN, rejection.to_string()),
+        Some(rejection @ Rejection::Expired) => Refusal::new(expired, rejection.to_string()),
+        Some(rejection) => Refusal::new(4401, rejection.to_string()),
+        None => Refusal::new(4401, "the token is not valid"),
+    })
+}
+
+/// Checks the rate and the placement for one document of a socket, and takes its place among the followers.
 pub(crate) async fn take_place(
     app: &App,
     places: &SocketPlaces,
     name: &str,
-    token: &str,
+    user: &User,
     share: f64,
-) -> Result<(Arc<User>, Arc<Permit>), Refusal> {
-    let user = app.authenticate(Some(token)).await.map_err(|rejection| match rejection {
-        Some(rejection @ Rejection::NoKeys) => Refusal::new(close_code::AGAIN, rejection.to_string()),
-        Some(rejection) => Refusal::new(4401, rejection.to_string()),
-        None => Refusal::new(4401, "the token is not valid"),
-    })?;
+) -> Result<Arc<Permit>, Refusal> {
     if !app.rates.admits_share(&user.name, share, Instant::now()) {
         return Err(Refusal::new(
             close_code::AGAIN,
@@ -163,17 +171,17 @@ pub(crate) async fn take_place(
     if user.right(name) >= Right::Read {
         app.route(name, Deadline::default()).await?;
     }
-    let most = app.quotas.sockets(&user, app.limits.followers);
-    let permit = places.admit(&app.followers, &user.name, most).map_err(|refusal| match refusal {
+    let most = app.quotas.sockets(user, app.limits.followers);
+    places.admit(&app.followers, &user.name, most).map_err(|refusal| match refusal {
         NoPlace::Host(text) => Refusal::new(close_code::AGAIN, text),
         NoPlace::User(text) => Refusal::new(4429, text),
-    })?;
-    Ok((user, permit))
+    })
 }
 
-/// Counts a document that the page can create for its user.
-pub(crate) fn hold(app: &Arc<App>, user: &User, name: &str) -> Result<Option<Hold>, Refusal> {
+/// Checks that the host takes writes, and counts a document that the socket can create for its user.
+pub(crate) fn admit_writer(app: &Arc<App>, user: &User, name: &str) -> Result<Option<Hold>, Refusal> {
     check_name(name).map_err(|error| Refusal::new(4400, error.to_string()))?;
+    app.admit_write()?;
     let Some(hold) = Hold::new(app, name) else { return Ok(None) };
     hold.admit_document(user).map_err(|exceeded| Refusal::new(4429, exceeded.to_string()))?;
     Ok(Some(hold))

@@ -17,6 +17,7 @@ use crate::http::request::call::Call;
 use crate::http::request::reply::Reply;
 use crate::http::request::session::After;
 use crate::http::request::wait::poll;
+use crate::http::write_gate::Unwritable;
 
 /// The time to wait for the store and for other hosts.
 const LIMIT: Duration = Duration::from_secs(10);
@@ -186,6 +187,9 @@ async fn acknowledge(call: &Call, change: &Applied, has_key: bool, begun: Instan
                 if let WaitError::NotReplicated { replicas, .. } = &error { *replicas } else { 0 };
             receipt.waiting.get_or_insert(error.to_string());
         }
+    }
+    if let Err(Unwritable(reason)) = call.app.admit_write() {
+        return Failure::written(format!("the change is only on this host: {reason}"), has_key).into();
     }
     if receipt.waiting.is_some() {
         let is_cut_short =

@@ -145,11 +145,7 @@ impl Head {
         call.caller.check(&call.name, Right::Write)?;
         check_name(&call.name)?;
         pointer_steps(&call.parameters.at)?;
-        if call.app.documents.host().is_refused() {
-            // The remedy is an empty store, which would lose the change.
-            let text = "nothing was written: the other hosts refuse the store of this one; use another host";
-            return Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, text));
-        }
+        call.app.admit_write()?;
         if call.parameters.expires.is_some() {
             call.app.rules.check_deletion(&call.name, &call.caller.0)?;
         }

@@ -38,13 +38,14 @@ impl Admission {
     pub(super) async fn check(
         rooms: &Arc<Rooms>,
         places: &SocketPlaces,
-        (name, token): (&str, &str),
+        name: &str,
+        user: Arc<User>,
         is_further: bool,
     ) -> Result<Self, Refusal> {
         let app = &rooms.app;
         // The vector that follows counts as a whole request.
         let share = if is_further { 0.0 } else { FURTHER_DOCUMENT };
-        let (user, permit) = replica::take_place(app, places, name, token, share).await?;
+        let permit = replica::take_place(app, places, name, &user, share).await?;
         while is_further && !app.rates.admits_share(&user.name, FURTHER_DOCUMENT, Instant::now()) {
             sleep(PAUSE).await;
         }
@@ -60,7 +61,7 @@ impl Admission {
             return Err(refusal(deleted()));
         }
         let may_write = may_write(app, &user, name);
-        let hold = if may_write { replica::hold(app, &user, name)? } else { None };
+        let hold = if may_write { replica::admit_writer(app, &user, name)? } else { None };
         let room = rooms.open(name).await.map_err(refusal)?;
         Ok(Self { room, user, may_write, places: (permit, hold) })
     }

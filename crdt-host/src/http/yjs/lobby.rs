@@ -1,12 +1,13 @@
 //! The documents of one socket that wait for their admission. That can take round trips to other hosts, so they wait together.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::HashMap;
 
 use axum::body::Bytes;
 use crdt_web::server::Refusal;
 use tokio::task::JoinSet;
 
 use super::admission::Admission;
+use super::inbox::Inbox;
 use super::outbox::OVERHEAD;
 
 /// The socket is not read while this many documents wait, or this many bytes of their messages.
@@ -24,9 +25,10 @@ pub(super) struct Verdict {
 pub(super) struct Lobby {
     checks: JoinSet<Verdict>,
     /// By their addresses.
-    held: HashMap<Bytes, VecDeque<Bytes>>,
+    held: HashMap<Bytes, Inbox>,
     /// The messages for the document of the last verdict.
-    released: VecDeque<Bytes>,
+    pub(super) released: Inbox,
+    /// The bytes of the held messages.
     bytes: usize,
 }
 
@@ -42,8 +44,8 @@ impl Lobby {
         let mut held = std::mem::take(&mut self.released);
         if let Some(first) = first {
             held.push_front(Bytes::copy_from_slice(first));
-            self.bytes += first.len() + OVERHEAD;
         }
+        self.bytes += held.bytes();
         self.held.insert(address.clone(), held);
         let is_asked = first.is_none() && !address.is_empty();
         self.checks.spawn(async move { Verdict { address, is_asked, admission: check.await } });
@@ -62,11 +64,8 @@ impl Lobby {
     pub(super) async fn verdict(&mut self) -> Option<Verdict> {
         let verdict = self.checks.join_next().await?.ok()?;
         self.released = self.held.remove(&verdict.address)?;
+        self.bytes -= self.released.bytes();
         Some(verdict)
-    }
-
-    pub(super) fn next_released(&mut self) -> Option<Bytes> {
-        self.released.pop_front().inspect(|message| self.bytes -= message.len() + OVERHEAD)
     }
 
     pub(super) fn is_empty(&self) -> bool {

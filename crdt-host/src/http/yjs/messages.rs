@@ -8,8 +8,8 @@ use super::update::bytes::{Error, Reader, Result, check_json, put_bytes, put_num
 use super::update::ranges::Vector;
 use crate::http::message::problem::Problem;
 
-const SYNC: u64 = 0;
-const AWARENESS: u64 = 1;
+pub(super) const SYNC: u64 = 0;
+pub(super) const AWARENESS: u64 = 1;
 const AUTH: u64 = 2;
 const QUERY: u64 = 3;
 const LEAVE: u64 = 7;
@@ -17,7 +17,7 @@ const STATUS: u64 = 8;
 /// The steps of [`SYNC`].
 const VECTOR: u64 = 0;
 const DIFFERENCE: u64 = 1;
-const UPDATE: u64 = 2;
+pub(super) const UPDATE: u64 = 2;
 
 /// The runs and intervals of one document. Each takes about 200 bytes in a room.
 pub(super) const MAX_RANGES: usize = 1_000_000;

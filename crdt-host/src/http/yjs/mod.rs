@@ -8,6 +8,8 @@
 // - `messages`: the bytes of both protocols
 // - `figures`: metrics
 // - `outbox`: the messages that wait for one socket
+// - `inbox`: the messages that a socket has read ahead
+// - `handshake`: the confirmations for Hocuspocus while it connects
 // - `audience`: the clients of a document, and their awareness
 // - `parts`: the stored parts of a document, their union and their merges
 // - `room`: one document in memory, with its confirmations and timers
@@ -21,6 +23,8 @@
 mod admission;
 mod audience;
 mod figures;
+mod handshake;
+mod inbox;
 mod lobby;
 mod messages;
 mod outbox;

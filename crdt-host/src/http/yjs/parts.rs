@@ -167,6 +167,11 @@ impl Parts {
         Ok(None)
     }
 
+    /// Returns whether a merge of all parts would drop removed content.
+    pub(super) fn has_garbage(&self) -> bool {
+        self.removed == Removed::Dropped && heavy::run(self.is_large(), || self.union.has_removed_content())
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.sizes.is_empty()
     }

@@ -104,10 +104,7 @@ impl Room {
         seat: Option<Seat>,
     ) -> Result<bool, Problem> {
         let (app, name) = (&self.app, self.node.document());
-        if app.documents.host().is_refused() {
-            let text = "nothing was written: the other hosts refuse the store of this one; use another host";
-            return Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, text));
-        }
+        app.admit_write()?;
         let _hold = self.charge(user, update, seat.is_some()).await?;
         let most = app.options.max_yjs_bytes().min(app.rules.max_bytes(name));
         let mut parts = self.parts().await?;
@@ -117,6 +114,10 @@ impl Room {
         }
         if self.has_run(update)? {
             return Ok(false);
+        }
+        if update.only_creates && !parts.is_empty() {
+            let text = "nothing was written: the document exists, and the request has `If-None-Match: *`";
+            return Err(Problem::new(StatusCode::PRECONDITION_FAILED, text));
         }
         let is_heavy = update.is_large || parts.is_large();
         if let Some(Stored { part, ready }) = heavy::run(is_heavy, || {
@@ -133,9 +134,10 @@ impl Room {
         Ok(true)
     }
 
-    /// Sends a message when the store has all that the room has now. Confirmations keep their order.
-    pub(super) fn confirm(&self, outbox: &Outbox, message: Bytes) {
-        lock(&self.unconfirmed).extend(outbox.reserve(message).map(|event| (outbox.clone(), event)));
+    /// Sends messages when the store has all that the room has now. Confirmations keep their order.
+    pub(super) fn confirm(&self, outbox: &Outbox, messages: impl Iterator<Item = Bytes>) {
+        let events = messages.map_while(|message| outbox.reserve(message));
+        lock(&self.unconfirmed).extend(events.map(|event| (outbox.clone(), event)));
         self.confirmation.notify_one();
     }
 
@@ -148,6 +150,15 @@ impl Room {
             end = self.merge_parts() => end,
         };
         if self.node.is_deleted() { deleted() } else { end }
+    }
+
+    /// Merges all parts if they still have removed content, which readers could fetch.
+    pub(super) async fn drop_removed(&self) -> Result<(), Problem> {
+        let mut parts = self.parts().await?;
+        if parts.has_garbage() {
+            self.merge(&mut parts, Scope::All)?;
+        }
+        Ok(())
     }
 
     fn has_run(&self, update: &Update) -> Result<bool, Problem> {
@@ -163,6 +174,10 @@ impl Room {
         let bytes = heavy::run(update.is_large || parts.is_large(), || parts.growth(&update.ranges));
         drop(parts);
         let bytes = bytes + if update.request.is_some() && !self.has_run(update)? { KEY_BYTES } else { 0 };
+        if waits && bytes > 0 && self.app.quotas.changes.is_low(&user.name, Instant::now().into_std()) {
+            // More updates join the next change, so a drag leaves a reserve for the requests and pages of its user.
+            sleep(PAUSE).await;
+        }
         let mut may_merge = true;
         loop {
             match hold.admit_request(user, Growth { bytes, deferred: 0 }, None).await {
@@ -235,6 +250,7 @@ impl Room {
             if let Ok(()) | Err(WaitError::Volatile) =
                 self.node.durable(&self.node.token()?, STORE_WAIT).await
             {
+                self.app.admit_write()?;
                 lock(&self.unconfirmed).drain(..count).for_each(|(outbox, event)| outbox.post(event));
             } else {
                 lock(&self.unconfirmed).retain(|(outbox, _)| outbox.is_open());
@@ -267,17 +283,31 @@ pub(super) struct Update {
     pub(super) is_large: bool,
     /// For a request with an idempotency key.
     pub(super) request: Option<Request>,
+    /// For a request with `If-None-Match: *`.
+    pub(super) only_creates: bool,
 }
 
 impl Update {
-    /// `share` gets the memory to write it.
-    pub(super) async fn read(bytes: &[u8], share: &Share) -> Result<Self, Problem> {
-        let memory = |ranges: usize| MEMORY.0 * bytes.len() + MEMORY.1 * ranges;
-        share.resize(memory(MAX_RANGES.min(bytes.len() / 2))).await?;
-        let is_large = bytes.len() > heavy::BYTES;
-        let ranges = heavy::run(is_large, || Ranges::read(bytes, MAX_RANGES))?;
+    /// Joins updates, and shows each one to `inspect`. `share` gets the memory to write them.
+    pub(super) async fn read(
+        updates: &[&[u8]],
+        share: &Share,
+        mut inspect: impl FnMut(&Ranges),
+    ) -> Result<Self, Problem> {
+        let bytes: usize = updates.iter().map(|update| update.len()).sum();
+        let memory = |ranges: usize| MEMORY.0 * bytes + MEMORY.1 * ranges;
+        share.resize(memory(MAX_RANGES.min(bytes / 2))).await?;
+        let is_large = bytes > heavy::BYTES;
+        let ranges = heavy::run(is_large, || {
+            let mut all = updates.iter().map(|update| Ranges::read(update, MAX_RANGES).inspect(&mut inspect));
+            let mut union = all.next().transpose()?.unwrap_or_default();
+            for next in all {
+                union.add(union.news(&next?));
+            }
+            Ok::<_, Problem>(union)
+        })?;
         share.shrink_to(memory(ranges.len()));
-        Ok(Self { ranges, is_large, request: None })
+        Ok(Self { ranges, is_large, request: None, only_creates: false })
     }
 }
 

@@ -60,7 +60,8 @@ impl Rooms {
                 room.has_ended.store(true, Ordering::SeqCst);
                 room.audience().dismiss(&refusal(end));
             }
-            () = unused => {}
+            // After a failure, the next room of the document tries again.
+            () = unused => drop(room.drop_removed().await),
         }
         let mut open = lock(&self.open);
         if open.get(room.node.document()).is_some_and(|(listed, _)| Arc::ptr_eq(listed, &room)) {

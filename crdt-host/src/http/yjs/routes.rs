@@ -110,11 +110,13 @@ async fn write(
     let (most, share) = (app.options.max_yjs_bytes(), app.memory.share(&caller.0.name));
     let key = Key::from_headers(request.headers())?;
     let key_options = KeyOptions::from_headers(request.headers())?;
+    let only_creates = request.headers().contains_key(header::IF_NONE_MATCH);
     let bytes = body::unpacked(request, most, &share, |_| too_large(most)).await?;
-    let mut update = Update::read(&bytes, &share).await?;
+    let mut update = Update::read(&[&bytes], &share, |_| {}).await?;
+    update.only_creates = only_creates;
     let once = heavy::run(update.is_large, || key_options.once(key, &call, &Method::POST, &bytes))?;
     update.request = once.map(|once| once.request(app.documents.host()));
-    if update.request.is_some() || call.parameters.expires.is_some() {
+    if only_creates || update.request.is_some() || call.parameters.expires.is_some() {
         wait_for_document(app, name, call.until).await?;
     }
     expiry::check_expiry(&call)?;
@@ -146,13 +148,15 @@ fn check(
         return Err(Problem::absent());
     }
     caller.check(name, right)?;
+    let mut tags = headers.get_all(header::IF_NONE_MATCH).iter();
     let of_json = [
         ("at", !parameters.at.is_empty()),
         ("return", parameters.returned.is_some()),
         ("changes", parameters.changes),
+        ("if-none-match", tags.any(|tag| right == Right::Read || tag != "*")),
     ];
-    let conditions = ["if-match", "if-none-match", "if-unmodified-since", SEEN, KINDS]
-        .map(|name| (name, headers.contains_key(name)));
+    let conditions =
+        ["if-match", "if-unmodified-since", SEEN, KINDS].map(|name| (name, headers.contains_key(name)));
     match of_json.into_iter().chain(conditions).find(|(_, is_given)| *is_given) {
         Some((name, _)) => {
             Err(Problem::new(StatusCode::BAD_REQUEST, format!("a Yjs document cannot have `{name}`")))

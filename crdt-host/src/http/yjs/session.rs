@@ -1,8 +1,10 @@
 //! One admitted document on one socket, and its messages.
 
+use std::iter::repeat_n;
 use std::sync::Arc;
 use std::time::Instant;
 
+use axum::body::Bytes;
 use axum::extract::ws::close_code;
 use crdt_web::server::Refusal;
 use tokio::task::JoinSet;
@@ -10,10 +12,12 @@ use tokio::time::sleep;
 
 use super::admission::{Admission, may_write};
 use super::audience::Seat;
+use super::handshake::Handshake;
 use super::messages::{self, Incoming};
 use super::outbox::{Event, Outbox};
 use super::room::{PAUSE, Room, Update};
 use super::rooms::refusal;
+use super::update::bytes::Reader;
 use super::update::encode::split;
 use crate::access::{Right, User};
 use crate::http::limits::heavy;
@@ -29,6 +33,7 @@ pub(super) struct Session {
     room: Arc<Room>,
     seat: Seat,
     user: Arc<User>,
+    handshake: Option<Handshake>,
     /// The task that waits for the end of the access. It holds the places, and ends with the session.
     guard: JoinSet<()>,
 }
@@ -43,7 +48,15 @@ impl Session {
         let seat = audience.enter(outbox.clone());
         drop(audience);
         room.figures.clients.increment(1);
-        Ok(Self { guard: guard(admission, outbox.clone()), outbox, may_write, room, seat, user })
+        Ok(Self {
+            guard: guard(admission, outbox.clone()),
+            outbox,
+            may_write,
+            room,
+            seat,
+            user,
+            handshake: None,
+        })
     }
 
     /// Continues with a new token. The client keeps its seat, and so its caret.
@@ -52,9 +65,13 @@ impl Session {
         self.guard = guard(admission, self.outbox.clone());
     }
 
-    /// Returns the memory of the answer. Keep it until the answer is sent.
-    pub(super) async fn handle(&self, message: Incoming<'_>) -> Result<Share, Refusal> {
-        let Self { room, user, outbox, .. } = self;
+    /// Returns the memory of the answer. Keep it until the answer is sent. `further` has the updates that wait behind an update.
+    pub(super) async fn handle(
+        &mut self,
+        message: Incoming<'_>,
+        further: &[Bytes],
+    ) -> Result<Share, Refusal> {
+        let Self { room, user, outbox, .. } = &*self;
         let share = room.app.memory.share(&user.name);
         while matches!(message, Incoming::Vector(_) | Incoming::Query)
             && !room.app.rates.admits(&user.name, Instant::now())
@@ -67,12 +84,15 @@ impl Session {
                 self.send_difference(difference).map_err(refusal)?;
                 outbox.send(messages::vector(&vector));
                 self.send_awareness();
+                if self.may_write && self.is_hocuspocus() {
+                    self.handshake.get_or_insert_with(|| Handshake::new(&known, &vector));
+                }
             }
             Incoming::Update(..) if self.may_write != may_write(&room.app, user, room.node.document()) => {
                 return Err(Refusal::new(close_code::RESTART, "the rules have changed"));
             }
             Incoming::Update(bytes, is_first) => {
-                self.write(bytes, is_first, &share).await.map_err(refusal)?;
+                self.write_all(bytes, further, is_first, &share).await.map_err(refusal)?;
                 share.shrink_to(0);
             }
             Incoming::Awareness(states) => {
@@ -105,18 +125,52 @@ impl Session {
         self.outbox.send(audience.awareness());
     }
 
+    fn is_hocuspocus(&self) -> bool {
+        !self.outbox.address.is_empty()
+    }
+
+    /// Writes updates as one change. If that fails, those before the refused one still arrive.
+    async fn write_all(
+        &mut self,
+        first: &[u8],
+        further: &[Bytes],
+        is_first: bool,
+        share: &Share,
+    ) -> Result<(), Problem> {
+        let mut updates = vec![first];
+        let read = further.iter().try_for_each(|message| {
+            if let Incoming::Update(update, _) = Incoming::read(Reader(message))? {
+                updates.push(update);
+            }
+            Ok(())
+        });
+        if updates.len() == 1 || self.write(&updates, is_first, share).await.is_err() {
+            for update in updates {
+                self.write(&[update], is_first, share).await?;
+            }
+        }
+        read
+    }
+
     /// The updates of a reader are dropped. Yjs tidies formats by itself, so an honest reader sends some too.
-    async fn write(&self, bytes: &[u8], is_first: bool, share: &Share) -> Result<(), Problem> {
-        let update = Update::read(bytes, share).await?;
-        let is_hocuspocus = !self.outbox.address.is_empty();
+    async fn write(&mut self, updates: &[&[u8]], is_first: bool, share: &Share) -> Result<(), Problem> {
+        let mut are_queued = Vec::new();
+        let update = Update::read(updates, share, |update| {
+            are_queued.extend(self.handshake.as_ref().map(|handshake| handshake.is_queued(update)));
+        })
+        .await?;
+        let held = self.handshake.take_if(|_| is_first).map_or(0, |handshake| handshake.held);
         if self.may_write {
             self.room.write(&self.user, &update, Some(self.seat)).await?;
-            // Version 4 of y-websocket takes its own update for the confirmation.
-            self.room.confirm(
-                &self.outbox,
-                if is_hocuspocus { messages::status(true) } else { messages::update(bytes) },
-            );
-        } else if is_hocuspocus {
+            if let Some(handshake) = &mut self.handshake {
+                handshake.count(&are_queued);
+            } else if self.is_hocuspocus() {
+                self.room.confirm(&self.outbox, repeat_n(messages::status(true), held + updates.len()));
+            } else {
+                // Version 4 of y-websocket takes its own update for the confirmation.
+                self.room.confirm(&self.outbox, updates.iter().copied().map(messages::update));
+            }
+        } else if self.is_hocuspocus() {
             let parts = self.room.parts().await?;
             let has_news = || parts.union().news(&update.ranges).has_runs();
             self.outbox.send(messages::status(
@@ -134,12 +188,15 @@ impl Drop for Session {
     }
 }
 
-fn guard(Admission { room, user, places, .. }: Admission, outbox: Outbox) -> JoinSet<()> {
+fn guard(Admission { room, user, places, may_write }: Admission, outbox: Outbox) -> JoinSet<()> {
     let mut guard = JoinSet::new();
     guard.spawn(async move {
         let _places = places;
-        let reason = room.app.access_ends(&user, room.node.document(), Right::Write).await;
-        outbox.post(Event::End(Refusal::new(close_code::RESTART, reason)));
+        let end = tokio::select! {
+            reason = room.app.access_ends(&user, room.node.document(), Right::Write) => Refusal::new(close_code::RESTART, reason),
+            end = room.app.writing_ends(&room.node), if may_write => end.into(),
+        };
+        outbox.post(Event::End(end));
     });
     guard
 }

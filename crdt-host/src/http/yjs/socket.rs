@@ -10,10 +10,11 @@ use axum::body::Bytes;
 use axum::extract::ws::{CloseFrame, Message, WebSocket, WebSocketUpgrade, close_code};
 use axum::response::Response;
 use crdt_web::server::Refusal;
-use futures_util::SinkExt;
+use futures_util::{FutureExt, SinkExt};
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep, sleep_until, timeout};
 
 use super::admission::Admission;
+use super::inbox::Inbox;
 use super::lobby::{Lobby, Verdict};
 use super::messages::{self, Incoming};
 use super::outbox::{Event, Events, Outbox};
@@ -24,7 +25,7 @@ use crate::http::limits::connection::Allowance;
 use crate::http::limits::followers::SocketPlaces;
 use crate::http::limits::heavy;
 use crate::http::limits::memory::Share;
-use crate::http::routes::replica::GREETING_BYTES;
+use crate::http::routes::replica::{GREETING_BYTES, sign_in};
 use crate::pace;
 
 const TICK: Duration = Duration::from_secs(5);
@@ -44,6 +45,7 @@ const MAX_ADDRESS: usize = 512;
 /// The bytes of the reason in a close frame.
 const MAX_REASON: usize = 123;
 const BUFFER: usize = 1 << 10;
+const TOO_LONG: &str = "nothing was written: the message exceeds --max-yjs-bytes";
 
 /// The end of a socket has a reason, unless the client is gone.
 type End = Option<Refusal>;
@@ -62,6 +64,7 @@ struct Socket {
     target: Target,
     places: Arc<SocketPlaces>,
     lobby: Lobby,
+    inbox: Inbox,
     /// Whether the socket has had a document. Until then, it can send few bytes.
     is_admitted: bool,
     outbox: Outbox,
@@ -89,7 +92,7 @@ pub(super) fn serve(upgrade: WebSocketUpgrade, rooms: Arc<Rooms>, target: Target
         // Concurrent writes on several hosts can leave a document above its limit.
         let (outbox, events) =
             Outbox::new(rooms.app.options.config.max_update_bytes.saturating_mul(4).max(most));
-        let (places, lobby, is_admitted, sessions, out_of_sync, silence) = Default::default();
+        let (places, lobby, inbox, is_admitted, sessions, out_of_sync, silence) = Default::default();
         let [resync_at, sent_at, used_at] = [Instant::now(); 3];
         let mut socket = Socket {
             stream,
@@ -97,6 +100,7 @@ pub(super) fn serve(upgrade: WebSocketUpgrade, rooms: Arc<Rooms>, target: Target
             target,
             places,
             lobby,
+            inbox,
             is_admitted,
             outbox,
             events,
@@ -126,15 +130,18 @@ impl Socket {
         let mut stopped = pin!(app.stopped());
         let mut ticks = interval_at(Instant::now() + TICK, TICK);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        // The end of the stream takes effect after the messages before it.
+        let mut reading = Ok(());
         loop {
             let mut share = None;
-            if let Some(message) = self.lobby.next_released() {
+            if let Some(message) = self.waiting().pop() {
                 share = self.dispatch(&message).await?;
             } else {
+                std::mem::replace(&mut reading, Ok(()))?;
                 let is_admitting = !self.lobby.is_empty();
                 let reads = !is_admitting || self.is_admitted && self.lobby.has_room();
                 tokio::select! {
-                    message = self.stream.recv(), if reads => share = self.receive(message.ok_or(None)?).await?,
+                    message = self.stream.recv(), if reads => reading = self.receive(message),
                     verdict = self.lobby.verdict(), if is_admitting => self.end_admission(verdict.ok_or(None)?)?,
                     Some((address, event)) = self.events.recv() => self.deliver(address, event).await?,
                     _ = ticks.tick() => self.tick().await?,
@@ -144,7 +151,10 @@ impl Socket {
                     () = &mut stopped => return Err(Some(Refusal::new(close_code::RESTART, "the host stops"))),
                 }
             }
-            // The answers to one message leave before the next one is read, so they cannot pile up.
+            if reading.is_err() {
+                continue;
+            }
+            // The answers to one message leave before the next one is handled, so they cannot pile up.
             for _ in 0..self.events.len() {
                 let Ok((address, event)) = self.events.try_recv() else { break };
                 self.deliver(address, event).await?;
@@ -154,13 +164,35 @@ impl Socket {
         }
     }
 
-    async fn receive(&mut self, message: Result<Message, axum::Error>) -> Result<Option<Share>, End> {
+    /// Puts a message into the inbox, with those that have arrived behind it.
+    fn receive(&mut self, mut message: Option<Result<Message, axum::Error>>) -> Result<(), End> {
         self.silence = Duration::ZERO;
-        match message.map_err(unreadable)? {
-            Message::Binary(bytes) => self.dispatch(&bytes).await,
-            Message::Text(_) => Err(Some(invalid(Error::Invalid("a message is text")))),
-            _ => Ok(None),
+        loop {
+            match message.ok_or(None)?.map_err(|error| self.unreadable(error))? {
+                Message::Binary(bytes) => self.inbox.push_back(bytes),
+                Message::Text(_) => return Err(Some(invalid(Error::Invalid("a message is text")))),
+                // The next read answers it, and ends the stream.
+                Message::Close(_) => {}
+                _ => return Ok(()),
+            }
+            let reads = self.is_admitted && self.inbox.has_room();
+            let Some(next) = reads.then(|| self.stream.recv().now_or_never()).flatten() else {
+                return Ok(());
+            };
+            message = next;
         }
+    }
+
+    /// Returns the messages to handle next.
+    fn waiting(&mut self) -> &mut Inbox {
+        if self.lobby.released.bytes() > 0 { &mut self.lobby.released } else { &mut self.inbox }
+    }
+
+    fn unreadable(&self, error: axum::Error) -> End {
+        let is_large = matches!(error.into_inner().downcast_ref(), Some(tungstenite::Error::Capacity(_)));
+        // After a code below 4400, y-websocket would send the message again and again.
+        let code = if self.target.name.is_some() { 4413 } else { close_code::SIZE };
+        is_large.then(|| Refusal::new(code, TOO_LONG))
     }
 
     async fn dispatch(&mut self, bytes: &[u8]) -> Result<Option<Share>, End> {
@@ -204,8 +236,11 @@ impl Socket {
             }
             _ => {}
         }
-        let Some(Some(session)) = self.sessions.get(address) else { return Ok(None) };
-        session.handle(message).await.map(Some)
+        let joins = matches!(message, Incoming::Update(_, false))
+            && matches!(self.sessions.get(address), Some(Some(session)) if session.may_write);
+        let further = if joins { self.waiting().take_updates(address) } else { Vec::new() };
+        let Some(Some(session)) = self.sessions.get_mut(address) else { return Ok(None) };
+        session.handle(message, &further).await.map(Some)
     }
 
     /// Without a token, that of the socket's address counts.
@@ -213,7 +248,12 @@ impl Socket {
         let (rooms, places, is_further) = (self.rooms.clone(), self.places.clone(), self.is_admitted);
         let token = if token.is_empty() { &self.target.token } else { token };
         let (name, token) = (name.to_owned(), token.to_owned());
-        let check = async move { Admission::check(&rooms, &places, (&name, &token), is_further).await };
+        // After 4401, y-websocket would stay offline with a renewed token.
+        let expired = if address.is_empty() { close_code::RESTART } else { 4401 };
+        let check = async move {
+            let user = sign_in(&rooms.app, &token, expired).await?;
+            Admission::check(&rooms, &places, &name, user, is_further).await
+        };
         self.lobby.enter(address, first, check);
     }
 
@@ -303,20 +343,15 @@ fn invalid(error: Error) -> Refusal {
     refusal(error.into())
 }
 
-fn unreadable(error: axum::Error) -> End {
-    let is_large = matches!(error.into_inner().downcast_ref(), Some(tungstenite::Error::Capacity(_)));
-    is_large
-        .then(|| Refusal::new(close_code::SIZE, "nothing was written: the message exceeds --max-yjs-bytes"))
-}
-
 async fn close(mut stream: WebSocket, Refusal { code, mut reason }: Refusal) {
+    let has_unread = reason == TOO_LONG;
     while reason.len() > MAX_REASON {
         reason.pop();
     }
     // Unread data would reset the connection, and the client could lose the code.
     if stream.send(Message::Close(Some(CloseFrame { code, reason: reason.into() }))).await.is_ok() {
         while let Some(Ok(_)) = stream.recv().await {}
-        if code == close_code::SIZE {
+        if has_unread {
             sleep(FAREWELL).await;
         }
     }

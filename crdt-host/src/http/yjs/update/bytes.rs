@@ -29,11 +29,15 @@ impl<'a> Reader<'a> {
     }
 
     pub(crate) fn number(&mut self) -> Result<u64> {
+        self.number_up_to(MAX_NUMBER)
+    }
+
+    fn number_up_to(&mut self, most: u64) -> Result<u64> {
         let mut number = 0;
         for shift in (0..56).step_by(7) {
             let byte = self.byte()?;
             number |= u64::from(byte & 127) << shift;
-            if byte < 128 && number <= MAX_NUMBER {
+            if byte < 128 && number <= most {
                 return Ok(number);
             }
         }
@@ -61,7 +65,8 @@ impl<'a> Reader<'a> {
         match tag {
             // true, false, null and undefined
             120 | 121 | 126 | 127 => {}
-            125 => _ = self.number()?,
+            // The sign of an integer takes one more bit.
+            125 => _ = self.number_up_to(2 * MAX_NUMBER + 1)?,
             124 => _ = self.take(4)?,
             122 | 123 => _ = self.take(8)?,
             119 => _ = self.string()?,

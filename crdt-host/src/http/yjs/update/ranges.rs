@@ -108,6 +108,18 @@ impl Ranges {
         !self.runs.is_empty()
     }
 
+    /// Returns whether a client had the first run already when it sent this vector.
+    pub(crate) fn begins_before(&self, vector: &Vector) -> bool {
+        self.runs.keys().next().is_some_and(|id| vector.get(&id.client).is_some_and(|end| id.clock < *end))
+    }
+
+    pub(crate) fn has_removed_content(&self) -> bool {
+        self.runs.iter().any(|(id, run)| {
+            !matches!(run.kind, GONE | REMOVED)
+                && pieces(&self.removed, *id, run.len).any(|(.., is_removed)| is_removed)
+        })
+    }
+
     /// Returns whether this does nothing but remove runs of a document. Other removals could grow without a limit.
     pub(crate) fn only_removes_from(&self, document: &Self) -> bool {
         !self.has_runs() && self.removed.keys().all(|id| covering(&document.runs, *id).is_some())

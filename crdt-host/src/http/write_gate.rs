@@ -1,0 +1,57 @@
+//! The one check whether this host may take and confirm a write, for requests, batches, pages and Yjs.
+//!
+//! It refuses only a write that the host would store and still lose. A host that joins, stops or hands a document over passes
+//! its stored writes on, and a failing store confirms nothing.
+
+use std::future::pending;
+
+use axum::extract::ws::close_code;
+use axum::http::StatusCode;
+use crdt_core::Json;
+use crdt_sync::Node;
+use crdt_web::server::Refusal;
+
+use super::app::App;
+use super::message::problem::Problem;
+
+/// The reason why a host takes no writes.
+pub(crate) struct Unwritable(pub(crate) &'static str);
+
+impl App {
+    /// Call it before a write, and again before its confirmation, because a peer can refuse the store at any time.
+    pub(crate) fn admit_write(&self) -> Result<(), Unwritable> {
+        // The remedy is an empty store, which would lose the write.
+        if self.documents.host().is_refused() {
+            return Err(Unwritable("the other hosts refuse the store of this one; use another host"));
+        }
+        Ok(())
+    }
+
+    /// Waits until the host takes no more writes. Each open document gets the notice of a refusal, and a subscription takes
+    /// memory. So one caller watches its `node`, and the others follow when it returns.
+    pub(crate) async fn writing_ends(&self, node: &Node<Json>) -> Unwritable {
+        let turn = self.write_watch.lock().await;
+        let mut notices = node.subscribe();
+        loop {
+            if let Err(end) = self.admit_write() {
+                return end;
+            }
+            if notices.next().await.is_none() {
+                drop(turn);
+                return pending().await;
+            }
+        }
+    }
+}
+
+impl From<Unwritable> for Problem {
+    fn from(Unwritable(reason): Unwritable) -> Self {
+        Self::new(StatusCode::SERVICE_UNAVAILABLE, format!("nothing was written: {reason}"))
+    }
+}
+
+impl From<Unwritable> for Refusal {
+    fn from(Unwritable(reason): Unwritable) -> Self {
+        Self::new(close_code::AGAIN, reason)
+    }
+}
