@@ -1,26 +1,11 @@
 // Tokens, readers, rules and the limits for each user.
 
 import assert from "node:assert/strict";
-import { createHmac, randomBytes } from "node:crypto";
 import { readFileSync, writeFileSync } from "node:fs";
 import { describe, test } from "node:test";
 import { KINDS, PROTOCOLS, connect, join } from "./clients.mjs";
 import { updateOf } from "./edits.mjs";
-import { NAME, becomes, command, fileWith, startHost, until } from "./hosts.mjs";
-
-const SECRET = randomBytes(32).toString("hex");
-
-function sign(sub, rights = "pages/=write", { seconds = 3600, secret = SECRET } = {}) {
-  const claims = { iss: "login", aud: "editor", sub, rights, exp: Math.floor(Date.now() / 1000) + seconds };
-  const signed = [{ alg: "HS256" }, claims].map((part) => Buffer.from(JSON.stringify(part)).toString("base64url")).join(".");
-  return `${signed}.${createHmac("sha256", secret).update(signed).digest("base64url")}`;
-}
-
-/** Starts a host for signed tokens. Requests and clients without a token of their own have all rights. */
-async function startSigned(t, options) {
-  const host = await startHost(t, { "jwt-secret-file": fileWith(SECRET), "jwt-issuer": "login", "jwt-audience": "editor", ...options });
-  return Object.assign(host, { token: sign("backend", "*=write admin role:editor") });
-}
+import { NAME, becomes, command, fileWith, sign, startHost, startSigned, until } from "./hosts.mjs";
 
 const postAs = (host, token, words, name = NAME) => host.status("POST", `/yjs/${name}`, { token, body: updateOf(words) });
 
@@ -54,13 +39,22 @@ describe("access", { concurrency: true }, () => {
       for (const kind of KINDS) {
         const eve = connect(t, kind, host, { token });
         eve.type("mine");
-        await eve.gets(4000 + status);
+        await eve.gets(token === invalid[2] && kind.includes("websocket") ? 1012 : 4000 + status);
         eve.close();
         assert.equal(eve.text.toString(), "mine");
       }
       assert.deepEqual([await host.status("GET", `/yjs/${NAME}`, { token }), await postAs(host, token, "no")], [status, status]);
     }
     assert.equal(await host.text(), "secret");
+  });
+
+  test("y-websocket continues when its expired token is renewed", async (t) => {
+    const host = await startSigned(t);
+    const ann = connect(t, "y-websocket", host, { token: sign("ann", "pages/=write", { seconds: -3600 }) });
+    ann.type("morning");
+    await until(() => ann.ends.length > 0);
+    ann.provider.params.token = sign("ann");
+    await becomes(() => host.text(), "morning");
   });
 
   test("each document of a socket has its own token", async (t) => {

@@ -68,6 +68,22 @@ export async function join(...args) {
   return client;
 }
 
+/** Lets the messages of `edit` reach the host together. */
+export function inOnePacket(client, edit) {
+  const connection = client.sockets.at(-1)._socket;
+  connection.cork();
+  edit();
+  connection.uncork();
+}
+
+/** Opens a page of the package crdt-web. */
+export async function openPage(t, host, name, options) {
+  const { open } = await import(`${process.env.REPOSITORY}/crdt-web/npm/node.js`);
+  const page = await open(`ws://${host.address}/replicas/${name}`, { WebSocket, storage: false, token: host.token, ...options });
+  t.after(() => page.close());
+  return page;
+}
+
 /** Encodes numbers, and strings or bytes with their lengths. */
 export function encode(...fields) {
   const writers = { number: encoding.writeVarUint, string: encoding.writeVarString, object: encoding.writeVarUint8Array };

@@ -33,6 +33,30 @@ describe("documents", { concurrency: true }, () => {
     await connect(t, "y-websocket", host, { name: "json/1" }).gets(4404);
   });
 
+  test("If-None-Match: * creates a document once, also beside an open editor and after a deletion", async (t) => {
+    const host = await startHost(t);
+    await (await join(t, "hocuspocus", host)).confirmed();
+    const create = (request, tag = "*") => host.status("POST", `/yjs/${NAME}`, { body: updateOf("title"), more: { "if-none-match": tag }, ...request });
+    assert.deepEqual((await Promise.all([create(), create(), create()])).sort(), [200, 412, 412]);
+    assert.deepEqual([await create({}, '"tag"'), await host.text()], [400, "title"]);
+    await host.must("DELETE", `/documents/${NAME}`);
+    const repeated = { key: "first", body: updateOf("new") };
+    assert.deepEqual([await create(repeated), await create(repeated), await host.text()], [200, 200, "new"]);
+  });
+
+  test("the end of a room drops removed text, and writes no other document", async (t) => {
+    const host = await startHost(t);
+    await host.post(updateOf("one"), "pages/8");
+    await host.post(updateOf("two"), "pages/8");
+    await host.post(updateOf("public secret"));
+    const doc = load([await host.download()]);
+    doc.getText("text").delete(6, 7);
+    await host.post(Y.encodeStateAsUpdate(doc));
+    await becomes(() => host.metric("rooms"), 0);
+    assert.ok(!Buffer.concat(await host.parts()).includes("secret"));
+    assert.deepEqual([await host.text(), await host.metric("merges_total")], ["public", 1]);
+  });
+
   test("an idempotency key counts once, also on another host and after a kill", async (t) => {
     const [oslo, lima] = await startCluster(t, ["oslo", "lima"]);
     const [path, body, key] = [`/yjs/${NAME}`, updateOf("template"), "first"];

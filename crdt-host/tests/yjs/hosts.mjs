@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { execFileSync, spawn } from "node:child_process";
+import { createHmac, randomBytes } from "node:crypto";
 import { once } from "node:events";
 import { mkdtempSync, writeFileSync } from "node:fs";
 import { createServer } from "node:net";
@@ -70,10 +71,12 @@ export async function startHost(t, { program = process.env.CRDT_HOST, ...options
   let log = "";
   const host = {
     address,
-    async start() {
-      child = spawn(program, args, { stdio: ["ignore", "ignore", "pipe"] });
+    data: all.data,
+    async start(path = probe) {
+      // Without this signal, a file at its size limit acts like a full disk.
+      child = spawn("sh", ["-c", 'trap "" XFSZ; exec "$@"', "sh", program, ...args], { stdio: ["ignore", "ignore", "pipe"] });
       child.stderr.on("data", (text) => (log += text));
-      await until(async () => child.exitCode !== null || (await host.ask("GET", probe)).status === 200);
+      await until(async () => child.exitCode !== null || (await host.ask("GET", path)).status === 200);
       assert.equal(child.exitCode, null, log);
     },
     async stop(signal = "SIGKILL") {
@@ -81,12 +84,13 @@ export async function startHost(t, { program = process.env.CRDT_HOST, ...options
         await once(child, "exit");
       }
     },
+    fillDisk: () => execFileSync("prlimit", [`--pid=${child.pid}`, "--fsize=0"]),
     reload: () => child.kill("SIGHUP"),
-    async ask(method, path, { body, key, token = host.token } = {}) {
+    async ask(method, path, { body, key, token = host.token, more } = {}) {
       const type = body instanceof Uint8Array ? "application/octet-stream" : "application/json";
       // A kept connection could belong to a killed host.
       const headers = { connection: "close", "content-type": type, ...(key && { "idempotency-key": key }), ...(token && { authorization: `Bearer ${token}` }) };
-      const answer = await fetch(`http://${address}${path}`, { method, body, headers, redirect: "manual" });
+      const answer = await fetch(`http://${address}${path}`, { method, body, headers: { ...headers, ...more }, redirect: "manual" });
       return { status: answer.status, headers: answer.headers, body: Buffer.from(await answer.arrayBuffer()) };
     },
     /** Returns the body of an answer that must succeed. */
@@ -111,6 +115,20 @@ export async function startHost(t, { program = process.env.CRDT_HOST, ...options
   });
   await host.start();
   return host;
+}
+
+const SECRET = randomBytes(32).toString("hex");
+
+export function sign(sub, rights = "pages/=write", { seconds = 3600, secret = SECRET } = {}) {
+  const claims = { iss: "login", aud: "editor", sub, rights, exp: Math.floor(Date.now() / 1000) + seconds };
+  const signed = [{ alg: "HS256" }, claims].map((part) => Buffer.from(JSON.stringify(part)).toString("base64url")).join(".");
+  return `${signed}.${createHmac("sha256", secret).update(signed).digest("base64url")}`;
+}
+
+/** Starts a host for signed tokens. Requests and clients without a token of their own have all rights. */
+export async function startSigned(t, options) {
+  const host = await startHost(t, { "jwt-secret-file": fileWith(SECRET), "jwt-issuer": "login", "jwt-audience": "editor", ...options });
+  return Object.assign(host, { token: sign("backend", "*=write admin role:editor") });
 }
 
 /** Starts linked hosts. `optionsOf` gets the name of one host and the addresses of all. */

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import * as encoding from "lib0/encoding";
 import * as Y from "yjs";
-import { PROTOCOLS, encode, join, plainSocket } from "./clients.mjs";
+import { PROTOCOLS, encode, inOnePacket, join, plainSocket } from "./clients.mjs";
 import { dice, history, load, updateOf } from "./edits.mjs";
 import { NAME, becomes, startCluster, startHost, until } from "./hosts.mjs";
 
@@ -29,6 +29,7 @@ const BAD_UPDATES = {
   "10,000 levels": nested(10_000),
   "a client twice": encode(2, 1, 3, 0, TEXT, 1, "x", "a", 1, 3, 1, TEXT, 1, "x", "b", 0),
   "a run without clocks": runOf(VALUES, 0),
+  "a large integer": runOf(VALUES, 1, 125, 2 ** 54),
   "a large clock": encode(1, 1, 3, 2 ** 49, TEXT, 1, "x", "a", 0),
   "a large removal": encode(0, 1, 3, 1, 0, 2 ** 49),
   "a large number": encode(1, 1, 2 ** 53, 0, TEXT, 1, "x", "a", 0),
@@ -104,7 +105,7 @@ describe("input", { concurrency: true }, () => {
       const host = await startHost(t, { "max-yjs-bytes": 10_000 });
       await host.post(updateOf("a".repeat(9000)));
       const ann = await join(t, kind, host);
-      for (const [length, code] of [[2000, 4413], [1_100_000, 1009]]) {
+      for (const [length, code] of [[2000, 4413], [1_100_000, kind === "hocuspocus" ? 1009 : 4413]]) {
         const bob = await join(t, kind, host);
         bob.type("b".repeat(length));
         await bob.gets(code);
@@ -126,6 +127,29 @@ describe("input", { concurrency: true }, () => {
     const answer = await host.ask("POST", `/yjs/${NAME}`, { body });
     assert.match(`${answer.status} ${answer.body}`, /^413 .*runs/);
     assert.equal(await host.status("GET", `/yjs/${NAME}`), 404);
+  });
+
+  test("the updates before a refused one or a close arrive", async (t) => {
+    const host = await startHost(t, { "max-yjs-bytes": 1000 });
+    const ends = [encode(0, 2, updateOf("b".repeat(2000))), encode(0, 2, encode()), encode(0, 2, 50, 0), "text", undefined];
+    for (const [at, end] of ends.entries()) {
+      const ann = await join(t, "y-websocket", host, { name: `pages/${at}` });
+      inOnePacket(ann, () => {
+        [..."kept"].forEach(ann.type);
+        ann.sockets[0][end ? "send" : "close"](end);
+      });
+      ann.close();
+      await becomes(() => host.text(`pages/${at}`), "kept");
+    }
+  });
+
+  test("an integer has 53 bits and a sign", async (t) => {
+    const host = await startHost(t);
+    for (const value of [Number.MAX_SAFE_INTEGER, Number.MIN_SAFE_INTEGER]) {
+      const integer = encoding.encode((encoder) => encoding.writeVarInt(encoder, value));
+      await host.post(Buffer.concat([runOf(VALUES, 1, 125).slice(0, -1), integer, encode(0)]), `pages/${value}`);
+      assert.equal(load([await host.download(`pages/${value}`)]).getArray("x").get(0), value);
+    }
   });
 
   test("a POST may exceed --max-request", async (t) => {

@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
 # Tests a host with unmodified Yjs clients: `bash crdt-host/tests/yjs/run.sh PROGRAM [OPTION OF NODE.JS]... [FILE]...`.
+# Some tests also open pages, so run `crdt-web/build.sh` first.
 #
 #   CHROMIUM=PATH    the browser, if `chromium` is not on the PATH
 #   PATIENCE_MS=MS   how long a test waits for a condition before it fails; default 180000
