@@ -43,3 +43,6 @@ mod query;
 pub mod rules;
 pub mod signals;
 pub mod tls;
+
+#[doc(hidden)]
+pub use query::remove_query_copy;

@@ -101,10 +101,12 @@ pub(crate) fn restore(settings: &Settings, from: &Path, prefixes: &[String]) -> 
     print(&format!("{}: {}\n", store.display(), describe(&store)?))
 }
 
-/// Shortens the store of a host that does not run.
+/// Shortens the store of a host that does not run, and removes its copy for queries.
 pub(crate) fn compact(settings: &Settings) -> Result<(), String> {
     let store = existing_store(settings)?;
     let sizes = RedbStore::compact_file(&store).map_err(|error| explain(&error, "stop it first"))?;
+    crdt_host::remove_query_copy(&store)
+        .map_err(|error| format!("cannot remove the copy for queries: {error}"))?;
     print(&format!(
         "{}: {} before, {} now\n",
         store.display(),

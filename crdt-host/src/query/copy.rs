@@ -1,6 +1,6 @@
 //! The file `queries.sqlite`: the names and values of all documents, the position in the feed, and the indexes.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::path::Path;
@@ -14,12 +14,14 @@ use super::error::QueryError;
 use super::key::{self, Column, Document};
 use super::plan::{Index, indexed};
 
-/// A file with another number is replaced.
-const FORMAT: i64 = 1;
+/// Format 1 lacks only the table `stale`. A file with another number is replaced.
+const FORMAT: i64 = 2;
+/// The copy lies beside the file of the store.
+pub(super) const FILE_NAME: &str = "queries.sqlite";
 const MAX_INDEXES: usize = 32;
 /// The number of indexes that users with limits can cause.
 const MAX_LIMITED: usize = 8;
-/// A user with limits replaces only an index that was unused for this time, because all queries wait for a new one.
+/// An index stays for this time after a use, because a new one costs more than a scan, and all queries wait for it.
 const GRACE: Duration = Duration::from_secs(60);
 /// The name of an index is one of these beginnings and its id.
 const LIMITED: &str = "limited_";
@@ -27,6 +29,19 @@ const UNLIMITED: &str = "unlimited_";
 
 /// The time of the last use of each index, by its name.
 pub(super) type Uses = HashMap<String, Instant>;
+
+/// Names with their JSON. A name without a value leaves the copy.
+pub(super) type Values = Vec<(String, Option<Vec<u8>>)>;
+
+/// The claim of a query to a place for its index.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Priority {
+    /// The user has limits.
+    Limited,
+    Normal,
+    /// The query has no answer without the index, so it may replace one that is in use.
+    Urgent,
+}
 
 /// The connection that writes.
 #[derive(Debug)]
@@ -49,14 +64,19 @@ impl CopyFile {
         }
         let connection = connect(file)?;
         if is_new {
-            connection.execute_batch(&format!(
+            connection.execute_batch(
                 "PRAGMA page_size = 8192;
                  PRAGMA journal_mode = WAL;
                  CREATE TABLE documents (id INTEGER PRIMARY KEY, name BLOB UNIQUE, checksum INTEGER, value BLOB);
                  CREATE TABLE feed (position BLOB, is_complete INTEGER);
                  INSERT INTO feed VALUES (NULL, 0);
-                 PRAGMA user_version = {FORMAT};"
-            ))?;
+                 PRAGMA user_version = 1;"
+            )?;
+        }
+        if connection.query_row("PRAGMA user_version", [], |row| row.get(0)) == Ok(1) {
+            connection.execute_batch(
+                "BEGIN; CREATE TABLE stale (name TEXT PRIMARY KEY) WITHOUT ROWID; PRAGMA user_version = 2; COMMIT",
+            )?;
         }
         let read = || {
             let sql = "SELECT position, (SELECT max(id) FROM documents) FROM feed, pragma_user_version \
@@ -67,12 +87,18 @@ impl CopyFile {
         Ok(Self { connection, position: position.map(FeedPosition::from_bytes) })
     }
 
-    /// Writes a page of the feed. A name without a value leaves the copy.
+    /// Returns the names whose values the copy lacks.
+    pub(super) fn stale(&mut self) -> Result<Vec<String>, QueryError> {
+        let mut select = self.connection.prepare("SELECT name FROM stale")?;
+        Ok(select.query_map([], |row| row.get(0))?.collect::<Result<_, _>>()?)
+    }
+
+    /// Writes values, and erases those of the `stale` names. `end` has the new position, and whether the feed ends there.
     pub(super) fn write(
         &mut self,
-        rows: &[(String, Option<Vec<u8>>)],
-        position: FeedPosition,
-        is_last: bool,
+        values: &Values,
+        stale: &BTreeSet<String>,
+        end: Option<(FeedPosition, bool)>,
     ) -> Result<(), QueryError> {
         let transaction = self.connection.transaction()?;
         let mut delete = transaction.prepare("DELETE FROM documents WHERE name = ?")?;
@@ -80,18 +106,26 @@ impl CopyFile {
             "INSERT INTO documents (name, checksum, value) VALUES (?1, ?2, ?3)
              ON CONFLICT (name) DO UPDATE SET checksum = ?2, value = ?3 WHERE value != ?3",
         )?;
-        for (name, value) in rows {
+        let mut unmark = transaction.prepare("DELETE FROM stale WHERE name = ?")?;
+        for (name, value) in values {
+            unmark.execute([name])?;
             let name = name.as_bytes();
             match value {
                 Some(value) => put.execute((name, checksum(name, value), value))?,
                 None => delete.execute([name])?,
             };
         }
-        drop((put, delete));
-        let sql = "UPDATE feed SET position = ?, is_complete = is_complete OR ?";
-        transaction.execute(sql, (position.to_bytes(), is_last))?;
+        for name in stale {
+            delete.execute([name.as_bytes()])?;
+            transaction.execute("INSERT OR IGNORE INTO stale VALUES (?)", [name])?;
+        }
+        drop((put, delete, unmark));
+        if let Some((position, is_last)) = end {
+            let sql = "UPDATE feed SET position = ?, is_complete = is_complete OR ?";
+            transaction.execute(sql, (position.to_bytes(), is_last))?;
+        }
         transaction.commit()?;
-        self.position = Some(position);
+        self.position = end.map(|(position, _)| position).or(self.position);
         Ok(())
     }
 
@@ -106,7 +140,7 @@ impl CopyFile {
     pub(super) fn add_index(
         &mut self,
         index: &Index,
-        is_limited: bool,
+        priority: Priority,
         uses: &Uses,
     ) -> Result<Option<String>, QueryError> {
         if index_name(&self.connection, index)?.is_some() {
@@ -116,12 +150,14 @@ impl CopyFile {
         let names = self.connection.prepare(sql)?.query_map([], |row| row.get(0))?.collect::<Result<_, _>>();
         let mut names: Vec<String> = names?;
         names.sort_by_key(|name| uses.get(name));
+        let is_limited = priority == Priority::Limited;
         let limited: Vec<_> = names.iter().filter(|name| name.starts_with(LIMITED)).collect();
         let oldest = match is_limited && limited.len() >= MAX_LIMITED {
             true => limited.first().copied(),
             false => names.first().filter(|_| names.len() >= MAX_INDEXES),
         };
-        if is_limited && oldest.and_then(|name| uses.get(name)).is_some_and(|used| used.elapsed() < GRACE) {
+        let is_in_use = oldest.and_then(|name| uses.get(name)).is_some_and(|used| used.elapsed() < GRACE);
+        if is_in_use && priority != Priority::Urgent {
             return Ok(None);
         }
         if let Some(name) = oldest {
@@ -151,6 +187,14 @@ pub(super) fn connect(file: &Path) -> Result<Connection, QueryError> {
         "PRAGMA synchronous = NORMAL; PRAGMA secure_delete = ON; PRAGMA temp_store = MEMORY; PRAGMA cell_size_check = ON",
     )?;
     Ok(connection)
+}
+
+/// Removes the copy beside the store of a stopped host. The next query makes a new one.
+///
+/// # Errors
+/// If a file cannot be removed.
+pub fn remove_query_copy(store_file: &Path) -> io::Result<()> {
+    remove(&store_file.with_file_name(FILE_NAME))
 }
 
 /// Removes the file with those of SQLite beside it. No connection may be open.

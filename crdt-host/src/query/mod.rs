@@ -14,6 +14,7 @@
 // - `answer`: the page, the count and the sums
 // - `search`: reads the rows of one query
 // - `readers`: the connections for queries, and the turns of users
+// - `stale`: the large documents that the copy leaves out until a query needs them
 // - `writer`: the task that follows the feed
 // - `service`: the steps of a query
 
@@ -27,10 +28,12 @@ mod readers;
 mod search;
 mod selector;
 mod service;
+mod stale;
 mod syntax;
 mod writer;
 
 pub(crate) use answer::Answer;
+pub use copy::remove_query_copy;
 pub(crate) use error::QueryError;
 pub(crate) use service::{Asker, Queries};
 pub(crate) use syntax::Query;

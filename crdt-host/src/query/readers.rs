@@ -9,6 +9,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::copy::{self, Uses};
 use super::error::{QueryError, blocking};
+use super::syntax::Query;
 
 /// The state that queries share with the writer.
 #[derive(Debug)]
@@ -17,6 +18,8 @@ pub(super) struct Readers {
     pub(super) uses: Mutex<Uses>,
     /// The damage that a query has found.
     pub(super) damage: Mutex<Option<String>>,
+    /// A query lives as long as its request or its stream.
+    running: Mutex<Vec<Weak<Query>>>,
     idle: Mutex<Vec<Connection>>,
     /// The number of concurrent queries.
     count: u32,
@@ -40,11 +43,23 @@ impl Readers {
             file,
             uses: Mutex::default(),
             damage: Mutex::default(),
+            running: Mutex::default(),
             idle: Mutex::default(),
             count: count as u32,
             turns: Arc::new(Semaphore::new(count)),
             queues: Mutex::default(),
         }
+    }
+
+    /// Makes the writer keep all values of the query's prefix in the copy, from its next round on.
+    pub(super) fn register(&self, query: &Arc<Query>) {
+        let (mut running, query) = (lock(&self.running), Arc::downgrade(query));
+        running.retain(|other| other.strong_count() > 0 && !other.ptr_eq(&query));
+        running.push(query);
+    }
+
+    pub(super) fn wanted_prefixes(&self) -> Vec<String> {
+        lock(&self.running).iter().filter_map(|query| Some(query.upgrade()?.prefix.clone())).collect()
     }
 
     pub(super) async fn turn(self: &Arc<Self>, user: &Arc<str>) -> Result<Turn, QueryError> {

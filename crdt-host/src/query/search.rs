@@ -15,7 +15,7 @@ use crate::access::{Right, User};
 
 const TIME: Duration = Duration::from_secs(2);
 /// A query that visits more rows gets an index.
-const FEW_ROWS: usize = 1000;
+pub(super) const FEW_ROWS: usize = 1000;
 
 /// The result of a search.
 #[derive(Debug)]
@@ -46,9 +46,9 @@ impl<'a> Search<'a> {
         Self { connection, query, host, user, begun: Instant::now(), after: Vec::new() }
     }
 
-    /// Returns the answer. With `may_ask`, a long search ends early and asks for its index. `note_use` gets the
+    /// Returns the answer. A scan asks for its index after this many rows, or at the limit of time. `note_use` gets the
     /// name of an index that exists.
-    pub(super) fn run(mut self, may_ask: bool, note_use: impl FnOnce(&str)) -> Result<Found, QueryError> {
+    pub(super) fn run(mut self, rows: usize, note_use: impl FnOnce(&str)) -> Result<Found, QueryError> {
         let _state = self.connection.unchecked_transaction()?;
         if !copy::is_complete(self.connection)? {
             return Err(QueryError::later("the host makes a new copy for queries"));
@@ -64,11 +64,11 @@ impl<'a> Search<'a> {
                 note_use(name);
                 self.with_index(plan, name)?
             }
-            (Some(plan), None) if may_ask => match self.in_names(FEW_ROWS) {
+            (Some(plan), None) => match self.in_names(rows) {
                 Ok(None) | Err(QueryError::TooSlow) => return Ok(Found::Needs(plan.index.clone())),
                 matches => matches?,
             },
-            _ => self.in_names(usize::MAX)?,
+            (None, _) => self.in_names(usize::MAX)?,
         };
         let answer = matches.ok_or(QueryError::TooSlow)?.into_answer(|name| {
             self.check_time()?;

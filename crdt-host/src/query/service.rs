@@ -9,9 +9,10 @@ use tokio::sync::{broadcast, mpsc, oneshot};
 use tokio::time::timeout;
 
 use super::answer::Answer;
+use super::copy::{FILE_NAME, Priority};
 use super::error::{QueryError, blocking};
 use super::readers::{Readers, lock};
-use super::search::{Found, Search};
+use super::search::{FEW_ROWS, Found, Search};
 use super::syntax::Query;
 use super::writer::{Change, Charge, Encode, Job, Order, Writer};
 use crate::access::User;
@@ -45,9 +46,8 @@ pub(crate) struct Asker {
 }
 
 impl Queries {
-    /// The copy lies beside the file of the store.
     pub(crate) fn new(host: Host, store_file: &Path, encode: Encode) -> Self {
-        let readers = Arc::new(Readers::new(store_file.with_file_name("queries.sqlite")));
+        let readers = Arc::new(Readers::new(store_file.with_file_name(FILE_NAME)));
         Self { host, encode, readers, changes: broadcast::Sender::new(CHANGES), writer: OnceLock::new() }
     }
 
@@ -73,6 +73,7 @@ impl Queries {
 
     /// Returns an answer that has all changes that are in the store now.
     pub(crate) async fn ask(&self, query: &Arc<Query>, asker: &Asker) -> Result<Answer, QueryError> {
+        self.readers.register(query);
         match self.attempt(query, asker).await {
             // The writer replaces the file first.
             Err(QueryError::Damaged(_)) => self.attempt(query, asker).await,
@@ -82,25 +83,27 @@ impl Queries {
 
     async fn attempt(&self, query: &Arc<Query>, asker: &Asker) -> Result<Answer, QueryError> {
         self.order(Job::Follow, "the host still fills its copy for queries").await?;
-        let mut may_ask = true;
+        let priorities: &[_] =
+            if asker.is_limited { &[Priority::Limited] } else { &[Priority::Normal, Priority::Urgent] };
+        let (mut priorities, mut is_first) = (priorities.iter(), true);
         loop {
-            match self.search(query, asker, may_ask).await? {
+            match self.search(query, asker, is_first).await? {
                 Found::Answer(answer) => return Ok(answer),
                 Found::Needs(index) => {
-                    let job =
-                        Job::Index { index, is_limited: asker.is_limited, charge: asker.charge.clone() };
+                    let priority = *priorities.next().ok_or(QueryError::TooSlow)?;
+                    let job = Job::Index { index, priority, charge: asker.charge.clone() };
                     self.order(job, "the host builds an index for this query").await?;
-                    may_ask = false;
+                    is_first = false;
                 }
             }
         }
     }
 
-    async fn search(&self, query: &Arc<Query>, asker: &Asker, may_ask: bool) -> Result<Found, QueryError> {
+    async fn search(&self, query: &Arc<Query>, asker: &Asker, is_first: bool) -> Result<Found, QueryError> {
         let turn = timeout(PATIENCE, self.readers.turn(&asker.user.name)).await;
         let turn = turn.map_err(|_| QueryError::later("other queries keep this host busy"))??;
         // Earlier queries of the user can have ended meanwhile.
-        if may_ask && !(asker.charge)(Duration::ZERO) {
+        if is_first && !(asker.charge)(Duration::ZERO) {
             return Err(QueryError::TooFast);
         }
         let (query, asker, host, readers) =
@@ -110,7 +113,8 @@ impl Queries {
             let begun = Instant::now();
             let found = turn.read(|connection| {
                 let search = Search::new(connection, &query, &host, &asker.user);
-                search.run(may_ask, |index| _ = lock(&readers.uses).insert(index.to_owned(), begun))
+                let rows = if is_first { FEW_ROWS } else { usize::MAX };
+                search.run(rows, |index| _ = lock(&readers.uses).insert(index.to_owned(), begun))
             });
             (asker.charge)(begun.elapsed());
             found

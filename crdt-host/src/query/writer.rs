@@ -1,18 +1,21 @@
 //! The task that writes the copy. It follows the feed, and builds indexes.
 
+use std::collections::BTreeSet;
+use std::mem::take;
 use std::ops::ControlFlow;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use crdt_core::{Doc, Json};
-use crdt_sync::{FeedError, Host};
+use crdt_sync::{Feed, FeedError, FeedPosition, Host};
 use tokio::sync::{broadcast, mpsc, oneshot};
 use tokio::time::sleep;
 
-use super::copy::{self, CopyFile};
+use super::copy::{self, CopyFile, Priority, Values};
 use super::error::{QueryError, blocking};
 use super::plan::Index;
 use super::readers::{Readers, lock};
+use super::stale::Stale;
 
 /// The interval in which the copy follows the feed between queries.
 const TICK: Duration = Duration::from_secs(1);
@@ -37,7 +40,7 @@ pub(crate) type Change = Option<Arc<[String]>>;
 /// Work for the writer. It first reads the feed to its end.
 pub(super) enum Job {
     Follow,
-    Index { index: Index, is_limited: bool, charge: Charge },
+    Index { index: Index, priority: Priority, charge: Charge },
     Erase,
 }
 
@@ -50,6 +53,7 @@ pub(super) struct Writer {
     changes: broadcast::Sender<Change>,
     /// `None` before the first round, and after a failure of the disk.
     copy: Option<CopyFile>,
+    stale: Stale,
     /// Whether this task has written the end of the feed to `copy`.
     is_complete: bool,
     /// The time of the first write that the write-ahead log still has.
@@ -65,7 +69,17 @@ impl Writer {
         readers: Arc<Readers>,
         changes: broadcast::Sender<Change>,
     ) -> Self {
-        Self { host, encode, readers, changes, copy: None, is_complete: false, written: None, failure: None }
+        Self {
+            host,
+            encode,
+            readers,
+            changes,
+            copy: None,
+            stale: Stale::default(),
+            is_complete: false,
+            written: None,
+            failure: None,
+        }
     }
 
     /// Runs until the sender of the orders is dropped. Orders that wait together share one reading of the feed.
@@ -140,10 +154,10 @@ impl Writer {
                 }
                 Ok(())
             }
-            Job::Index { index, is_limited, charge } => {
+            Job::Index { index, priority, charge } => {
                 let (begun, uses) = (Instant::now(), lock(&self.readers.uses).clone());
                 self.written.get_or_insert(begun);
-                let dropped = self.with_copy(move |copy| copy.add_index(&index, is_limited, &uses)).await?;
+                let dropped = self.with_copy(move |copy| copy.add_index(&index, priority, &uses)).await?;
                 lock(&self.readers.uses).retain(|name, _| Some(name) != dropped.as_ref());
                 charge(begun.elapsed());
                 Ok(())
@@ -151,12 +165,13 @@ impl Writer {
         }
     }
 
-    /// Reads the feed to its end.
+    /// Reads the feed to its end, and copies the stale documents that a query needs.
     async fn follow(&mut self) -> Result<(), QueryError> {
         let damage = lock(&self.readers.damage).clone();
         match (self.copy.is_some(), damage) {
             (false, _) => {
                 self.copy = Some(self.readers.alone(|readers| CopyFile::open(&readers.file)).await?);
+                self.stale = Stale::new(self.with_copy(CopyFile::stale).await?);
                 // A crash can have left a write-ahead log.
                 (self.is_complete, self.written) = (false, Some(Instant::now()));
             }
@@ -166,38 +181,86 @@ impl Writer {
             }
             _ => {}
         }
+        self.stale.want(self.readers.wanted_prefixes());
         while self.next_page().await? {}
+        while let Some((names, before)) = self.stale.needed() {
+            self.refresh(&names, before).await?;
+        }
         Ok(())
     }
 
     /// Copies one page of the feed. Returns whether more follow.
     async fn next_page(&mut self) -> Result<bool, QueryError> {
-        let (encode, mut bytes) = (self.encode, 0);
         let after = self.copy.as_ref().and_then(|copy| copy.position);
-        let page = self.host.feed("").after(after).values(move |doc: &Doc<Json>| {
-            let json = encode(doc);
-            bytes += json.as_ref().map_or(0, Vec::len);
-            if bytes < PAGE_BYTES { ControlFlow::Continue(json) } else { ControlFlow::Break(json) }
-        });
-        let page = page.await.map_err(|error| match error {
+        let (host, stale, skipped) = (&self.host, &self.stale, Mutex::new(BTreeSet::new()));
+        let is_copied = |name: &str| {
+            let can_wait = stale.may_skip(name) && host.contains(name);
+            if can_wait {
+                lock(&skipped).insert(name.to_owned());
+            }
+            !can_wait
+        };
+        let page = read_page(host.feed("").after(after).filter(&is_copied), self.encode).await;
+        let (values, position, is_last) = page.map_err(|error| match error {
             FeedError::Restart => {
                 QueryError::Damaged("the copy is from another store, or is too old".to_owned())
             }
             error => QueryError::later(error),
         })?;
-        let (position, is_last) = (page.position, !page.has_more);
-        if self.is_complete && page.entries.is_empty() && after == Some(position) {
+        if self.is_complete && values.is_empty() && after == Some(position) {
             return Ok(!is_last);
         }
-        let names: Arc<[String]> = page.entries.iter().map(|entry| entry.name.clone()).collect();
-        let rows: Vec<_> =
-            page.entries.into_iter().map(|entry| row(entry.name, entry.value.flatten())).collect();
-        self.written.get_or_insert_with(Instant::now);
-        self.with_copy(move |copy| copy.write(&rows, position, is_last)).await?;
+        let names: Arc<[String]> = values.iter().map(|(name, _)| name.clone()).collect();
+        let skipped = take(&mut *lock(&skipped));
+        self.write(values, skipped, Some((position, is_last))).await?;
         self.is_complete |= is_last;
         // There can be no stream.
         let _ = self.changes.send(Some(names));
         Ok(!is_last)
+    }
+
+    /// Reads the changes of stale documents again. One that changes meanwhile can stay stale.
+    async fn refresh(
+        &mut self,
+        names: &BTreeSet<String>,
+        mut after: Option<FeedPosition>,
+    ) -> Result<(), QueryError> {
+        let gone = Mutex::new(names.clone());
+        let is_stale = |name: &str| lock(&gone).remove(name) || names.contains(name);
+        loop {
+            let (values, position, is_last) =
+                match read_page(self.host.feed("").after(after).filter(&is_stale), self.encode).await {
+                    Err(FeedError::Restart) if after.is_some() => {
+                        after = None;
+                        continue;
+                    }
+                    page => page.map_err(QueryError::later)?,
+                };
+            self.write(values, BTreeSet::new(), None).await?;
+            if is_last {
+                break;
+            }
+            after = Some(position);
+        }
+        let gone = lock(&gone).iter().map(|name| (name.clone(), None)).collect();
+        self.write(gone, BTreeSet::new(), None).await
+    }
+
+    async fn write(
+        &mut self,
+        values: Values,
+        skipped: BTreeSet<String>,
+        end: Option<(FeedPosition, bool)>,
+    ) -> Result<(), QueryError> {
+        let before = self.copy.as_ref().and_then(|copy| copy.position);
+        self.written.get_or_insert_with(Instant::now);
+        let write = move |copy: &mut CopyFile| copy.write(&values, &skipped, end).map(|()| (values, skipped));
+        let (values, skipped) = self.with_copy(write).await?;
+        values
+            .iter()
+            .for_each(|(name, json)| self.stale.note_copied(name, json.as_ref().map_or(0, Vec::len)));
+        skipped.iter().for_each(|name| self.stale.note_skipped(name, before));
+        Ok(())
     }
 
     async fn discard(&mut self) -> Result<(), QueryError> {
@@ -223,6 +286,19 @@ impl Writer {
         self.copy = Some(copy);
         result
     }
+}
+
+/// Returns the values of a page, the position after it, and whether it is the last one.
+async fn read_page(feed: Feed<'_>, encode: Encode) -> Result<(Values, FeedPosition, bool), FeedError> {
+    let mut bytes = 0;
+    let page = feed.values(move |doc: &Doc<Json>| {
+        let json = encode(doc);
+        bytes += json.as_ref().map_or(0, Vec::len);
+        if bytes < PAGE_BYTES { ControlFlow::Continue(json) } else { ControlFlow::Break(json) }
+    });
+    let page = page.await?;
+    let values = page.entries.into_iter().map(|entry| row(entry.name, entry.value.flatten()));
+    Ok((values.collect(), page.position, !page.has_more))
 }
 
 fn row(name: String, value: Option<Vec<u8>>) -> (String, Option<Vec<u8>>) {

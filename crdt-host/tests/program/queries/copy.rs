@@ -5,7 +5,7 @@ use std::fs;
 use serde_json::{Value, json};
 
 use super::{FAST, bearer, names, put};
-use crate::{Dir, Host, sign_in, token, until};
+use crate::{Dir, Host, run, sign_in, token, until};
 
 /// Returns the bytes of the copy and of its write-ahead log, as text.
 pub(crate) fn content(data: &std::path::Path) -> String {
@@ -122,6 +122,72 @@ fn a_host_keeps_32_indexes_and_users_with_limits_cause_eight() {
     ask(&admin, 0);
     (10..35).for_each(|field| _ = ask(&admin, field));
     let last = indexes(&dir);
-    assert!(last.len() == 32 && last.contains(&used));
-    assert_eq!(first.iter().filter(|name| !last.contains(name)).count(), 2);
+    assert!(last.len() == 32 && first.iter().all(|name| last.contains(name)), "an index in use stays");
+
+    assert!(host.stop());
+    let host = sign_in::start(&dir, &[&FAST[..], &["--tokens", &tokens]].concat());
+    for field in ["0", "40", "41"] {
+        host.query_with(&admin, &json!({ "selector": { field: 1 } }));
+    }
+    let after = indexes(&dir);
+    assert!(after.len() == 32 && after.contains(&used));
+    assert_eq!(last.iter().filter(|name| !after.contains(name)).count(), 2, "an unused index makes room");
+}
+
+#[test]
+fn a_large_document_that_changes_leaves_the_copy_until_a_query_needs_it() {
+    let dir = Dir::new();
+    let mut host = Host::start(&dir.0, &FAST);
+    let large = json!({ "filler": "filler".repeat(5000), "count": 0 });
+    host.batch("", ["large/a", "large/b", "large/deleted"].map(|name| put(name, &large)));
+    let other = json!({ "prefix": "users/" });
+    for restarts in [false, true] {
+        for count in ["1", "2", if restarts { "4" } else { "3" }] {
+            host.query(&other);
+            for name in ["a", "b", "deleted"] {
+                host.change(&format!("PUT /documents/large/{name}?at=/count"), count);
+            }
+        }
+        until("the erasure", || !content(&dir.0).contains("filler"));
+        host.change("DELETE /documents/large/deleted", "");
+        if restarts {
+            assert!(host.stop());
+            host = Host::start(&dir.0, &FAST);
+        }
+        let answer = host.query(&json!({ "prefix": "large/", "sum": ["count"] }));
+        assert_eq!(names(&answer), ["large/a", "large/b"]);
+        assert_eq!(answer["sum"]["count"], if restarts { 8 } else { 6 });
+    }
+}
+
+#[test]
+fn a_query_finds_a_large_document_beside_its_changes_and_other_queries() {
+    let dir = Dir::new();
+    let host = Host::start(&dir.0, &FAST);
+    host.batch("", [put("large", &json!({ "filler": "filler".repeat(5000) }))]);
+    std::thread::scope(|scope| {
+        let writer = scope.spawn(|| {
+            for count in 0..60 {
+                host.change("PUT /documents/large?at=/count", &count.to_string());
+                host.query(&json!({ "prefix": "users/" }));
+            }
+        });
+        while !writer.is_finished() {
+            assert_eq!(names(&host.query(&json!({ "fields": ["count"] }))), ["large"]);
+            std::thread::sleep(std::time::Duration::from_millis(30));
+        }
+    });
+    assert_eq!(host.query(&json!({ "sum": ["count"] }))["sum"]["count"], 59);
+}
+
+#[test]
+fn compact_gives_the_space_of_the_copy_back() {
+    let dir = Dir::new();
+    let host = Host::start(&dir.0, &[]);
+    host.change("PUT /documents/a", "1");
+    host.query(&json!({}));
+    assert!(host.stop());
+    assert!(run(&["compact", "--data", &dir.join("")]).status.success());
+    assert_eq!(content(&dir.0), "");
+    assert_eq!(names(&Host::start(&dir.0, &[]).query(&json!({}))), ["a"]);
 }
