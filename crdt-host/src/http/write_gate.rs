@@ -24,6 +24,9 @@ impl App {
         if self.documents.host().is_refused() {
             return Err(Unwritable("the other hosts refuse the store of this one; use another host"));
         }
+        if self.documents.host().is_retired() {
+            return Err(Unwritable("this host was retired; use another host"));
+        }
         Ok(())
     }
 

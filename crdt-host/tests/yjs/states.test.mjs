@@ -87,6 +87,15 @@ const STATES = {
     refuses: /./,
     end: ({ lima }) => replaceStore(lima),
   },
+  retired: {
+    async begin({ oslo, lima }) {
+      await lima.cut();
+      await eventually(() => oslo.must("POST", "/admin/retire/lima"));
+      await lima.heal();
+      await until(async () => (await lima.status("PUT", "/documents/probe", { body: "1" })) >= 400);
+    },
+    refuses: /./,
+  },
   "full disk": { begin: ({ lima }) => lima.cut().then(lima.fillDisk), refuses: /./ },
   "notice of a stop": {
     options: () => ({ "stop-notice": 600 }),

@@ -80,6 +80,13 @@ impl Host {
         self.hub().placed.certainty.read().is_refused()
     }
 
+    /// Returns whether the peers call this host retired, as in [`Reason::Retired`](crate::Reason::Retired).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_retired(&self) -> bool {
+        self.hub().is_retired()
+    }
+
     /// Returns whether all members have announced version 0.1.3 or later, and link to each other for an agreement.
     #[doc(hidden)]
     #[must_use]
