@@ -26,7 +26,7 @@ use crate::register::{Latest, Stamped};
 use crate::sort;
 use crate::view::{KeyedRun, LocalDot, Place};
 
-/// A document keeps the keys of this time.
+/// By default, a document keeps the keys of this time.
 const KEPT_MILLIS: u64 = 10 * 60_000;
 /// It also keeps this number of the latest keys.
 const KEPT_KEYS: usize = 256;
@@ -45,6 +45,7 @@ pub struct Request {
     /// Whether delivered units are held until an agreement.
     holds_units: bool,
     is_lasting: bool,
+    kept_millis: u64,
 }
 
 impl Request {
@@ -59,7 +60,13 @@ impl Request {
     /// Describes a request as version 0.1.2 does.
     fn of_bytes(key: &[u8], bytes: &[u8]) -> Self {
         let hash = |bytes| SipHasher24::new().hash(bytes).as_u64();
-        Self { key: hash(key), hashes: [hash(bytes).0; 2], holds_units: false, is_lasting: false }
+        Self {
+            key: hash(key),
+            hashes: [hash(bytes).0; 2],
+            holds_units: false,
+            is_lasting: false,
+            kept_millis: KEPT_MILLIS,
+        }
     }
 
     /// Lets the document keep the key for seven days, as long as it is among the last 10,000 such keys. Use it for a key that
@@ -67,6 +74,13 @@ impl Request {
     #[must_use]
     pub fn lasting(self) -> Self {
         Self { is_lasting: true, ..self }
+    }
+
+    /// Lets this request remove keys that are older than `time`, instead of ten minutes.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn keeping_keys(self, time: core::time::Duration) -> Self {
+        Self { kept_millis: time.as_millis().try_into().unwrap_or(u64::MAX), ..self }
     }
 
     /// Also matches a key that [`once`](JsonEditor::once) has stored for these bytes. Unless all members are upgraded, the
@@ -179,7 +193,7 @@ impl JsonEditor<'_> {
         // A sweep reads all notes, so it gets rarer as they grow.
         let gap = (self.base.map_or(0, Json::notes_len) / 8).clamp(SWEEP.0, SWEEP.1);
         if low % gap as u64 == 0 {
-            self.forget_keys(stamp);
+            self.forget_keys(stamp, request.kept_millis);
         }
         let is_upgraded = self.tx.json.is_upgraded.get();
         self.note(request.topic(CLAIM)).write(Stamped { stamp, value: (is_upgraded, hash) });
@@ -233,7 +247,7 @@ impl JsonEditor<'_> {
     }
 
     /// Removes the notes of old requests. A key with a conflict stays.
-    fn forget_keys(&self, now: Stamp) {
+    fn forget_keys(&self, now: Stamp, kept_millis: u64) {
         let Some(base) = self.base else { return };
         let millis = |place: &Place<Note, Latest>| place.first().map_or(0, |note| note.stamp.millis());
         let oldest_kept = |subject: u8, kept: usize| {
@@ -246,7 +260,7 @@ impl JsonEditor<'_> {
         let lasting_end =
             time.saturating_sub(LASTING_MILLIS).max(oldest_kept(LASTING, LASTING_KEYS).unwrap_or(0));
         let is_old = |topic: &Topic, place| {
-            let end = if topic.0 == LASTING { lasting_end } else { time.saturating_sub(KEPT_MILLIS) };
+            let end = if topic.0 == LASTING { lasting_end } else { time.saturating_sub(kept_millis) };
             [CLAIM, LASTING, RUN, ANSWER[0], ANSWER[1]].contains(&topic.0)
                 && millis(place) < end
                 && (CLAIM, topic.1, topic.2) != CREATION

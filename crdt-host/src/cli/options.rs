@@ -121,6 +121,7 @@ pub(crate) const HOST: [(&str, &[Opt]); 5] = [
             "max-followers" "NUMBER", limits.followers = count, "event streams and pages; default 1024";
             #[rare] "max-guests" "NUMBER", config.max_guests = count, "pages of one document; default 1024";
             "max-documents" "NUMBER", documents = positive, "documents with a value; default 500000";
+            #[rare] "keep-keys" "SECONDS", keep_keys = positive, "a document keeps an idempotency key for this time; default 600";
             #[rare] "guest-quota" "BYTES", guest_quota = positive, "data from the checked pages of a user in one document; default 16777216";
             #[rare] "max-yjs-bytes" "BYTES", max_yjs_bytes = positive, "one Yjs document; default 8388608, at most half of --max-update-bytes";
             "max-user-documents" "NUMBER", user_limits.documents = count, "documents that a user creates; default with JWT 1000, or a tenth of --max-documents";

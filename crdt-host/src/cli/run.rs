@@ -143,6 +143,8 @@ fn app(settings: &Settings, host: &Host, users: Users, yjs: YjsOptions, metrics:
     options.trusts_proxy = settings.trusts_proxy;
     options.last_requests = LAST_REQUESTS;
     options.guests = settings.guests().unwrap_or(Guests::Checked);
+    options.keep_keys =
+        settings.keep_keys.map_or(options.keep_keys, |seconds| Duration::from_secs(seconds as u64));
     options.guest_quota = settings.guest_quota.map_or(options.guest_quota, |bytes| bytes as u64);
     options.yjs = yjs;
     options.config = settings.config.clone();

@@ -67,6 +67,8 @@ pub struct Options {
     pub guests: Guests,
     /// The bytes that the checked pages of one user may have in one document. Default 16 MiB.
     pub guest_quota: u64,
+    /// How long a document keeps an idempotency key. Default 10 minutes.
+    pub keep_keys: Duration,
     /// The Yjs documents. Default none.
     #[doc(hidden)]
     pub yjs: YjsOptions,
@@ -100,6 +102,7 @@ impl Default for Options {
             revoked_file: None,
             guests: Guests::Open,
             guest_quota: 16 << 20,
+            keep_keys: Duration::from_secs(600),
             yjs: YjsOptions::default(),
         }
     }

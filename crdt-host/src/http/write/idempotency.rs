@@ -137,7 +137,7 @@ impl Key {
             }
         }
         let key = [call.caller.0.name.as_bytes(), b"\n", &self.text].concat();
-        let request = Request::new(&key, &Value::List(content));
+        let request = Request::new(&key, &Value::List(content)).keeping_keys(call.app.options.keep_keys);
         Once { parsed: if is_lasting { request.lasting() } else { request }, bytes }
     }
 }
