@@ -1,6 +1,7 @@
 // The link of a document to its host: sockets, presence, errors and `saved`.
 
 import assert from "node:assert/strict";
+import { randomBytes } from "node:crypto";
 import { once } from "node:events";
 import { connect, createServer } from "node:net";
 import { after, test } from "node:test";
@@ -107,10 +108,10 @@ test("without channels, each document has its own socket", async (t) => {
 });
 
 test("a small edit overtakes a large transfer on a slow link, in both directions", async (t) => {
-  // At the slow rate, the large value needs 20 seconds.
+  // At the slow rate, the large value needs at least 15 seconds, also compressed.
   const [slow, fast, rate] = [4000, 1_000_000, { bytes: 4000 }];
   const url = await slowProxy(t, rate);
-  const large = "x".repeat(4_000_000);
+  const large = randomBytes(3_000_000).toString("base64");
   const [big, small] = [await opened(t, url("big")), await opened(t, url("small"))];
   big.set("/up", large);
   await sleep(100);
