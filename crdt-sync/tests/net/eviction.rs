@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use crdt_core::LwwRegister;
 use crdt_sync::Host;
 use crdt_sync::certs::Ca;
 use crdt_sync::store::FaultyStore;
@@ -47,4 +48,16 @@ async fn a_scan_stays_near_the_limit_and_documents_in_constant_use_stay_loaded()
     assert_eq!(loaded(&host), 20);
     tokio::time::sleep(Duration::from_secs(3)).await;
     assert!((3..=10).contains(&loaded(&host)), "{} after a pause", loaded(&host));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_log_of_a_busy_document_stays_short() {
+    let host = small_host().await;
+    let node = host.open::<LwwRegister<String>>("busy").await.unwrap();
+    for number in 0..500 {
+        node.update(|value| value.set(format!("{number:1000}"))).unwrap();
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    let bytes = node.status().unwrap().engine.log_bytes;
+    assert!((50_000..100_000).contains(&bytes), "{bytes} bytes");
 }

@@ -7,11 +7,13 @@ use crdt_core::clock::CausalContext;
 use rand::RngExt;
 
 use super::Machine;
+use crate::proto::config::CAN_BE_MEMBER;
 use crate::proto::document::MaxChunk;
 use crate::proto::error::PeerError;
 use crate::proto::event::{Event, WalkOutcome, WalkRole};
 use crate::proto::frame::{AbortReason, max_spans};
 use crate::proto::log::Position;
+use crate::proto::membership::stability::Keepers;
 use crate::proto::peer::TooLarge;
 use crate::proto::peer::anti_entropy::spread_around;
 use crate::proto::peer_id::PeerId;
@@ -179,7 +181,7 @@ impl Machine {
         let mut room = match has_other_donors {
             // A transfer scans the whole document.
             true => (doc.live_len() / 2).max(SHORT_DUPLICATE),
-            false => doc.live_len().saturating_mul(2).max(SHORT_BACKLOG),
+            false => longest_backlog(doc.live_len()),
         };
         let mut lacking = self.state.log().since(peer.reported).filter(|update| !update.is_in(known));
         let is_long = lacking.any(|update| {
@@ -337,6 +339,10 @@ impl Machine {
         if self.state.wants_compaction(&self.config) {
             self.compact();
         }
+        // A host has many named documents, so their logs must stay short.
+        if CAN_BE_MEMBER && self.stability.keepers != Keepers::Roster {
+            self.trim_delivered();
+        }
         while self.state.may_trim(limit) {
             if self.pins_at_start() {
                 if self.state.log().bytes() <= limit.saturating_add(self.config.pinned_bytes) {
@@ -346,6 +352,20 @@ impl Machine {
             }
             let Some(dropped) = self.state.trim(limit) else { return };
             self.counters.trimmed += dropped;
+        }
+    }
+
+    /// Drops old updates that the store and all linked peers have. A peer that returns without them gets the state anyway.
+    fn trim_delivered(&mut self) {
+        let limit = longest_backlog(self.state.doc().live_len());
+        let stored = self.disk.as_ref().map_or(Position::MAX, Disk::cursor);
+        let delivered = self.peers.values().map(|peer| peer.reported).fold(stored, Position::min);
+        while self.state.may_trim(limit) && !self.pins_at_start() {
+            let log = self.state.log();
+            if log.get(log.start()).is_none_or(|(_, end)| end > delivered) {
+                return;
+            }
+            self.counters.trimmed += self.state.trim(limit).unwrap_or(0);
         }
     }
 
@@ -383,6 +403,11 @@ impl Machine {
             peer.transfers.catching_up = None;
         }
     }
+}
+
+/// Returns the bytes of updates beyond which a state with so many entries is cheaper.
+fn longest_backlog(live_len: usize) -> usize {
+    live_len.saturating_mul(2).max(SHORT_BACKLOG)
 }
 
 impl From<AbortReason> for WalkOutcome {
