@@ -6,6 +6,27 @@ import { PROTOCOLS, inOnePacket, join } from "./clients.mjs";
 import { updateOf } from "./edits.mjs";
 import { NAME, sign, startSigned, until } from "./hosts.mjs";
 
+/** The next link stalls after the difference, and Ann types one more key. Only that key may count as unsaved. */
+async function checkCount(t, host, ann, offlineText) {
+  const send = ann.link.send.bind(ann.link);
+  ann.link.send = (message) => {
+    send(message);
+    if (message[NAME.length + 1] === 0 && message[NAME.length + 2] === 1) {
+      ann.sockets.at(-1)._socket.cork();
+      ann.type("!");
+    }
+  };
+  await until(() => ann.text.length === offlineText.length + 1 && ann.provider.unsyncedChanges < 2);
+  assert.equal(await host.text(), offlineText);
+  // This caret follows all confirmations so far.
+  (await join(t, "hocuspocus", host)).announce("bob");
+  await ann.sees(["bob"]);
+  assert.equal(ann.provider.unsyncedChanges, 1);
+  ann.sockets.at(-1)._socket.uncork();
+  await ann.confirmed();
+  assert.equal(await host.text(), `${offlineText}!`);
+}
+
 describe("bursts", { concurrency: true }, () => {
   for (const kind of ["hocuspocus", "hocuspocus3", "hocuspocus2"]) {
     test(`${kind}: "saved" covers the offline keys, and no key that is still on a slow link`, async (t) => {
@@ -19,24 +40,21 @@ describe("bursts", { concurrency: true }, () => {
         ann.text.delete(ann.text.length - 1, 1);
         ann.type("d");
       }
-      // The link stalls after the difference, and Ann types on.
-      const send = ann.link.send.bind(ann.link);
-      ann.link.send = (message) => {
-        send(message);
-        if (message[NAME.length + 1] === 0 && message[NAME.length + 2] === 1) {
-          ann.sockets.at(-1)._socket.cork();
-          ann.type("!");
-        }
-      };
-      await until(() => ann.text.length === 2001 && ann.provider.unsyncedChanges < 2);
-      assert.equal(await host.text(), "word".repeat(500));
-      // This caret follows all confirmations so far.
-      (await join(t, kind, host)).announce("bob");
-      await ann.sees(["bob"]);
-      assert.equal(ann.provider.unsyncedChanges, 1);
-      ann.sockets.at(-1)._socket.uncork();
+      await checkCount(t, host, ann, "word".repeat(500));
+    });
+
+    test(`${kind}: the guide's onOpen keeps "saved" exact after offline removals`, async (t) => {
+      const host = await startSigned(t);
+      const ann = await join(t, kind, host, { token: sign("ann") });
+      ann.provider.on("open", () => (ann.provider.configuration.websocketProvider.messageQueue = []));
+      ann.type("xwo");
       await ann.confirmed();
-      assert.equal(await host.text(), `${"word".repeat(500)}!`);
+      ann.sockets[0].terminate();
+      await ann.gets(1006);
+      ann.text.delete(0, 1);
+      ann.type("rdx");
+      ann.text.delete(4, 1);
+      await checkCount(t, host, ann, "word");
     });
   }
 
