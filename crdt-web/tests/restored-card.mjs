@@ -1,6 +1,6 @@
 // Ann removes a card and takes that back, while Bob edits it. Node.js and the browser run the same steps.
 
-export const EDITED = { id: "k", title: "buy oat milk", done: true, likes: 1 };
+export const EDITED = { id: "k", title: "please buy milk today", done: true, likes: 1 };
 
 /** Returns the cards of both users, and the value of Ann's earlier handle. The function must not use its module's scope. */
 export async function restoreCard({ create, load, text, counter }, isInserted) {
@@ -12,8 +12,7 @@ export async function restoreCard({ create, load, text, counter }, isInserted) {
   const [bob, history, handle] = [await load(ann.save()), ann.undoManager(), ann.at("/cards/0")];
   handle.remove();
   history.undo();
-  bob.splice("/cards/0/title", 4, 0, "oat ");
-  bob.splice("/cards/0/title", 12, 6, "");
+  bob.splice("/cards/0/title", 0, 0, "please ");
   bob.set("/cards/0/done", !bob.value.cards[0].done);
   bob.add("/cards/0/likes", 1);
   ann.import(bob.save());
