@@ -59,5 +59,5 @@ async fn the_log_of_a_busy_document_stays_short() {
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
     let bytes = node.status().unwrap().engine.log_bytes;
-    assert!((50_000..100_000).contains(&bytes), "{bytes} bytes");
+    assert!((4_000..40_000).contains(&bytes), "{bytes} bytes");
 }

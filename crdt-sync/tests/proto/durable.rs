@@ -232,9 +232,9 @@ fn a_start_alone_writes_nothing() {
         lab.start_from("kept", &config, &disk);
     }
     let stored = disk.content();
-    // The log counts 64 bytes more for each record. 8 KiB stay from before a small state, and 500 bytes may follow it.
+    // The log counts 64 bytes more for each record. 2 KiB stay from before a small state, and 500 bytes may follow it.
     let records: usize = stored.records.iter().map(|record| record.bytes.len() + 64).sum();
-    assert!((8_000..=8_192 + 500).contains(&records), "{records} bytes");
+    assert!((1_900..=2_048 + 500).contains(&records), "{records} bytes");
     assert_eq!(persist(&mut lab, "kept", &disk), 0);
 }
 

@@ -189,7 +189,7 @@ fn a_new_member_and_a_store_get_about_one_state() {
 
     lab.edit("a", |doc| _ = doc.remove("tasks"));
     lab.save("a", &mut stored);
-    // Up to 8 KiB of old records stay for peers.
+    // Up to 2 KiB of old records stay for peers.
     assert!(size(&stored) < 9 << 10 && state > 16 << 10, "{} bytes after the removal", size(&stored));
 }
 

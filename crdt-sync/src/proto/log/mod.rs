@@ -73,7 +73,7 @@ const OVERHEAD: usize = 64;
 const ORIGIN: usize = 64;
 /// Bytes of a segment in a long log. A segment for a larger update has more.
 const SEGMENT: usize = 64 << 10;
-/// Bytes of the first segment. Each later one has twice as many, up to [`SEGMENT`], so that a node with few
+/// Bytes of the first segment. Each later one is as large as the log, up to [`SEGMENT`], so that a node with few
 /// updates uses little memory.
 const FIRST_SEGMENT: usize = 512;
 
@@ -130,7 +130,7 @@ impl Log {
     fn segment_for(&mut self, len: usize) -> &mut Vec<u8> {
         let fits = self.segments.back().is_some_and(|last| last.capacity() - last.len() >= len);
         if !fits {
-            let size = self.segments.back().map_or(FIRST_SEGMENT, |last| (2 * last.capacity()).min(SEGMENT));
+            let size = self.bytes.clamp(FIRST_SEGMENT, SEGMENT);
             let mut segment = std::mem::take(&mut self.spare);
             segment.reserve_exact(len.max(size));
             self.segments.push_back(segment);

@@ -181,7 +181,7 @@ impl Machine {
         let mut room = match has_other_donors {
             // A transfer scans the whole document.
             true => (doc.live_len() / 2).max(SHORT_DUPLICATE),
-            false => longest_backlog(doc.live_len()),
+            false => doc.live_len().saturating_mul(2).max(SHORT_BACKLOG),
         };
         let mut lacking = self.state.log().since(peer.reported).filter(|update| !update.is_in(known));
         let is_long = lacking.any(|update| {
@@ -355,9 +355,9 @@ impl Machine {
         }
     }
 
-    /// Drops old updates that the store and all linked peers have. A peer that returns without them gets the state anyway.
+    /// Drops old updates that the store and all linked peers have. A peer that returns without them gets a state transfer.
     fn trim_delivered(&mut self) {
-        let limit = longest_backlog(self.state.doc().live_len());
+        let limit = self.state.doc().live_len().saturating_mul(2).max(self.config.store_log_bytes);
         let stored = self.disk.as_ref().map_or(Position::MAX, Disk::cursor);
         let delivered = self.peers.values().map(|peer| peer.reported).fold(stored, Position::min);
         while self.state.may_trim(limit) && !self.pins_at_start() {
@@ -403,11 +403,6 @@ impl Machine {
             peer.transfers.catching_up = None;
         }
     }
-}
-
-/// Returns the bytes of updates beyond which a state with so many entries is cheaper.
-fn longest_backlog(live_len: usize) -> usize {
-    live_len.saturating_mul(2).max(SHORT_BACKLOG)
 }
 
 impl From<AbortReason> for WalkOutcome {

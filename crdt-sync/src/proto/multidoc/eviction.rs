@@ -29,7 +29,7 @@ const STORE_BATCH_BYTES: usize = 256 << 10;
 
 /// Bytes of records in the store for each named document. A start replays them. The file can need four times as much.
 /// Pages can be half empty, and a transaction copies each changed page.
-const STORE_LOG_BYTES: usize = 32 << 10;
+const STORE_LOG_BYTES: usize = 8 << 10;
 
 /// The documents that a host takes from its peers.
 #[derive(Clone, Copy, Debug)]

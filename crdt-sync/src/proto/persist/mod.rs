@@ -157,7 +157,7 @@ const PATIENCE: Position = 4_096;
 const OLD_RECORDS_SHARE: usize = 8;
 
 /// They may always take this many bytes. A store allocates whole pages, so a lower limit would save little.
-const MIN_OLD_RECORDS_BYTES: usize = 8 << 10;
+const MIN_OLD_RECORDS_BYTES: usize = 2 << 10;
 
 /// The state of the store, which is one more reader of the log.
 ///
