@@ -1,11 +1,11 @@
 //! The commands for the store: backup, restore and compact.
 
-use std::fs::{self, File, OpenOptions};
+use std::fs::File;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use axum::http::{Method, header};
-use crdt_sync::store::{RedbStore, StoreError, StoreFault, StoreFile};
+use crdt_sync::store::{PartFile, RedbStore, StoreError, StoreFault, StoreFile};
 use futures_util::StreamExt;
 use tokio::time::timeout;
 
@@ -29,30 +29,19 @@ pub(crate) fn download(settings: &Settings, to: &Path) -> Result<Option<String>,
     if to.symlink_metadata().is_ok() {
         return Err(format!("{} exists; a backup overwrites no file", to.display()));
     }
-    let part = to.with_file_name(format!(".backup-{}.part", std::process::id()));
-    let mut options = OpenOptions::new();
-    #[cfg(unix)]
-    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
-    let file = options.write(true).create_new(true).open(&part);
-    let file = file.map_err(|error| format!("cannot write {}: {error}", to.display()))?;
-    let done = block_on(receive(settings, file)).and_then(|silent| Ok((describe(&part)?, silent)));
-    match done.and_then(|done| fs::rename(&part, to).map(|()| done).map_err(text)) {
-        Ok((content, silent)) => {
-            if settings.is_forced {
-                eprintln!("crdt-host: warning: a forced backup can lack documents, changes and deletions");
-            }
-            print(&format!("{}: {content}\n", to.display())).map(|()| silent)
-        }
-        Err(error) => {
-            // The first error is the one that counts.
-            let _ = fs::remove_file(&part);
-            Err(format!("there is no backup: {error}"))
-        }
+    let part = PartFile::create(to).map_err(|error| format!("cannot write {}: {error}", to.display()))?;
+    let failed = |error| format!("there is no backup: {error}");
+    let silent = block_on(receive(settings, &part.file)).map_err(failed)?;
+    let content = describe(&part.path).map_err(failed)?;
+    part.finish().map_err(text).map_err(failed)?;
+    if settings.is_forced {
+        eprintln!("crdt-host: warning: a forced backup can lack documents, changes and deletions");
     }
+    print(&format!("{}: {content}\n", to.display())).map(|()| silent)
 }
 
 /// Returns the members that did not answer the host.
-async fn receive(settings: &Settings, mut file: File) -> Result<Option<String>, String> {
+async fn receive(settings: &Settings, mut file: &File) -> Result<Option<String>, String> {
     let path = if settings.is_forced { "/backup?force=true" } else { "/backup" };
     let response = remote::request(settings, Method::GET, path).await?;
     let silent = response
@@ -74,7 +63,7 @@ async fn receive(settings: &Settings, mut file: File) -> Result<Option<String>, 
             progress.show(done);
         }
     }
-    file.sync_all().map(|()| silent).map_err(text)
+    Ok(silent)
 }
 
 /// Makes the store of a data directory from a backup. Replaces no store.

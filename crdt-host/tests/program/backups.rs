@@ -190,3 +190,23 @@ fn a_journal_that_was_cut_short_is_reported_and_its_stock_is_not_sold_again() {
     let stranded = format!("{} units of stock cannot be sold", host.get("/documents/a?at=/tea"));
     until("the report", || host.get("/status")["reasons"].to_string().contains(&stranded));
 }
+
+#[test]
+fn a_backup_replaces_the_rest_of_a_killed_one_and_spares_a_running_one() {
+    let dir = Dir::new();
+    let [data, copy, part] = ["data", "copy", ".copy.part"].map(|name| dir.join(name));
+    let check = |source: &str, place: &str| {
+        let running = fs::File::create(&part).unwrap();
+        running.lock_shared().unwrap();
+        expect(&["backup", source, place, &copy], 1, "another process");
+        running.unlock().unwrap();
+        expect(&["backup", source, place, &copy], 0, "1 document,");
+        assert!(!fs::exists(&part).unwrap());
+        fs::remove_file(&copy).unwrap();
+    };
+    let host = Host::start(data.as_ref(), &[]);
+    host.change("PUT /documents/a", "1");
+    check("--url", &host.url());
+    assert!(host.stop());
+    check("--data", &data);
+}

@@ -27,6 +27,7 @@
 // - `source`: reads entries from a database or a backup
 // - `backup`: writes and restores backups
 // - `file`: creates and replaces the file of a store
+// - `part_file`: a file that appears only when it is complete
 // - `journal`: the write-ahead log for frequent commits
 // - `options`: the settings of a store in a file
 // - `redb`: a store in one file
@@ -65,6 +66,8 @@ mod options;
 #[cfg(feature = "redb")]
 mod overlay;
 #[cfg(feature = "redb")]
+mod part_file;
+#[cfg(feature = "redb")]
 mod redb;
 #[cfg(all(feature = "quic", feature = "redb"))]
 mod report;
@@ -100,6 +103,8 @@ pub use self::journal::fuzzing;
 pub use self::memory::MemoryStore;
 #[cfg(feature = "redb")]
 pub use self::options::RedbOptions;
+#[cfg(feature = "redb")]
+pub use self::part_file::PartFile;
 #[cfg(feature = "redb")]
 pub use self::redb::{Compacted, RedbStore};
 #[cfg(all(feature = "quic", feature = "redb"))]

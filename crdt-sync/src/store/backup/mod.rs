@@ -7,7 +7,6 @@ mod encoding;
 mod restore;
 
 use std::fmt;
-use std::fs;
 use std::io::{self, Write};
 use std::path::Path;
 
@@ -15,8 +14,9 @@ use self::blocks::BlockWriter;
 pub(super) use self::blocks::{SIGNATURE, is_backup};
 pub(super) use self::encoding::read;
 pub(super) use self::restore::import_in_place;
+use super::StoreError;
+use super::part_file::PartFile;
 use super::source::Source;
-use super::{StoreError, file};
 
 /// All documents of a store at one moment, ready to be written as a backup.
 ///
@@ -87,7 +87,7 @@ impl Backup {
     }
 
     /// Writes the backup to a new file, like [`write_to`](Self::write_to), and returns when it is on the disk. On Unix,
-    /// only the owner can read the file.
+    /// only the owner can read the file. Until it is complete, its name is `.NAME.part`.
     ///
     /// # Errors
     ///
@@ -99,17 +99,9 @@ impl Backup {
     fn save_at(self, path: &Path, progress: &mut dyn FnMut(u64)) -> Result<u64, StoreError> {
         let place = path.display().to_string();
         let failed = |error: io::Error| StoreError::new(&place, (&error).into());
-        let mut to = file::private().create_new(true).open(path).map_err(failed)?;
-        let saved = self.write(&mut to, &place, progress).and_then(|size| {
-            to.sync_all().and_then(|()| file::sync_directory(path)).map_err(failed)?;
-            Ok(size)
-        });
-        drop(to);
-        if saved.is_err() {
-            // The error of the backup is the one that counts.
-            let _ = fs::remove_file(path);
-        }
-        saved
+        let mut part = PartFile::create(path).map_err(failed)?;
+        let size = self.write(&mut part.file, &place, progress)?;
+        part.finish().map(|()| size).map_err(failed)
     }
 
     /// `place` is the name of the writer in errors.

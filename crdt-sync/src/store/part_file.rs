@@ -1,0 +1,74 @@
+//! A new file that gets its name only when it is complete.
+
+use std::ffi::OsString;
+use std::fs::{self, File, TryLockError};
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+
+use super::file::{file_at, id, private, sync_directory};
+
+/// The file `.NAME.part` beside a target. It goes when it is dropped, or with the next attempt after a kill.
+#[derive(Debug)]
+#[doc(hidden)]
+pub struct PartFile {
+    pub file: File,
+    pub path: PathBuf,
+    target: PathBuf,
+}
+
+impl PartFile {
+    /// # Errors
+    /// If the target exists, another process writes it, or its directory cannot be written.
+    pub fn create(target: &Path) -> io::Result<Self> {
+        check_absent(target)?;
+        let name = [".".as_ref(), target.file_name().unwrap_or_default(), ".part".as_ref()];
+        let path = target.with_file_name(OsString::from_iter(name));
+        if let Ok(rest) = private().open(&path) {
+            if matches!(rest.try_lock(), Err(TryLockError::WouldBlock)) {
+                return Err(busy());
+            }
+            fs::remove_file(&path)?;
+        }
+        let file = private().create_new(true).open(&path)?;
+        if cfg!(unix) {
+            // A shared lock admits the check of the content. Without locks, `finish` notices a second writer.
+            let _ = file.try_lock_shared();
+        }
+        Ok(Self { file, path, target: target.to_owned() })
+    }
+
+    /// Renames the file, and returns when it is on the disk.
+    ///
+    /// # Errors
+    /// If the disk fails, or another process has written the target meanwhile.
+    pub fn finish(self) -> io::Result<()> {
+        self.file.sync_all()?;
+        if !self.is_at_path() {
+            return Err(busy());
+        }
+        check_absent(&self.target)?;
+        fs::rename(&self.path, &self.target)?;
+        sync_directory(&self.target)
+    }
+
+    fn is_at_path(&self) -> bool {
+        self.file.metadata().is_ok_and(|own| id(&own) == file_at(&self.path))
+    }
+}
+
+impl Drop for PartFile {
+    fn drop(&mut self) {
+        if self.is_at_path() {
+            // The error that has ended the writing is the one that counts.
+            let _ = fs::remove_file(&self.path);
+        }
+    }
+}
+
+fn check_absent(target: &Path) -> io::Result<()> {
+    target.symlink_metadata().map_or(Ok(()), |_| Err(io::Error::new(ErrorKind::AlreadyExists, "File exists")))
+}
+
+fn busy() -> io::Error {
+    io::Error::new(ErrorKind::AlreadyExists, "another process is writing this file")
+}
