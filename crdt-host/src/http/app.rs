@@ -20,6 +20,7 @@ use super::message::packed_files::PackedFiles;
 use super::options::{Limits, Options};
 use super::request_metrics::RequestMetrics;
 use super::users::Users;
+use crate::access::User;
 use crate::documents::Documents;
 use crate::figures::Figures;
 use crate::jwt::Verifier;
@@ -49,7 +50,7 @@ pub struct App {
     pub(crate) limits: Limits,
     pub(crate) metrics: Figures,
     pub(crate) requests: RequestMetrics,
-    pub(crate) rates: Rates,
+    rates: Rates,
     pub(crate) memory: Arc<Budget>,
     /// Limits the warnings about refused pages, because any web site can cause them.
     pub(crate) refused_sites: Rates,
@@ -130,6 +131,19 @@ impl App {
         let queries =
             options.store_file.as_ref().map(|file| Queries::new(self.documents.host().clone(), file, encode));
         Self { options, queries, ..self }
+    }
+
+    /// Counts a share of a request for the rate of a user. Returns whether the user may send it.
+    pub(crate) fn admits_request(&self, user: &User, share: f64) -> bool {
+        user.is_unlimited() && !self.options.limits_all_rates
+            || self.rates.admits_share(&user.name, share, std::time::Instant::now())
+    }
+
+    /// Counts work that is done already, as a number of requests.
+    pub(crate) fn charge_requests(&self, user: &User, requests: f64) {
+        if self.options.limits_all_rates || !user.is_unlimited() {
+            self.rates.spend(&user.name, requests, std::time::Instant::now());
+        }
     }
 
     /// Sets the rules of the application.

@@ -67,6 +67,8 @@ pub struct Options {
     pub guests: Guests,
     /// The bytes that the checked pages of one user may have in one document. Default 16 MiB.
     pub guest_quota: u64,
+    /// Whether [`Limits::rate`] also binds users with the right `unlimited` or `admin`. Default yes.
+    pub limits_all_rates: bool,
     /// How long a document keeps an idempotency key. Default 10 minutes.
     pub keep_keys: Duration,
     /// The Yjs documents. Default none.
@@ -102,6 +104,7 @@ impl Default for Options {
             revoked_file: None,
             guests: Guests::Open,
             guest_quota: 16 << 20,
+            limits_all_rates: true,
             keep_keys: Duration::from_secs(600),
             yjs: YjsOptions::default(),
         }

@@ -2,7 +2,6 @@
 
 use std::future::pending;
 use std::sync::Arc;
-use std::time::Instant;
 
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
@@ -54,7 +53,7 @@ impl FromRequestParts<Arc<App>> for Caller {
                 Problem::new(StatusCode::UNAUTHORIZED, text)
             }
         })?;
-        if app.rates.admits(&user.name, Instant::now()) {
+        if app.admits_request(&user, 1.0) {
             return Ok(Self(user));
         }
         let text =

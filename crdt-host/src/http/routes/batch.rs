@@ -184,7 +184,7 @@ pub(crate) async fn perform(
     let mut changes = heavy::run(is_large, || batch.read(&bytes))?;
     share.shrink_to(2 * bytes.len() + changes.len() * ENTRY_BYTES);
     let further = changes.len().saturating_sub(1) as f64;
-    batch.app.rates.spend(&batch.caller.0.name, further * SHARE, Instant::now().into_std());
+    batch.app.charge_requests(&batch.caller.0, further * SHARE);
 
     let refusals = prepare_all(&mut changes).await;
     let reads: Vec<bool> = changes.iter().map(Entry::is_read).collect();

@@ -5,7 +5,7 @@ use std::convert::Infallible;
 use std::future::pending;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, PoisonError};
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, SystemTime};
 
 use axum::extract::{self, Request, State};
 use axum::http::{HeaderMap, StatusCode, Uri, header};
@@ -132,10 +132,10 @@ impl Asked {
             return Err(invalid(format!("no document can have the number {number:.40}")));
         }
         let is_limited = app.quotas.documents(&user, 0).is_some() || app.quotas.sockets(&user, 0).is_some();
-        let (host, name) = (app.clone(), user.name.clone());
+        let (host, payer) = (app.clone(), user.clone());
         let charge = Arc::new(move |time: Duration| {
-            host.rates.spend(&name, time.div_duration_f64(REQUEST), Instant::now());
-            host.rates.admits_share(&name, 0.0, Instant::now())
+            host.charge_requests(&payer, time.div_duration_f64(REQUEST));
+            host.admits_request(&payer, 0.0)
         });
         Ok(Self { app, asker: Asker { user, is_limited, charge }, query })
     }

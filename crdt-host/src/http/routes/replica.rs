@@ -1,7 +1,6 @@
 //! Replicas in browsers, over a WebSocket.
 
 use std::sync::Arc;
-use std::time::Instant;
 
 use axum::Extension;
 use axum::extract::rejection::PathRejection;
@@ -162,7 +161,7 @@ pub(crate) async fn take_place(
     user: &User,
     share: f64,
 ) -> Result<Arc<Permit>, Refusal> {
-    if !app.rates.admits_share(&user.name, share, Instant::now()) {
+    if !app.admits_request(&user, share) {
         return Err(Refusal::new(
             close_code::AGAIN,
             format!("you may send {} requests per second (--max-rate)", app.limits.rate),

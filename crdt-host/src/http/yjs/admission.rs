@@ -1,7 +1,7 @@
 //! The checks before a socket gets a document.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use axum::http::StatusCode;
 use crdt_core::Json;
@@ -46,7 +46,7 @@ impl Admission {
         // The vector that follows counts as a whole request.
         let share = if is_further { 0.0 } else { FURTHER_DOCUMENT };
         let permit = replica::take_place(app, places, name, &user, share).await?;
-        while is_further && !app.rates.admits_share(&user.name, FURTHER_DOCUMENT, Instant::now()) {
+        while is_further && !app.admits_request(&user, FURTHER_DOCUMENT) {
             sleep(PAUSE).await;
         }
         if user.right(name) < Right::Read || !app.options.yjs.names.has(name) {

@@ -2,7 +2,6 @@
 
 use std::iter::repeat_n;
 use std::sync::Arc;
-use std::time::Instant;
 
 use axum::body::Bytes;
 use axum::extract::ws::close_code;
@@ -73,8 +72,7 @@ impl Session {
     ) -> Result<Share, Refusal> {
         let Self { room, user, outbox, .. } = &*self;
         let share = room.app.memory.share(&user.name);
-        while matches!(message, Incoming::Vector(_) | Incoming::Query)
-            && !room.app.rates.admits(&user.name, Instant::now())
+        while matches!(message, Incoming::Vector(_) | Incoming::Query) && !room.app.admits_request(&user, 1.0)
         {
             sleep(PAUSE).await;
         }
