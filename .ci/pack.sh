@@ -106,7 +106,7 @@ pack_host() {
     if [[ -z "$ending" ]]; then
         strip "$scratch/$name/crdt-host"
     fi
-    cp -R crdt-host/{README.md,LICENSE-*,openapi.json,crdt-host.service,alerts.yml,kubernetes} "$scratch/$name"
+    cp -R crdt-host/{README.md,LICENSE-*,openapi.json,crdt-host.service,install.sh,alerts.yml,kubernetes} "$scratch/$name"
     licences_of_dependencies >"$scratch/$name/THIRD-PARTY.txt"
     COPYFILE_DISABLE=1 tar -czf "$files/$name.tar.gz" -C "$scratch" "$name"
 }

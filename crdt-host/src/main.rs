@@ -73,6 +73,7 @@ fn perform(task: Task, settings: &Settings) -> Result<(), Failure> {
             run::run(settings)
         }
         Task::Doctor => doctor::examine(settings),
+        Task::Secret => print(&format!("{}\n", crdt_sync::Identity::new_secret())),
         Task::Certificates { names } => {
             let dir = settings.certs.as_ref().ok_or(Failure::Usage("certs needs --dir DIR"))?;
             certs::make(settings, dir, &names)

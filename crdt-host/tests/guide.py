@@ -25,6 +25,7 @@ REPOSITORY = Path(__file__).resolve().parents[2]
 PAGES = ["cluster", "monitoring", "backups", "members"]
 GUIDE = "".join((REPOSITORY / f"docs/running/{page}.md").read_text() for page in PAGES)
 UNIT = (REPOSITORY / "crdt-host/crdt-host.service").read_text()
+INSTALLER = (REPOSITORY / "crdt-host/install.sh").read_text()
 HOSTS = {"tokyo": 1, "oslo": 2, "lima": 3}
 FOLDERS = ["etc/systemd/system", "etc/ssl/private", "etc/prometheus", "usr/local/bin", "var/lib", "var/backups"]
 SITE = "app.example.org"
@@ -32,8 +33,9 @@ GARDEN = {"title": "Garden"}
 
 # Paths in a remote command or target already have the folder of their machine.
 STAND_INS = """
-ssh() { shift; "$@"; }
-scp() { local target=${*: -1}; cp "${@:1:$#-1}" "${target#*:}"; }
+ssh() { shift; (cd "$machine"; "$@"); }
+sh() { if test "$1" = install.sh; then test -f "$1"; source "$machine/installer" "$2"; else command sh "$@"; fi; }
+scp() { local target=${*: -1}; target=${target#*:}; cp "${@:1:$#-1}" "${target:-$machine}"; }
 useradd() { grep -qx "User=${*: -1}" "$machine/unit"; }
 chown() { grep -qx "User=$2" "$machine/unit" && test -e "$3"; }
 curl() { command curl -sS --noproxy '*' --cacert "$machine/../site.pem" --connect-to "::$address:$https" "$@"; }
@@ -41,7 +43,12 @@ unit() { sed -n "s/^$1=//p" "$machine/unit"; }
 systemctl() {
     test -f "$machine/etc/systemd/system/${*: -1}.service"
     case $1 in
-    start | enable)
+    enable) ;;
+    restart)
+        test ! -e "$machine/pid" || systemctl stop "$2"
+        systemctl start "$2"
+        ;;
+    start)
         mkdir -p "$machine/var/lib/$(unit StateDirectory)"
         (
             export $(unit Environment) $(cat "$(unit EnvironmentFile | sed 's/^-//')")
@@ -98,8 +105,10 @@ class Cluster:
             for folder in FOLDERS:
                 (root / name / folder).mkdir(parents=True)
             (root / name / "unit").write_text(self.localised(UNIT, name))
+            (root / name / "installer").write_text(self.localised(INSTALLER.replace("0.0.0.0", address(name)), name))
         (root / "own/crdt-host").mkdir(parents=True)
         (root / "own/crdt-host/crdt-host.service").write_text(UNIT)
+        (root / "own/crdt-host/install.sh").write_text(INSTALLER)
         (root / "bin").mkdir()
         (root / "bin/crdt-host").symlink_to(program)
 
@@ -131,18 +140,14 @@ class Cluster:
         script = STAND_INS + self.localised(script, name)
         return self.spawn("bash", "-euc", script, cwd=self.root / "own" if is_own else machine, env=variables)
 
-    def follow(self, title, together=False):
-        """Runs all shell blocks of a section. Hosts that wait for each other run a block at the same time."""
+    def follow(self, title):
+        """Runs all shell blocks of a section."""
         print(f"== {title}", flush=True)
         for script in blocks(title, "sh"):
             place = script.splitlines()[0]
             names = self.running if "each host" in place else [name for name in HOSTS if name in place]
-            shells = []
             for name in names or ["tokyo"]:
-                shells.append(self.shell(script, name, "your machine" in place))
-                if not together:
-                    shells[-1].wait()
-            assert all(shell.wait() == 0 for shell in shells), script
+                assert self.shell(script, name, "your machine" in place).wait() == 0, script
 
     def start_nginx(self):
         key, cert = self.root / "site.key", self.root / "site.pem"
@@ -198,6 +203,10 @@ def blocks(title, language):
 
 
 blocks.used = set()
+
+
+def count_commands(title):
+    return len(re.findall(r"^[a-z]", "".join(blocks(title, "sh")), re.MULTILINE))
 
 
 def run_single_host(cluster):
@@ -267,7 +276,9 @@ def check(cluster):
     cluster.follow("Prepare")
     run_single_host(cluster)
     cluster.follow("From one host to three")
-    cluster.follow("Start", together=True)
+    cluster.follow("Start")
+    assert count_commands("Prepare") + len(HOSTS) * count_commands("Start") <= 12
+    cluster.follow("Commands on a host")
     cluster.start_nginx()
     until(lambda: all(cluster.status(name)["connections"]["open"] == 2 for name in HOSTS))
     cluster.follow("nginx")
@@ -281,6 +292,9 @@ def check(cluster):
     assert json.load(cluster.ask("lima", "/documents", "app")) == ["boards/42", "event", "later"]
     until(lambda: all(cluster.status(name)["connections"]["open"] == 2 for name in HOSTS))
 
+    cluster.follow("Certificates")
+    cluster.follow("Commands on a host")
+    until(lambda: all(cluster.status(name)["connections"]["open"] == 2 for name in HOSTS))
     cluster.follow("Your own authority")
     cluster.follow("Retire a member")
     cluster.running.remove("lima")

@@ -38,6 +38,7 @@ pub(crate) const ALL: &[Command] = &[
         "[OPTION]...",
         "check the options of a host before its start",
     ),
+    Command::new(Kind::Setup, &["secret"], "", "print a new secret for the hosts of a cluster"),
     Command::new(
         Kind::Setup,
         &["certs"],
@@ -120,7 +121,8 @@ const RIGHTS: &str = "\
 A RIGHT is PATTERN=read, PATTERN=write or PATTERN=none. The pattern START* matches document names that begin with START,
 and so does START alone. exact:NAME matches one name.
 The right `operator` permits status and metrics, and `admin` also the other commands.
-{user} in a pattern is the name of the user. `unlimited` lifts the options --max-user-*, and role:NAME is for --rules.
+{user} in a pattern is the name of the user. `unlimited` lifts the options --max-user-* and the default of --max-rate.
+role:NAME is for --rules.
 ";
 
 impl Command {
@@ -171,6 +173,7 @@ pub(crate) enum Task {
     Version,
     Serve,
     Doctor,
+    Secret,
     Certificates {
         names: Vec<String>,
     },
@@ -203,6 +206,7 @@ pub(crate) fn task(words: &[String], has_url: bool) -> Result<Task, String> {
     let Some((command, rest)) = words.split_first() else { return Ok(Task::Serve) };
     Ok(match (command.as_str(), rest) {
         ("doctor" | "check", []) => Task::Doctor,
+        ("secret", []) => Task::Secret,
         ("status", []) => Task::Status,
         ("mirror", []) => Task::Mirror,
         ("mirror", _) => return Err("mirror takes only options, such as --database URL".to_owned()),
@@ -229,7 +233,7 @@ pub(crate) fn task(words: &[String], has_url: bool) -> Result<Task, String> {
         ("add-peer" | "remove-peer", _) => return Err(format!("{command} needs one address")),
         ("token", _) => return Err("token needs a name and a right".to_owned()),
         ("backup" | "restore", _) => return Err(format!("{command} needs one file")),
-        ("doctor" | "check" | "status" | "compact" | "heal" | "reclaim", [word, ..]) => {
+        ("doctor" | "check" | "secret" | "status" | "compact" | "heal" | "reclaim", [word, ..]) => {
             return Err(format!("unexpected argument {word:?}"));
         }
         _ => return Err(format!("unexpected argument {command:?}")),

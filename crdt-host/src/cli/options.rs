@@ -100,6 +100,7 @@ pub(crate) const HOST: [(&str, &[Opt]); 5] = [
         options! {
             "name" "NAME", name = text, "the name of this host; default host";
             "cluster" "NAME", cluster = text, "the name of the cluster; default that of the certificates, or crdt-host";
+            "secret-file" "FILE", secret_file = path, "the output of `crdt-host secret`, equal on all hosts; instead of --certs";
             "certs" "DIR", certs = path, "has ca.pem, NAME.pem and NAME.key; by default the host makes them in DATA/certs";
             "listen" "ADDRESS", listen = address, "where other hosts connect (UDP); default 127.0.0.1:0";
             "peer" "HOST:PORT...", peers += text, "another host; one is enough. NAME@HOST:PORT also checks its name";
@@ -116,7 +117,7 @@ pub(crate) const HOST: [(&str, &[Opt]); 5] = [
         "Limits for clients",
         options! {
             "max-request" "BYTES", limits.request_bytes = positive, "the largest request; default 1048576";
-            "max-rate" "NUMBER", limits.rate = rate, "requests per second and user; default 200";
+            "max-rate" "NUMBER", rate = rate, "requests per second and user; default 200, and no limit for `unlimited` and `admin`";
             "max-connections" "NUMBER", limits.connections = places, "connections, with event streams and pages; default 2048";
             "max-followers" "NUMBER", limits.followers = count, "event streams and pages; default 1024";
             #[rare] "max-guests" "NUMBER", config.max_guests = count, "pages of one document; default 1024";

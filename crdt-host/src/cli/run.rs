@@ -150,18 +150,13 @@ fn app(settings: &Settings, host: &Host, users: Users, yjs: YjsOptions, metrics:
     options.config = settings.config.clone();
     options.store_file = Some(settings.store_file());
     options.revoked_file = Some(settings.revoked_file());
+    options.limits_all_rates = settings.rate.is_some();
+    let mut limits = settings.limits;
+    limits.rate = settings.rate.unwrap_or(limits.rate);
     let documents = Documents::new(host.clone(), settings.documents.unwrap_or(DOCUMENTS));
     let backups = Backups::new(&settings.data);
-    App::new(
-        documents,
-        users,
-        settings.origins.clone(),
-        settings.pages.clone(),
-        backups,
-        settings.limits,
-        metrics,
-    )
-    .with_options(options)
+    App::new(documents, users, settings.origins.clone(), settings.pages.clone(), backups, limits, metrics)
+        .with_options(options)
 }
 
 /// Warns about settings that work, but that are easily a mistake.

@@ -1,5 +1,6 @@
 //! The values of all options, and the files that they name.
 
+use std::collections::HashSet;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, RwLock};
@@ -14,6 +15,7 @@ use crdt_host::jwt::{JwtOptions, Verifier};
 use crdt_host::placement::PlacementFile;
 use crdt_host::rules::Rules;
 use crdt_host::tls::Tls;
+use crdt_sync::certs::CertError;
 use crdt_sync::{Config, Host, HostBuilder, Identity, NetConfig};
 
 /// The cluster in new certificates.
@@ -54,9 +56,11 @@ pub(crate) struct Settings {
     pub(crate) placement: Option<PathBuf>,
     /// `None` for the default directory, in which the first start makes certificates.
     pub(crate) certs: Option<PathBuf>,
+    pub(crate) secret_file: Option<PathBuf>,
     pub(crate) revoked: Vec<String>,
     pub(crate) allowed: Vec<String>,
     pub(crate) documents: Option<usize>,
+    pub(crate) rate: Option<u32>,
     pub(crate) limits: Limits,
     pub(crate) user_limits: UserLimits,
     /// Its cluster is replaced with that of the certificate.
@@ -123,9 +127,11 @@ impl Default for Settings {
             must_join: false,
             placement: None,
             certs: None,
+            secret_file: None,
             revoked: Vec::new(),
             allowed: Vec::new(),
             documents: None,
+            rate: None,
             limits: Limits::default(),
             user_limits: UserLimits::default(),
             config: Config::new(CLUSTER),
@@ -172,7 +178,9 @@ impl Settings {
 
     /// Returns whether the next start makes the certificate of the host.
     pub(crate) fn lacks_certificate(&self) -> bool {
-        self.certs.is_none() && !self.certs_dir().join(format!("{}.pem", self.name)).exists()
+        self.certs.is_none()
+            && self.secret_file.is_none()
+            && !self.certs_dir().join(format!("{}.pem", self.name)).exists()
     }
 
     /// Makes the data directory if it is missing. Only its owner can enter it.
@@ -185,6 +193,9 @@ impl Settings {
     }
 
     pub(crate) fn identity(&self) -> Result<Identity, String> {
+        if let Some(file) = &self.secret_file {
+            return self.identity_from_secret(file);
+        }
         let name = &self.name;
         let [ca, cert, key] = ["ca.pem", &format!("{name}.pem"), &format!("{name}.key")]
             .map(|file| self.certs_dir().join(file));
@@ -195,6 +206,29 @@ impl Settings {
                 identity.cluster()
             )),
             _ => Ok(identity),
+        }
+    }
+
+    fn identity_from_secret(&self, file: &Path) -> Result<Identity, String> {
+        /// Of 32 random bytes, about 30 are different.
+        const LEAST_DIFFERENT: usize = 18;
+        if self.certs.is_some() {
+            return Err("--secret-file and --certs exclude each other".to_owned());
+        }
+        if self.name == Self::default().name {
+            return Err("--secret-file needs --name, with another name for each host".to_owned());
+        }
+        let secret = read_text(file).map_err(|error| format!("cannot read {}: {error}", file.display()))?;
+        let weak = format!(
+            "{} needs 64 random hexadecimal digits; make them with `crdt-host secret`",
+            file.display()
+        );
+        match Identity::from_secret(self.cluster.as_deref().unwrap_or(CLUSTER), &self.name, &secret) {
+            Err(CertError::Secret) => Err(weak),
+            _ if secret.trim().as_bytes().chunks(2).collect::<HashSet<_>>().len() < LEAST_DIFFERENT => {
+                Err(weak)
+            }
+            identity => identity.map_err(|error| error.to_string()),
         }
     }
 
@@ -334,7 +368,11 @@ impl Settings {
         let private =
             [Some(self.data.clone()), Some(self.certs_dir()), self.tokens.clone(), self.tls_key.clone()];
         let keys = self.jwt.keys.as_ref().map(PathBuf::from).filter(|file| has_secret(file));
-        for path in private.into_iter().chain([self.jwt.secret_file.clone(), keys]).flatten() {
+        for path in private
+            .into_iter()
+            .chain([self.secret_file.clone(), self.jwt.secret_file.clone(), keys])
+            .flatten()
+        {
             let is_visible = |rest: &Path| rest.iter().all(|part| !part.as_encoded_bytes().starts_with(b"."));
             if resolved(&path).strip_prefix(&folder).is_ok_and(is_visible) {
                 return Err(format!(

@@ -91,3 +91,18 @@ fn one_user_does_not_take_all_places() {
     assert_eq!(host.ask(&format!("GET /events/a?token={bob}"), "").0, 503);
     assert_eq!(host.events("/events/a", &ann).next().unwrap(), "null");
 }
+
+#[test]
+fn the_default_rate_spares_a_back_end() {
+    let dir = Dir::new();
+    let tokens = dir.join("tokens");
+    let [visitor, server] =
+        [token(&tokens, "ann", &["*=read"]), token(&tokens, "app", &["*=read", "unlimited"])];
+    let host = Host::start(&dir.0, &["--tokens", &tokens]);
+    let reads = format!("[{}]", vec![r#"{"method":"GET","name":"a"}"#; 1000].join(","));
+    let status = |token: &str| host.ask(&format!("POST /batch?token={token}"), &reads).0;
+    until("the limit of the visitor", || {
+        assert_eq!([status(&server), status(&server)], [200; 2]);
+        status(&visitor) == 429
+    });
+}

@@ -33,6 +33,7 @@ mod released;
 mod replicas;
 mod routes;
 mod rules;
+mod secret;
 mod sign_in;
 mod sizes;
 mod slow_links;

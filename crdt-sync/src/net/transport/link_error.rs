@@ -139,6 +139,7 @@ impl LinkError {
         // Usually each node has its own authority. The transport reports this only in its error text.
         if ["BadSignature", "UnknownIssuer"].iter().any(|words| reason.contains(words)) {
             reason.push_str(" (signed by an authority that this node does not trust)");
+            reason.push_str("; the peer has another secret, cluster name or ca.pem");
         }
         Self::Handshake { reason }
     }
