@@ -71,6 +71,7 @@ ROWS = [
     Row("GET, crdt-after", "GET", RECORD, headers={"crdt-after": "crdt-session"}, read=RECORD),
     Row("GET, crdt-after: all", "GET", RECORD, headers={"crdt-after": "all"}),
     Row("GET of conflicts in a record", "GET", RECORD + "&conflicts=true"),
+    Row("GET of kinds in a record", "GET", RECORD + "&kinds=true"),
     Row("GET of an absent value", "GET", "?at=/none", status=404),
     Row("list of names", "GET", "/documents"),
     Row("feed", "GET", "/changes"),

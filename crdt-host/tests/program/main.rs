@@ -15,6 +15,7 @@ mod events;
 mod hosts;
 mod http2;
 mod idempotency;
+mod kinds;
 mod layering;
 mod limits;
 mod memory;

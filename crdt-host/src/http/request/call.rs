@@ -58,6 +58,8 @@ pub(crate) struct Parameters {
     pub(crate) changes: bool,
     /// Whether a read returns the values that lost, instead of the value.
     pub(crate) conflicts: bool,
+    /// Whether a read returns the kinds together with the value.
+    pub(crate) kinds: bool,
     /// Whether a value is written only into a document that never had one.
     pub(crate) initial: bool,
     /// Whether a value is written only under a free name that no other host can give.
@@ -75,6 +77,8 @@ impl Parameters {
     fn check(&self, method: &Method) -> Result<(), &'static str> {
         let puts_document = method == Method::PUT && self.at.is_empty();
         let mistakes = [
+            (self.kinds && !method.is_safe(), "only a read of a document can have the parameter `kinds`"),
+            (self.kinds && self.conflicts, "a read can have only one of `kinds` and `conflicts`"),
             (self.expires.is_some() && method.is_safe(), "only a change can have the parameter `expires`"),
             (self.returned.is_some() && method.is_safe(), "only a change can have the parameter `return`"),
             (
@@ -134,8 +138,10 @@ impl Call {
         let Path(name) = name.map_err(|error| invalid(error.body_text()))?;
         let parameters = Query::try_from_uri(&parts.uri);
         let Query::<Parameters>(parameters) = parameters.map_err(|error| invalid(error.body_text()))?;
-        if parameters.conflicts && !(parts.method.is_safe() && parts.uri.path().starts_with("/documents/")) {
-            return Err(invalid("only a read of a document can have the parameter `conflicts`".to_owned()));
+        for (name, is_set) in [("conflicts", parameters.conflicts), ("kinds", parameters.kinds)] {
+            if is_set && !(parts.method.is_safe() && parts.uri.path().starts_with("/documents/")) {
+                return Err(invalid(format!("only a read of a document can have the parameter `{name}`")));
+            }
         }
         Self::new(app, caller, name, parameters, (&parts.method, &parts.headers))
     }

@@ -8,9 +8,11 @@
 // - `placement`: redirects to a host that holds the document
 // - `call`: the name, the user and the parameters
 // - `reply`: the answer, also as a result in a batch
+// - `kinds`: the kinds of the places in a document
 // - `read`: the read of a value
 
 pub(super) mod call;
+mod kinds;
 pub(super) mod overview;
 pub(super) mod placement;
 pub(super) mod read;

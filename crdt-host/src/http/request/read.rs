@@ -6,8 +6,8 @@ use crdt_core::{Doc, Json, Observed};
 
 use super::call::{Call, Parameters};
 use super::reply::Reply;
-use super::seen;
 use super::session::After;
+use super::{kinds, seen};
 use crate::http::limits::heavy;
 use crate::http::limits::memory::Share;
 use crate::http::message::conditions::{self, Conditions, Digest};
@@ -32,7 +32,7 @@ pub(crate) async fn read(call: &Call, conditions: &Conditions, share: &Share) ->
     let (node, reserved) = (app.documents.find(name).await?, share.bytes());
     let found = loop {
         let Some(node) = &node else { break None };
-        let found = node.read(|doc| look(doc, parameters))?;
+        let found = node.read(|doc| look(doc, call))?;
         let bytes = reserved + found.as_ref().map_or(0, |found| found.body.len());
         if share.try_resize(bytes).is_ok() {
             break found;
@@ -67,16 +67,22 @@ pub(crate) async fn read(call: &Call, conditions: &Conditions, share: &Share) ->
     })
 }
 
-fn look(doc: &Doc<Json>, Parameters { at, conflicts, .. }: &Parameters) -> Option<Found> {
+fn look(doc: &Doc<Json>, call: &Call) -> Option<Found> {
+    let Parameters { at, conflicts, .. } = &call.parameters;
     // The step `id=7` scans a list, so it counts as heavy and runs once.
     let is_small = doc.live_len() < heavy::ENTRIES
         || !at.contains('=') && doc.pointer(at).is_some_and(|json| json.size() == 0);
     heavy::run(!is_small, || {
-        let body = match conflicts {
+        let mut body = match conflicts {
             true => conditions::json_of(&doc.conflicts_at(at)),
             false => conditions::json_at(doc, at)?,
         };
         let digest = conditions::digest(&body);
+        if call.parameters.kinds {
+            let kinds = conditions::json_of(&kinds::below(doc, at));
+            let end = if call.app.options.yjs.names.has(&call.name) { r#","yjs":true}"# } else { "}" };
+            body = [br#"{"value":"#, &body[..], br#","kinds":"#, &kinds, end.as_bytes()].concat();
+        }
         Some(Found { body, digest, observed: doc.observe_live(), items: seen::items_at(doc, at) })
     })
 }

@@ -84,6 +84,8 @@ struct Item<'a> {
     initial: bool,
     #[serde(default)]
     unique: bool,
+    #[serde(default)]
+    kinds: bool,
     #[serde(rename = "return")]
     returned: Option<String>,
     #[serde(default)]
@@ -226,6 +228,7 @@ impl Batch {
             expires: expires.map_err(|error| refusal(format!("`expires`: {error}")))?,
             initial: item.initial,
             unique: item.unique,
+            kinds: item.kinds,
             returned: item.returned,
             ..Parameters::default()
         };
