@@ -1,5 +1,6 @@
 //! A running host.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -83,6 +84,8 @@ async fn serve(
     {
         tracing::warn!(error, "cannot write to the standard output");
     }
+    // Scripts parse the standard output, so this goes to the log.
+    tracing::info!(url = %format_args!("{scheme}://{}/console/", browsable(http)), "serving the console");
 
     let stop = async {
         while signals.next().await == Signal::HangUp {
@@ -96,6 +99,11 @@ async fn serve(
     };
     http::serve(listener, app.clone(), tls.clone(), stop).await;
     hand_over(&host).await
+}
+
+/// Returns the address for a browser on this machine. Browsers refuse `0.0.0.0`.
+fn browsable(address: SocketAddr) -> String {
+    if address.ip().is_unspecified() { format!("localhost:{}", address.port()) } else { address.to_string() }
 }
 
 async fn start(

@@ -13,7 +13,8 @@ use super::app::App;
 use super::auth::origin;
 use super::message::{compression, download};
 use super::routes::{
-    admin, backup, batch, description, document, events, feed, files, listing, monitoring, query, replica,
+    admin, backup, batch, console, description, document, events, feed, files, listing, monitoring, query,
+    replica,
 };
 
 /// Returns all routes.
@@ -52,7 +53,7 @@ pub fn router(app: Arc<App>) -> Router {
         .route_layer(from_fn(compression::compress))
         .route("/documents/{*name}", document)
         .route("/", get(files::send))
-        .route("/{*file}", get(files::send));
+        .route("/{*file}", get(files::send).route_layer(from_fn(console::fall_back)));
     #[cfg(feature = "yjs")]
     let routes = routes.merge(super::yjs::routes::router(&app));
     routes

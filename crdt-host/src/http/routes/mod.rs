@@ -13,10 +13,12 @@
 // - `monitoring`: `/ready`, `/live`, `/status` and `/metrics`
 // - `description`: the list of routes, the OpenAPI file, and the answers to unknown routes
 // - `files`: the files of a web site
+// - `console`: `/console/`
 
 pub(super) mod admin;
 pub(super) mod backup;
 pub(super) mod batch;
+pub(super) mod console;
 pub(super) mod description;
 pub(super) mod document;
 pub(super) mod events;

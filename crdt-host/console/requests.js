@@ -1,0 +1,80 @@
+// Requests to the host. Their addresses are relative, because a proxy can serve the host below a path.
+
+/** @typedef {null | boolean | number | bigint | string | object} Json */
+/** @typedef {Record<string, string>} Kinds By JSON Pointer. */
+/** @typedef {{error?: string, location?: string}} Problem */
+/** @typedef {{status: number, headers: Record<string, string>, body: {value: Json, kinds: Kinds, yjs?: true} & Problem}} Read */
+
+const TIMEOUT_MS = 60_000;
+
+/** The token stays in memory, because the pages of `--pages` share the browser's storage. */
+export const session = { token: "" };
+
+export class Failure extends Error {
+  /** @param {number} status 0 if no answer came. @param {Problem} problem */
+  constructor(status, { error, location }) {
+    super(error ?? `Unexpected answer with status ${status}.`);
+    this.status = status;
+    this.isTemporary = status === 0 || status === 429 || status >= 500;
+    /** The URL of the host that holds the name. */
+    this.holder = location?.match(/^(https?:[^?]*)\/(batch|documents|query)(\?|$)/)?.[1];
+  }
+}
+
+/** @param {string} _key @param {unknown} value @param {{source?: string}} [context] */
+function keepDigits(_key, value, context) {
+  if (!Number.isInteger(value) || Number.isSafeInteger(value)) return value;
+  if (!context?.source) return `about ${value} (this browser rounds large integers)`;
+  return /^-?\d+$/.test(context.source) ? BigInt(context.source) : value;
+}
+
+/**
+ * @param {string} path @param {AbortSignal} signal @param {RequestInit} init
+ * @returns {Promise<{status: number, headers: Headers, text: string}>}
+ */
+async function send(path, signal, init, token = session.token) {
+  const headers = { "content-type": "application/json", ...(token && { authorization: `Bearer ${token}` }) };
+  const limited = AbortSignal.any([signal, AbortSignal.timeout(TIMEOUT_MS)]);
+  try {
+    const answer = await fetch(`../${path}`, { ...init, headers, signal: limited, cache: "no-store", redirect: "manual" });
+    // A page cannot read a redirect. With any token, the host names the holder in a 421 instead.
+    if (answer.type === "opaqueredirect" && !token) return await send(path, signal, init, "none");
+    return { status: answer.status, headers: answer.headers, text: await answer.text() };
+  } catch {
+    throw new Failure(0, { error: "The host does not answer." });
+  }
+}
+
+/**
+ * Returns the JSON of an answer, or throws a `Failure`.
+ * @param {string} path @param {AbortSignal} signal @param {string} [body]
+ */
+export async function ask(path, signal, body) {
+  const { status, headers, text } = await send(path, signal, body === undefined ? {} : { method: "POST", body });
+  if (!headers.get("content-type")?.includes("json")) throw new Failure(status, {});
+  // A reviver is slow, and most answers need none.
+  const json = JSON.parse(text, /\d{16}/.test(text) ? keepDigits : undefined);
+  if (status !== 200 && !json.results) throw new Failure(status, json);
+  return { json, text, headers };
+}
+
+/**
+ * Reads a document, with the status 200, 304 or 404. Unlike a path, a batch can carry every name.
+ * @param {string} name @param {string | undefined} etag @param {AbortSignal} signal
+ */
+export async function read(name, etag, signal) {
+  const item = { method: "GET", name, kinds: true, headers: { "if-none-match": etag } };
+  /** @type {Read} */
+  const result = (await ask("batch", signal, JSON.stringify([item]))).json.results[0];
+  if (![200, 304, 404].includes(result.status)) throw new Failure(result.status, result.body);
+  return result;
+}
+
+/**
+ * Returns a name as a part of a path, unless a browser or a proxy could resolve it to another name.
+ * @param {string} name
+ */
+export function pathOf(name) {
+  const isBelowPath = location.pathname !== "/console/";
+  return (isBelowPath ? /(^|\/)\.\.?(\/|$)|(^|\/)\// : /^\.\.?$/).test(name) ? null : encodeURIComponent(name);
+}

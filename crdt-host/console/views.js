@@ -1,0 +1,178 @@
+// The views. The fragment of the address has the name of a view and all its parameters.
+
+import { badge, counted, element, form, notice, replace, table } from "./elements.js";
+import { ask, pathOf, read } from "./requests.js";
+import { Tree } from "./tree.js";
+
+/** @import { Json } from "./requests.js" */
+/**
+ * @typedef {{title: string, controls?: Node, isLive?: boolean, load: () => Promise<void>}} Page `load` fills the content.
+ * @typedef {(parameters: Partial<Record<string, string>>, content: HTMLElement, signal: AbortSignal) => Page} View
+ * @typedef {{name: string, addresses: string[], missed: boolean}} Member
+ * @typedef {{name?: string, linked: boolean, state: string, address?: string, configured?: string, lag_documents?: number,
+ *   lag_seconds?: number, last_error?: string}} Peer
+ * @typedef {{name: string, version: string, ready: boolean, documents: number, documents_missing: number,
+ *   conflicts: {open: number}, members: Member[], peers: Peer[], revoked: string[], reasons: {blocks: boolean, text: string}[],
+ *   blocking_members: {name: string, state: string, blocks: string[], help: string}[]}} Status
+ */
+
+const PAGE_SIZE = "50";
+const FIRST_QUERY = '{\n  "prefix": "",\n  "selector": {},\n  "limit": 25\n}';
+
+/** @param {string} view @param {Record<string, string>} parameters */
+const address = (view, parameters) => `#${view}?${new URLSearchParams(parameters)}`;
+
+/** @param {string} name */
+const documentLink = (name) => element("a", { href: address("document", { name }), className: "name" }, name);
+
+/** Opens an address, also if it is the current one. @param {string} fragment */
+function go(fragment) {
+  if (fragment === location.hash) dispatchEvent(new Event("hashchange"));
+  else location.hash = fragment;
+}
+
+/** @param {string} summary @param {string | null} first @param {string | null} next */
+function pager(summary, first, next) {
+  const links = Object.entries({ "First page": first, "Next page": next }).map(([text, href]) => (href ? element("a", { href }, text) : ""));
+  return element("nav", { className: "row", ariaLabel: "Pages" }, element("span", "muted", summary), ...links);
+}
+
+/** @type {View} */
+export function listView({ prefix = "", after = "" }, content, signal) {
+  const field = element("input", { value: prefix, placeholder: "for example orders/" });
+  const controls = form("Name begins with", field, "List", (prefix) => go(address("documents", { prefix })));
+  async function load() {
+    /** @type {{json: string[], headers: Headers}} */
+    const { json: names, headers } = await ask(`documents?${new URLSearchParams({ prefix, after, limit: PAGE_SIZE })}`, signal);
+    if (names.length === 0) {
+      return replace(content, notice(`This host has no ${after && "further "}documents ${prefix && "with this prefix "}that you may read.`));
+    }
+    const next = headers.has("link") ? address("documents", { prefix, after: names[names.length - 1] }) : null;
+    const pages = pager(`${counted(names.length, "document")} on this page`, after && address("documents", { prefix }), next);
+    replace(content, pages, table(["Name"], names.map((name) => [documentLink(name)])));
+  }
+  return { title: "Documents", controls, load };
+}
+
+/** @param {{at: string, reason: string, value: Json}[]} conflicts @param {Tree} tree */
+function conflictTable(conflicts, tree) {
+  if (conflicts.length === 0) return notice("No conflicts.");
+  return tree.inPortions("conflicts", conflicts.length, "items", (count) => {
+    const rows = conflicts.slice(0, count).map(({ at, reason, value }, index) => {
+      return [element("code", "", at || "(root)"), badge(reason, "warning"), tree.draw(`conflict${index}`, value)];
+    });
+    return [table(["Place", "Reason", "Hidden value"], rows)];
+  });
+}
+
+/** Polls, because an event stream reports neither a new deadline nor a new conflict. @type {View} */
+export function documentView({ name = "" }, content, signal) {
+  const tree = new Tree();
+  const path = pathOf(name);
+  const deadline = element("span", "muted");
+  const value = element("div", "card");
+  const conflicts = element("div", "", notice(path ? "Loading…" : "A browser cannot ask for the conflicts of this name."));
+  /** @type {{etag?: string, state?: string, conflicts?: string}} */
+  const shown = {};
+  async function load() {
+    const { status, headers, body } = await read(name, shown.etag, signal);
+    if (status === 404) {
+      delete shown.etag;
+      return replace(content, notice("This document does not exist, or you may not read it."));
+    }
+    if (status === 200) {
+      const hint = body.yjs ? element("p", "", "This is a Yjs document. The console shows its stored updates, in base64.") : "";
+      replace(value, hint, tree.draw("value", body.value, body.kinds, !body.yjs));
+      shown.etag = headers.etag;
+      shown.state = headers["crdt-session"];
+    } else if (shown.state !== headers["crdt-session"]) {
+      // The tag covers only the value, and a kind may have changed.
+      delete shown.etag;
+    }
+    const expires = headers["crdt-expires"] && new Date(1000 * Number(headers["crdt-expires"]));
+    deadline.textContent = expires ? `Expires ${expires.toLocaleString([], { dateStyle: "medium", timeStyle: "long" })}` : "No deadline";
+    if (!content.contains(value)) {
+      replace(content, element("p", "row", badge("live", "good live"), deadline), value, element("h2", "", "Conflicts"), conflicts);
+    }
+    if (!path) return;
+    const { json, text } = await ask(`documents/${path}?conflicts=true`, signal);
+    if (text !== shown.conflicts) replace(conflicts, conflictTable(json, tree));
+    shown.conflicts = text;
+  }
+  return { title: name, isLive: true, load };
+}
+
+/** @type {View} */
+export function queryView({ q, bookmark = "" }, content, signal) {
+  const field = element("textarea", { value: q ?? FIRST_QUERY, rows: 6, required: true });
+  const controls = form("Query as JSON", field, "Run", (q) => go(address("query", { q })));
+  async function load() {
+    if (!q) return replace(content, notice('Ctrl+Enter runs the query. A selector looks like `{"status": "open", "total": {"$gt": 100}}`.'));
+    // The query stays a text, so that its numbers keep their digits.
+    const comma = /^\s*\{\s*\}/.test(q) ? "" : ",";
+    const body = bookmark ? q.replace(/\}\s*$/, () => `${comma}"bookmark":${JSON.stringify(bookmark)}}`) : q;
+    /** @type {{docs: {name: string, value: Json}[], bookmark: string | null, count?: number, sum?: Record<string, Json>}} */
+    const { docs, bookmark: next, count, sum = {} } = (await ask("query", signal, body)).json;
+    const totals = [`${counted(docs.length, "document")} on this page`];
+    if (count !== undefined) totals.push(`${count.toLocaleString("en")} in all`);
+    totals.push(...Object.entries(sum).map(([field, total]) => `sum of ${field}: ${total}`));
+    const pages = pager(totals.join(" · "), bookmark && address("query", { q }), next && address("query", { q, bookmark: next }));
+    const rows = docs.map(({ name, value }, index) => [documentLink(name), new Tree().draw(`match${index}`, value)]);
+    replace(content, pages, rows.length > 0 ? table(["Name", "Value"], rows) : notice("No matches to show."));
+  }
+  return { title: "Query", controls, load };
+}
+
+/** Returns the rows that `crdt-host status` prints: the members, and the configured peers that are none. @param {Status} status */
+function memberRows({ members, peers, revoked }) {
+  /** A configured peer has no name until it answers. @param {Member} member @param {Peer} peer */
+  const isSame = (member, peer) => (peer.name ? peer.name === member.name : member.addresses.includes(peer.configured ?? ""));
+  /** @param {Peer} [peer] @param {Member} [member] */
+  function row(peer, member) {
+    const name = member?.name ?? peer?.name ?? "–";
+    const states = { revoked: revoked.includes(name), linked: peer?.linked, cut: peer?.state === "cut", missing: member?.missed };
+    const state = Object.entries(states).find(([, applies]) => applies)?.[0] ?? "no link";
+    return [
+      name,
+      badge(state, state === "linked" ? "good" : "warning"),
+      peer?.lag_seconds?.toFixed(0).concat(" s") ?? "–",
+      peer?.lag_documents?.toLocaleString("en") ?? "–",
+      peer?.address ?? member?.addresses[0] ?? peer?.configured ?? "–",
+      (state !== "linked" && peer?.last_error) || "–",
+    ];
+  }
+  const ranked = peers.toSorted((a, b) => Number(b.linked) - Number(a.linked) || Number(!a.name) - Number(!b.name));
+  const wanted = peers.filter((peer) => peer.linked || (peer.configured && peer.state !== "own"));
+  const others = wanted.filter((peer) => !members.some((member) => isSame(member, peer)));
+  return [...members.map((member) => row(ranked.find((peer) => isSame(member, peer)), member)), ...others.map((peer) => row(peer))];
+}
+
+/** @type {View} */
+export function clusterView(_parameters, content, signal) {
+  async function load() {
+    /** @type {Status} */
+    const status = (await ask("status", signal)).json;
+    const facts = {
+      Host: status.name,
+      State: status.ready ? element("span", "good", "ready") : element("span", "error", "not ready"),
+      Documents: status.documents.toLocaleString("en"),
+      "Open conflicts": status.conflicts.open.toLocaleString("en"),
+      Version: status.version,
+    };
+    const rows = memberRows(status);
+    const titles = ["Member", "State", "Lag", "Documents behind", "Address", "Last error"];
+    const parts = [
+      element("dl", "", ...Object.entries(facts).map(([term, fact]) => element("div", "card", element("dt", "", term), element("dd", "", fact)))),
+      element("h2", "", "Other members"),
+      rows.length > 0 ? table(titles, rows, "members") : notice("This host runs alone."),
+      ...status.reasons.map(({ text, blocks }) => notice(text, blocks ? "error" : "warning")),
+      ...status.blocking_members.map(({ name, state, blocks, help }) => notice(`${name} ${state}, and blocks ${blocks.join(", ")}; ${help}`, "warning")),
+    ];
+    if (status.documents_missing > 0) parts.push(notice(`This host still waits for ${counted(status.documents_missing, "document")}.`));
+    if (parts.map((part) => part.textContent).join("") === content.textContent) return;
+    const scrolled = content.querySelector(".members")?.parentElement?.scrollLeft ?? 0;
+    replace(content, ...parts);
+    content.querySelector(".members")?.parentElement?.scrollTo(scrolled, 0);
+  }
+  return { title: "Cluster", isLive: true, load };
+}

@@ -1,0 +1,214 @@
+// Uses the console in Chromium. With `SCREENSHOTS=FOLDER`, the tests also save pictures in a wide and a narrow window.
+
+import assert from "node:assert/strict";
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { mkdirSync, writeFileSync } from "node:fs";
+import { createServer, request } from "node:http";
+import { join } from "node:path";
+import { after, describe, test } from "node:test";
+import { chromium } from "playwright-core";
+import { updateOf } from "./edits.mjs";
+import { NAME, PATIENCE_MS, becomes, eventually, fileWith, newFolder, sign, startCluster, startHost, startSigned } from "./hosts.mjs";
+
+const { CHROMIUM, CRDT_HOST, SCREENSHOTS } = process.env;
+const MARKUP = "<img src=x onerror=alert(1)>";
+const args = ["--disable-gpu", "--disable-background-networking", "--disable-component-update"];
+const browser = await chromium.launch({ executablePath: CHROMIUM, args });
+after(() => browser.close());
+
+async function visit(t, address, fragment = "") {
+  const page = await browser.newPage({ locale: "en-GB", timezoneId: "UTC" });
+  const errors = [];
+  page.setDefaultTimeout(PATIENCE_MS);
+  page.on("pageerror", (error) => errors.push(error.message));
+  t.after(async () => {
+    await page.close();
+    assert.deepEqual(errors, []);
+  });
+  await page.goto(`http://${address}/console${fragment}`);
+  return page;
+}
+
+const open = (page, view, parameters) => page.evaluate((hash) => (location.hash = hash), `#${view}?${new URLSearchParams(parameters)}`);
+const texts = (page, selector) => page.locator(selector).allTextContents();
+const names = (page) => texts(page, "td a");
+const press = (page, text) => page.getByText(text).press("Enter");
+const putAll = (host, entries) => host.must("POST", "/batch", { body: JSON.stringify(entries.map(([name, body]) => ({ method: "PUT", name, body }))) });
+
+/** Waits for visible texts, and checks that no markup has become an element. */
+async function shows(page, ...parts) {
+  await eventually(async () => {
+    const text = await page.innerText("main");
+    parts.forEach((part) => assert.ok(text.includes(part), `${part} is not in: ${text.slice(0, 1000)}`));
+  });
+  assert.equal(await page.locator("img").count(), 0);
+}
+
+async function submit(page, label, text, key = "Enter") {
+  await page.getByLabel(label).fill(text);
+  await page.keyboard.press(key);
+}
+
+async function fitsWindows(page, name) {
+  for (const [width, colorScheme] of [[360, "dark"], [900, "light"]]) {
+    await page.setViewportSize({ width, height: 520 });
+    assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), width);
+    if (SCREENSHOTS) {
+      await page.emulateMedia({ colorScheme });
+      await page.screenshot({ path: join(SCREENSHOTS, `${name}-${width}.png`) });
+    }
+  }
+}
+
+/** Serves a host only below `/data/`. */
+async function startProxy(t, host) {
+  const proxy = createServer((incoming, outgoing) => {
+    const { url, method, headers } = incoming;
+    if (!url.startsWith("/data/")) return outgoing.writeHead(404).end();
+    const passed = request(`http://${host.address}${url.slice("/data".length)}`, { method, headers, agent: false });
+    passed.on("response", (answer) => answer.pipe(outgoing.writeHead(answer.statusCode, answer.headers)));
+    incoming.pipe(passed).on("error", () => outgoing.destroy());
+  });
+  await once(proxy.listen(0, "127.0.0.1"), "listening");
+  t.after(() => proxy.close());
+  return `127.0.0.1:${proxy.address().port}/data`;
+}
+
+describe("the console", { concurrency: 3 }, () => {
+  test("is named in the log, and yields to a file of --pages", async (t) => {
+    const pages = newFolder();
+    const host = spawn(CRDT_HOST, ["--data", newFolder(), "--http", "127.0.0.1:0", "--listen", "127.0.0.1:0", "--pages", pages], { env: {} });
+    t.after(() => host.kill("SIGKILL"));
+    const output = { stdout: "", stderr: "" };
+    Object.keys(output).forEach((name) => host[name].on("data", (text) => (output[name] += text)));
+    const url = await eventually(() => output.stderr.match(/http:\S+\/console\//)[0]);
+    assert.match((await fetch(url)).headers.get("content-security-policy"), /^default-src 'self';.* frame-ancestors 'none'/);
+    assert.match(output.stdout, /^\S+ serves \S+ and links on \S+\n$/);
+    mkdirSync(join(pages, "console"));
+    writeFileSync(join(pages, "console/index.html"), "own");
+    assert.equal(await (await fetch(url)).text(), "own");
+  });
+
+  test("keeps markup, odd names and large integers as they are", async (t) => {
+    const host = await startHost(t);
+    const page = await visit(t, host.address);
+    await shows(page, "no documents");
+    const odd = ["%2E%2E", "...", "/a//b/", "100%", MARKUP, "a?b=c#d &+ä%2F", "w".repeat(200)];
+    await putAll(host, odd.map((name) => [name, { [MARKUP]: `in ${name}` }]));
+    await submit(page, "Name begins with", "");
+    await becomes(() => names(page), odd);
+    await fitsWindows(page, "list");
+    for (const name of odd) {
+      await page.getByRole("link", { name, exact: true }).press("Enter");
+      await shows(page, `${MARKUP}: "in ${name}"`, "No conflicts");
+      assert.deepEqual(await texts(page, "h1"), [name]);
+      await page.goBack();
+    }
+    await open(page, "document", { name: ".." });
+    await shows(page, "does not exist");
+    for (const [name, id] of [["n/1", "9007199254740993"], ["n/2", "9007199254740992"], ["n/3", "9007199254740993"]]) {
+      await host.must("PUT", `/documents/${name}`, { body: `{"id": ${id}, "<img>": "<img>"}` });
+    }
+    await open(page, "query");
+    await submit(page, "Query as JSON", `{"${MARKUP}": 1}`, "Control+Enter");
+    await page.getByRole("alert").getByText(MARKUP).waitFor();
+    await submit(page, "Query as JSON", '{"selector": {"id": 9007199254740993}, "limit": 1, "count": true}', "Control+Enter");
+    await shows(page, "n/1", "2 in all", "id: 9007199254740993", '<img>: "<img>"');
+    await fitsWindows(page, "query");
+    await press(page, "Next page");
+    await becomes(() => names(page), ["n/3"]);
+    await page.reload();
+    await press(page, "n/3");
+    await shows(page, "No deadline", "id: 9007199254740993");
+    await host.must("POST", "/documents/n/3", { body: JSON.stringify([1, -1].map((amount) => ({ op: "add", at: "/id", amount }))) });
+    await becomes(() => texts(page, ".tree .badge"), ["counter"]);
+  });
+
+  test("shows only the data of its token, behind a proxy and through a restart", async (t) => {
+    const host = await startSigned(t);
+    const orders = Array.from({ length: 60 }, (_, index) => `orders/${100 + index}`);
+    await putAll(host, [...orders, "wages"].map((name) => [name, "first"]));
+    const page = await visit(t, await startProxy(t, host));
+    const token = sign("ann", "orders/=read");
+    await submit(page, "Token", "wrong");
+    await shows(page, "refused the token");
+    await fitsWindows(page, "sign-in");
+    await submit(page, "Token", token);
+    await becomes(() => names(page), orders.slice(0, 50));
+    await press(page, "Next page");
+    await becomes(() => names(page), orders.slice(50));
+    await page.reload();
+    await submit(page, "Token", token);
+    await becomes(() => names(page), orders.slice(50));
+    await submit(page, "Name begins with", "orders/11");
+    await becomes(() => names(page), orders.slice(10, 20));
+    await press(page, "Cluster");
+    await shows(page, "the right operator");
+    await open(page, "document", { name: "wages" });
+    await shows(page, "you may not read it");
+    await open(page, "document", { name: "orders/100" });
+    await shows(page, '"first"');
+    await host.stop();
+    await shows(page, "does not answer", '"first"');
+    await host.start();
+    await putAll(host, [["orders/100", "second"]]);
+    await shows(page, "live", '"second"');
+    await host.must("DELETE", "/documents/orders/100");
+    await shows(page, "does not exist");
+    assert.deepEqual(await page.evaluate(() => [localStorage.length, sessionStorage.length, document.cookie]), [0, 0, ""]);
+    await press(page, "Sign out");
+    await shows(page, "Sign in");
+  });
+
+  test("shows members, kinds, deadlines and conflicts, and leads to the holder of a name", async (t) => {
+    const placed = (_, [oslo, lima]) => ({ placement: fileWith(`am/ = lima\nhost oslo http://${oslo}\nhost lima http://${lima}\n`) });
+    const [oslo, lima] = await startCluster(t, ["oslo", "lima"], placed);
+    const path = "/documents/events/jazz-night";
+    const body = JSON.stringify({ title: "Jazz night", hall: "Studio", notes: "Doors open at seven.", seats: { balcony: 40, stalls: 120 }, views: 1284 });
+    const more = { "crdt-kinds": '{"/notes": "text", "/seats/*": "stock", "/views": "counter"}' };
+    const page = await visit(t, oslo.address, "#cluster");
+    await becomes(async () => (await texts(page, "td")).slice(0, 5), ["lima", "linked", "0 s", "0", lima.address]);
+    await eventually(() => oslo.must("PUT", `${path}?copies=1&expires=86400`, { body, more }));
+    await oslo.cut();
+    await oslo.must("PUT", `${path}?at=/hall`, { body: '"Garden stage"' });
+    await lima.must("PUT", `${path}?at=/hall`, { body: '"Main hall"' });
+    await shows(page, "lima has no link");
+    await fitsWindows(page, "cluster");
+    await open(page, "document", { name: "events/jazz-night" });
+    const deadline = new Date(1000 * (await oslo.ask("GET", path)).headers.get("crdt-expires"));
+    await shows(page, "No conflicts", `${deadline.toISOString().slice(11, 19)} UTC`);
+    const marked = ['notes: "Doors open at seven."text', "balcony: 40stock", "stalls: 120stock", "views: 1284counter"];
+    assert.deepEqual(await texts(page, ".tree :has(> .badge)"), marked);
+    await oslo.heal();
+    await becomes(() => texts(page, "td"), ["/hall", "overwritten", '"Garden stage"']);
+    await shows(page, 'hall: "Main hall"');
+    await fitsWindows(page, "document");
+
+    await putAll(lima, [["am/1", "south"]]);
+    for (const [view, parameters] of [["documents", { prefix: "am/" }], ["query", { q: '{"prefix": "am/"}' }], ["document", { name: "am/1" }]]) {
+      const fragment = await open(page, view, parameters);
+      await becomes(() => page.getAttribute(".notice a", "href"), `http://${lima.address}/console/${fragment}`);
+    }
+    await press(page, "Open the console");
+    await shows(page, '"south"');
+  });
+
+  test("shows 5 MB in portions, keeps the reader's place, and names a Yjs document", async (t) => {
+    const host = await startHost(t);
+    const body = JSON.stringify(Array(250).fill("x".repeat(2000)));
+    for (let part = 0; part < 10; part++) {
+      await host.must("PUT", `/documents/large?at=/part${part}`, { body });
+    }
+    const page = await visit(t, host.address, "#document?name=large");
+    await press(page, "part3:");
+    await press(page, "Show more of 250 items");
+    await host.must("PUT", "/documents/large?at=/part3/150", { body: '"changed"' });
+    await shows(page, '150: "changed"');
+    assert.equal(await page.locator(".string").count(), 200);
+    assert.deepEqual(await texts(page, ":focus"), ["Show more of 250 items"]);
+    await host.post(updateOf("north"));
+    await open(page, "document", { name: NAME });
+    await shows(page, "This is a Yjs document");
+  });
+});
