@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
+use crdt_core::json::step_index;
 use serde_json::json;
 
 use super::bookmark::Bookmark;
@@ -46,7 +47,7 @@ struct Sum {
 impl Answer {
     /// Returns the answer without a match.
     pub(crate) fn empty(query: &Query) -> Result<Self, QueryError> {
-        Matches::new(query).into_answer(|_| Ok(String::new()))
+        Matches::new(query).into_answer(&[], |_| Ok(String::new()))
     }
 }
 
@@ -85,6 +86,7 @@ impl<'a> Matches<'a> {
     /// Writes the answer. `load` returns the JSON of a document.
     pub(super) fn into_answer(
         self,
+        other_parts: &[String],
         mut load: impl FnMut(&str) -> Result<String, QueryError>,
     ) -> Result<Answer, QueryError> {
         let Self { query, mut has_more, .. } = self;
@@ -112,7 +114,10 @@ impl<'a> Matches<'a> {
         }
         if let Some(fields) = &query.sums {
             let sums = self.sums.iter().map(|sum| sum.json()).collect::<Result<Vec<_>, _>>()?;
-            json += &format!(r#","sum":{}"#, object(fields.keys().zip(sums)));
+            json += &format!(r#","sum":{}"#, object(fields.keys().cloned().zip(sums)));
+        }
+        if query.is_part {
+            json += &format!(r#","parts":{}"#, json!(other_parts));
         }
         json.push('}');
         Ok(Answer { json, expires: self.expires, duration: Duration::ZERO })
@@ -141,25 +146,56 @@ impl Sum {
     }
 }
 
-/// Returns an object with these fields of a value, each at its path. As in Mango, the index of an item becomes a key.
+/// Returns these fields of a value, each at its path.
 fn project(json: &str, fields: &[Field]) -> String {
-    let found = fields.iter().filter_map(|field| match field {
-        Field::Path(steps) => Some((&steps[..], field.find(json)?)),
+    let paths = fields.iter().filter_map(|field| match field {
+        Field::Path(steps) => Some(&steps[..]),
         Field::Name => None,
     });
-    nest(&found.collect::<Vec<_>>())
+    pick(json, &paths.collect::<Vec<_>>()).unwrap_or_else(|| "{}".to_owned())
 }
 
-fn nest(values: &[(&[String], &str)]) -> String {
-    let mut by_key = BTreeMap::<_, Vec<_>>::new();
-    for (steps, json) in values {
-        let Some((key, rest)) = steps.split_first() else { return (*json).to_owned() };
-        by_key.entry(key).or_default().push((rest, *json));
+/// Returns `None` if the value has none of the paths.
+fn pick(json: &str, paths: &[&[String]]) -> Option<String> {
+    if paths.is_empty() {
+        return None;
     }
-    object(by_key.into_iter().map(|(key, values)| (key, nest(&values))))
+    if paths.iter().any(|path| path.is_empty()) {
+        return Some(json.to_owned());
+    }
+    let below =
+        |key: &str| paths.iter().filter(|path| path[0] == key).map(|path| &path[1..]).collect::<Vec<_>>();
+    let found: BTreeMap<String, String> = match json.as_bytes().first()? {
+        b'{' => {
+            let entries = key::entries(json)?.into_iter();
+            entries
+                .filter_map(|(key, json)| pick(json, &below(&key)).map(|json| (key.into_owned(), json)))
+                .collect()
+        }
+        b'[' => {
+            // A step that is no index applies to each item.
+            let shared: Vec<_> =
+                paths.iter().copied().filter(|path| step_index(&path[0]).is_none()).collect();
+            let items = key::items(json)?.into_iter().enumerate();
+            let items = items.map(|(at, json)| pick(json, &[&below(&at.to_string())[..], &shared].concat()));
+            if !shared.is_empty() {
+                return list(&items.collect::<Vec<_>>());
+            }
+            // As in Mango, the index of an item becomes a key.
+            items.enumerate().filter_map(|(at, json)| json.map(|json| (at.to_string(), json))).collect()
+        }
+        _ => return None,
+    };
+    (!found.is_empty()).then(|| object(found.into_iter()))
 }
 
-fn object<'a>(entries: impl Iterator<Item = (&'a String, String)>) -> String {
+/// An item without the fields becomes `{}`, so that the others keep their indexes.
+fn list(items: &[Option<String>]) -> Option<String> {
+    let texts: Vec<_> = items.iter().map(|item| item.as_deref().unwrap_or("{}")).collect();
+    (items.is_empty() || items.iter().any(Option::is_some)).then(|| format!("[{}]", texts.join(",")))
+}
+
+fn object(entries: impl Iterator<Item = (String, String)>) -> String {
     let entries: Vec<_> = entries.map(|(key, json)| format!("{}:{json}", json!(key))).collect();
     format!("{{{}}}", entries.join(","))
 }

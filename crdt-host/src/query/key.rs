@@ -13,7 +13,7 @@ use serde_json::value::RawValue;
 
 /// The first byte of a key.
 pub(super) const MISSING: u8 = 1;
-const NULL: u8 = 2;
+pub(super) const NULL: u8 = 2;
 const BOOLEAN: u8 = 3;
 const NUMBER: u8 = 4;
 pub(super) const STRING: u8 = 5;
@@ -63,6 +63,7 @@ impl Field {
                 Some(step) if step.ends_with('\\') => {
                     step.replace_range(step.len() - 1.., &format!(".{part}"))
                 }
+                _ if part.starts_with("\\$") => steps.push(part[1..].to_owned()),
                 _ => steps.push(part.to_owned()),
             }
         }
@@ -116,7 +117,7 @@ pub(super) fn of_json(json: &str) -> Vec<u8> {
         Some(b'n') => vec![NULL],
         Some(b'f') => vec![BOOLEAN, 0],
         Some(b't') => vec![BOOLEAN, 1],
-        Some(b'"') => serde_json::from_str(json).map_or_else(|_| vec![OTHER], |Text(text)| of_string(&text)),
+        Some(b'"') => text(json).map_or_else(|| vec![OTHER], |text| of_string(&text)),
         _ => json.parse().map_or_else(|_| vec![OTHER], |double| of_number(double, integer(json))),
     }
 }
@@ -136,6 +137,11 @@ fn of_number(double: f64, integer: Option<i128>) -> Vec<u8> {
 
 fn of_string(text: &str) -> Vec<u8> {
     [&[STRING], text.replace('\0', "\0\u{1}").as_bytes(), &STRING_END].concat()
+}
+
+/// Returns the content of a string.
+pub(super) fn text(json: &str) -> Option<Cow<'_, str>> {
+    serde_json::from_str(json).ok().map(|Text(text)| text)
 }
 
 /// Returns the items of a list as JSON text.

@@ -7,12 +7,14 @@ use std::collections::BTreeMap;
 
 use ring::digest::{SHA256, digest};
 
-use super::key::{Column, Field};
+use super::key::{Column, Field, OTHER};
 use super::selector::Test;
 use super::syntax::Query;
 
 /// An index has only this many bytes of the keys of a row, so that long strings do not multiply the size of the file.
 const INDEXED_BYTES: usize = 256;
+/// An index has at most this many fields with `$in`, because each one at least doubles the ranges.
+const IN_FIELDS: usize = 4;
 
 /// The SQL of an index. Text of users is in hexadecimal literals, because SQLite finds no index for a parameter.
 #[derive(Clone, Debug)]
@@ -93,13 +95,20 @@ pub(super) fn indexed(keys: &[u8], head_bytes: usize) -> &[u8] {
 fn equal_fields(required: &[(&Field, &Test)]) -> (Vec<Column>, Vec<Vec<u8>>) {
     let mut fields = BTreeMap::new();
     let mut has_several = false;
+    let mut in_fields = 0;
     for (field, test) in required {
-        if let Test::In(keys) = test
-            && !(has_several && keys.len() > 1)
-        {
-            has_several |= keys.len() > 1;
-            fields.insert(*field, keys);
-        }
+        let keys = match test {
+            Test::Equal(key) => vec![key.as_slice()],
+            Test::In(keys) if keys.is_empty() => Vec::new(),
+            Test::In(keys) if in_fields < IN_FIELDS && (!has_several || keys.len() == 1) => {
+                has_several |= keys.len() > 1;
+                in_fields += 1;
+                // All lists have one key, and each can have a matching item.
+                keys.iter().map(Vec::as_slice).chain([&[OTHER][..]]).collect()
+            }
+            _ => continue,
+        };
+        fields.insert(*field, keys);
     }
     let mut heads = vec![Vec::new()];
     for keys in fields.values() {

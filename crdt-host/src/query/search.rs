@@ -28,6 +28,8 @@ pub(super) enum Found {
 pub(super) struct Search<'a> {
     connection: &'a Connection,
     query: &'a Query,
+    /// The prefixes that the query leaves out. They are sorted, and none includes another.
+    other_parts: &'a [String],
     host: &'a Host,
     user: &'a User,
     begun: Instant,
@@ -42,8 +44,14 @@ struct Pass<'a> {
 }
 
 impl<'a> Search<'a> {
-    pub(super) fn new(connection: &'a Connection, query: &'a Query, host: &'a Host, user: &'a User) -> Self {
-        Self { connection, query, host, user, begun: Instant::now(), after: Vec::new() }
+    pub(super) fn new(
+        connection: &'a Connection,
+        query: &'a Query,
+        other_parts: &'a [String],
+        host: &'a Host,
+        user: &'a User,
+    ) -> Self {
+        Self { connection, query, other_parts, host, user, begun: Instant::now(), after: Vec::new() }
     }
 
     /// Returns the answer. A scan asks for its index after this many rows, or at the limit of time. `note_use` gets the
@@ -70,7 +78,7 @@ impl<'a> Search<'a> {
             },
             (None, _) => self.in_names(usize::MAX)?,
         };
-        let answer = matches.ok_or(QueryError::TooSlow)?.into_answer(|name| {
+        let answer = matches.ok_or(QueryError::TooSlow)?.into_answer(self.other_parts, |name| {
             self.check_time()?;
             let json = load(&mut by_name, name)?;
             json.ok_or_else(|| QueryError::Damaged("an index has a name without a row".to_owned()))
@@ -148,6 +156,9 @@ impl<'a> Search<'a> {
             let Some(left) = rows_left.checked_sub(1) else { return Ok(false) };
             *rows_left = left;
             let document = copy::document(row)?;
+            if self.is_left_out(document.name) {
+                continue;
+            }
             // An expired document stays in the copy until all members have agreed on its deletion.
             let name = document.name;
             if user.right(name) < Right::Read || !query.selector.matches(document) || !host.contains(name) {
@@ -172,6 +183,11 @@ impl<'a> Search<'a> {
             }
         }
         Ok(true)
+    }
+
+    fn is_left_out(&self, name: &str) -> bool {
+        let before = self.other_parts.partition_point(|part| part.as_str() <= name);
+        self.other_parts[..before].last().is_some_and(|part| name.starts_with(part))
     }
 
     fn check_time(&self) -> Result<(), QueryError> {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::key::{self, Document, Field, MISSING, OTHER, STRING, STRING_END};
+use super::key::{self, Document, Field, MISSING, NULL, OTHER, STRING, STRING_END};
 
 /// The largest number of tests in a selector.
 const MAX_CONDITIONS: usize = 64;
@@ -19,11 +19,18 @@ pub(super) enum Selector {
 /// A condition for the key of a field.
 #[derive(Debug)]
 pub(super) enum Test {
+    Equal(Vec<u8>),
+    /// The field, or one of its items, has one of these keys.
     In(BTreeSet<Vec<u8>>),
+    NotIn(BTreeSet<Vec<u8>>),
     Not(Vec<u8>),
     Between(Edge, Edge),
     /// The field is a list with all these items.
     All(BTreeSet<Vec<u8>>),
+    /// The field is a list, and one item meets all these conditions.
+    AnyItem(Vec<Selector>),
+    /// The field is a string with this text, after [`fold_case`].
+    Contains(String),
 }
 
 /// A place between keys: before or after all keys that begin with these bytes.
@@ -35,7 +42,7 @@ pub(super) enum Edge {
 
 impl Selector {
     pub(super) fn parse(json: &str) -> Result<Self, String> {
-        Parser { conditions: 0 }.selector(json, 0).map(Self::And)
+        Parser { conditions: 0, is_in_item: false }.selector(json, 0).map(Self::And)
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -75,16 +82,23 @@ impl Test {
             |edge: fn(_) -> _, key: Vec<u8>| Self::Between(edge(key.clone()), Edge::After(vec![key[0]]));
         let to = |edge: fn(_) -> _, key: Vec<u8>| Self::Between(Edge::Before(vec![key[0]]), edge(key));
         match (operator, operand) {
-            ("$eq", _) => Ok(Self::In([plain(operand)?].into())),
+            ("$eq", _) => Ok(Self::Equal(plain(operand)?)),
             ("$ne", _) => Ok(Self::Not(plain(operand)?)),
+            // As in Mango, each other value is greater than null.
+            ("$gt", "null") => Ok(Self::Between(Edge::After(vec![NULL]), Edge::After(vec![OTHER]))),
+            ("$gte", "null") => Self::parse("$exists", "true"),
             ("$gt", _) => Ok(from(Edge::After, plain(operand)?)),
             ("$gte", _) => Ok(from(Edge::Before, plain(operand)?)),
             ("$lt", _) => Ok(to(Edge::Before, plain(operand)?)),
             ("$lte", _) => Ok(to(Edge::After, plain(operand)?)),
             ("$in", _) => list().map(Self::In),
+            ("$nin", _) => list().map(Self::NotIn),
+            ("$contains", _) => {
+                Ok(Self::Contains(fold_case(&key::text(operand).ok_or_else(|| wrong("a string"))?)))
+            }
             ("$all", _) => list().map(Self::All),
             ("$exists", "true") => Ok(Self::Between(Edge::After(vec![MISSING]), Edge::After(vec![OTHER]))),
-            ("$exists", "false") => Ok(Self::In([vec![MISSING]].into())),
+            ("$exists", "false") => Ok(Self::Equal(vec![MISSING])),
             ("$exists", _) => Err(wrong("true or false")),
             ("$beginsWith", _) => {
                 let key = key::of_json(operand);
@@ -93,15 +107,24 @@ impl Test {
                 Ok(Self::Between(Edge::Before(start.to_vec()), Edge::After(start.to_vec())))
             }
             _ => Err(format!(
-                "unknown operator `{operator:.40}`; a field takes $eq, $ne, $gt, $gte, $lt, $lte, $in, $all, \
-                 $beginsWith and $exists, and an inner field is written as `a.b`"
+                "unknown operator `{operator:.40}`; a field takes $eq, $ne, $gt, $gte, $lt, $lte, $in, $nin, \
+                 $all, $elemMatch, $beginsWith, $contains and $exists, and an inner field is written as `a.b`"
             )),
         }
     }
 
     fn holds(&self, field: &Field, document: Document<'_>) -> bool {
+        let items = || field.find(document.json).and_then(key::items).unwrap_or_default().into_iter();
+        // A missing field gives `None`.
+        let is_in = |keys: &BTreeSet<Vec<u8>>| match field.key(document).as_slice() {
+            [MISSING] => None,
+            [OTHER] => Some(items().any(|item| keys.contains(&key::of_json(item)))),
+            key => Some(keys.contains(key)),
+        };
         match self {
-            Self::In(keys) => keys.contains(&field.key(document)),
+            Self::Equal(key) => field.key(document) == *key,
+            Self::In(keys) => is_in(keys) == Some(true),
+            Self::NotIn(keys) => is_in(keys) == Some(false),
             Self::Not(other) => {
                 let key = field.key(document);
                 key != *other && key != [MISSING]
@@ -110,12 +133,24 @@ impl Test {
                 let key = field.key(document);
                 low.precedes(&key) && !high.precedes(&key)
             }
-            Self::All(wanted) => {
-                let items = field.find(document.json).and_then(key::items).unwrap_or_default();
-                !wanted.is_empty() && wanted.is_subset(&items.into_iter().map(key::of_json).collect())
+            Self::All(wanted) => !wanted.is_empty() && wanted.is_subset(&items().map(key::of_json).collect()),
+            Self::AnyItem(all) => {
+                items().any(|json| all.iter().all(|selector| selector.matches(Document { json, ..document })))
+            }
+            Self::Contains(part) => {
+                let text = match field {
+                    Field::Name => Some(document.name.into()),
+                    Field::Path(_) => field.find(document.json).and_then(key::text),
+                };
+                text.is_some_and(|text| fold_case(&text).contains(part))
             }
         }
     }
+}
+
+/// Gives all cases of a text one form. Lower case alone has two sigmas, and upper case alone has both `ẞ` and `SS`.
+fn fold_case(text: &str) -> String {
+    text.to_lowercase().to_uppercase()
 }
 
 impl Edge {
@@ -148,6 +183,8 @@ impl Edge {
 
 struct Parser {
     conditions: usize,
+    /// Whether the parser is within `$elemMatch`.
+    is_in_item: bool,
 }
 
 impl Parser {
@@ -159,13 +196,20 @@ impl Parser {
             match &*name {
                 "$and" => all.push(Selector::And(self.list(&name, value, depth)?)),
                 "$or" => all.push(Selector::Or(self.list(&name, value, depth)?)),
+                _ if name.starts_with('$') && self.is_in_item => {
+                    all.push(Selector::Field(Field::Path(Vec::new()), self.test(&name, value, depth)?));
+                }
+                "_id" if self.is_in_item => all.extend(self.field("/_id", value, depth)?),
                 _ if name.starts_with('$') => {
                     return Err(format!(
                         "unknown operator `{name:.40}`; a selector has fields, $and and $or"
                     ));
                 }
-                _ => all.extend(self.field(&name, value)?),
+                _ => all.extend(self.field(&name, value, depth)?),
             }
+        }
+        if self.is_in_item && all.is_empty() {
+            self.count()?;
         }
         Ok(all)
     }
@@ -175,21 +219,39 @@ impl Parser {
         if depth == MAX_DEPTH {
             return Err(format!("`$and` and `$or` have up to {MAX_DEPTH} levels"));
         }
+        // The search checks its time only between documents, so the work for each item needs a limit.
+        if self.is_in_item {
+            self.count()?;
+        }
         items.into_iter().map(|item| self.selector(item, depth + 1).map(Selector::And)).collect()
     }
 
-    fn field(&mut self, name: &str, json: &str) -> Result<Vec<Selector>, String> {
+    fn field(&mut self, name: &str, json: &str, depth: usize) -> Result<Vec<Selector>, String> {
         let field = Field::parse(name)?;
         let tests = key::entries(json).filter(|tests| !tests.is_empty());
         let tests = tests.unwrap_or_else(|| vec![("$eq".into(), json)]);
         let mut all = Vec::new();
         for (operator, operand) in tests {
-            self.count()?;
-            let test =
-                Test::parse(&operator, operand).map_err(|error| format!("field `{name:.40}`: {error}"))?;
+            let test = self
+                .test(&operator, operand, depth)
+                .map_err(|error| format!("field `{name:.40}`: {error}"))?;
             all.push(Selector::Field(field.clone(), test));
         }
         Ok(all)
+    }
+
+    fn test(&mut self, operator: &str, operand: &str, depth: usize) -> Result<Test, String> {
+        self.count()?;
+        if operator != "$elemMatch" {
+            return Test::parse(operator, operand);
+        }
+        if !operand.starts_with('{') {
+            return Err(r#"`$elemMatch` needs an object, such as {"id": 7} or {"$gt": 1}"#.to_owned());
+        }
+        let outer = std::mem::replace(&mut self.is_in_item, true);
+        let all = self.selector(operand, depth);
+        self.is_in_item = outer;
+        all.map(Test::AnyItem)
     }
 
     fn count(&mut self) -> Result<(), String> {

@@ -71,23 +71,34 @@ impl Queries {
         self.changes.subscribe()
     }
 
-    /// Returns an answer that has all changes that are in the store now.
-    pub(crate) async fn ask(&self, query: &Arc<Query>, asker: &Asker) -> Result<Answer, QueryError> {
+    /// Returns an answer that has all changes that are in the store now. It leaves out the prefixes `other_parts`,
+    /// which must be sorted and must not include each other.
+    pub(crate) async fn ask(
+        &self,
+        query: &Arc<Query>,
+        other_parts: &[String],
+        asker: &Asker,
+    ) -> Result<Answer, QueryError> {
         self.readers.register(query);
-        match self.attempt(query, asker).await {
+        match self.attempt(query, other_parts, asker).await {
             // The writer replaces the file first.
-            Err(QueryError::Damaged(_)) => self.attempt(query, asker).await,
+            Err(QueryError::Damaged(_)) => self.attempt(query, other_parts, asker).await,
             result => result,
         }
     }
 
-    async fn attempt(&self, query: &Arc<Query>, asker: &Asker) -> Result<Answer, QueryError> {
+    async fn attempt(
+        &self,
+        query: &Arc<Query>,
+        other_parts: &[String],
+        asker: &Asker,
+    ) -> Result<Answer, QueryError> {
         self.order(Job::Follow, "the host still fills its copy for queries").await?;
         let priorities: &[_] =
             if asker.is_limited { &[Priority::Limited] } else { &[Priority::Normal, Priority::Urgent] };
         let (mut priorities, mut is_first) = (priorities.iter(), true);
         loop {
-            match self.search(query, asker, is_first).await? {
+            match self.search(query, other_parts, asker, is_first).await? {
                 Found::Answer(answer) => return Ok(answer),
                 Found::Needs(index) => {
                     let priority = *priorities.next().ok_or(QueryError::TooSlow)?;
@@ -99,7 +110,13 @@ impl Queries {
         }
     }
 
-    async fn search(&self, query: &Arc<Query>, asker: &Asker, is_first: bool) -> Result<Found, QueryError> {
+    async fn search(
+        &self,
+        query: &Arc<Query>,
+        other_parts: &[String],
+        asker: &Asker,
+        is_first: bool,
+    ) -> Result<Found, QueryError> {
         let turn = timeout(PATIENCE, self.readers.turn(&asker.user.name)).await;
         let turn = turn.map_err(|_| QueryError::later("other queries keep this host busy"))??;
         // Earlier queries of the user can have ended meanwhile.
@@ -108,11 +125,12 @@ impl Queries {
         }
         let (query, asker, host, readers) =
             (query.clone(), asker.clone(), self.host.clone(), self.readers.clone());
+        let other_parts = other_parts.to_vec();
         // This work counts also if the client has left.
         blocking(move || {
             let begun = Instant::now();
             let found = turn.read(|connection| {
-                let search = Search::new(connection, &query, &host, &asker.user);
+                let search = Search::new(connection, &query, &other_parts, &host, &asker.user);
                 let rows = if is_first { FEW_ROWS } else { usize::MAX };
                 search.run(rows, |index| _ = lock(&readers.uses).insert(index.to_owned(), begun))
             });

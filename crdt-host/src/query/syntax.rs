@@ -21,6 +21,8 @@ const MAX_TOKENS: usize = 32;
 #[derive(Debug)]
 pub(crate) struct Query {
     pub(crate) prefix: String,
+    /// Whether the query leaves out the longer lines of the placement.
+    pub(crate) is_part: bool,
     /// Session tokens, by the name of their document.
     pub(crate) after: BTreeMap<String, String>,
     pub(super) selector: Selector,
@@ -38,6 +40,7 @@ pub(crate) struct Query {
 #[serde(deny_unknown_fields)]
 struct Body<'a> {
     prefix: Option<String>,
+    part: Option<bool>,
     #[serde(borrow)]
     selector: Option<&'a RawValue>,
     #[serde(borrow)]
@@ -73,6 +76,7 @@ impl Query {
         };
         Ok(Self {
             prefix,
+            is_part: body.part.unwrap_or(false),
             after,
             selector: Selector::parse(body.selector.map_or("{}", RawValue::get))?,
             fields: body.fields.map(|texts| fields(&texts, "entries in `fields`")).transpose()?,

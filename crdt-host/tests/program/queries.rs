@@ -102,6 +102,56 @@ fn an_answer_has_the_chosen_fields_and_exact_sums_of_all_kinds_of_values() {
 }
 
 #[test]
+fn conditions_fields_and_streams_look_into_lists_and_texts() {
+    let dir = Dir::new();
+    let host = Host::start(&dir.0, &[]);
+    let items = json!([{ "_id": "x", "n": 1 }, { "_id": "y", "n": 2, "sizes": [[3, 9]] }]);
+    let a = json!({ "items": items, "tags": ["tea", "green"], "title": "Äpfel (ΟΔΟΣ)", "$ref": 1 });
+    let b = json!({ "items": [], "tags": "tea", "title": null });
+    host.batch("", [put("a", &a), put("b", &b), put("c", &json!({ "title": "Straße" }))]);
+    let item = |test| json!({ "items": { "$elemMatch": test } });
+    let selectors = [
+        (item(json!({ "_id": "y", "n": 2 })), "a"),
+        (item(json!({ "_id": "x", "n": 2 })), ""),
+        (item(json!({ "sizes": { "$elemMatch": { "$elemMatch": { "$gt": 8 } } } })), "a"),
+        (item(json!({ "sizes.0": { "$elemMatch": { "$gt": 3, "$lt": 9 } } })), ""),
+        (json!({ "$and": [item(json!({})), { "_id": "a" }] }), "a"),
+        (json!({ "tags": { "$elemMatch": { "$or": [{ "$eq": 1 }, { "$eq": "tea" }] } } }), "a"),
+        (json!({ "tags": { "$in": ["tea"] } }), "ab"),
+        (json!({ "tags": { "$in": [] } }), ""),
+        (json!({ "tags": { "$nin": ["green"] } }), "b"),
+        (json!({ "tags": "tea" }), "b"),
+        (json!({ "title": { "$gt": null } }), "ac"),
+        (json!({ "title": { "$gte": null } }), "abc"),
+        (json!({ "title": { "$contains": "äPFEL (οδοσ" } }), "a"),
+        (json!({ "title": { "$contains": "apfel" } }), ""),
+        (json!({ "title": { "$contains": "." } }), ""),
+        (json!({ "title": { "$contains": "STRASSE" } }), "c"),
+        (json!({ "_id": { "$contains": "B" } }), "b"),
+        (json!({ "\\$ref": 1 }), "a"),
+    ];
+    for (selector, expected) in selectors {
+        assert_eq!(names(&host.query(&json!({ "selector": selector }))).concat(), expected, "{selector}");
+    }
+    let projections = [
+        ("a", json!(["items.n", "tags.none"]), json!([{ "n": 1 }, { "n": 2 }])),
+        ("a", json!(["items.sizes"]), json!([{}, { "sizes": [[3, 9]] }])),
+        ("a", json!(["items.1.n"]), json!({ "1": { "n": 2 } })),
+        ("a", json!(["items.n", "items.0._id"]), json!([{ "_id": "x", "n": 1 }, { "n": 2 }])),
+        ("b", json!(["items.n"]), json!([])),
+    ];
+    for (name, fields, items) in projections {
+        let answer = host.query(&json!({ "prefix": name, "fields": fields }));
+        assert_eq!(answer["docs"][0]["value"], json!({ "items": items }), "{fields}");
+    }
+    let selector = item(json!({ "_id": { "$contains": "X" } }));
+    let mut events = host.follow_query("", &json!({ "selector": selector }));
+    assert_eq!(events.next().unwrap(), ["a"]);
+    host.change("PATCH /documents/b", r#"{"items": [{"_id": "box"}]}"#);
+    assert_eq!(events.next().unwrap(), ["a", "b"]);
+}
+
+#[test]
 fn an_invalid_query_gets_its_reason_and_makes_no_copy() {
     let dir = Dir::new();
     let host = Host::start(&dir.0, &[]);
@@ -128,6 +178,12 @@ fn an_invalid_query_gets_its_reason_and_makes_no_copy() {
         (r#"{"after": {"a": "x"}}"#, "crdt-session"),
         (&json!({ "after": tokens }).to_string(), "up to 32"),
         (&json!({ "prefix": "x".repeat(16 << 10) }).to_string(), "16384"),
+        (r#"{"selector": {"a": {"$contains": 0}}}"#, "a string"),
+        (r#"{"selector": {"a": {"$elemMatch": "x"}}}"#, "an object"),
+        (
+            &json!({ "selector": { "a": { "$elemMatch": { "$and": vec![json!({}); 64] } } } }).to_string(),
+            "64 conditions",
+        ),
         (&deep, "levels"),
         (&many, "64 conditions"),
     ];

@@ -15,6 +15,7 @@ use crdt_sync::WaitError;
 use futures_util::future::try_join_all;
 use futures_util::stream::unfold;
 use serde::Deserialize;
+use serde_json::json;
 use tokio::sync::{broadcast, watch};
 use tokio::time::sleep;
 
@@ -26,7 +27,7 @@ use crate::http::limits::followers::{Kind, NoPlace, Permit};
 use crate::http::limits::memory::Share;
 use crate::http::message::conditions::{Digest, digest};
 use crate::http::message::failure::Failure;
-use crate::http::message::problem::{Problem, json_bytes};
+use crate::http::message::problem::{Problem, json_bytes, json_response};
 use crate::http::message::{body, download, numbers};
 use crate::http::request::overview::wait_below;
 use crate::http::request::placement::{Detour, joining, later};
@@ -123,6 +124,11 @@ struct Asked {
 enum Refusal {
     Failure(Failure),
     Detour(Detour),
+    /// This host holds only some parts of the prefix.
+    Split {
+        held: Vec<String>,
+        others: Vec<String>,
+    },
 }
 
 impl Asked {
@@ -169,7 +175,8 @@ impl Asked {
         let queries = self.queries()?;
         let placement = app.placements.load(Ordering::SeqCst);
         let until = Deadline::from_headers(headers)?;
-        let parts = self.held_parts(until).await?;
+        let (parts, other_parts) = self.parts();
+        self.check_held(&parts, until).await?;
         let host = app.documents.host();
         let has_waited = wait_below(app, &query.prefix, headers, until).await?;
         // The feed has only stored changes. Documents from former holders can still be in memory only.
@@ -183,9 +190,11 @@ impl Asked {
                 app.stored_placement.store(placement, Ordering::SeqCst);
             }
         }
-        try_join_all(states.iter().map(|(name, state)| wait_for_store(app, name, state, until))).await?;
-        let answer = queries.ask(query, asker).await.map_err(problem)?;
-        if !parts.iter().all(|part| host.holds(part)) {
+        let states = states.iter().filter(|(name, _)| !other_parts.iter().any(|part| name.starts_with(part)));
+        try_join_all(states.map(|(name, state)| wait_for_store(app, name, state, until))).await?;
+        let answer = queries.ask(query, &other_parts, asker).await.map_err(problem)?;
+        let (parts_now, others_now) = self.parts();
+        if others_now != other_parts || !parts.iter().chain(&parts_now).all(|part| host.holds(part)) {
             return Err(later("the placement has changed").into());
         }
         Ok(answer)
@@ -210,34 +219,38 @@ impl Asked {
             && self.asker.user.right(name) >= Right::Read
     }
 
-    /// Returns the prefix, and the lines of the placement below it. Checks that this host has all their documents.
-    async fn held_parts(&self, until: Deadline) -> Result<Vec<String>, Refusal> {
+    /// Divides the prefix at the lines of the placement. Returns the parts that the query covers, and the outermost others.
+    fn parts(&self) -> (Vec<String>, Vec<String>) {
         let Self { app, asker, query } = self;
         let mut parts = BTreeSet::from([query.prefix.clone()]);
         if let Some(file) = &app.placement {
             let file = file.read().unwrap_or_else(PoisonError::into_inner);
             let lines = file.placement.rules().map(|(line, _)| line);
             let below = lines.filter(|line| line.starts_with(&query.prefix) && asker.user.reads_below(line));
-            parts.extend(below.map(str::to_owned));
+            parts.extend(below.filter(|line| !line.starts_with("volatile/")).map(str::to_owned));
         }
+        let mut parts = Vec::from_iter(parts);
+        let mut others = if query.is_part { parts.split_off(1) } else { Vec::new() };
+        others.dedup_by(|inner, outer| inner.starts_with(outer.as_str()));
+        (parts, others)
+    }
+
+    /// Checks that this host has all documents of these parts.
+    async fn check_held(&self, parts: &[String], until: Deadline) -> Result<(), Refusal> {
+        let app = &self.app;
         let host = app.documents.host();
-        let (held, others): (Vec<_>, Vec<_>) = parts.into_iter().partition(|part| host.holds(part));
+        let (held, others): (Vec<_>, Vec<_>) = parts.iter().cloned().partition(|part| host.holds(part));
         if !held.is_empty() && !others.is_empty() {
-            let text = format!(
-                "this host holds only a part of the prefix: it has {held:?}, and other hosts have {others:?}; send \
-                 one query for each part, with a prefix that includes no other part"
-            );
-            return Err(invalid(text).into());
+            return Err(Refusal::Split { held, others });
         }
-        let parts = if held.is_empty() { others } else { held };
-        for part in &parts {
+        for part in parts {
             app.route(part, until).await.map_err(Refusal::Detour)?;
             let lack = |silent| later(&format!("this host may lack documents, and {silent}"));
             until_sure(host, part, until.limit(ARRIVAL)).await.map_err(|unmet| unmet.refusal(lack))?;
             let ready = for_arrival(host, part, until.limit(ARRIVAL), || host.may_report_missing()).await;
             ready.map_err(|unmet| unmet.refusal(|_| joining()))?;
         }
-        Ok(parts)
+        Ok(())
     }
 }
 
@@ -246,6 +259,14 @@ impl Refusal {
         match self {
             Self::Failure(failure) => failure.into_response(),
             Self::Detour(detour) => detour.answer(uri, headers),
+            Self::Split { held, others } => {
+                let text = format!(
+                    "this host holds only a part of the prefix: it has {held:?}, and other hosts have {others:?}; \
+                     send one query for each part, with `\"part\": true`"
+                );
+                let parts: BTreeSet<_> = held.iter().chain(&others).collect();
+                json_response(StatusCode::BAD_REQUEST, &json!({ "error": text, "parts": parts }))
+            }
         }
     }
 }

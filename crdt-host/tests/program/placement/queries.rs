@@ -28,6 +28,15 @@ fn a_query_needs_one_host_with_the_whole_prefix_and_shows_the_writes_of_its_sess
     assert_eq!(names(&oslo.query(&json!({ "prefix": "eu/no/", "after": after }))), ["eu/no/1"]);
     paris.change("PUT /documents/eu/no/2", "1");
     assert_eq!(names(&oslo.query_with("crdt-after: all\r\n", &norway)), ["eu/no/1", "eu/no/2"]);
+
+    assert_eq!(oslo.ask("POST /query", "{}").1["parts"], json!(["", "eu/", "eu/fr/", "us/"]));
+    assert_eq!(oslo.query(&json!({ "part": true }))["parts"], json!(["eu/", "us/"]));
+    let (head, _) = paris.exchange("PUT /documents/eu/fr/2", "", "1");
+    let after = json!({ "eu/fr/2": header(&head, "crdt-session") });
+    for host in [&paris, &oslo] {
+        let rest = host.query(&json!({ "prefix": "eu/", "part": true, "count": true, "after": after }));
+        assert_eq!((&rest["count"], &rest["parts"]), (&json!(2), &json!(["eu/fr/"])));
+    }
 }
 
 #[test]

@@ -78,7 +78,7 @@ impl Random {
 
     fn selector(&mut self, depth: usize) -> Value {
         let (field, plain) = (FIELDS[self.below(3)], self.plain());
-        let test = match self.below(if depth < 2 { 15 } else { 11 }) {
+        let test = match self.below(if depth < 2 { 19 } else { 14 }) {
             0 => json!({ "$eq": self.below(2) }),
             1 => json!({ "$ne": plain }),
             2 => json!({ "$gt": plain }),
@@ -90,8 +90,12 @@ impl Random {
             8 => json!({ "$all": [plain] }),
             9 => json!({ "$beginsWith": (["", "x", "x\0"][self.below(3)]) }),
             10 => json!({ "$eq": plain }),
-            11 => return json!({ "$or": [self.selector(depth + 1), self.selector(depth + 1)] }),
-            12 => return json!({ "_id": { "$gte": "p/5" } }),
+            11 => json!({ "$nin": [plain, 1] }),
+            12 => json!({ "$contains": (["", "XA", "É", "\0Y"][self.below(4)]) }),
+            13 => json!({ "$elemMatch": { "$gte": plain, "$ne": 1 } }),
+            14 => json!({ "$elemMatch": self.selector(depth + 1) }),
+            15 => return json!({ "$or": [self.selector(depth + 1), self.selector(depth + 1)] }),
+            16 => return json!({ "_id": { "$gte": "p/5" } }),
             _ => return json!({ "$and": [self.selector(depth + 1), self.selector(depth + 1)] }),
         };
         json!({ field: test })
@@ -131,14 +135,22 @@ fn compare(left: Option<&Value>, right: Option<&Value>) -> Ordering {
 fn passes(value: Option<&Value>, operator: &str, operand: &Value) -> bool {
     let order = (rank(value) == rank(Some(operand))).then(|| compare(value, Some(operand)));
     let operands = || operand.as_array().unwrap().iter();
+    let items = || value.and_then(Value::as_array).into_iter().flatten();
     match operator {
         "$eq" => order.is_some_and(Ordering::is_eq),
         "$ne" => value.is_some() && !passes(value, "$eq", operand),
+        "$gt" if operand.is_null() => value.is_some_and(|value| !value.is_null()),
+        "$gte" if operand.is_null() => value.is_some(),
         "$gt" => order.is_some_and(Ordering::is_gt),
         "$gte" => order.is_some_and(Ordering::is_ge),
         "$lt" => order.is_some_and(Ordering::is_lt),
         "$lte" => order.is_some_and(Ordering::is_le),
-        "$in" => operands().any(|one| passes(value, "$eq", one)),
+        "$in" => items().chain(value).any(|item| operands().any(|one| passes(Some(item), "$eq", one))),
+        "$nin" => value.is_some() && !passes(value, "$in", operand),
+        "$elemMatch" => items().any(|item| is_match(item, operand)),
+        "$contains" => value
+            .and_then(Value::as_str)
+            .is_some_and(|text| text.contains(&operand.as_str().unwrap().to_lowercase())),
         "$exists" => *operand == value.is_some(),
         "$all" => value.and_then(Value::as_array).is_some_and(|items| {
             operands().all(|one| items.iter().any(|item| passes(Some(item), "$eq", one)))
@@ -151,6 +163,7 @@ fn is_match(document: &Value, selector: &Value) -> bool {
     selector.as_object().unwrap().iter().all(|(key, rest)| match &**key {
         "$and" => rest.as_array().unwrap().iter().all(|inner| is_match(document, inner)),
         "$or" => rest.as_array().unwrap().iter().any(|inner| is_match(document, inner)),
+        _ if key.starts_with('$') => passes(Some(document), key, rest),
         _ => (rest.as_object().unwrap().iter())
             .all(|(operator, operand)| passes(field(document, key), operator, operand)),
     })
@@ -205,6 +218,8 @@ fn filters_orders_pages_and_totals_equal_those_of_a_plain_program() {
         host.batch("", changes);
         check(&host, &documents, &json!({ "a": { "$gt": 0, "$lte": 1.5 } }), &[("a", true), ("b", false)]);
         check(&host, &documents, &json!({ "b": { "$beginsWith": "xx" } }), &[("b", true)]);
+        check(&host, &documents, &json!({ "a": { "$in": [1, "x"] }, "b": { "$in": [1] } }), &[]);
+        check(&host, &documents, &json!({ "b": { "$gt": null, "$nin": [0, 1] } }), &[("b", true)]);
         for _ in 0..14 {
             let column =
                 |random: &mut Random| (["a", "b", "in.c", "_id"][random.below(4)], random.below(2) == 0);
