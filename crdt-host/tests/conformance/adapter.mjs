@@ -19,10 +19,15 @@ function revive(_, value) {
   return value;
 }
 
-function edit(document, verb, key, value) {
+function edit(root, verb, path, value) {
+  const steps = [path].flat();
+  const key = steps.pop();
+  const document = steps.reduce((part, step) => part[step], root);
   if (verb === "set") document[key] = value;
   else if (verb === "raise") document[key] = (document[key] ?? 0) + value;
   else if (verb === "push") document[key].push(value);
+  else if (verb === "swap") [document[key], document[value]] = [document[value], document[key]];
+  else if (Array.isArray(document)) document.splice(key, 1);
   else delete document[key];
 }
 

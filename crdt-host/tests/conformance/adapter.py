@@ -22,11 +22,16 @@ def revive(value):
     return value
 
 
-def edit(document, verb, key, value=None):
+def edit(document, verb, path, value=None):
+    *steps, key = [path] if isinstance(path, str) else path
+    for step in steps:
+        document = document[step]
     if verb == "set":
         document[key] = value
     elif verb == "raise":
         document[key] = document.get(key, 0) + value
+    elif verb == "swap":
+        document[key], document[value] = document[value], document[key]
     elif verb == "push":
         document[key].append(value)
     else:

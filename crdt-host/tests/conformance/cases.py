@@ -423,6 +423,19 @@ def a_query_has_operators_pages_counts_and_sums(rig):
     equal([db.count("rows/"), db.count("rows/", either), db.sum("rows/", "n", high)], [5, 3, 9])
 
 
+@case(php=False)
+def a_total_has_each_part_of_the_placement_once_or_fails(rig):
+    db, where = rig.visitor(rig.tokyo), {"tags": {"$mango": {"$elemMatch": {"$contains": "TEA"}}}}
+    for name, number in [("slug", 2**53 - 1), ("slugs/total", 2)]:
+        db.put(name, {"n": number, "tags": ["green tea"]}, commit="gathered")
+    cookie = db.cookie
+    equal([db.count("slug", where), db.sum("slug", "n", where), db.cookie], [2, 2**53 + 1, cookie])
+    # The second request reaches the host that holds both parts.
+    equal(rig.visitor(Proxy(*rig.hosts)).count("slug", where), 2)
+    failing = Proxy(rig.tokyo, POST=[before(lambda: None)] * 2 + [status(422, {"error": "too slow"})])
+    equal([failure(rig.visitor(failing).count, "slug").status, failure(db.find, "slug", {}).status], [422, 400])
+
+
 @case(ALONE)
 def a_lost_session_gives_one_error(rig):
     rig.lima.ask("POST", "/admin/cut")

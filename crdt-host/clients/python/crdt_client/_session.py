@@ -15,7 +15,8 @@ from typing import TYPE_CHECKING, Any, Literal, TypedDict
 from urllib.parse import quote, urlencode
 
 from ._hosts import Answer, Hosts, Refused, Request, Unavailable, Unconfirmed, events
-from ._values import Mango, Operation, Path, add, difference, encode, order, pointer, same, selector
+from ._patch import difference, same, twins
+from ._values import Mango, Operation, Path, add, encode, order, pointer, selector
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -146,12 +147,12 @@ class Session:
         """
         if options.get("key") is not None:
             raise TypeError("update takes no key, because its attempts differ; use change")
-        end = self._end()
+        end, by_item = self._end(), True
         for attempt in range(ATTEMPTS):
             read = self._send(Request("GET", address(name), end=end), name, [404])
             if read.status == 404:
                 return None
-            new, patch = edited(read.body, edit)
+            new, patch = edited(read.body, edit, by_item)
             if not patch and options.get("expires") is None:
                 return new
             # A patch cannot test that a key is missing, nor that the name still has the same document.
@@ -161,9 +162,10 @@ class Session:
             headers = {"content-type": "application/json-patch+json", "if-match": condition}
             request = write("PATCH", name, patch, headers, options)
             request.end = end
-            answer = self._send(request, name, [409, 412], read)
+            answer = self._send(request, name, [409, 412, 413] if by_item else [409, 412], read)
             if answer.status == 200:
                 return new
+            by_item &= answer.status != 413  # a whole list can be shorter than the edits of its items
             time.sleep(max(0, min(random.uniform(0, 0.02 * 2**attempt), end - time.monotonic())))
         raise Refused(f"the update of {name} failed {ATTEMPTS} times: {answer.cause}", 409)
 
@@ -212,12 +214,13 @@ class Session:
 
     def count(self, prefix: str, /, *where: Where, **equal: Any) -> int:
         """Returns the number of documents that meet all conditions."""
-        return int(self._query(prefix, {"selector": selector(where, equal), "limit": 0, "count": True}).body["count"])
+        parts = self._totals(prefix, {"selector": selector(where, equal), "limit": 0, "count": True})
+        return sum(int(part["count"]) for part in parts)
 
     def sum(self, prefix: str, field: str, /, *where: Where, **equal: Any) -> int | float:
         """Returns the sum of a field in the documents that meet all conditions."""
-        answer = self._query(prefix, {"selector": selector(where, equal), "limit": 0, "sum": [field]})
-        total: int | float = answer.body["sum"][field]
+        parts = self._totals(prefix, {"selector": selector(where, equal), "limit": 0, "sum": [field]})
+        total: int | float = sum(part["sum"][field] for part in parts)
         return total
 
     def follow(self, name: str) -> Generator[Any, None, None]:
@@ -249,8 +252,23 @@ class Session:
                                 yield json.loads(event["data"])
             time.sleep(random.uniform(0.1, 0.5))
 
-    def _query(self, prefix: str, query: dict[str, Any], streams: bool = False) -> Answer:
+    def _totals(self, prefix: str, query: dict[str, Any]) -> list[Any]:
+        """Returns the answer for the prefix, or one for each part if the host holds only some of them."""
         end = self._end()
+        whole = self._query(prefix, query, end=end, allow=[400])
+        if not whole.field("parts"):
+            return [checked(whole, ()).body]
+        # Each answer names the parts that it leaves out, so a name counts once even if the placement changes.
+        answers, parts = [], [prefix]
+        while parts:
+            answers.append(self._query(parts.pop(), {**query, "part": True}, end=end).body)
+            parts += answers[-1]["parts"]
+        return answers
+
+    def _query(
+        self, prefix: str, query: dict[str, Any], streams: bool = False, end: float = 0, allow: Sequence[int] = ()
+    ) -> Answer:
+        end = end or self._end()
 
         def build(after: dict[str, str]) -> Request:
             body = encode({"prefix": prefix, **query, **present(after=after or None)})
@@ -259,7 +277,7 @@ class Session:
             return Request("POST", "/query", body, end=end)
 
         tokens = {name: token for name, token in self._tokens.items() if name.startswith(prefix)}
-        return checked(self._with_tokens(tokens, build), ())
+        return checked(self._with_tokens(tokens, build), allow)
 
     def _send(self, request: Request, name: str = "", allow: Sequence[int] = (), read: Answer | None = None) -> Answer:
         """Sends a request about one document to a host that has the visitor's writes, or the state of `read`."""
@@ -287,10 +305,10 @@ class Session:
             if tokens and request.is_given_up and not request.keeps_session:
                 self._tokens = {}
             raise
-        if answer.status == 400 and tokens:
+        if answer.status == 400 and tokens and not answer.field("parts"):
             # The visitor may have changed the cookie.
             answer = self._hosts.send(build({}))
-            if answer.status != 400:
+            if answer.status != 400 or answer.field("parts"):
                 with self._lock:
                     self._tokens = {name: token for name, token in self._tokens.items() if name not in tokens}
         return answer
@@ -339,12 +357,15 @@ def checked(answer: Answer, allow: Sequence[int]) -> Answer:
     raise Refused(answer.cause, answer.status)
 
 
-def edited(old: Any, edit: Callable[[Any], object]) -> tuple[Any, list[Operation]]:
+def edited(old: Any, edit: Callable[[Any], object], by_item: bool) -> tuple[Any, list[Operation]]:
     """Returns the value after `edit`, and the patch that leads to it."""
-    new = copy.deepcopy(old)
-    result = edit(new)
-    new = json.loads(encode(new))
-    patch = difference(old, new)
+    draft = copy.deepcopy(old)
+    copies = list(twins(draft, old))  # keeps removed items alive, so that no new item gets their `id`
+    result = edit(draft)
+    new = json.loads(encode(draft))
+    originals = {id(part): id(original) for part, original in copies}
+    origins = {id(final): originals[id(part)] for part, final in twins(draft, new) if id(part) in originals}
+    patch = difference(old, new, origins if by_item else None)
     is_copy = isinstance(result, type(old)) and (not isinstance(result, dict) or result.keys() >= old.keys())
     if hasattr(result, "__await__") or (not patch and is_copy and not same(result, old)):
         raise TypeError("the function of update must change its argument in place, and its result is not used")

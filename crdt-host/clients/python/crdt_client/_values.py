@@ -1,4 +1,4 @@
-"""Builds operations, patches and queries."""
+"""Builds operations and queries."""
 
 import json
 from collections.abc import Mapping, Sequence
@@ -44,31 +44,6 @@ def remove(path: Path) -> Operation:
 
 def encode(value: Any) -> bytes:
     return json.dumps(value, allow_nan=False, ensure_ascii=False, separators=(",", ":")).encode()
-
-
-def same(a: Any, b: Any) -> bool:
-    """Compares as JSON, where `True` is not 1."""
-    return json.dumps(a, sort_keys=True) == json.dumps(b, sort_keys=True)
-
-
-def difference(old: Any, new: Any, at: str = "") -> list[Operation]:
-    """Returns a JSON Patch that tests each value which it replaces or removes."""
-    if isinstance(old, dict) and isinstance(new, dict):
-        patch: list[Operation] = []
-        for key in {**old, **new}:
-            path = at + pointer(key)
-            if key not in old:
-                patch.append({"op": "add", "path": path, "value": new[key]})
-            elif key not in new:
-                patch += [{"op": "test", "path": path, "value": old[key]}, {"op": "remove", "path": path}]
-            else:
-                patch += difference(old[key], new[key], path)
-        return patch
-    if isinstance(old, list) and isinstance(new, list) and same(old, new[: len(old)]):
-        return [{"op": "add", "path": at + "/-", "value": item} for item in new[len(old) :]]
-    if same(old, new):
-        return []
-    return [{"op": "test", "path": at, "value": old}, {"op": "replace", "path": at, "value": new}]
 
 
 def selector(where: Sequence[Mapping[str, Any] | Mango], equal: Mapping[str, Any]) -> dict[str, Any]:

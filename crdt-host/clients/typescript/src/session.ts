@@ -2,7 +2,8 @@
 
 import { Hosts, Refused, Unavailable, Unconfirmed, causeOf, field, isUnconfirmed, sleep } from "./hosts.js";
 import type { Answer, Request } from "./hosts.js";
-import { add, decode, difference, encode, isObject, only, pointer, random, same, selector } from "./values.js";
+import { difference, same, twins } from "./patch.js";
+import { add, decode, encode, isObject, only, pointer, random, selector } from "./values.js";
 import type { Json, Operation, Path, Where } from "./values.js";
 
 const COOKIE_BYTES = 2000;
@@ -169,13 +170,16 @@ export class Session {
   ): Promise<T | null> {
     only(options, "expires", "kinds", "copies", "commit");
     const end = this.#end();
+    let byItem = true;
     for (let attempt = 0; ; attempt++) {
       const read = await this.#read(name, end);
       if (read.status === 404) return null;
       const [old, draft] = [read.body ?? null, structuredClone(read.body)];
+      const originals = twins(draft, old);
       const result = await edit(draft as T);
       const value = decode(encode(draft));
-      const patch = difference(old, value);
+      const drafts = twins(value, draft);
+      const patch = difference(old, value, byItem ? (item) => originals.get(drafts.get(item)) : undefined);
       if (patch.length === 0 && isChangedCopy(result, old)) {
         throw new TypeError("the function of update must change its argument in place, and its result is not used");
       }
@@ -187,10 +191,11 @@ export class Session {
       const answer = await this.#send(
         { ...write("PATCH", name, patch, headers, options), end },
         name,
-        [409, 412],
+        byItem ? [409, 412, 413] : [409, 412],
         read,
       );
       if (answer.status === 200) return value as T;
+      if (answer.status === 413) byItem = false; // a whole list can be shorter than the edits of its items
       if (attempt + 1 === ATTEMPTS)
         throw new Refused(`the update of ${name} failed ${ATTEMPTS} times: ${causeOf(answer)}`, 409);
       await sleep(Math.min(Math.random() * 20 * 2 ** attempt, end - performance.now()));
@@ -239,13 +244,14 @@ export class Session {
 
   /** Returns the number of documents that meet all conditions. */
   async count(prefix: string, ...rest: [where?: Where]): Promise<number> {
-    return field(await this.#query(prefix, { ...total(rest), count: true }), "count") as number;
+    const parts = await this.#totals(prefix, { ...total(rest), count: true });
+    return parts.reduce((count, part) => count + (field(part, "count") as number), 0);
   }
 
   /** Returns the sum of a field in the documents that meet all conditions. */
   async sum(prefix: string, name: string, ...rest: [where?: Where]): Promise<number | bigint> {
-    const answer = await this.#query(prefix, { ...total(rest), sum: [name] });
-    return (field(answer, "sum") as Record<string, number | bigint>)[name];
+    const parts = await this.#totals(prefix, { ...total(rest), sum: [name] });
+    return parts.map((part) => (field(part, "sum") as Record<string, number | bigint>)[name]).reduce(plus);
   }
 
   /** Yields the value now and after changes, or `null` while it is missing. Continues on another host. */
@@ -263,11 +269,32 @@ export class Session {
   ): AsyncGenerator<Page<T>, void> {
     const { signal, ...options } = only(rest[1] ?? {}, "sort", "limit", "fields", "signal");
     const asked = query(rest, options);
-    for await (const answer of follow((stream) => this.#query(prefix, asked, stream), signal)) yield new Page(answer);
+    for await (const answer of follow((stream) => this.#query(prefix, asked, { stream }), signal))
+      yield new Page(answer);
   }
 
-  async #query(prefix: string, asked: object, stream?: AbortSignal): Promise<Answer> {
+  /** Returns the answer for the prefix, or one for each part if the host holds only some of them. */
+  async #totals(prefix: string, asked: object): Promise<Answer[]> {
     const end = this.#end();
+    const whole = await this.#query(prefix, asked, { end }, [400]);
+    if (!field(whole, "parts")) return [checked(whole, [])];
+    // Each answer names the parts that it leaves out, so a name counts once even if the placement changes.
+    const answers = [];
+    const parts = [prefix];
+    for (const part of parts) {
+      const answer = await this.#query(part, { ...asked, part: true }, { end });
+      answers.push(answer);
+      parts.push(...(field(answer, "parts") as string[]));
+    }
+    return answers;
+  }
+
+  async #query(
+    prefix: string,
+    asked: object,
+    { stream, end = this.#end() }: Pick<Request, "stream" | "end"> = {},
+    allow: number[] = [],
+  ): Promise<Answer> {
     const build = (after: Tokens): Request => {
       const body = encode({ prefix, ...asked, ...(after.length > 0 && { after: Object.fromEntries(after) }) }, true);
       if (stream) return { method: "GET", path: `/query/events?q=${encodeURIComponent(body)}`, end, stream };
@@ -278,7 +305,7 @@ export class Session {
         this.#tokens.filter(([name]) => name.startsWith(prefix)),
         build,
       ),
-      [],
+      allow,
     );
   }
 
@@ -310,10 +337,10 @@ export class Session {
       if (tokens.length > 0 && request.isGivenUp && !request.keepsSession) this.#tokens = [];
       throw error;
     });
-    if (answer.status === 400 && tokens.length > 0) {
+    if (answer.status === 400 && tokens.length > 0 && !field(answer, "parts")) {
       // The visitor may have changed the cookie.
       answer = await this.#hosts.send(build([]));
-      if (answer.status !== 400)
+      if (answer.status !== 400 || field(answer, "parts"))
         this.#tokens = this.#tokens.filter(([name]) => !tokens.some(([sent]) => sent === name));
     }
     return answer;
@@ -376,6 +403,13 @@ function query(rest: unknown[], { sort = [], bookmark, ...others }: FindOptions)
 function total(rest: unknown[]): object {
   if (rest.length > 1) throw new TypeError("count and sum take all conditions in one object, and no options");
   return query(rest, { limit: 0 });
+}
+
+/** Keeps a sum of integers exact. */
+function plus(a: number | bigint, b: number | bigint): number | bigint {
+  if (![a, b].every((part) => typeof part === "bigint" || Number.isSafeInteger(part))) return Number(a) + Number(b);
+  const sum = BigInt(a) + BigInt(b);
+  return Number.isSafeInteger(Number(sum)) ? Number(sum) : sum;
 }
 
 async function* follow(

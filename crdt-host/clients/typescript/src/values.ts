@@ -1,4 +1,4 @@
-// Builds operations, patches and queries, and keeps integers of 64 bits exact.
+// Builds operations and queries, and keeps integers of 64 bits exact.
 
 /** A value of a document. An integer beyond 2^53 is a `bigint`. */
 export type Json = null | boolean | number | bigint | string | Json[] | { [key: string]: Json };
@@ -7,7 +7,6 @@ export type Path = string | readonly (string | number)[];
 export type Operation = { op: string; at: string; amount?: number | bigint; [field: string]: unknown };
 /** The value or the operators for each field. */
 export type Where = Record<string, null | boolean | number | bigint | string | Mango> | Mango;
-type Patch = { op: string; path: string; value?: Json }[];
 
 /** Operators of a query, such as `new Mango({ $gte: 5 })`. Unlike plain values, they reach the host unchanged. */
 export class Mango {
@@ -63,32 +62,6 @@ export function decode(text: string): Json {
   });
   const isMarked = (part: unknown): part is string => typeof part === "string" && part.startsWith(mark);
   return JSON.parse(marked, (_, part: unknown) => (isMarked(part) ? BigInt(part.slice(mark.length)) : part));
-}
-
-export const same = (a: Json, b: Json): boolean => difference(a, b).length === 0;
-
-/** Returns a JSON Patch that tests each value which it replaces or removes. */
-export function difference(old: Json, value: Json, path = ""): Patch {
-  if (isObject(old) && isObject(value)) {
-    return Object.keys({ ...old, ...value }).flatMap((key): Patch => {
-      const at = path + pointer(key);
-      if (!Object.hasOwn(old, key)) return [{ op: "add", path: at, value: value[key] }];
-      if (Object.hasOwn(value, key)) return difference(old[key], value[key], at);
-      return [
-        { op: "test", path: at, value: old[key] },
-        { op: "remove", path: at },
-      ];
-    });
-  }
-  if (Array.isArray(old) && Array.isArray(value) && old.every((item, index) => same(item, value[index]))) {
-    return value.slice(old.length).map((item) => ({ op: "add", path: `${path}/-`, value: item }));
-  }
-  return old === value
-    ? []
-    : [
-        { op: "test", path, value: old },
-        { op: "replace", path, value },
-      ];
 }
 
 /** Returns the selector that needs all conditions. A plain value never becomes an operator. */
