@@ -9,7 +9,7 @@ use std::time::Duration;
 use cli::args::{self, Invocation};
 use cli::commands::Task;
 use cli::settings::Settings;
-use cli::{backup, certs, doctor, help, log, print, remote, run, status};
+use cli::{backup, certs, doctor, help, log, print, remote, run, status, transfer};
 use crdt_host::access::{self, Tokens};
 use crdt_host::health::one_line;
 
@@ -101,6 +101,9 @@ fn perform(task: Task, settings: &Settings) -> Result<(), Failure> {
             let database = settings.mirror.database.as_ref();
             cli::mirror::run(settings, database.ok_or(Failure::Usage("mirror needs --database URL"))?)
         }
+        Task::Export => transfer::export::run(settings),
+        Task::Import { from } => transfer::import::run(settings, &from),
+        Task::Recover { from, patterns } => transfer::recover::run(settings, from.as_ref(), &patterns),
         Task::Status => status::show(settings),
         Task::Admin { command, .. } if command == "retire" && !settings.is_gone_for_good => {
             return Err(Failure::Usage(

@@ -166,7 +166,7 @@ impl Invocation {
             self.warnings.push(text);
             return Ok(());
         }
-        if option.is_list() && value.as_encoded_bytes().contains(&b',') {
+        if option.is_list() && name != "numbers" && value.as_encoded_bytes().contains(&b',') {
             self.warnings.push(format!("a comma does not separate values of --{name}; repeat the option"));
         }
         (option.set)(&mut self.settings, value).map_err(|error| format!("--{name} {value:?}: {error}"))

@@ -69,6 +69,14 @@ pub(crate) const ALL: &[Command] = &[
     )
     .details(GAPS)
     .options(&["force"]),
+    Command::new(Kind::Running, &["recover"], "FILE PATTERN...", "bring single documents back from a backup")
+        .details(RECOVER)
+        .options(&["write"]),
+    Command::new(Kind::Running, &["export"], "", "print the documents as JSON Lines")
+        .options(&["prefix", "plain", "force"]),
+    Command::new(Kind::Running, &["import"], "FILE", "create documents from an export, JSON or CSV")
+        .details(IMPORT)
+        .options(&["prefix", "id", "kinds", "numbers", "format"]),
     Command::new(
         Kind::Running,
         &["mirror"],
@@ -109,6 +117,16 @@ pub(crate) const ALL: &[Command] = &[
 const AS_NEW: &str = "\
 `restore --as-new [PREFIX...] FILE` is for a backup that peers refuse: it is too old, or from a retired member. It takes
 all documents, or those with one of the prefixes. Documents that were deleted after the backup can return.
+";
+
+const RECOVER: &str = "\
+A PATTERN is a name, or a prefix such as 'orders/*'. The command lists the missing and the different documents, and
+changes them only with --write. A stock keeps its present number, and a deleted one returns with 0.
+";
+
+const IMPORT: &str = "\
+FILE is an export, JSON Lines, a JSON array, the output of mongoexport, a dump of CouchDB, or CSV. - is the standard input.
+The name of a document is --prefix and the id of its record. Existing documents stay, so a repeat continues an import.
 ";
 
 const GAPS: &str = "\
@@ -194,6 +212,14 @@ pub(crate) enum Task {
     Compact,
     Status,
     Mirror,
+    Export,
+    Import {
+        from: String,
+    },
+    Recover {
+        from: String,
+        patterns: Vec<String>,
+    },
     /// A command below `/admin`.
     Admin {
         command: String,
@@ -210,6 +236,15 @@ pub(crate) fn task(words: &[String], has_url: bool) -> Result<Task, String> {
         ("status", []) => Task::Status,
         ("mirror", []) => Task::Mirror,
         ("mirror", _) => return Err("mirror takes only options, such as --database URL".to_owned()),
+        ("export", []) => Task::Export,
+        ("export", _) => return Err("export takes only options; redirect its output with > FILE".to_owned()),
+        ("import", [from]) => Task::Import { from: from.clone() },
+        ("recover", [from, patterns @ ..]) if !patterns.is_empty() => {
+            Task::Recover { from: from.clone(), patterns: patterns.to_vec() }
+        }
+        ("recover", _) => {
+            return Err("recover needs a backup, and a name or a prefix such as 'orders/*'".to_owned());
+        }
         ("compact", []) => Task::Compact,
         ("certs", [_, ..]) => Task::Certificates { names: rest.to_vec() },
         ("token", [name, ..]) if ["=read", "=write", "=none"].iter().any(|right| name.ends_with(right)) => {
@@ -232,7 +267,7 @@ pub(crate) fn task(words: &[String], has_url: bool) -> Result<Task, String> {
         }
         ("add-peer" | "remove-peer", _) => return Err(format!("{command} needs one address")),
         ("token", _) => return Err("token needs a name and a right".to_owned()),
-        ("backup" | "restore", _) => return Err(format!("{command} needs one file")),
+        ("backup" | "restore" | "import", _) => return Err(format!("{command} needs one file")),
         ("doctor" | "check" | "secret" | "status" | "compact" | "heal" | "reclaim", [word, ..]) => {
             return Err(format!("unexpected argument {word:?}"));
         }

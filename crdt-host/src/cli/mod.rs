@@ -14,6 +14,7 @@
 // - `status`: the command `status`
 // - `doctor`: the command `doctor`
 // - `mirror`: the command `mirror`
+// - `transfer`: the commands `export`, `import` and `recover`
 // - `run`: a running host
 
 pub(crate) mod args;
@@ -31,6 +32,7 @@ pub(crate) mod remote;
 pub(crate) mod run;
 pub(crate) mod settings;
 pub(crate) mod status;
+pub(crate) mod transfer;
 
 use std::fmt::Display;
 use std::io::{Write, stdout};

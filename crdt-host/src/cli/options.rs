@@ -1,5 +1,6 @@
 //! The table of all options. It drives the parser, the environment variables and the help.
 
+use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::fmt::Display;
 use std::str::FromStr;
@@ -8,7 +9,7 @@ use std::time::Duration;
 use crdt_host::http::{Commit, Guests, parse_origin};
 use crdt_sync::proto::ConfigError;
 
-use super::settings::Settings;
+use super::settings::{Format, Settings};
 
 /// One option.
 pub(crate) struct Opt {
@@ -167,7 +168,13 @@ pub(crate) const COMMANDS: &[Opt] = options! {
     "database-password-file" "FILE", mirror.password_file = path, "a file with the password; default PGPASSWORD or ~/.pgpass";
     "database-ca" "FILE", mirror.authorities = path, "the authorities of the database; default sslrootcert, or the system's";
     "table" "NAME", mirror.table = text, "the table, or SCHEMA.TABLE; default documents";
-    "prefix" "START", mirror.prefix = text, "only documents whose names have this beginning";
+    "prefix" "START", prefix = text, "the beginning of the names of the documents";
+    "plain" "", transfer.is_plain = flag, "print only the values, each with its name as _id, for other databases";
+    "id" "FIELD", transfer.id = text, "the field or column that names a record; default _id or id";
+    "kinds" "JSON", transfer.kinds = kinds, r#"the kinds of each document, such as {"/seats": "stock"}"#;
+    "numbers" "COLUMN...", transfer.numbers += text, "these columns of CSV are numbers; all others are strings";
+    "format" "FORMAT", transfer.format = format, "export, json, mongoexport, couchdb or csv; by default the file shows it";
+    "write" "", transfer.writes = flag, "make the listed changes";
     "force" "", is_forced = flag, "copy a host even if it may lack data";
     "as-new" "", is_new = flag, "take the documents without the identity and the age of the old store";
     "renew" "", renews = flag, "replace the certificates of these names";
@@ -300,6 +307,23 @@ fn guests(value: &OsStr) -> Result<Guests, String> {
         "checked" => Ok(Guests::Checked),
         _ => Err("use open or checked".to_owned()),
     }
+}
+
+fn format(value: &OsStr) -> Result<Format, String> {
+    match text(value)?.as_str() {
+        "export" => Ok(Format::Export),
+        "json" | "jsonl" => Ok(Format::Json),
+        "mongoexport" => Ok(Format::Mongo),
+        "couchdb" => Ok(Format::Couchdb),
+        "csv" => Ok(Format::Csv),
+        _ => Err("use export, json, mongoexport, couchdb or csv".to_owned()),
+    }
+}
+
+fn kinds(value: &OsStr) -> Result<BTreeMap<String, serde_json::Value>, String> {
+    let json = text(value)?;
+    let checked = serde_json::from_str::<crdt_core::json::Kinds>(&json);
+    checked.and_then(|_| serde_json::from_str(&json)).map_err(|error| error.to_string())
 }
 
 fn is_json(value: &OsStr) -> Result<bool, String> {

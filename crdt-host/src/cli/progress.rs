@@ -8,6 +8,7 @@ use super::megabytes;
 /// Shows the copied bytes. A terminal gets one line that changes, and a log gets a line every few seconds.
 pub(crate) struct Progress {
     verb: &'static str,
+    /// 0 if it is unknown.
     total: u64,
     is_terminal: bool,
     /// The time and the bytes of the last line.
@@ -21,20 +22,22 @@ impl Progress {
 
     pub(crate) fn show(&mut self, done: u64) {
         let pause = Duration::from_millis(if self.is_terminal { 100 } else { 2_000 });
-        if self.shown.is_some_and(|(at, shown)| shown == done || done < self.total && at.elapsed() < pause) {
+        if self.shown.is_some_and(|(at, shown)| shown == done || done != self.total && at.elapsed() < pause) {
             return;
         }
         self.shown = Some((Instant::now(), done));
         let (start, end) = if self.is_terminal { ("\r", "") } else { ("", "\n") };
-        let percent = done.saturating_mul(100) / self.total.max(1);
+        let percent = done.saturating_mul(100).checked_div(self.total);
+        let share =
+            percent.map(|percent| format!(" of {} ({percent} %)", megabytes(self.total))).unwrap_or_default();
         // The copy continues without a reader of its progress.
-        let _ = write!(
-            stderr(),
-            "{start}{} {} of {} ({percent} %){end}",
-            self.verb,
-            megabytes(done),
-            megabytes(self.total)
-        );
+        let _ = write!(stderr(), "{start}{} {}{share}{end}", self.verb, megabytes(done));
+    }
+
+    /// Prints a message on a line of its own.
+    pub(crate) fn note(&mut self, message: &str) {
+        let start = if self.is_terminal && self.shown.take().is_some() { "\n" } else { "" };
+        let _ = writeln!(stderr(), "{start}{message}");
     }
 }
 

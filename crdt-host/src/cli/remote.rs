@@ -3,22 +3,59 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::time::Duration;
 
-use axum::body::Body;
+use axum::body::{Body, Bytes, HttpBody};
 use axum::http::{Method, Request, Response, Uri, header, request};
-use crdt_host::client::exchange;
+use crdt_host::client::{connect, exchange};
 use crdt_host::file::read_text;
 use crdt_host::health::one_line;
 use crdt_host::pace;
+use hyper::client::conn::http1::SendRequest;
 use serde_json::Value;
 use tokio::time::timeout;
 
 use super::settings::Settings;
-use super::{block_on, print};
+use super::{block_on, print, text};
 
 /// The longest silence of the host. It reads all documents before it begins a backup.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(300);
 /// The largest JSON answer in bytes.
 const MAX_ANSWER: usize = 32 << 20;
+
+/// One connection for many requests, so that a load balancer keeps the host.
+#[derive(Default)]
+pub(crate) struct Connection(Option<SendRequest<Body>>);
+
+impl Connection {
+    /// The time for the head of an answer, with the wait for a change. A host that has lost power sends no error.
+    const HEAD: Duration = Duration::from_secs(60);
+    /// The largest answer in bytes: a full page, and then the largest value.
+    const MAX_PAGE: usize = 72 << 20;
+
+    pub(crate) async fn send(
+        &mut self,
+        settings: &Settings,
+        uri: &Uri,
+        request: Request<Body>,
+    ) -> Result<Response<Bytes>, String> {
+        let patience = Self::HEAD + pace::time_for(request.body().size_hint().lower() as usize);
+        let mut connection = self.0.take();
+        let answer = async {
+            let sender = match &mut connection {
+                Some(sender) if !sender.is_closed() => sender,
+                closed => closed.insert(connect(uri, &settings.url_ca, "--url-ca").await?),
+            };
+            sender.ready().await.map_err(text)?;
+            sender.send_request(request).await.map_err(text)
+        };
+        let (head, body) = timeout(patience, answer).await.map_err(|_| "timed out")??.into_parts();
+        let body = pace::read_answer(Body::new(body), Self::MAX_PAGE, PATIENCE).await?;
+        // After a failure of the host, a load balancer can choose another one.
+        if !head.status.is_server_error() {
+            self.0 = connection;
+        }
+        Ok(Response::from_parts(head, body))
+    }
+}
 
 /// Runs a command below `/admin`, and prints its result.
 pub(crate) fn command(settings: &Settings, command: &str, argument: Option<&str>) -> Result<(), String> {
@@ -62,7 +99,15 @@ pub(crate) async fn request(
 
 /// Returns the address of a path on the host, and a request for it with the token.
 pub(crate) fn prepare(settings: &Settings, path: &str) -> Result<(Uri, request::Builder), String> {
-    let base = url(settings);
+    prepare_at(settings, &url(settings), path)
+}
+
+/// Does the same for the host at `base`.
+pub(crate) fn prepare_at(
+    settings: &Settings,
+    base: &str,
+    path: &str,
+) -> Result<(Uri, request::Builder), String> {
     let uri = format!("{}{path}", base.trim_end_matches('/')).parse::<Uri>().ok();
     let uri = uri
         .filter(|uri| matches!(uri.scheme_str(), Some("http" | "https")) && !base.contains(['?', '#', '@']));
@@ -105,7 +150,7 @@ fn token(settings: &Settings) -> Result<Option<String>, String> {
 }
 
 /// Returns a text as one part of a path.
-fn encoded(text: &str) -> String {
+pub(crate) fn encoded(text: &str) -> String {
     let byte = |byte: u8| {
         if byte.is_ascii_alphanumeric() { char::from(byte).to_string() } else { format!("%{byte:02X}") }
     };

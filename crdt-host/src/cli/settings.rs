@@ -1,6 +1,6 @@
 //! The values of all options, and the files that they name.
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, RwLock};
@@ -71,10 +71,33 @@ pub(crate) struct Settings {
     pub(crate) token: Option<String>,
     pub(crate) token_file: Option<PathBuf>,
     pub(crate) mirror: MirrorOptions,
+    pub(crate) prefix: String,
+    pub(crate) transfer: TransferOptions,
     pub(crate) renews: bool,
     pub(crate) is_gone_for_good: bool,
     pub(crate) is_forced: bool,
     pub(crate) is_new: bool,
+}
+
+/// The options of `export`, `import` and `recover`.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct TransferOptions {
+    pub(crate) is_plain: bool,
+    pub(crate) id: Option<String>,
+    pub(crate) kinds: BTreeMap<String, serde_json::Value>,
+    pub(crate) numbers: Vec<String>,
+    pub(crate) format: Option<Format>,
+    pub(crate) writes: bool,
+}
+
+/// The format of a file for `import`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Format {
+    Export,
+    Json,
+    Mongo,
+    Couchdb,
+    Csv,
 }
 
 /// The options of a mirror.
@@ -85,7 +108,6 @@ pub(crate) struct MirrorOptions {
     pub(crate) password_file: Option<PathBuf>,
     pub(crate) authorities: Option<PathBuf>,
     pub(crate) table: Option<String>,
-    pub(crate) prefix: String,
 }
 
 impl std::fmt::Debug for MirrorOptions {
@@ -141,6 +163,8 @@ impl Default for Settings {
             token: None,
             token_file: None,
             mirror: MirrorOptions::default(),
+            prefix: String::new(),
+            transfer: TransferOptions::default(),
             renews: false,
             is_gone_for_good: false,
             is_forced: false,

@@ -40,6 +40,7 @@ mod sizes;
 mod slow_links;
 mod status;
 mod stop;
+mod transfer;
 
 use std::fs;
 use std::io::{BufRead, BufReader, Read, Write};

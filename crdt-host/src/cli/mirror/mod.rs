@@ -58,7 +58,7 @@ pub(crate) fn run(settings: &Settings, url: &str) -> Result<(), String> {
         database: Database::new(url, &settings.mirror)?,
         names: Names::new(settings.mirror.table.as_deref().unwrap_or("documents"))?,
         source: Source::new(settings)?,
-        prefix: &settings.mirror.prefix,
+        prefix: &settings.prefix,
         pages: 0,
         page_size: MAX_PAGE,
     };

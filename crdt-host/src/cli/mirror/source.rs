@@ -2,24 +2,17 @@
 
 use std::time::Duration;
 
-use axum::body::{Body, Bytes, HttpBody};
+use axum::body::{Body, Bytes};
 use axum::http::{Method, StatusCode, header};
-use crdt_host::{client, pace};
-use hyper::client::conn::http1::SendRequest;
+use crdt_host::client;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
-use tokio::time::timeout;
 
 use super::failure::Failure;
+use crate::cli::remote::{self, Connection};
 use crate::cli::settings::Settings;
-use crate::cli::{remote, text};
-
-/// The time for the head of an answer, with the wait for a change. A host that has lost power sends no error.
-const HEAD: Duration = Duration::from_secs(60);
-/// The largest answer in bytes: a full page, and then the largest value.
-const MAX_ANSWER: usize = 72 << 20;
 
 #[derive(Debug, Deserialize)]
 pub(super) struct Page {
@@ -46,7 +39,7 @@ pub(super) struct Absent {
 
 pub(super) struct Source<'a> {
     settings: &'a Settings,
-    connection: Option<SendRequest<Body>>,
+    connection: Connection,
     /// Whether the last answer has named another holder of the prefix.
     pub(super) is_redirected: bool,
 }
@@ -58,7 +51,7 @@ impl<'a> Source<'a> {
         if uri.scheme_str() == Some("https") {
             client::trusting(&settings.url_ca, "--url-ca")?;
         }
-        Ok(Self { settings, connection: None, is_redirected: false })
+        Ok(Self { settings, connection: Connection::default(), is_redirected: false })
     }
 
     /// Returns the next page, or the reason why the host cannot continue at this position.
@@ -69,7 +62,7 @@ impl<'a> Source<'a> {
         limit: usize,
     ) -> Result<Result<Page, String>, Failure> {
         let query = form_urlencoded::Serializer::new(format!("values=true&wait={wait}&limit={limit}"))
-            .append_pair("prefix", &self.settings.mirror.prefix)
+            .append_pair("prefix", &self.settings.prefix)
             .extend_pairs(after.map(|after| ("after", after)))
             .finish();
         match self.ask(Method::GET, &format!("/changes?{query}"), Body::empty()).await? {
@@ -91,33 +84,16 @@ impl<'a> Source<'a> {
 
     async fn ask(&mut self, method: Method, path: &str, body: Body) -> Result<(StatusCode, Bytes), Failure> {
         let settings = self.settings;
-        let patience = HEAD + pace::time_for(body.size_hint().lower() as usize);
         // This reads the file of the token again.
         let (uri, request) = remote::prepare(settings, path).map_err(Failure::lasting)?;
         let request = request.method(method).header(header::CONTENT_TYPE, "application/json").body(body);
         let request = request.map_err(|_| Failure::lasting("the token has invalid characters"))?;
-        let mut connection = self.connection.take();
-        let head = async {
-            let sender = match &mut connection {
-                Some(sender) if !sender.is_closed() => sender,
-                closed => closed.insert(client::connect(&uri, &settings.url_ca, "--url-ca").await?),
-            };
-            sender.ready().await.map_err(text)?;
-            sender.send_request(request).await.map_err(text)
-        };
-        let answer = async {
-            let answer = timeout(patience, head).await.map_err(|_| "timed out")??;
-            let (status, body) = (answer.status(), Body::new(answer.into_body()));
-            Ok((status, pace::read_answer(body, MAX_ANSWER, remote::PATIENCE).await?))
-        };
-        let answer: Result<_, String> = answer.await;
+        let answer = self.connection.send(settings, &uri, request).await;
         let answer = answer.map_err(|error| {
             Failure::passing(format!("no answer from {}: {error}", remote::url(settings)))
         })?;
-        self.is_redirected = answer.0 == StatusCode::TEMPORARY_REDIRECT;
-        // After a failure of the host, a load balancer can choose another one.
-        self.connection = connection.filter(|_| !answer.0.is_server_error());
-        Ok(answer)
+        self.is_redirected = answer.status() == StatusCode::TEMPORARY_REDIRECT;
+        Ok((answer.status(), answer.into_body()))
     }
 
     fn parse<T: DeserializeOwned>(&self, (status, body): (StatusCode, Bytes)) -> Result<T, Failure> {

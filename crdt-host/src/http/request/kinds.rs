@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crdt_core::Json;
-use crdt_core::json::{Kind, Value};
+use crdt_core::json::{Kind, Value, escape_key};
 
 type Found = BTreeMap<String, &'static str>;
 
@@ -45,7 +45,7 @@ fn collect(place: &Json, pointer: &mut String, found: &mut Found) {
         _ => None,
     };
     found.extend(name.map(|name| (pointer.clone(), name)));
-    let fields = place.entries().map(|(key, json)| (key.replace('~', "~0").replace('/', "~1"), json));
+    let fields = place.entries().map(|(key, json)| (escape_key(key), json));
     let items = place.iter().enumerate().map(|(index, json)| (index.to_string(), json));
     let end = pointer.len();
     for (step, child) in fields.chain(items) {

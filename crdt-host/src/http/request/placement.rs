@@ -1,5 +1,6 @@
 //! Sends requests and pages to a host that holds their document.
 
+use std::collections::BTreeSet;
 use std::sync::PoisonError;
 use std::time::Duration;
 
@@ -52,6 +53,15 @@ impl App {
         } else {
             self.route(prefix, deadline).await.err()
         }
+    }
+
+    /// Returns the parts of a prefix that the user may read, and that only other hosts hold.
+    pub(crate) fn parts_elsewhere(&self, prefix: &str, caller: &Caller) -> BTreeSet<String> {
+        let Some(file) = &self.placement else { return BTreeSet::new() };
+        let file = file.read().unwrap_or_else(PoisonError::into_inner);
+        let below = file.placement.rules().map(|(line, _)| line).filter(|line| line.starts_with(prefix));
+        let is_elsewhere = |part: &&str| caller.0.reads_below(part) && !self.documents.host().holds(part);
+        below.chain([prefix]).filter(is_elsewhere).map(str::to_owned).collect()
     }
 
     /// Refuses a wait for more copies than the other holders can have.

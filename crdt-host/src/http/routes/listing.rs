@@ -50,7 +50,15 @@ pub(crate) async fn list(
     }
     wait_below(&app, &page.prefix, &headers, until).await?;
     let host = app.documents.host();
-    let answer = heavy::run(host.document_count() > heavy::ENTRIES / 4, || page.of(host, &caller));
+    let mut answer = heavy::run(host.document_count() > heavy::ENTRIES / 4, || page.of(host, &caller));
+    let others = app.parts_elsewhere(&page.prefix, &caller);
+    if !others.is_empty() {
+        let pairs = others.iter().map(|part| ("prefix", part));
+        let query = HeaderValue::try_from(
+            form_urlencoded::Serializer::new(String::new()).extend_pairs(pairs).finish(),
+        );
+        answer.headers_mut().insert("crdt-elsewhere", query.expect("an encoded query is visible ASCII"));
+    }
     let share = app.memory.share(&caller.0.name);
     share.try_resize(answer.body().size_hint().lower() as usize)?;
     Ok(download::with_share(answer, share))

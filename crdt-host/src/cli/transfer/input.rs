@@ -1,0 +1,176 @@
+//! A file as UTF-8, with line numbers.
+
+use std::io::{self, BufRead, BufReader, Cursor, Read};
+
+use flate2::read::MultiGzDecoder;
+
+use crate::cli::text;
+
+/// The bytes at the beginning of a file that decide its format.
+pub(super) const HEAD: usize = 64 << 10;
+/// Bounds the memory for a record that never ends.
+const MAX_RECORD: usize = 64 << 20;
+
+/// The beginnings of files that are given by mistake.
+const SIGNATURES: [(&[u8], &str); 8] = [
+    (b"PK\x03\x04", "a ZIP archive or a spreadsheet such as .xlsx; unpack it, or save it as CSV"),
+    (b"\xd0\xcf\x11\xe0", "an Excel workbook; save it as CSV"),
+    (b"\xff\xfe\0\0", "UTF-32; save it as UTF-8"),
+    (b"\0\0\xfe\xff", "UTF-32; save it as UTF-8"),
+    (b"\xfd7zXZ", "packed with xz; unpack it"),
+    (b"\x28\xb5\x2f\xfd", "packed with zstd; unpack it"),
+    (b"BZh91AY", "packed with bzip2; unpack it"),
+    (b"SQLite format 3", "an SQLite database; save a table as CSV"),
+];
+
+/// The reason why there is no next record.
+pub(super) enum Fault {
+    /// This record is bad, and the next one can be read.
+    Record(String),
+    /// The rest of the file cannot be read.
+    File(String),
+}
+
+type Stream = Box<dyn Read>;
+
+pub(super) struct Input {
+    reader: BufReader<Stream>,
+    /// The line of the next byte, and the line on which the present record begins.
+    pub(super) line: u64,
+    pub(super) start: u64,
+    previous: u8,
+}
+
+impl Input {
+    /// Unpacks and decodes a stream. Also returns its beginning.
+    pub(super) fn open(mut stream: Stream) -> Result<(Self, String), String> {
+        if look_ahead(&mut stream, 2)? == b"\x1f\x8b" {
+            stream = Box::new(MultiGzDecoder::new(stream));
+        }
+        let first = look_ahead(&mut stream, 16)?;
+        if let Some((_, advice)) = SIGNATURES.iter().find(|(start, _)| first.starts_with(start)) {
+            return Err(format!("the file is {advice}"));
+        }
+        match first[..] {
+            [0xff, 0xfe, ..] | [1..=255, 0, 1..=255, 0, ..] => {
+                stream = Utf16::decode(stream, u16::from_le_bytes)
+            }
+            [0xfe, 0xff, ..] | [0, 1..=255, 0, 1..=255, ..] => {
+                stream = Utf16::decode(stream, u16::from_be_bytes)
+            }
+            _ => {}
+        }
+        if look_ahead(&mut stream, 3)? == "\u{feff}".as_bytes() {
+            stream.read_exact(&mut [0; 3]).map_err(text)?;
+        }
+        let head = look_ahead(&mut stream, HEAD)?;
+        if head.trim_ascii().is_empty() {
+            return Err("the file is empty".to_owned());
+        }
+        if head.iter().take(256).filter(|byte| **byte < b'\t').count() > 2 {
+            return Err(
+                "the file is binary; a backup needs `crdt-host recover`, and BSON needs `bsondump` first"
+                    .to_owned(),
+            );
+        }
+        Ok((Self::new(stream), String::from_utf8_lossy(&head).into_owned()))
+    }
+
+    pub(super) fn new(stream: Stream) -> Self {
+        Self { reader: BufReader::with_capacity(HEAD, stream), line: 1, start: 1, previous: 0 }
+    }
+
+    pub(super) fn peek(&mut self) -> Result<Option<u8>, Fault> {
+        match self.reader.fill_buf() {
+            Ok(bytes) => Ok(bytes.first().copied()),
+            Err(error) => Err(Fault::File(format!("cannot read further: {error}"))),
+        }
+    }
+
+    /// Takes the next byte if it is wanted.
+    pub(super) fn take_if(&mut self, is_wanted: impl FnOnce(u8) -> bool) -> Result<Option<u8>, Fault> {
+        let Some(byte) = self.peek()?.filter(|byte| is_wanted(*byte)) else { return Ok(None) };
+        self.line += u64::from(byte == b'\r' || byte == b'\n' && self.previous != b'\r');
+        self.previous = byte;
+        self.reader.consume(1);
+        Ok(Some(byte))
+    }
+
+    pub(super) fn eat(&mut self, wanted: u8) -> Result<bool, Fault> {
+        Ok(self.take_if(|byte| byte == wanted)?.is_some())
+    }
+
+    pub(super) fn skip(&mut self, is_wanted: impl Fn(u8) -> bool) -> Result<(), Fault> {
+        while self.take_if(&is_wanted)?.is_some() {}
+        Ok(())
+    }
+
+    /// Appends the next bytes, as long as they are wanted.
+    pub(super) fn copy(
+        &mut self,
+        to: &mut Vec<u8>,
+        mut is_wanted: impl FnMut(u8) -> bool,
+    ) -> Result<(), Fault> {
+        while let Some(byte) = self.take_if(&mut is_wanted)? {
+            if to.len() >= MAX_RECORD {
+                return Err(Fault::File(format!("the record does not end within {} MiB", MAX_RECORD >> 20)));
+            }
+            to.push(byte);
+        }
+        Ok(())
+    }
+}
+
+pub(super) fn is_line_end(byte: u8) -> bool {
+    byte == b'\n' || byte == b'\r'
+}
+
+/// Refuses other encodings, because the bytes do not tell their code page.
+pub(super) fn utf8(bytes: &[u8]) -> Result<&str, Fault> {
+    str::from_utf8(bytes).map_err(|error| {
+        let byte = bytes[error.valid_up_to()];
+        Fault::Record(format!("the byte 0x{byte:02X} is not UTF-8; if the encoding is another one, such as Windows-1252, save the file as UTF-8"))
+    })
+}
+
+/// Returns the next bytes, and leaves them in the stream.
+fn look_ahead(stream: &mut Stream, count: usize) -> Result<Vec<u8>, String> {
+    let mut head = Vec::new();
+    stream
+        .take(count as u64)
+        .read_to_end(&mut head)
+        .map_err(|error| format!("cannot read the file: {error}"))?;
+    *stream = Box::new(Cursor::new(head.clone()).chain(std::mem::replace(stream, Box::new(io::empty()))));
+    Ok(head)
+}
+
+struct Utf16 {
+    stream: Stream,
+    unit: fn([u8; 2]) -> u16,
+    decoded: Cursor<String>,
+}
+
+impl Utf16 {
+    fn decode(stream: Stream, unit: fn([u8; 2]) -> u16) -> Stream {
+        Box::new(Self { stream, unit, decoded: Cursor::default() })
+    }
+}
+
+impl Read for Utf16 {
+    fn read(&mut self, to: &mut [u8]) -> io::Result<usize> {
+        if self.decoded.fill_buf()?.is_empty() {
+            let mut bytes = Vec::new();
+            self.stream.by_ref().take(8 << 10).read_to_end(&mut bytes)?;
+            // A surrogate pair must stay together.
+            if bytes.last_chunk().is_some_and(|last| (0xd800..0xdc00).contains(&(self.unit)(*last))) {
+                self.stream.by_ref().take(2).read_to_end(&mut bytes)?;
+            }
+            let (units, rest) = bytes.as_chunks();
+            match char::decode_utf16(units.iter().copied().map(self.unit)).collect() {
+                Ok(text) if rest.is_empty() => self.decoded = Cursor::new(text),
+                _ => return Err(io::Error::other("invalid or truncated UTF-16")),
+            }
+        }
+        self.decoded.read(to)
+    }
+}

@@ -1,0 +1,56 @@
+//! Turns the kinds of a read into declarations for a write.
+//!
+//! A read names each place. The host compares each declaration with each key, so thousands of equal ones become one with
+//! the step `*`. That step has no escape, so a place below the key `*` needs a write of its own.
+
+use crdt_core::json::{Value, escape_key};
+
+use super::record::{Kinds, Record};
+
+#[derive(Default)]
+pub(super) struct Declarations {
+    /// Those for the write of the document.
+    pub(super) common: Kinds,
+    /// The pointer, the kind and the value of each place that needs its own write.
+    pub(super) separate: Vec<(String, serde_json::Value, Value)>,
+}
+
+impl Declarations {
+    pub(super) fn of(record: &Record) -> Self {
+        let mut all = Self { common: record.kinds.clone(), separate: Vec::new() };
+        let is_simple = all.common.len() < 16 && all.common.keys().all(|pointer| !pointer.contains("/*"));
+        if !is_simple && let Ok(value) = serde_json::from_str(record.content()) {
+            let merged = all.take_below(&value, "", false);
+            all.common.extend(merged);
+        }
+        all
+    }
+
+    /// Takes the kinds at and below a place out of `common`. Returns their declarations, relative to the place.
+    fn take_below(&mut self, value: &Value, pointer: &str, has_star: bool) -> Kinds {
+        let children: Vec<(String, &Value)> = match (self.common.remove(pointer), value) {
+            (Some(kind), _) if has_star => {
+                self.separate.push((pointer.to_owned(), kind, value.clone()));
+                Vec::new()
+            }
+            (Some(kind), _) => return Kinds::from([(String::new(), kind)]),
+            (None, Value::Map(map)) => map.iter().map(|(key, value)| (escape_key(key), value)).collect(),
+            (None, Value::List(items)) => (0_usize..).map(|index| index.to_string()).zip(items).collect(),
+            (None, _) => Vec::new(),
+        };
+        let mut below = Vec::new();
+        for (step, child) in &children {
+            below.push((
+                step.as_str(),
+                self.take_below(child, &format!("{pointer}/{step}"), has_star || step == "*"),
+            ));
+        }
+        if below.len() > 1 && below.windows(2).all(|pair| pair[0].1 == pair[1].1) {
+            below = vec![("*", below.swap_remove(0).1)];
+        }
+        let prefixed = |(step, kinds): (_, Kinds)| {
+            kinds.into_iter().map(move |(rest, kind)| (format!("/{step}{rest}"), kind))
+        };
+        below.into_iter().flat_map(prefixed).collect()
+    }
+}

@@ -1,0 +1,30 @@
+//! The commands `export`, `import` and `recover`. They use the ordinary routes of a host.
+
+// The layers. Each one uses only those above it.
+// - `record`: a document in an export
+// - `client`: requests and batches, with retries and redirects
+// - `kinds`: turns the kinds of a read into declarations for a write
+// - `write`: writes records, so that a repeat counts once
+// - `input`: a file as UTF-8, with line numbers
+// - `json`: splits JSON into records
+// - `csv`: turns the rows of a table into records
+// - `mongo`: MongoDB's Extended JSON
+// - `source`: recognises the format of a file, and names its records
+// - `export`: the command `export`
+// - `import`: the command `import`
+// - `stocks`: keeps sold units out of a recovery
+// - `recover`: the command `recover`
+
+mod client;
+mod csv;
+pub(crate) mod export;
+pub(crate) mod import;
+mod input;
+mod json;
+mod kinds;
+mod mongo;
+mod record;
+pub(crate) mod recover;
+mod source;
+mod stocks;
+mod write;

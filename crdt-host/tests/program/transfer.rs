@@ -1,0 +1,166 @@
+//! The commands `export`, `import` and `recover`.
+
+mod formats;
+mod recovery;
+
+use std::fs;
+
+use serde_json::{Value, json};
+
+use crate::{Dir, Host, expect, header, run, token};
+
+/// An update of Yjs that inserts `hi` into the text `t`.
+const UPDATE: &str = "\x01\x01\x01\0\x04\x01\x01t\x02hi\0";
+const SALE: &str = r#"[{"op": "add", "at": "/seats", "amount": -1}]"#;
+
+/// A host, with a directory for the files of its commands.
+struct Site {
+    host: Host,
+    dir: Dir,
+}
+
+impl Site {
+    fn new(options: &[&str]) -> Self {
+        let dir = Dir::new();
+        Self { host: Host::start(&dir.0.join("data"), options), dir }
+    }
+
+    #[track_caller]
+    fn expect(&self, arguments: &[&str], code: i32, text: &str) -> String {
+        expect(&[arguments, &["--url", &self.host.url()]].concat(), code, text)
+    }
+
+    #[track_caller]
+    fn import(&self, content: impl AsRef<[u8]>, options: &[&str], code: i32, text: &str) -> String {
+        let file = self.dir.join("in");
+        fs::write(&file, content).unwrap();
+        self.expect(&[&["import", &file], options].concat(), code, text)
+    }
+
+    fn export(&self, options: &[&str]) -> String {
+        let output = run(&[&["export", "--url", &self.host.url()], options].concat());
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8(output.stdout).unwrap()
+    }
+
+    fn put(&self, name: &str, value: &Value, kinds: &Value) {
+        let line = format!("PUT /documents/{name}");
+        let (status, answer) =
+            self.host.ask_with(&line, &format!("crdt-kinds: {kinds}\r\n"), &value.to_string());
+        assert_eq!(status, 200, "{answer}");
+    }
+
+    fn get(&self, name: &str) -> Value {
+        self.host.get(&format!("/documents/{name}"))
+    }
+
+    fn deadline(&self, name: &str) -> u64 {
+        let (head, _) = self.host.exchange(&format!("GET /documents/{name}"), "", "");
+        header(&head, "crdt-expires").unwrap().parse().unwrap()
+    }
+}
+
+#[test]
+fn a_round_trip_keeps_values_kinds_deadlines_and_yjs_and_counts_once() {
+    let [old, new] = [(); 2].map(|()| Site::new(&["--yjs", "pages/*"]));
+    old.put("event", &json!({"seats": 5, "big": u64::MAX, "x": {"$oid": "1"}}), &json!({"/seats": "stock"}));
+    old.host.change("PUT /documents/login?expires=3600", "null");
+    old.host.change("PUT /documents/volatile/x", "1");
+    old.host.change("POST /yjs/pages/a%20b", UPDATE);
+    let deadline = old.deadline("login");
+    let export = old.export(&[]);
+    let lines = [
+        r#"{"crdt-export":1}"#,
+        r#"{"name":"event","value":{"big":18446744073709551615,"seats":5,"x":{"$oid":"1"}},"kinds":{"/seats":"stock"}}"#,
+        &format!(r#"{{"name":"login","value":null,"expires":{deadline}}}"#),
+        r#"{"name":"pages/a b","yjs":"AQEBAAQBAXQCaGkA"}"#,
+        r#"{"end":3}"#,
+    ];
+    assert_eq!(export, lines.join("\n") + "\n");
+    assert_eq!(old.export(&["--plain", "--prefix", "l"]), "{\"_id\":\"login\",\"value\":null}\n");
+    assert!(old.export(&["--plain"]).starts_with(r#"{"_id":"event","big":18446744073709551615,"#));
+
+    new.import(lines[..2].join("\n"), &[], 1, "the export is truncated");
+    assert_eq!(new.get("event?kinds=true"), old.get("event?kinds=true"));
+    new.host.change("POST /documents/event", SALE);
+    new.import(&export, &[], 0, "2 created, 1 existing, 0 skipped, 0 failed");
+    new.import(&export, &[], 0, "0 created, 3 existing");
+    assert_eq!(new.get("event")["seats"], 4);
+    assert_eq!(new.host.get("/yjs/pages/a%20b"), UPDATE);
+    assert!(new.deadline("login").abs_diff(deadline) < 60);
+    new.import(
+        [lines[0], lines[1], lines[4]].join("\n"),
+        &[],
+        1,
+        "has 1 document, but its last line counts 3",
+    );
+    new.import(r#"{"name":"x","value":1,"expires":9}"#, &["--format", "export"], 0, "1 skipped");
+    new.import(
+        &export,
+        &["--prefix", "copy/"],
+        1,
+        "in:4: copy/pages/a b: this Yjs document needs a host with --yjs",
+    );
+}
+
+#[test]
+fn odd_keys_and_many_kinds_keep_exactly_their_kinds() {
+    // The kinds alone exceed a request.
+    let site = Site::new(&["--max-request", "3000"]);
+    let value = json!({"*": 3, "plain": "a", "n": 1, "~/\x7fä": "b", "m": {"*": "c", "d": "e"}, "mixed": [1, 2], "seats": vec![1; 300]});
+    let mut kinds = json!({"/*": "stock", "/~0~1\x7fä": "text", "/m/*": "text", "/mixed/1": "counter"});
+    for index in 0..300 {
+        kinds[format!("/seats/{index}")] = "stock".into();
+    }
+    let record = json!({"name": "d", "value": value, "kinds": kinds}).to_string();
+    site.import(&record, &["--format", "export"], 0, "1 created");
+    assert_eq!(site.get("d?kinds=true"), json!({"value": value, "kinds": kinds}));
+    site.host.change("POST /documents/d", &SALE.replace("seats", "*"));
+    site.import(&record, &["--format", "export"], 0, "1 existing");
+    assert_eq!(site.get("d")["*"], 2);
+}
+
+#[test]
+fn batches_follow_the_limits_of_the_host_and_an_export_has_all_pages() {
+    let site = Site::new(&["--max-request", "50000"]);
+    let records: String = (0..1_050).map(|id| format!("{{\"_id\":\"{id:04}\"}}\n")).collect();
+    let large = json!({"_id": "large", "text": "x".repeat(50_000)});
+    let output =
+        site.import(format!("{records}{large}"), &[], 1, "1050 created, 0 existing, 0 skipped, 1 failed");
+    assert!(
+        output.contains("in:1051: large: the host answers 413") && output.contains("(100 %)"),
+        "{output}"
+    );
+    assert_eq!(site.export(&["--plain"]), records);
+}
+
+#[test]
+fn an_import_stops_without_a_token_or_without_room() {
+    let dir = Dir::new();
+    let token = token(&dir.join("tokens"), "ann", &["a/*=write"]);
+    let site = Site::new(&["--tokens", &dir.join("tokens"), "--max-documents", "1"]);
+    site.import("id\n1\n2", &[], 1, "stopped: the host answers 401: set CRDT_HOST_TOKEN");
+    site.import("id\n1\n2", &["--token", &token], 1, "in:2: 1: the token has no right");
+    site.import("id\n1\n2", &["--token", &token, "--prefix", "a/"], 1, "in:3: the host answers 507");
+}
+
+#[test]
+fn an_import_follows_the_placement_and_an_export_names_the_other_parts() {
+    let dir = Dir::new();
+    let (certs, file) = (dir.join("certs"), dir.join("placement"));
+    expect(&["certs", "--dir", &certs, "oslo", "lima"], 0, "");
+    let place = |url: &str| {
+        fs::write(&file, format!("host oslo {url}\nhost lima http://127.0.0.1:0\neu/ = oslo\n")).unwrap()
+    };
+    let start = |more: &[&str]| Site::new(&[&["--certs", &certs, "--placement", &file], more].concat());
+    place("http://127.0.0.1:0/unused");
+    let oslo = start(&["--name", "oslo"]);
+    place(&oslo.host.url());
+    let lima = start(&["--name", "lima", "--peer", &oslo.host.links]);
+    crate::until("readiness", || lima.host.ask("GET /ready", "").0 == 200);
+    lima.import("_id\neu/1\nall", &[], 0, "2 created");
+    assert_eq!(oslo.get("eu/1"), json!({"_id": "eu/1"}));
+    lima.expect(&["export"], 1, r#"other hosts have ["eu/"]"#);
+    assert_eq!(lima.export(&["--plain", "--prefix", "eu/"]), "{\"_id\":\"eu/1\"}\n");
+    assert_eq!(lima.export(&["--plain", "--force"]), "{\"_id\":\"all\"}\n");
+}

@@ -1,0 +1,133 @@
+//! The files of other programs.
+
+use std::io::Write;
+
+use flate2::Compression;
+use flate2::write::GzEncoder;
+use serde_json::json;
+
+use super::Site;
+
+#[test]
+fn each_layout_and_encoding_gives_the_same_documents() {
+    let site = Site::new(&[]);
+    let a = json!({"id": "a/ü 1", "n": 1.5, "text": "\"]},;\n😀\\"});
+    let b = json!({"id": "007", "n": null, "text": ""});
+    let cell = "\"\"\"]},;\n😀\\\"";
+    let table = format!("id,n,text\na/ü 1,1.5,{cell}\n007,,");
+    let texts = [
+        format!("\u{feff}{a}\r\n\r\n{b}\r\n"),
+        format!("{a:#}\n{b:#}"),
+        format!("[{a},{b}]"),
+        format!("{:#}", json!([a, b])),
+        format!(r#"{{"new_edits":false,"docs":[{a},{b}]}}"#),
+        format!("{:#}", json!({"offset": 0, "rows": [{"doc": a}, {"doc": b}], "total_rows": 2})),
+        format!("sep=;\r\nList, May;;\r\n;;\r\nid;n;text;\r\na/ü 1;1,5;{cell};\r\n;;\r\n007;;\r\n"),
+        format!("id\tn\ttext\ra/ü 1\t+01.50\t{cell}\r007\t\t\r"),
+        format!("id, n, text\na/ü 1, 1.5, {cell}\n007, , "),
+    ];
+    let mut gzip = GzEncoder::new(Vec::new(), Compression::fast());
+    gzip.write_all(table.as_bytes()).unwrap();
+    let utf16 = [u16::to_le_bytes, u16::to_be_bytes]
+        .map(|unit| format!("\u{feff}{table}").encode_utf16().flat_map(unit).collect());
+    for (index, file) in
+        texts.map(String::into_bytes).into_iter().chain(utf16).chain(gzip.finish()).enumerate()
+    {
+        let options = ["--prefix", &format!("{index}/"), "--numbers", "n"];
+        site.import(file, &options[..if index < 6 { 2 } else { 4 }], 0, "2 created, 0 existing, 0 skipped");
+        assert_eq!(site.get(&format!("{index}/a/%C3%BC%201")), a, "{index}");
+        assert_eq!(site.get(&format!("{index}/007")), b, "{index}");
+    }
+}
+
+#[test]
+fn wrappers_of_mongodb_become_plain_values() {
+    let site = Site::new(&[]);
+    let nan = json!({"$numberDouble": "NaN"});
+    let record = json!({"_id": {"$oid": "5ca4"}, "all": [
+        {"$numberLong": "9007199254740993"}, {"$numberInt": "-1"}, {"$numberDouble": "1.5E+00"}, {"$numberDecimal": "0.10"},
+        {"$date": {"$numberLong": "-1"}}, {"$date": 86_400_000}, {"$date": "2014-03-01T08:00:00.000-0500"}, nan,
+    ]});
+    site.import(
+        format!("{{\"_id\": {{\"b\": 2, \"a\": 1}}}}\n{{\"_id\": 7}}\n{record}"),
+        &[],
+        0,
+        "3 created",
+    );
+    assert_eq!(site.host.get("/documents"), json!(["5ca4", "7", r#"{"a":1,"b":2}"#]));
+    let all = json!([
+        9_007_199_254_740_993_u64,
+        -1,
+        1.5,
+        "0.10",
+        "1969-12-31T23:59:59.999Z",
+        "1970-01-02T00:00:00Z",
+        "2014-03-01T08:00:00.000-05:00",
+        nan
+    ]);
+    assert_eq!(site.get("5ca4"), json!({"_id": "5ca4", "all": all}));
+
+    let own = json!({"key": "k", "n": 1, "at": {"$date": 1}});
+    site.import(
+        own.to_string(),
+        &["--format", "json", "--id", "key", "--kinds", r#"{"/n": "stock"}"#],
+        0,
+        "",
+    );
+    assert_eq!(site.get("k?kinds=true"), json!({"value": own, "kinds": {"/n": "stock"}}));
+}
+
+#[test]
+fn a_dump_of_couchdb_gives_only_its_live_documents() {
+    let site = Site::new(&[]);
+    let dump = r#"{"total_rows":3,"offset":0,"rows":[
+        {"id":"_design/v","doc":{"_id":"_design/v"}},
+        {"id":"gone","value":{"deleted":true},"doc":null},
+        {"id":"a","doc":{"_id":"a","_rev":"1-f","_attachments":{"x":{"stub":true}}}}
+    ]}"#;
+    let output = site.import(dump, &[], 0, "1 created, 0 existing, 2 skipped");
+    assert!(output.contains("in:4: warning: a has attachments"), "{output}");
+    assert_eq!(site.get("a"), json!({"_id": "a", "_attachments": {"x": {"stub": true}}}));
+    site.import(r#"{"docs":[1],"id":"own"}"#, &[], 0, "1 created");
+}
+
+#[test]
+fn a_fault_is_reported_with_its_line_and_its_cause() {
+    let site = Site::new(&[]);
+    let cases: [(&[u8], usize, &str); 18] = [
+        (b"{\"id\":1,\"n\":\n{\"id\":2}\n", 1, "in:1: invalid JSON"),
+        (b"{\"id\":1}\r\n\r\n{\"id\":2,\"n\":NaN}\r\n{\"id\":3}", 2, "in:3: invalid JSON"),
+        (b"{\"key\":1}\n{\"id\":1}", 1, "in:1: the record has no `_id` or `id`"),
+        (b"[{\"id\":1},{\"id\":\"1\"}]", 1, "in:1: the id `1` is repeated"),
+        (b"{\"id\":1,\"n\":123456789012345678901234567890}", 0, "would come back changed"),
+        (b"[7,\n{\"id\":1}]", 1, "in:1: a record must be an object"),
+        (b"[{\"id\":1},\n{\n\"id\" 2},{\"id\":3}]", 1, "in:3: invalid JSON"),
+        (b"[{\"id\":1},\n", 1, "truncated"),
+        (b"{\"rows\":[{\"id\":\"a\"}]}", 0, "include_docs=true"),
+        (b"id,a\r\n1,\"x\r\ny\"\r\n\r\n2,b,c\r\n3,d", 2, "in:5: the header has 2 cells, but this row has 3"),
+        (b"id,a\n1,b\n2", 1, "in:3: the header has 2 cells, but this row has 1"),
+        (b"id,a\n1,\"b\n2,c\n", 0, "in:2: a quote in this row is never closed"),
+        (b"id,a\n1,K\xf6ln\n2,c", 1, "in:2: the byte 0xF6 is not UTF-8"),
+        (b"id,a,a\n1,2,3", 0, "in:1: the header has the column \"a\" twice"),
+        (b"id,a\n,2", 0, "in:2: the id in `id` is empty"),
+        (b"code,name\nID,Indonesia\nIE,Ireland", 0, "--id"),
+        (b"PK\x03\x04", 0, ".xlsx"),
+        (b"", 0, "the file is empty"),
+    ];
+    for (index, (file, created, cause)) in cases.into_iter().enumerate() {
+        let output = site.import(file, &["--prefix", &format!("{index}/")], 1, cause);
+        assert!(output.starts_with(&format!("{created} created")), "{output}");
+    }
+    let numbers = ["--numbers", "n"];
+    site.import("id,n\n1,\"1,234\"", &numbers, 1, "ambiguous");
+    site.import(
+        "id;n\n1;1.234\n2;1,234\n3;0,5",
+        &numbers,
+        1,
+        "in:2: `1.234` in the column \"n\" is ambiguous",
+    );
+    assert_eq!(site.get("2")["n"], 1.234);
+    site.import("ID,N\n1,5 kg", &numbers, 1, "is no number");
+    site.import("id,m\n1,5", &numbers, 1, "--numbers names \"n\"");
+    site.import("{}", &numbers, 1, "only for CSV");
+}

@@ -1,0 +1,74 @@
+//! Single documents from a backup.
+
+use std::fs;
+
+use serde_json::json;
+
+use super::{SALE, Site, UPDATE};
+use crate::{Dir, finish, program};
+
+#[test]
+fn a_recovery_shows_its_plan_and_then_writes_only_the_chosen_documents() {
+    let site = Site::new(&["--yjs", "pages/*", "--cluster", "shop"]);
+    let (host, file) = (&site.host, site.dir.join("backup"));
+    for name in ["o/1?expires=3600", "o/2", "o/3", "user", "user2"] {
+        site.put(name, &json!({"note": "old"}), &json!({"/note": "text"}));
+    }
+    host.change("POST /yjs/pages/a", UPDATE);
+    let deadline = site.deadline("o/1");
+    site.expect(&["backup", &file], 0, "");
+    for name in ["o/1", "user", "user2", "pages/a"] {
+        host.change(&format!("DELETE /documents/{name}"), "");
+    }
+    host.change("PUT /documents/o/2", r#"{"other": 1}"#);
+    host.change("PUT /documents/o/4", "4");
+
+    let plan = "missing o/1\ndifferent o/2\nmissing pages/a\nmissing user\n3 missing, 1 different, 1 equal;";
+    let command = ["recover", &file, "o/*", "user", "pages/*", "--write"];
+    site.expect(&command[..5], 0, plan);
+    assert_eq!(host.get("/documents"), json!(["o/2", "o/3", "o/4"]));
+    let scratch = Dir::new();
+    let variables = [
+        ("CRDT_HOST_URL", host.url()),
+        ("CRDT_HOST_PEER", host.links.clone()),
+        ("CRDT_HOST_CERTS", site.dir.join("data/certs")),
+        ("TMPDIR", scratch.join("")),
+    ];
+    let (code, output) = finish(program(&command).envs(variables));
+    assert!(code == 0 && output.contains(&format!("{plan} 4 written")), "{output}");
+    assert_eq!(fs::read_dir(&scratch.0).unwrap().count(), 0);
+    assert_eq!(host.get("/documents"), json!(["o/1", "o/2", "o/3", "o/4", "pages/a", "user"]));
+    for name in ["o/1", "o/2", "user"] {
+        assert_eq!(
+            site.get(&format!("{name}?kinds=true")),
+            json!({"value": {"note": "old"}, "kinds": {"/note": "text"}})
+        );
+    }
+    assert!(site.deadline("o/1").abs_diff(deadline) < 60);
+    assert_eq!(host.get("/yjs/pages/a"), UPDATE);
+
+    host.change("PUT /documents/o/2", r#"{"other": 1}"#);
+    site.expect(&command, 0, "0 missing, 1 different, 4 equal; 1 written");
+    assert_eq!(site.get("o/2"), json!({"note": "old"}));
+    host.change("POST /yjs/pages/a", &UPDATE.replacen("\x01\0", "\x02\0", 1));
+    site.expect(&command, 1, "delete the document first");
+    site.expect(&["recover", &file, "o/"], 1, "a prefix ends with `*`");
+}
+
+#[test]
+fn a_recovery_returns_no_sold_unit() {
+    let site = Site::new(&[]);
+    let (host, file) = (&site.host, site.dir.join("backup"));
+    let event = |[seats, a, b]: [u8; 3]| json!({"seats": seats, "rows": [{"id": "a", "seats": a}, {"id": "b", "seats": b}]});
+    for name in ["changed", "deleted"] {
+        site.put(name, &event([5, 7, 9]), &json!({"/seats": "stock", "/rows/*/seats": "stock"}));
+    }
+    site.expect(&["backup", &file], 0, "");
+    host.change("POST /documents/changed", SALE);
+    host.change("POST /documents/changed?at=/rows/1", SALE);
+    host.change("DELETE /documents/changed?at=/rows/0", "");
+    host.change("DELETE /documents/deleted", "");
+    site.expect(&["recover", &file, "*", "--write"], 0, "the stock \"/rows/1/seats\" was 9, and will be 8");
+    assert_eq!((site.get("changed"), site.get("deleted")), (event([4, 0, 8]), event([0, 0, 0])));
+    assert_eq!(host.ask("POST /documents/deleted", SALE).0, 409);
+}
