@@ -7,7 +7,7 @@ use std::fs;
 
 use serde_json::{Value, json};
 
-use crate::{Dir, Host, expect, header, run, token};
+use crate::{Dir, Host, expect, header, run, token, until};
 
 /// An update of Yjs that inserts `hi` into the text `t`.
 const UPDATE: &str = "\x01\x01\x01\0\x04\x01\x01t\x02hi\0";
@@ -157,10 +157,28 @@ fn an_import_follows_the_placement_and_an_export_names_the_other_parts() {
     let oslo = start(&["--name", "oslo"]);
     place(&oslo.host.url());
     let lima = start(&["--name", "lima", "--peer", &oslo.host.links]);
-    crate::until("readiness", || lima.host.ask("GET /ready", "").0 == 200);
+    until("readiness", || lima.host.ask("GET /ready", "").0 == 200);
     lima.import("_id\neu/1\nall", &[], 0, "2 created");
     assert_eq!(oslo.get("eu/1"), json!({"_id": "eu/1"}));
     lima.expect(&["export"], 1, r#"other hosts have ["eu/"]"#);
     assert_eq!(lima.export(&["--plain", "--prefix", "eu/"]), "{\"_id\":\"eu/1\"}\n");
     assert_eq!(lima.export(&["--plain", "--force"]), "{\"_id\":\"all\"}\n");
+}
+
+#[test]
+fn a_client_that_is_killed_in_a_batch_leaves_no_document_without_its_deadline() {
+    let site = Site::new(&[]);
+    for round in 0..16 {
+        // The leading reads move the point at which the host notices the closed connection.
+        let reads = (0..round).map(|_| json!({"method": "GET", "name": "none"}));
+        let writes = (0..60)
+            .map(|at| json!({"method": "PUT", "name": format!("{round}/{at}"), "expires": 3600, "body": 1}));
+        let _connection =
+            site.host.send("POST /batch", "", &Value::from_iter(reads.chain(writes)).to_string());
+        until("the first document", || site.get(&format!("{round}/0")) == 1);
+    }
+    until("all deadlines", || {
+        let export = site.export(&[]);
+        export.matches("name").count() == export.matches("expires").count()
+    });
 }

@@ -19,7 +19,12 @@ pub(crate) fn check_expiry(call: &Call) -> Result<(), Problem> {
 pub(crate) async fn set_expiry(call: &Call, node: &Node<Json>) -> Result<bool, Failure> {
     let Some(Expires(after)) = call.parameters.expires else { return Ok(false) };
     let host = call.app.documents.host();
-    match host.expire(&call.name, after).await {
+    // A client that disconnects ends its request. The change is made, so its deadline must follow anyway.
+    let task = tokio::spawn({
+        let (host, name) = (host.clone(), call.name.clone());
+        async move { host.expire(&name, after).await.map_err(|error| error.to_string()) }
+    });
+    match task.await.unwrap_or_else(|error| Err(error.to_string())) {
         Ok(false) if node.is_deleted() || host.expires_at(&call.name).is_some() => {
             let text = "the document expired or was deleted during the request, and the change went with it";
             Err(Failure::written(text, true))
