@@ -30,6 +30,7 @@ GET     /live                    503 if only a restart helps
 GET     /status                  everything about the host, as JSON
 GET     /metrics                 metrics for Prometheus
 GET     /backup                  a copy of all documents, as a file
+GET     /console/                a read-only console for browsers
 GET     /openapi.json            all routes, parameters and headers, as OpenAPI
 POST    /admin/retire/NAME       make all hosts refuse a member that has stopped forever
 POST    /admin/reclaim           make the stock of a lost store sellable again
