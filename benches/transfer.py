@@ -1,4 +1,4 @@
-"""Prints the time and the memory of `import` and `export`, beside a script that sends the same batches. It needs Linux."""
+"""Measures `import` and `export`, beside a script that sends the same batches. It needs Linux."""
 
 import argparse
 import hashlib
@@ -24,7 +24,8 @@ def write_records(file: Path, count: int) -> None:
     draw = random.Random(1)
     with file.open("w") as out:
         for index in range(count):
-            record = {"id": f"t{index:07}", "open": index % 2 == 0, "tags": ["a", "b"], "text": draw.randbytes(468).hex()}
+            text = draw.randbytes(468).hex()
+            record = {"id": f"t{index:07}", "open": index % 2 == 0, "tags": ["a", "b"], "text": text}
             print(json.dumps(record), file=out)
 
 
