@@ -1,5 +1,4 @@
 //! A removed list item comes back under its id.
-#![expect(clippy::unwrap_used, reason = "the helpers of a test fail like the test")]
 
 use std::collections::BTreeSet;
 

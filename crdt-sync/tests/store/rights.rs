@@ -157,7 +157,7 @@ async fn a_sale_that_the_store_lacks_does_not_leave() {
     let token = a.token().unwrap();
     assert!(b.wait_for(&token, Duration::from_secs(1)).await.is_err(), "it left before it was durable");
     // A dropped node would still try to store the sale.
-    assert!(a.shutdown().await.is_err());
+    assert!(!a.shutdown().await);
 
     disk.fail(None);
     let a = start((&ca, "a"), disk, &[&b]).await;

@@ -161,7 +161,7 @@ pub(crate) async fn take_place(
     user: &User,
     share: f64,
 ) -> Result<Arc<Permit>, Refusal> {
-    if !app.admits_request(&user, share) {
+    if !app.admits_request(user, share) {
         return Err(Refusal::new(
             close_code::AGAIN,
             format!("you may send {} requests per second (--max-rate)", app.limits.rate),

@@ -72,7 +72,7 @@ impl Session {
     ) -> Result<Share, Refusal> {
         let Self { room, user, outbox, .. } = &*self;
         let share = room.app.memory.share(&user.name);
-        while matches!(message, Incoming::Vector(_) | Incoming::Query) && !room.app.admits_request(&user, 1.0)
+        while matches!(message, Incoming::Vector(_) | Incoming::Query) && !room.app.admits_request(user, 1.0)
         {
             sleep(PAUSE).await;
         }
