@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::time::Duration;
 
 use axum::body::{Body, Bytes, HttpBody};
-use axum::http::{Method, Request, Response, Uri, header, request};
+use axum::http::{Method, Request, Response, Uri, header};
 use crdt_host::client::{connect, exchange};
 use crdt_host::file::read_text;
 use crdt_host::health::one_line;
@@ -20,6 +20,9 @@ use super::{block_on, print, text};
 pub(crate) const PATIENCE: Duration = Duration::from_secs(300);
 /// The largest JSON answer in bytes.
 const MAX_ANSWER: usize = 32 << 20;
+pub(crate) const NEEDS_TOKEN: &str = "set CRDT_HOST_TOKEN or --token-file to a valid token";
+pub(crate) const FOREIGN_ANSWER: &str = "the answer is not from crdt-host";
+pub(crate) const JSON: &[(&str, &str)] = &[("content-type", "application/json")];
 
 /// One connection for many requests, so that a load balancer keeps the host.
 #[derive(Default)]
@@ -61,7 +64,7 @@ impl Connection {
 pub(crate) fn command(settings: &Settings, command: &str, argument: Option<&str>) -> Result<(), String> {
     let argument = argument.map(|argument| format!("/{}", encoded(argument))).unwrap_or_default();
     let answer = ask(settings, Method::POST, &format!("/admin/{command}{argument}"))?;
-    print(&format!("{}\n", one_line(answer["result"].as_str().ok_or("the answer is not from crdt-host")?)))
+    print(&format!("{}\n", one_line(answer["result"].as_str().ok_or(FOREIGN_ANSWER)?)))
 }
 
 /// Returns the JSON of a successful answer.
@@ -76,9 +79,7 @@ pub(crate) async fn request(
     path: &str,
 ) -> Result<Response<Body>, String> {
     let base = url(settings);
-    let (uri, request) = prepare(settings, path)?;
-    let request =
-        request.method(method).body(Body::empty()).map_err(|_| "the token has invalid characters")?;
+    let (uri, request) = prepare(settings, &base, method, path, &[], Body::empty())?;
     let response = timeout(PATIENCE, exchange(&uri, request, &settings.url_ca, "--url-ca"))
         .await
         .unwrap_or_else(|_| Err("timed out".to_owned()));
@@ -91,40 +92,39 @@ pub(crate) async fn request(
     }
     let answer = json(response.into_body()).await.unwrap_or_default();
     let reason = match status.as_u16() {
-        401 => "set CRDT_HOST_TOKEN or --token-file to a valid token",
+        401 => NEEDS_TOKEN,
         _ => answer["error"].as_str().unwrap_or("the server is no crdt-host of this version"),
     };
     Err(format!("{base} answers {status}: {reason}"))
 }
 
-/// Returns the address of a path on the host, and a request for it with the token.
-pub(crate) fn prepare(settings: &Settings, path: &str) -> Result<(Uri, request::Builder), String> {
-    prepare_at(settings, &url(settings), path)
-}
-
-/// Does the same for the host at `base`.
-pub(crate) fn prepare_at(
+/// Returns the address of a path on the host at `base`, and a request for it with the token.
+pub(crate) fn prepare(
     settings: &Settings,
     base: &str,
+    method: Method,
     path: &str,
-) -> Result<(Uri, request::Builder), String> {
+    headers: &[(&str, &str)],
+    body: Body,
+) -> Result<(Uri, Request<Body>), String> {
     let uri = format!("{}{path}", base.trim_end_matches('/')).parse::<Uri>().ok();
     let uri = uri
         .filter(|uri| matches!(uri.scheme_str(), Some("http" | "https")) && !base.contains(['?', '#', '@']));
     let uri = uri.ok_or("--url takes an address such as http://127.0.0.1:8080")?;
     let host = uri.authority().map_or("", |authority| authority.as_str());
     let target = uri.path_and_query().map_or("/", |target| target.as_str());
-    let mut request = Request::builder().uri(target).header(header::HOST, host);
+    let request = Request::builder().method(method).uri(target).header(header::HOST, host);
+    let mut request = headers.iter().fold(request, |request, (name, value)| request.header(*name, *value));
     if let Some(token) = token(settings)? {
         request = request
             .header(header::AUTHORIZATION, format!("Bearer {}", token.trim_start_matches('\u{feff}').trim()));
     }
-    Ok((uri, request))
+    Ok((uri, request.body(body).map_err(|_| "the token has invalid characters")?))
 }
 
 async fn json(body: Body) -> Result<Value, String> {
     let bytes = pace::read_answer(body, MAX_ANSWER, PATIENCE).await?;
-    serde_json::from_slice(&bytes).map_err(|_| "the answer is not from crdt-host".to_owned())
+    serde_json::from_slice(&bytes).map_err(|_| FOREIGN_ANSWER.to_owned())
 }
 
 /// Returns `--url`, or the address at which a host with these settings answers on this machine.

@@ -4,6 +4,8 @@ mod formats;
 mod recovery;
 
 use std::fs;
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpListener;
 
 use serde_json::{Value, json};
 
@@ -163,6 +165,25 @@ fn an_import_follows_the_placement_and_an_export_names_the_other_parts() {
     lima.expect(&["export"], 1, r#"other hosts have ["eu/"]"#);
     assert_eq!(lima.export(&["--plain", "--prefix", "eu/"]), "{\"_id\":\"eu/1\"}\n");
     assert_eq!(lima.export(&["--plain", "--force"]), "{\"_id\":\"all\"}\n");
+}
+
+#[test]
+fn an_import_asks_for_another_holder_if_one_is_away() {
+    let site = Site::new(&[]);
+    let first = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}", first.local_addr().unwrap());
+    let holders = ["http://127.0.0.1:0".to_owned(), site.host.url()];
+    std::thread::spawn(move || {
+        for holder in holders {
+            let (mut stream, _) = first.accept().unwrap();
+            BufReader::new(&stream).skip_until(b']').unwrap();
+            let item = json!({"status": 421, "headers": {}, "body": {"location": holder + "/batch"}});
+            write!(stream, "HTTP/1.0 422 \r\n\r\n{}", json!({"results": [item]})).unwrap();
+        }
+    });
+    fs::write(site.dir.join("in"), "id\na").unwrap();
+    expect(&["import", &site.dir.join("in"), "--url", &url], 0, "1 created");
+    assert_eq!(site.get("a"), json!({"id": "a"}));
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use axum::body::{Body, Bytes};
-use axum::http::{Method, StatusCode, header};
+use axum::http::{Method, StatusCode};
 use crdt_host::client;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -46,8 +46,8 @@ pub(super) struct Source<'a> {
 
 impl<'a> Source<'a> {
     pub(super) fn new(settings: &'a Settings) -> Result<Self, String> {
-        let (uri, request) = remote::prepare(settings, "/")?;
-        request.body(()).map_err(|_| "the token has invalid characters")?;
+        let (uri, _) =
+            remote::prepare(settings, &remote::url(settings), Method::GET, "/", &[], Body::empty())?;
         if uri.scheme_str() == Some("https") {
             client::trusting(&settings.url_ca, "--url-ca")?;
         }
@@ -83,15 +83,12 @@ impl<'a> Source<'a> {
     }
 
     async fn ask(&mut self, method: Method, path: &str, body: Body) -> Result<(StatusCode, Bytes), Failure> {
-        let settings = self.settings;
+        let url = remote::url(self.settings);
         // This reads the file of the token again.
-        let (uri, request) = remote::prepare(settings, path).map_err(Failure::lasting)?;
-        let request = request.method(method).header(header::CONTENT_TYPE, "application/json").body(body);
-        let request = request.map_err(|_| Failure::lasting("the token has invalid characters"))?;
-        let answer = self.connection.send(settings, &uri, request).await;
-        let answer = answer.map_err(|error| {
-            Failure::passing(format!("no answer from {}: {error}", remote::url(settings)))
-        })?;
+        let (uri, request) = remote::prepare(self.settings, &url, method, path, remote::JSON, body)
+            .map_err(Failure::lasting)?;
+        let answer = self.connection.send(self.settings, &uri, request).await;
+        let answer = answer.map_err(|error| Failure::passing(format!("no answer from {url}: {error}")))?;
         self.is_redirected = answer.status() == StatusCode::TEMPORARY_REDIRECT;
         Ok((answer.status(), answer.into_body()))
     }
@@ -104,7 +101,7 @@ impl<'a> Source<'a> {
                     |error| Failure::lasting(format!("the answer of {url} is not from crdt-host: {error}"));
                 return serde_json::from_slice(&body).map_err(invalid);
             }
-            StatusCode::UNAUTHORIZED => "set CRDT_HOST_TOKEN or --token-file to a valid token".to_owned(),
+            StatusCode::UNAUTHORIZED => remote::NEEDS_TOKEN.to_owned(),
             StatusCode::NOT_FOUND => "the server is no crdt-host with a feed".to_owned(),
             // The token goes only to the address that the operator has named.
             StatusCode::TEMPORARY_REDIRECT => {

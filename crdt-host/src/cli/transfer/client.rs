@@ -1,4 +1,6 @@
 //! Requests and batches, with retries and redirects. Each request is safe to repeat.
+//!
+//! A retry begins at the host of `--url`, because that host names another holder if one is away.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -15,7 +17,7 @@ use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
 use super::record::{Kinds, Record};
-use crate::cli::remote::{self, Connection};
+use crate::cli::remote::{self, Connection, FOREIGN_ANSWER, JSON, NEEDS_TOKEN};
 use crate::cli::settings::Settings;
 use crate::cli::text;
 
@@ -25,8 +27,11 @@ pub(super) const BATCH_BYTES: usize = 1 << 20;
 /// The time for which a host may be unavailable.
 const OUTAGE: Duration = Duration::from_secs(30);
 const MAX_REDIRECTS: usize = 8;
+/// The status that stands for a failed connection. The body has the cause.
+const NO_ANSWER: u16 = 0;
 
 /// The answer to a request, or to an item of a batch.
+#[derive(Clone, Default)]
 pub(super) struct Answer {
     pub(super) status: u16,
     pub(super) headers: BTreeMap<String, String>,
@@ -64,7 +69,7 @@ impl Answer {
         if !matches!(self.status, 200 | 202 | 422) {
             return Err(self.cause());
         }
-        serde_json::from_slice(&self.body).map_err(|_| "the answer is not from crdt-host".to_owned())
+        serde_json::from_slice(&self.body).map_err(|_| FOREIGN_ANSWER.to_owned())
     }
 
     pub(super) fn field(&self, name: &str) -> Value {
@@ -74,7 +79,8 @@ impl Answer {
     pub(super) fn cause(&self) -> String {
         let error = self.field(if self.status == 202 { "waiting" } else { "error" });
         let reason = match error.as_str().unwrap_or("no reason given") {
-            _ if self.status == 401 => "set CRDT_HOST_TOKEN or --token-file to a valid token",
+            _ if self.status == NO_ANSWER => return String::from_utf8_lossy(&self.body).into(),
+            _ if self.status == 401 => NEEDS_TOKEN,
             error if error.contains("unknown field `kinds`") => "this command needs a host of version 0.1.4",
             error => error,
         };
@@ -85,7 +91,7 @@ impl Answer {
     fn is_temporary(&self) -> bool {
         match self.status {
             503 => self.field("reason") != "written" || self.field("retry") == true,
-            status => matches!(status, 202 | 408 | 429 | 502 | 504),
+            status => matches!(status, NO_ANSWER | 202 | 408 | 429 | 502 | 504),
         }
     }
 
@@ -112,7 +118,7 @@ impl Answer {
         }
         let Batch::<Item<'_>> { results } = self.parse()?;
         if results.len() != count {
-            return Err("the answer is not from crdt-host".to_owned());
+            return Err(FOREIGN_ANSWER.to_owned());
         }
         let answer = |Item { status, headers, body }| Self {
             status,
@@ -129,9 +135,9 @@ struct Outage(Option<Instant>);
 
 impl Outage {
     /// Pauses before the next attempt, or gives up. A rate limit is no outage.
-    async fn pause(&mut self, failure: Result<Answer, String>) -> Result<(), String> {
-        if !matches!(failure, Ok(Answer { status: 429, .. })) {
-            let cause = failure.map_or_else(|error| error, |answer| answer.cause());
+    async fn pause(&mut self, failure: &Answer) -> Result<(), String> {
+        if failure.status != 429 {
+            let cause = failure.cause();
             if self.0.is_none() {
                 eprintln!("crdt-host: warning: retrying: {}", one_line(&cause));
             }
@@ -167,36 +173,21 @@ impl Client {
         headers: &[(&str, &str)],
         body: Option<Bytes>,
     ) -> Result<Answer, String> {
-        self.request_at(remote::url(&self.settings), path, headers, body).await
-    }
-
-    async fn request_at(
-        &mut self,
-        mut url: String,
-        path: &str,
-        headers: &[(&str, &str)],
-        body: Option<Bytes>,
-    ) -> Result<Answer, String> {
         let mut outage = Outage::default();
-        let mut redirects = 0;
         loop {
-            match self.attempt(&url, path, headers, body.clone()).await {
-                Err(error) if !self.has_answered => return Err(format!("{error}; --url names the host")),
-                // The items of a batch have their own reasons for 202.
-                Ok(answer)
-                    if !answer.is_temporary() || answer.status == 202 && path.starts_with("/batch") =>
-                {
-                    match answer.holder(path) {
-                        Some(holder) if redirects < MAX_REDIRECTS => url = holder,
-                        _ => return Ok(answer),
-                    }
-                    redirects += 1;
-                }
-                failure => outage.pause(failure).await?,
+            let mut answer = self.attempt(&remote::url(&self.settings), path, headers, body.clone()).await?;
+            for _ in 0..MAX_REDIRECTS {
+                let Some(holder) = answer.holder(path) else { break };
+                answer = self.attempt(&holder, path, headers, body.clone()).await?;
             }
+            if !answer.is_temporary() {
+                return Ok(answer);
+            }
+            outage.pause(&answer).await?;
         }
     }
 
+    /// Fails only if a retry cannot help.
     async fn attempt(
         &mut self,
         url: &str,
@@ -209,11 +200,9 @@ impl Client {
                 "the holder {url} has no HTTPS; to send it the token anyway, use it as --url"
             ));
         }
-        let (uri, request) = remote::prepare_at(&self.settings, url, path)?;
-        let request = headers.iter().fold(request, |request, (name, value)| request.header(*name, *value));
-        let request = request.method(if body.is_some() { Method::POST } else { Method::GET });
-        let request =
-            request.body(body.unwrap_or_default().into()).map_err(|_| "the token has invalid characters")?;
+        let method = if body.is_some() { Method::POST } else { Method::GET };
+        let (uri, request) =
+            remote::prepare(&self.settings, url, method, path, headers, body.unwrap_or_default().into())?;
         let response = if let Some(router) = &self.local {
             let (head, body) =
                 TowerToHyperService::new(router.clone()).call(request).await.map_err(text)?.into_parts();
@@ -221,7 +210,13 @@ impl Client {
         } else {
             let sent =
                 self.connections.entry(url.to_owned()).or_default().send(&self.settings, &uri, request);
-            sent.await.map_err(|error| format!("no answer from {url}: {error}"))?
+            match sent.await.map_err(|error| format!("no answer from {url}: {error}")) {
+                Ok(response) => response,
+                Err(cause) if !self.has_answered => return Err(format!("{cause}; --url names the host")),
+                Err(cause) => {
+                    return Ok(Answer { status: NO_ANSWER, body: cause.into(), ..Answer::default() });
+                }
+            }
         };
         self.has_answered = true;
         Ok(Answer::of(response))
@@ -230,38 +225,34 @@ impl Client {
     /// Returns the answer to each item. It sends as many batches as their size and their holders need.
     pub(super) async fn batch(&mut self, items: &[String]) -> Result<Vec<Answer>, String> {
         let mut answers = BTreeMap::new();
-        // The indexes of the open items, by the number of their redirects and by their host.
-        let mut open = BTreeMap::from([((0, remote::url(&self.settings)), Vec::from_iter(0..items.len()))]);
-        while let Some(((redirects, url), mut indexes)) = open.pop_first() {
-            let mut outage = Outage::default();
-            while !indexes.is_empty() {
-                let results = self
-                    .send_first(&url, indexes.iter().map(|index| items[*index].as_str()).collect())
-                    .await?;
-                let sent: Vec<_> = indexes.drain(..results.len()).collect();
-                let mut failure = None;
-                for (index, answer) in sent.into_iter().zip(results) {
-                    if redirects < MAX_REDIRECTS
-                        && let Some(holder) = answer.holder("/batch")
-                    {
-                        open.entry((redirects + 1, holder)).or_default().push(index);
-                    } else if answer.is_temporary() {
-                        indexes.push(index);
-                        failure = Some(answer);
-                    } else {
-                        answers.insert(index, answer);
-                        outage = Outage::default();
+        let mut outage = Outage::default();
+        loop {
+            let unanswered = Vec::from_iter((0..items.len()).filter(|index| !answers.contains_key(index)));
+            // The indexes of the open items, by the number of their redirects and by their host.
+            let mut open = BTreeMap::from([((0, remote::url(&self.settings)), unanswered)]);
+            let mut failure = None;
+            while let Some(((redirects, url), mut indexes)) = open.pop_first() {
+                while !indexes.is_empty() {
+                    let rest = indexes.iter().map(|index| items[*index].as_str()).collect();
+                    let results = self.send_first(&url, rest).await?;
+                    for (index, answer) in indexes.drain(..results.len()).zip(results) {
+                        if let Some(holder) = answer.holder("/batch").filter(|_| redirects < MAX_REDIRECTS) {
+                            open.entry((redirects + 1, holder)).or_default().push(index);
+                        } else if answer.is_temporary() {
+                            failure = Some(answer);
+                        } else {
+                            answers.insert(index, answer);
+                            outage = Outage::default();
+                        }
                     }
                 }
-                if let Some(answer) = failure {
-                    outage.pause(Ok(answer)).await?;
-                }
             }
+            let Some(failure) = failure else { return Ok(answers.into_values().collect()) };
+            outage.pause(&failure).await?;
         }
-        Ok(answers.into_values().collect())
     }
 
-    /// Sends the first item, and the next ones that fit into its batch.
+    /// Sends the first item, and the next ones that fit into its batch. An outage is the answer to all items.
     async fn send_first(&mut self, url: &str, items: Vec<&str>) -> Result<Vec<Answer>, String> {
         loop {
             let mut bytes = 1;
@@ -271,12 +262,12 @@ impl Client {
             });
             let count = fitting.count().max(1);
             let body = Bytes::from(format!("[{}]", items[..count].join(",")));
-            let headers = [("content-type", "application/json")];
-            let answer =
-                self.request_at(url.to_owned(), "/batch?commit=now", &headers, Some(body.clone())).await?;
+            let answer = self.attempt(url, "/batch?commit=now", JSON, Some(body.clone())).await?;
             match answer.status {
                 413 if count == 1 => return Ok(vec![answer]),
                 413 => self.batch_bytes = body.len() / 2,
+                // The items have their own reasons for 202.
+                status if status != 202 && answer.is_temporary() => return Ok(vec![answer; items.len()]),
                 _ => return answer.results(count),
             }
         }
