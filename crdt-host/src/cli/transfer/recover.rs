@@ -1,6 +1,6 @@
 //! The command `recover`. It opens the backup as a private host, and copies its values with ordinary writes.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use crdt_core::json::Value;
@@ -8,10 +8,11 @@ use crdt_host::documents::Documents;
 use crdt_host::figures::Figures;
 use crdt_host::health::one_line;
 use crdt_host::http::{self, App, Backups, Options};
+use crdt_host::signals::{Signal, Signals};
 use crdt_sync::store::{RedbStore, StoreFile};
 use crdt_sync::{Host, Identity};
 
-use super::client::{Client, Found};
+use super::client::{BATCH_ITEMS, Client, Found};
 use super::record::{Kinds, Record, raw};
 use super::stocks::Stocks;
 use super::write::{self, Outcome, Write};
@@ -38,33 +39,44 @@ struct Totals {
 
 /// Lists the documents that differ from a backup, and with `--write` gives them their old values.
 pub(crate) fn run(settings: &Settings, file: &Path, patterns: &[String]) -> Result<(), String> {
+    let runtime = tokio::runtime::Runtime::new().map_err(text)?;
+    let signals = runtime.block_on(async { Signals::new() }).map_err(text)?;
     let dir = tempfile::Builder::new().prefix("crdt-recover-").tempdir();
     let dir = dir.map_err(|error| format!("cannot make a directory in TMPDIR: {error}"))?;
     // No option or variable applies to the private host, so it has no peers.
     let private = Settings { data: dir.path().join("data"), ..Settings::default() };
-    let Totals { missing, different, equal, written, failed } =
-        tokio::runtime::Runtime::new().map_err(text)?.block_on(async {
-            let mut cluster = Client::new(settings, None);
-            cluster.check_ready().await?;
-            let (host, names) = open(&private, file, patterns).await?;
-            let backup = client_of(&host, private)?;
-            let recovery = Recovery {
-                backup,
-                cluster,
-                writes: settings.transfer.writes,
-                run: Identity::new_secret(),
-                totals: Totals::default(),
-            };
-            let totals = recovery.run(&names).await;
-            host.shutdown().await;
-            totals
-        })?;
+    private.make_data_dir()?;
+    runtime.spawn(remove_at_signal(signals, dir.path().to_owned()));
+    let totals = runtime.block_on(async {
+        let mut cluster = Client::new(settings, None);
+        cluster.check_ready().await?;
+        let (host, names) = open(&private, file, patterns).await?;
+        let backup = client_of(&host, private)?;
+        let (writes, run) = (settings.transfer.writes, Identity::new_secret());
+        let totals = Recovery { backup, cluster, writes, run, totals: Totals::default() }.run(&names).await;
+        host.shutdown().await;
+        totals
+    });
+    // The store must be closed before its directory is removed.
+    drop(runtime);
+    let Totals { missing, different, equal, written, failed } = totals?;
     let result = match settings.transfer.writes {
         true => format!("{written} written, {failed} failed"),
         false => "nothing is written without --write".to_owned(),
     };
     print(&format!("{missing} missing, {different} different, {equal} equal; {result}\n"))?;
     if failed == 0 { Ok(()) } else { Err(format!("{} could not be recovered", counted(failed, "document"))) }
+}
+
+/// Removes the copy of the backup, and exits. It needs its own task, because reading a backup blocks the main one.
+async fn remove_at_signal(mut signals: Signals, dir: PathBuf) {
+    while signals.next().await == Signal::HangUp {}
+    // The store can add a file during the first attempt.
+    match std::fs::remove_dir_all(&dir).or_else(|_| std::fs::remove_dir_all(&dir)) {
+        Ok(()) => eprintln!("crdt-host: interrupted; a repeat continues the recovery"),
+        Err(error) => eprintln!("crdt-host: interrupted; cannot remove {}: {error}", dir.display()),
+    }
+    std::process::exit(1);
 }
 
 /// Returns the beginning of the names that a pattern matches, and whether it is a whole name.
@@ -77,7 +89,6 @@ fn parse_pattern(pattern: &str) -> (&str, bool) {
 
 /// Starts a host with the chosen documents of a backup. Also returns their names.
 async fn open(private: &Settings, file: &Path, patterns: &[String]) -> Result<(Host, Vec<String>), String> {
-    private.make_data_dir()?;
     let store = private.store_file();
     let starts: Vec<_> = patterns.iter().map(|pattern| parse_pattern(pattern).0).collect();
     let backup = StoreFile::open(file).map_err(text)?.into_backup();
@@ -132,20 +143,24 @@ fn client_of(host: &Host, mut settings: Settings) -> Result<Client, String> {
 
 impl Recovery {
     async fn run(mut self, mut names: &[String]) -> Result<Totals, String> {
+        let mut planned = Vec::new();
         while !names.is_empty() {
             let old = self.backup.read_first(names).await?;
             let present = self.cluster.read_first(&names[..old.len()]).await?;
             names = &names[present.len()..];
-            let (mut records, mut writes) = (Vec::new(), Vec::new());
             for (old, present) in old.into_iter().zip(present) {
                 let Some(Found { mut record, .. }) = old else { continue };
                 if self.plan(&mut record, present.as_ref()).await? && self.writes {
-                    let etag = present.as_ref().map(|found| found.etag.as_str());
-                    writes.push(Write::new(&record, &Kinds::new(), &self.run, etag)?);
-                    records.push(record);
+                    planned.push((record, present.map(|found| found.etag)));
                 }
             }
-            for (record, outcome) in records.iter().zip(write::send(&mut self.cluster, &writes).await?) {
+        }
+        for batch in planned.chunks(BATCH_ITEMS) {
+            let writes = batch
+                .iter()
+                .map(|(record, etag)| Write::new(record, &Kinds::new(), &self.run, etag.as_deref()));
+            let writes = writes.collect::<Result<Vec<_>, _>>()?;
+            for ((record, _), outcome) in batch.iter().zip(write::send(&mut self.cluster, &writes).await?) {
                 self.finish(record, outcome).await?;
             }
         }

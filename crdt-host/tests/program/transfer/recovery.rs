@@ -1,6 +1,8 @@
 //! Single documents from a backup.
 
 use std::fs;
+use std::net::TcpListener;
+use std::process::Command;
 
 use serde_json::json;
 
@@ -71,4 +73,33 @@ fn a_recovery_returns_no_sold_unit() {
     site.expect(&["recover", &file, "*", "--write"], 0, "the stock \"/rows/1/seats\" was 9, and will be 8");
     assert_eq!((site.get("changed"), site.get("deleted")), (event([4, 0, 8]), event([0, 0, 0])));
     assert_eq!(host.ask("POST /documents/deleted", SALE).0, 409);
+}
+
+#[test]
+fn a_plan_of_several_batches_is_complete_before_the_first_write() {
+    let (old, full) = (Site::new(&[]), Site::new(&["--max-documents", "1"]));
+    let (file, log) = (old.dir.join("backup"), old.dir.join("log"));
+    old.import((0..1_001).map(|id| json!({"id": id}).to_string() + "\n").collect::<String>(), &[], 0, "");
+    old.expect(&["backup", &file], 0, "");
+    let both = fs::File::create(&log).unwrap();
+    let mut command = program(&["recover", &file, "*", "--write", "--url", &full.host.url()]);
+    command.stdout(both.try_clone().unwrap()).stderr(both).status().unwrap();
+    let output = fs::read_to_string(log).unwrap();
+    let (plan, _) = output.split_once("the host answers 507").unwrap();
+    assert_eq!(plan.matches("missing ").count(), 1_001);
+}
+
+#[test]
+fn an_interrupted_recovery_removes_its_directory() {
+    for signal in ["INT", "TERM"] {
+        let (scratch, silent) = (Dir::new(), TcpListener::bind("127.0.0.1:0").unwrap());
+        let url = format!("http://{}", silent.local_addr().unwrap());
+        let mut child =
+            program(&["recover", "backup", "*", "--url", &url]).env("TMPDIR", &scratch.0).spawn().unwrap();
+        let _connection = silent.accept().unwrap();
+        assert_eq!(fs::read_dir(&scratch.0).unwrap().count(), 1);
+        Command::new("sh").args(["-c", &format!("kill -{signal} {}", child.id())]).status().unwrap();
+        assert!(!child.wait().unwrap().success());
+        assert_eq!(fs::read_dir(&scratch.0).unwrap().count(), 0);
+    }
 }
