@@ -37,6 +37,12 @@ function pager(summary, first, next) {
   return element("nav", { className: "row", ariaLabel: "Pages" }, element("span", "muted", summary), ...links);
 }
 
+/** Names the parts of a divided prefix that a result lacks. @param {string} text @param {string[]} parts @param {(part: string) => string} target */
+function partsNotice(text, parts, target) {
+  const links = parts.flatMap((part, index) => [index ? ", " : " ", element("a", { href: target(part), className: "name" }, `${part}*`)]);
+  return parts.length > 0 ? element("p", "notice warning", text, ...links) : "";
+}
+
 /** @type {View} */
 export function listView({ prefix = "", after = "" }, content, signal) {
   const field = element("input", { value: prefix, placeholder: "for example orders/" });
@@ -44,12 +50,17 @@ export function listView({ prefix = "", after = "" }, content, signal) {
   async function load() {
     /** @type {{json: string[], headers: Headers}} */
     const { json: names, headers } = await ask(`documents?${new URLSearchParams({ prefix, after, limit: PAGE_SIZE })}`, signal);
+    const parts = new URLSearchParams(headers.get("crdt-elsewhere") ?? "").getAll("prefix");
+    // A link to this same list would lead nowhere, but a query for the part names its holder.
+    const elsewhere = partsNotice("This list lacks the names that only other hosts hold:", parts, (part) =>
+      part === prefix ? address("query", { q: JSON.stringify({ prefix, part: true }) }) : address("documents", { prefix: part }),
+    );
     if (names.length === 0) {
-      return replace(content, notice(`This host has no ${after && "further "}documents ${prefix && "with this prefix "}that you may read.`));
+      return replace(content, elsewhere, notice(`This host has no ${after && "further "}documents ${prefix && "with this prefix "}that you may read.`));
     }
     const next = headers.has("link") ? address("documents", { prefix, after: names[names.length - 1] }) : null;
     const pages = pager(`${counted(names.length, "document")} on this page`, after && address("documents", { prefix }), next);
-    replace(content, pages, table(["Name"], names.map((name) => [documentLink(name)])));
+    replace(content, elsewhere, pages, table(["Name"], names.map((name) => [documentLink(name)])));
   }
   return { title: "Documents", controls, load };
 }
@@ -111,14 +122,15 @@ export function queryView({ q, bookmark = "" }, content, signal) {
     // The query stays a text, so that its numbers keep their digits.
     const comma = /^\s*\{\s*\}/.test(q) ? "" : ",";
     const body = bookmark ? q.replace(/\}\s*$/, () => `${comma}"bookmark":${JSON.stringify(bookmark)}}`) : q;
-    /** @type {{docs: {name: string, value: Json}[], bookmark: string | null, count?: number, sum?: Record<string, Json>}} */
-    const { docs, bookmark: next, count, sum = {} } = (await ask("query", signal, body)).json;
+    /** @type {{docs: {name: string, value: Json}[], bookmark: string | null, count?: number, sum?: Record<string, Json>, parts?: string[]}} */
+    const { docs, bookmark: next, count, sum = {}, parts = [] } = (await ask("query", signal, body)).json;
     const totals = [`${counted(docs.length, "document")} on this page`];
     if (count !== undefined) totals.push(`${count.toLocaleString("en")} in all`);
     totals.push(...Object.entries(sum).map(([field, total]) => `sum of ${field}: ${total}`));
     const pages = pager(totals.join(" · "), bookmark && address("query", { q }), next && address("query", { q, bookmark: next }));
     const rows = docs.map(({ name, value }, index) => [documentLink(name), new Tree().draw(`match${index}`, value)]);
-    replace(content, pages, rows.length > 0 ? table(["Name", "Value"], rows) : notice("No matches to show."));
+    const omitted = partsNotice("This result leaves out:", parts, (prefix) => address("documents", { prefix }));
+    replace(content, omitted, pages, rows.length > 0 ? table(["Name", "Value"], rows) : notice("No matches to show."));
   }
   return { title: "Query", controls, load };
 }

@@ -162,7 +162,7 @@ describe("the console", { concurrency: 3 }, () => {
   });
 
   test("shows members, kinds, deadlines and conflicts, and leads to the holder of a name", async (t) => {
-    const placed = (_, [oslo, lima]) => ({ placement: fileWith(`am/ = lima\nhost oslo http://${oslo}\nhost lima http://${lima}\n`) });
+    const placed = (_, [oslo, lima]) => ({ placement: fileWith(`am/ = lima\n<img>&é/ = lima\n<img>&é/no/ = oslo\nhost oslo http://${oslo}\nhost lima http://${lima}\n`) });
     const [oslo, lima] = await startCluster(t, ["oslo", "lima"], placed);
     const path = "/documents/events/jazz-night";
     const body = JSON.stringify({ title: "Jazz night", hall: "Studio", notes: "Doors open at seven.", seats: { balcony: 40, stalls: 120 }, views: 1284 });
@@ -186,6 +186,15 @@ describe("the console", { concurrency: 3 }, () => {
     await fitsWindows(page, "document");
 
     await putAll(lima, [["am/1", "south"]]);
+    await open(page, "query", { q: '{"part": true}' });
+    await shows(page, "leaves out: <img>&é/*, am/*");
+    await open(page, "documents", {});
+    await shows(page, "other hosts hold: <img>&é/*, am/*", "events/jazz-night");
+    await fitsWindows(page, "parts");
+    await press(page, "<img>&é/*");
+    await shows(page, "other hosts hold: <img>&é/*", "no documents");
+    await press(page, "<img>&é/*");
+    await shows(page, `Open the console at http://${lima.address}`);
     for (const [view, parameters] of [["documents", { prefix: "am/" }], ["query", { q: '{"prefix": "am/"}' }], ["document", { name: "am/1" }]]) {
       const fragment = await open(page, view, parameters);
       await becomes(() => page.getAttribute(".notice a", "href"), `http://${lima.address}/console/${fragment}`);
