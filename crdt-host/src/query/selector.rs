@@ -149,8 +149,9 @@ impl Test {
 }
 
 /// Gives all cases of a text one form. Lower case alone has two sigmas, and upper case alone has both `ẞ` and `SS`.
+/// The Turkish `İ` would keep its dot as a separate character, and so differ from its lower case `i`.
 fn fold_case(text: &str) -> String {
-    text.to_lowercase().to_uppercase()
+    text.replace('İ', "i").to_lowercase().to_uppercase()
 }
 
 impl Edge {

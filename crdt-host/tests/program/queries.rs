@@ -108,7 +108,7 @@ fn conditions_fields_and_streams_look_into_lists_and_texts() {
     let items = json!([{ "_id": "x", "n": 1 }, { "_id": "y", "n": 2, "sizes": [[3, 9]] }]);
     let a = json!({ "items": items, "tags": ["tea", "green"], "title": "Äpfel (ΟΔΟΣ)", "$ref": 1 });
     let b = json!({ "items": [], "tags": "tea", "title": null });
-    host.batch("", [put("a", &a), put("b", &b), put("c", &json!({ "title": "Straße" }))]);
+    host.batch("", [put("a", &a), put("b", &b), put("c", &json!({ "title": "Straße İzmir" }))]);
     let item = |test| json!({ "items": { "$elemMatch": test } });
     let selectors = [
         (item(json!({ "_id": "y", "n": 2 })), "a"),
@@ -127,6 +127,7 @@ fn conditions_fields_and_streams_look_into_lists_and_texts() {
         (json!({ "title": { "$contains": "apfel" } }), ""),
         (json!({ "title": { "$contains": "." } }), ""),
         (json!({ "title": { "$contains": "STRASSE" } }), "c"),
+        (json!({ "title": { "$contains": "izmir" } }), "c"),
         (json!({ "_id": { "$contains": "B" } }), "b"),
         (json!({ "\\$ref": 1 }), "a"),
     ];
