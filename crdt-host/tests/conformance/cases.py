@@ -421,6 +421,8 @@ def a_query_has_operators_pages_counts_and_sums(rig):
     equal(last, {"docs": [["rows/2", {"n": 2}]], "bookmark": None})
     either = {"$mango": {"$or": [{"n": 0}, {"odd": 1}]}}
     equal([db.count("rows/"), db.count("rows/", either), db.sum("rows/", "n", high)], [5, 3, 9])
+    if rig.language != "php":
+        equal(db.next(db.follow_query("rows/", {"n": 3}, fields=["odd"]))["docs"], [["rows/3", {"odd": 1}]])
 
 
 @case(php=False)
@@ -432,6 +434,9 @@ def a_total_has_each_part_of_the_placement_once_or_fails(rig):
     equal([db.count("slug", where), db.sum("slug", "n", where), db.cookie], [2, 2**53 + 1, cookie])
     # The second request reaches the host that holds both parts.
     equal(rig.visitor(Proxy(*rig.hosts)).count("slug", where), 2)
+    # A holder of version 0.1.3 refuses the key `part`, so only a divided prefix gets it.
+    rig.visitor(proxy := Proxy(rig.tokyo)).count("slug")
+    equal([b'"part"' in request.body for request in proxy.seen if request.method == "POST"], [False, True, False])
     failing = Proxy(rig.tokyo, POST=[before(lambda: None)] * 2 + [status(422, {"error": "too slow"})])
     equal([failure(rig.visitor(failing).count, "slug").status, failure(db.find, "slug", {}).status], [422, 400])
 

@@ -229,10 +229,17 @@ class Session:
         return self._follow(lambda headers: self._send(Request("GET", path, None, headers, streams=True), name))
 
     def follow_query(
-        self, prefix: str, /, *where: Where, sort: str | Sequence[str] = (), limit: int = 25, **equal: Any
+        self,
+        prefix: str,
+        /,
+        *where: Where,
+        sort: str | Sequence[str] = (),
+        limit: int = 25,
+        fields: Sequence[str] | None = None,
+        **equal: Any,
     ) -> Generator[Page, None, None]:
         """Yields the first page of `find`, and again when it differs."""
-        query = {"selector": selector(where, equal), "limit": limit, **present(sort=order(sort) or None)}
+        query = {"selector": selector(where, equal), "limit": limit, **present(sort=order(sort) or None, fields=fields)}
         with contextlib.closing(self._follow(lambda _: self._query(prefix, query, streams=True))) as answers:
             yield from map(Page, answers)
 
@@ -254,15 +261,16 @@ class Session:
 
     def _totals(self, prefix: str, query: dict[str, Any]) -> list[Any]:
         """Returns the answer for the prefix, or one for each part if the host holds only some of them."""
-        end = self._end()
-        whole = self._query(prefix, query, end=end, allow=[400])
-        if not whole.field("parts"):
-            return [checked(whole, ()).body]
-        # Each answer names the parts that it leaves out, so a name counts once even if the placement changes.
-        answers, parts = [], [prefix]
+        answers, parts, end = [], [prefix], self._end()
         while parts:
-            answers.append(self._query(parts.pop(), {**query, "part": True}, end=end).body)
-            parts += answers[-1]["parts"]
+            part = parts.pop()
+            # A holder of version 0.1.3 refuses the key `part`, so only a divided prefix gets it.
+            answer = self._query(part, query, end=end, allow=[400])
+            if answer.field("parts"):
+                # This answer names the parts that it leaves out, so a name counts once even if the placement changes.
+                answer = self._query(part, {**query, "part": True}, end=end)
+                parts += answer.body["parts"]
+            answers.append(checked(answer, ()).body)
         return answers
 
     def _query(

@@ -276,15 +276,17 @@ export class Session {
   /** Returns the answer for the prefix, or one for each part if the host holds only some of them. */
   async #totals(prefix: string, asked: object): Promise<Answer[]> {
     const end = this.#end();
-    const whole = await this.#query(prefix, asked, { end }, [400]);
-    if (!field(whole, "parts")) return [checked(whole, [])];
-    // Each answer names the parts that it leaves out, so a name counts once even if the placement changes.
     const answers = [];
     const parts = [prefix];
     for (const part of parts) {
-      const answer = await this.#query(part, { ...asked, part: true }, { end });
-      answers.push(answer);
-      parts.push(...(field(answer, "parts") as string[]));
+      // A holder of version 0.1.3 refuses the key `part`, so only a divided prefix gets it.
+      let answer = await this.#query(part, asked, { end }, [400]);
+      if (field(answer, "parts")) {
+        // This answer names the parts that it leaves out, so a name counts once even if the placement changes.
+        answer = await this.#query(part, { ...asked, part: true }, { end });
+        parts.push(...(field(answer, "parts") as string[]));
+      }
+      answers.push(checked(answer, []));
     }
     return answers;
   }
