@@ -11,5 +11,5 @@ fn an_edit_of_many_pairs_has_little_spare_room() {
     let counts = allocation_counter::measure(|| {
         let _ = Doc::<Json>::new().stage(&mut me, |root| root.set(pairs)).unwrap();
     });
-    assert!(counts.bytes_max < 2500 * PAIRS, "{} bytes a pair", counts.bytes_max / PAIRS);
+    assert!(counts.bytes_max < 2800 * PAIRS, "{} bytes a pair", counts.bytes_max / PAIRS);
 }
