@@ -164,3 +164,21 @@ fn replacements_in_thousands_of_lines_merge() {
     people[1].set("", lines("one", "dog").into());
     assert!(meet(&mut people) == lines("two", "dog"));
 }
+
+#[test]
+fn freed_seats_keep_their_number() {
+    let seats = json!([{ "user": "x" }, { "user": "y" }, null]);
+    let freed =
+        both(seats.clone(), json!([null, { "user": "y" }, null]), json!([{ "user": "x" }, null, null]));
+    assert_eq!(freed, json!([null, null, null]));
+    for (place, value, expected) in [
+        ("/1", json!(null), json!([null, null, null])),
+        ("/0", json!(null), json!([null, { "user": "y" }, null])),
+        ("/0/meal", json!("fish"), json!([null, { "user": "y" }, null])),
+    ] {
+        let mut people = Person::pair(seats.clone());
+        people[0].set("/0", json!(null));
+        people[1].set(place, value);
+        assert_eq!(meet(&mut people), expected, "{place}");
+    }
+}

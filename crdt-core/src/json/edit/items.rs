@@ -120,7 +120,7 @@ impl JsonEditor<'_> {
             (Item::new(&before, kinds.id(), item.is_pinned()), Item::new(&value, kinds.id(), false));
         let is_same =
             if old.has_id || new.has_id { old.key == new.key } else { is_alike(&old, &new, LEVELS - 1) };
-        if is_same || item.is_whole() || !old.is_container() {
+        if is_same || item.is_whole() || !old.is_container() || matches!(value, Value::Null) {
             return item.set(value);
         }
         item.check(&value)?;
@@ -236,7 +236,9 @@ const LEVELS: u8 = 3;
 
 /// Returns whether a new item changes an old one in place. Each level accepts less similar items than the one before.
 fn is_alike(old: &Item<'_>, new: &Item<'_>, level: u8) -> bool {
-    if level == LEVELS - 1 && (old.is_pinned || !old.is_container() && !new.is_container()) {
+    // `null` frees a slot. As a new item, it would be the same one for all slots.
+    let frees_slot = matches!(new.value, Value::Null);
+    if level == LEVELS - 1 && (old.is_pinned || frees_slot || !old.is_container() && !new.is_container()) {
         return true;
     }
     if !old.is_container() || core::mem::discriminant(old.value) != core::mem::discriminant(new.value) {

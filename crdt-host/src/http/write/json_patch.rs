@@ -213,6 +213,7 @@ impl<'a> Target<'a, '_> {
             && matches!(self.find(&parent)?, Found::Place(list) if list.kind() == Some(Kind::List))
             && old.get("id").is_none_or(|id| Some(&id.value()) != value.get("id"))
             && old.value() != *value
+            && *value != Value::Null
         {
             self.remove(path)?;
             return self.add(path, value, &Shape::default());
