@@ -67,8 +67,8 @@ pub struct NetConfig {
     pub rest_after: Duration,
 
     /// About how much memory named documents may take, in bytes. Beyond it, the least recently used documents without a
-    /// handle leave memory early. Until there is room, the host loads no further document for peers, and they try again later.
-    /// The program can always open documents. Default 1 GiB.
+    /// handle leave memory early. Until there is room, the host loads about a further eighth for peers, and they try the
+    /// rest again later. The program can always open documents. Default 1 GiB.
     pub awake_bytes: usize,
 
     /// How long [`shutdown`](crate::Node::shutdown) waits for peers to receive the remaining data. Default 2

@@ -8,7 +8,7 @@ use crdt_sync::certs::Ca;
 use crdt_sync::store::FaultyStore;
 
 use crate::net::documents::builder;
-use crate::net::support::{Set, add, eager, has};
+use crate::net::support::{Set, add, eager, has, pace, until};
 
 const DOCUMENT_BYTES: usize = 100_000;
 
@@ -60,4 +60,21 @@ async fn the_log_of_a_busy_document_stays_short() {
     }
     let bytes = node.status().unwrap().engine.log_bytes;
     assert!((4_000..40_000).contains(&bytes), "{bytes} bytes");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_host_that_its_program_keeps_full_still_gets_documents() {
+    pace();
+    let (ca, mut net) = (Ca::generate("test").unwrap(), eager());
+    net.awake_bytes = DOCUMENT_BYTES;
+    let full =
+        builder(&ca, "full", &[]).net(net).keep_all().store(FaultyStore::default()).start().await.unwrap();
+    let held = full.open::<Set>("held").await.unwrap();
+    add(&held, &"x".repeat(2 * DOCUMENT_BYTES));
+    until("it is full", || full.awake_bytes() > DOCUMENT_BYTES).await;
+    let writer = builder(&ca, "writer", &[&full]).start().await.unwrap();
+    for number in 0..5 {
+        add(&writer.open::<Set>(&number.to_string()).await.unwrap(), "tea");
+    }
+    until("all arrive", || full.document_count() == 6).await;
 }

@@ -333,6 +333,15 @@ impl Documents {
         .collect()
     }
 
+    /// Returns the bytes of the loaded documents that the program has not used.
+    pub(in crate::net) fn bytes_for_peers(&self) -> usize {
+        let table = self.table();
+        let all = table.loaded.values().map(|entry| &entry.loaded);
+        all.filter(|loaded| loaded.visits() == 0 && !loaded.has_handles())
+            .map(|loaded| loaded.weight.bytes())
+            .sum()
+    }
+
     /// Adds a document that was loaded.
     pub(in crate::net) fn insert(&self, key: Key, entry: Entry) {
         entry.loaded.weight.count_in(self.bytes.clone());

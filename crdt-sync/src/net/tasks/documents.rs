@@ -15,7 +15,7 @@ use crate::net::env;
 use crate::net::env::Boxed;
 use crate::net::error::{NodeError, OpenError};
 use crate::net::hub::Hub;
-use crate::proto::eviction::{Capacity, admit, named_config};
+use crate::proto::eviction::{Capacity, admit, is_full_for_peers, named_config};
 use crate::proto::{CloseReason, Key, MAX_NAME, Machine, ParkedWriter, RecoverError, Terms};
 use crate::store::{MemoryStore, Store, StoreError, StoreFault, inherit};
 
@@ -116,7 +116,9 @@ pub(in crate::net) async fn find_or_load(
     }
     let key = hub.key_of(name);
     let keeps_all = hub.keeps_all && hub.holds(name);
-    let room = Capacity { keeps_all, documents: hub.documents.len(), is_full: hub.is_full() };
+    let is_full =
+        is_full_for_peers(hub.documents.bytes(), hub.net.awake_bytes, || hub.documents.bytes_for_peers());
+    let room = Capacity { keeps_all, documents: hub.documents.len(), is_full };
     admit(hub.documents.contains(&key), room)?;
     load_any(hub, name, theirs.is_struct).await.map_err(|error| {
         tracing::error!(node = %hub.name, document = name, %error, "document not loaded");

@@ -36,7 +36,7 @@ const STORE_LOG_BYTES: usize = 8 << 10;
 pub(crate) struct Capacity {
     pub(crate) keeps_all: bool,
     pub(crate) documents: usize,
-    /// Whether the loaded documents take all memory that they may.
+    /// Whether the memory has no room for a further one.
     pub(crate) is_full: bool,
 }
 
@@ -57,7 +57,7 @@ pub(crate) struct Usage {
     pub(crate) is_stored: bool,
     /// Whether this process has the only copy of an update, because there is no lasting store.
     pub(crate) is_only_copy: bool,
-    /// As [`Capacity::is_full`].
+    /// Whether the loaded documents take all memory that they may.
     pub(crate) is_full: bool,
 }
 
@@ -136,6 +136,13 @@ impl Reach {
             (false, false) => Self::Nobody,
         }
     }
+}
+
+/// Returns whether a peer must wait for memory. The program can keep it full for good, so the documents that only peers use
+/// always get an eighth of the limit.
+#[cfg(feature = "quic")]
+pub(crate) fn is_full_for_peers(used: usize, limit: usize, only_for_peers: impl FnOnce() -> usize) -> bool {
+    used > limit && only_for_peers() > limit / 8
 }
 
 /// Decides whether to load a document for a peer. `is_known` tells whether the store has it.
