@@ -124,7 +124,7 @@ impl JsonEditor<'_> {
         }
     }
 
-    /// Takes back starts. Other notes stay: they tell what has happened.
+    /// Takes back starts. Other notes stay, because they record past requests.
     pub(super) fn take_back_start(&self, change: &Change<'_, Notes>) {
         let change = change.part(|notes| notes.get(&START));
         if !change.is_empty() {

@@ -228,7 +228,7 @@ impl<'a> JsonEditor<'a> {
         self.notes.open().entry(&topic)
     }
 
-    /// Returns a topic for a step without notes. A request whose key is forgotten runs anew, and must not replace old ones.
+    /// Returns a topic for a step without notes. After its key has expired, a request runs again beside its old notes.
     pub(in crate::json) fn unused_topic(&self, mut topic: Topic) -> Topic {
         let is_used = |topic| self.base.is_some_and(|base| base.note_place(topic).is_some());
         while is_used(topic) || topic.0 == UNITS && is_used((OPEN, topic.1, topic.2)) {
