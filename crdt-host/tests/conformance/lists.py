@@ -56,7 +56,7 @@ MERGES = {
 }
 
 
-@case(ALONE, php=False)
+@case([], php=False)
 def updates_of_one_list_on_two_hosts_both_stay(rig):
     here, there = rig.visitor(rig.tokyo), rig.visitor(rig.lima)
     for name, (items, *_) in MERGES.items():
@@ -107,3 +107,7 @@ def an_update_uses_no_outdated_index_and_replaces_a_list_if_its_patch_is_too_lar
     paths = [json.loads(request.body)[-1]["path"] for request in proxy.seen if request.method == "PATCH"]
     equal(paths, ["/list/0/done"] * 3 + ["/list"])
     equal(rig.tokyo.get("shifted"), {"list": [{**TEA, "done": True}, TEA, MILK]})
+
+
+# The last case leaves a host dead.
+ALONE.insert(0, updates_of_one_list_on_two_hosts_both_stay)

@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { deflateSync } from "node:zlib";
 import { open } from "crdt-web";
+import WebSocket from "ws";
 import { startHost } from "../host.mjs";
 
 const { Channel } = await import(new URL("socket.js", import.meta.resolve("crdt-web")));
