@@ -48,6 +48,7 @@ MERGES = {
     ),
     "slots": (["a", None, None, None], [swap(0, 3)], [put(1, "b")], [None, "b", None, "a"]),
     "objects in slots": ([MILK, None, None, None], [swap(0, 3)], [put(1, TEA)], [None, TEA, None, MILK]),
+    "freed twice": ([MILK, TEA, None], [put(0, None)], [put(0, None)], [None, TEA, None]),
     "queue": (["a", "b", "c"], [drop(0), push("d")], [drop(1)], ["c", "d"]),
     "queue with repeats": ([5, 5, 6], [drop(0), push(7)], [drop(2)], [5, 7]),
     "order": (["a", "b", "c"], [swap(0, 1)], [drop(0)], ["b", "c"]),
