@@ -80,6 +80,24 @@ fn an_answer_has_the_deadline_of_its_document() {
 }
 
 #[test]
+fn a_repeat_sets_the_first_deadline_if_only_its_change_was_stored() {
+    let dir = Dir::new();
+    let host = Host::start(&dir.0, &[]);
+    for line in ["PUT /documents/a?commit=now", "PUT /documents/b?initial=true"] {
+        let deadline = |expires| {
+            let answer = host.exchange(&format!("{line}{expires}"), "Idempotency-Key: k\r\n", "1");
+            header(&answer.0, "crdt-expires").map(|time| time.parse::<u64>().unwrap())
+        };
+        let now = || SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs();
+        // This leaves the same state as a crash before the deadline.
+        assert_eq!(deadline(""), None);
+        let (before, set, after) = (now(), deadline("&expires=600"), now());
+        assert!((Some(before + 600)..=Some(after + 600)).contains(&set), "{line}: {set:?}");
+        assert_eq!(deadline("&expires=9000"), set, "{line}");
+    }
+}
+
+#[test]
 fn a_client_can_decline_the_tag_of_a_conditional_change() {
     let dir = Dir::new();
     let host = Host::start(&dir.0, &[]);

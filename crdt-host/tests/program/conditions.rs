@@ -116,7 +116,7 @@ fn a_request_with_crdt_seen_affects_no_other_item_and_no_newer_one() {
 }
 
 #[test]
-fn a_repeat_sets_no_deadline_and_a_missing_document_gets_none() {
+fn a_repeat_moves_no_deadline_and_a_missing_document_gets_none() {
     let dir = Dir::new();
     let host = Host::start(&dir.0, &[]);
     assert_eq!(host.ask("POST /documents/d?expires=100", "[]").0, 404);

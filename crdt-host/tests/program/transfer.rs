@@ -106,6 +106,15 @@ fn a_round_trip_keeps_values_kinds_deadlines_and_yjs_and_counts_once() {
 }
 
 #[test]
+fn an_import_gives_no_deadline_to_an_existing_document() {
+    let (site, format) = (Site::new(&[]), ["--format", "export"]);
+    site.import(r#"{"name":"x","value":1}"#, &format, 0, "1 created");
+    let deadline = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs() + 3600;
+    site.import(json!({"name": "x", "value": 1, "expires": deadline}).to_string(), &format, 0, "1 existing");
+    assert_eq!(site.export(&[]).lines().nth(1), Some(r#"{"name":"x","value":1}"#));
+}
+
+#[test]
 fn odd_keys_and_many_kinds_keep_exactly_their_kinds() {
     // The kinds alone exceed a request.
     let site = Site::new(&["--max-request", "3000"]);

@@ -57,7 +57,9 @@ impl Write {
         etag: Option<&str>,
     ) -> Result<Self, String> {
         let name = record.name.clone();
-        let key = BASE64_STANDARD.encode(hash(&[run, &name, record.content()]));
+        // As a repeat, a record with a deadline would pass it to an equal document that was imported without one.
+        let lifetime = if record.expires.is_some() { "expires" } else { "stays" };
+        let key = BASE64_STANDARD.encode(hash(&[run, &name, record.content(), lifetime]));
         let content = match (&record.value, &record.yjs) {
             (Some(value), None) => {
                 let Declarations { common, separate } = Declarations::of(record);

@@ -145,7 +145,8 @@ impl Change<'_> {
             Some(request) => node.read(|doc| doc.has_run(&request))??,
             None => false,
         };
-        let has_tombstone = is_created && expiry::set_expiry(&self.call, &node).await?;
+        let has_tombstone =
+            (is_created || is_repeated) && expiry::set_expiry(&self.call, &node, is_repeated).await?;
         let value = self.present_value(&node);
         // New content has its memory already, and must not be refused any more.
         if !is_created {
@@ -217,8 +218,7 @@ impl Change<'_> {
                 written => break (node, written.map_err(refusal)?),
             }
         };
-        // A repeat must not move a deadline that a later request has set.
-        let has_tombstone = !outcome.is_repeated && expiry::set_expiry(&self.call, &node).await?;
+        let has_tombstone = expiry::set_expiry(&self.call, &node, outcome.is_repeated).await?;
         let Outcome { is_repeated, digest, value } = outcome;
         Ok(Some(Applied {
             update: Some((node, token)),

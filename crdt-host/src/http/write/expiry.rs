@@ -16,9 +16,15 @@ pub(crate) fn check_expiry(call: &Call) -> Result<(), Problem> {
 }
 
 /// Applies the parameter `expires` after a change. Returns whether the document got a deadline.
-pub(crate) async fn set_expiry(call: &Call, node: &Node<Json>) -> Result<bool, Failure> {
+///
+/// A repeat must not move a deadline that a later request has set or ended. It only sets the first one, because a crash
+/// can come between the change and its deadline.
+pub(crate) async fn set_expiry(call: &Call, node: &Node<Json>, is_repeated: bool) -> Result<bool, Failure> {
     let Some(Expires(after)) = call.parameters.expires else { return Ok(false) };
     let host = call.app.documents.host();
+    if is_repeated && host.has_expiry(&call.name) {
+        return Ok(false);
+    }
     // A client that disconnects ends its request. The change is made, so its deadline must follow anyway.
     let task = tokio::spawn({
         let (host, name) = (host.clone(), call.name.clone());
@@ -30,7 +36,7 @@ pub(crate) async fn set_expiry(call: &Call, node: &Node<Json>) -> Result<bool, F
             Err(Failure::written(text, true))
         }
         Ok(is_set) => Ok(is_set),
-        // A repeat sets no deadline.
+        // A repeat moves no deadline.
         Err(error) => {
             Err(Failure::written(format!("the change was written, but not its expiry: {error}"), false))
         }

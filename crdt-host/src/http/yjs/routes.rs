@@ -132,8 +132,7 @@ async fn write(
     };
     let has_key = update.request.is_some();
     drop((bytes, update, share));
-    // A repeat must not move a deadline that a later request has set.
-    let (token, has_tombstone) = (node.token()?, !is_repeated && expiry::set_expiry(&call, &node).await?);
+    let (token, has_tombstone) = (node.token()?, expiry::set_expiry(&call, &node, is_repeated).await?);
     let applied = Applied { update: Some((node, token)), has_tombstone, is_repeated, ..Applied::default() };
     Ok(Pending { call, has_key, applied: Ok(Some(applied)) }.reply(Instant::now()).await.into_response())
 }

@@ -93,6 +93,13 @@ impl Host {
         SystemTime::UNIX_EPOCH.checked_add(Duration::from_millis(deadline))
     }
 
+    /// Returns whether this host knows a call of [`expire`](Host::expire) for a document, with or without a time.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_expiry(&self, name: &str) -> bool {
+        self.hub().tombstones.lock().record(&self.hub().key_of(name)).has_expiry()
+    }
+
     /// Checks that all members have announced that they can delete.
     ///
     /// # Errors
