@@ -224,10 +224,11 @@ fn logs_in_groups_lose_nothing_and_bring_nothing_back() {
 
 #[test]
 fn groups_on_disks_that_crash_and_fail_lose_nothing_acknowledged() {
-    let plan = Plan { crashes: 4, disk_faults: 2, ..long() };
+    let plan = Plan { crashes: 8, disk_faults: 2, ..long() };
     let mut config = kept(SimConfig::hostile(0));
     let engine = &mut config.engine;
-    (engine.store_log_bytes, engine.store_batch_bytes, engine.batch_bytes) = (4096, 1024, 4096);
+    // A restart finds a group only before the next snapshot.
+    (engine.store_log_bytes, engine.store_batch_bytes, engine.batch_bytes) = (16 << 10, 1024, 4096);
     let tally = run_logs(20, &config, GROUPED, &plan);
     let floors = [
         ("updates put into groups", 1_000),
