@@ -1,8 +1,17 @@
 //! Requests beyond a limit.
 
+use std::future::pending;
 use std::io::{BufRead, BufReader, Read, Write};
-use std::net::TcpStream;
+use std::net::{SocketAddr, TcpStream};
+use std::sync::Arc;
 
+use crdt_core::Json;
+use crdt_host::access::Tokens;
+use crdt_host::documents::Documents;
+use crdt_host::figures::Figures;
+use crdt_host::http::{App, Backups, Limits, Options, Users, serve};
+use crdt_sync::certs::Ca;
+use tokio::net::TcpListener;
 use tungstenite::Message;
 
 use crate::replicas::{closed, connect};
@@ -96,13 +105,37 @@ fn one_user_does_not_take_all_places() {
 fn the_default_rate_spares_a_back_end() {
     let dir = Dir::new();
     let tokens = dir.join("tokens");
-    let [visitor, server] =
-        [token(&tokens, "ann", &["*=read"]), token(&tokens, "app", &["*=read", "unlimited"])];
+    let line = format!("POST /batch?token={}", token(&tokens, "app", &["*=read", "unlimited"]));
     let host = Host::start(&dir.0, &["--tokens", &tokens]);
     let reads = format!("[{}]", vec![r#"{"method":"GET","name":"a"}"#; 1000].join(","));
-    let status = |token: &str| host.ask(&format!("POST /batch?token={token}"), &reads).0;
-    until("the limit of the visitor", || {
-        assert_eq!([status(&server), status(&server)], [200; 2]);
-        status(&visitor) == 429
-    });
+    // The reserve of a visitor lasts for 20 such batches.
+    for _ in 0..40 {
+        assert_eq!(host.ask(&line, &reads).0, 200);
+    }
+}
+
+/// With a rate of 0, the result does not depend on the speed of the machine.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rate_that_spares_a_back_end_binds_a_visitor() {
+    let dir = Dir::new();
+    let (tokens, any) = (dir.join("tokens"), SocketAddr::from(([127, 0, 0, 1], 0)));
+    for (name, rights, status) in [("ann", &["*=read"][..], "429"), ("app", &["*=read", "unlimited"], "200")]
+    {
+        let token = token(&tokens, name, rights);
+        let users = Users::Local(Tokens::load(tokens.as_ref()).unwrap().user(&token).unwrap());
+        let identity = Ca::generate("shop").unwrap().issue("tokyo").unwrap();
+        let host = crdt_sync::Host::builder().identity(identity).listen(any).keep_all_as::<Json>();
+        let documents = Documents::new(host.start().await.unwrap(), 10);
+        let (limits, backups) = (Limits { rate: 0, ..Limits::default() }, Backups::new(&dir.0));
+        let app = App::new(documents, users, Vec::new(), None, backups, limits, Figures::default());
+        let mut options = Options::default();
+        options.limits_all_rates = false;
+        let listener = TcpListener::bind(any).await.unwrap();
+        let address = listener.local_addr().unwrap();
+        tokio::spawn(serve(listener, Arc::new(app.with_options(options)), None, pending()));
+        let mut link = TcpStream::connect(address).unwrap();
+        write!(link, "GET /documents HTTP/1.1\r\nhost: {address}\r\n\r\n").unwrap();
+        let line = BufReader::new(link).lines().next().unwrap().unwrap();
+        assert_eq!(line.split(' ').nth(1), Some(status), "{name}");
+    }
 }
