@@ -209,6 +209,42 @@ async fn a_disk_that_hangs_is_told_and_keeps_no_shutdown_from_its_end() {
     assert_eq!(stopped, Ok(false), "it ends, and the second is not in the store");
 }
 
+/// A disk that takes a second to close.
+struct SlowClose(Arc<Mutex<bool>>);
+
+impl Store for SlowClose {
+    fn place(&self) -> String {
+        "a slow disk".to_owned()
+    }
+
+    fn load(&mut self) -> Result<Stored, StoreError> {
+        Ok(Stored::default())
+    }
+
+    fn commit(&mut self, _: &Batch) -> Result<(), StoreError> {
+        Ok(())
+    }
+}
+
+impl Drop for SlowClose {
+    fn drop(&mut self) {
+        std::thread::sleep(Duration::from_secs(1));
+        *self.0.lock().unwrap() = true;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_shutdown_closes_a_slow_store_after_the_time_for_peers_is_over() {
+    let (names, is_closed) = (Names::new(), Arc::new(Mutex::new(false)));
+    let mut net = eager();
+    net.drain_timeout = SOON;
+    let builder = Node::<Set>::builder().listen(loopback()).identity(names.issue("a")).net(net);
+    let a = builder.store(SlowClose(is_closed.clone())).start().await.unwrap();
+    add(&a, "x");
+    a.shutdown().await;
+    assert!(*is_closed.lock().unwrap());
+}
+
 mod file {
     use crdt_sync::store::RedbStore;
 

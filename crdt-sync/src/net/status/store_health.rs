@@ -11,6 +11,9 @@ use crate::net::env;
 use crate::proto::Token;
 use crate::store::StoreError;
 
+/// The time for one write, or for closing, after which a store counts as blocked.
+pub(in crate::net) const BLOCKED: Duration = Duration::from_secs(3);
+
 /// Whether a node can store its data.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -74,9 +77,9 @@ impl StoreHealth {
         self.writing.lock()[usize::from(is_root)] = is_writing.then(env::instant);
     }
 
-    /// Returns how long the store has been writing the current batch.
-    pub(in crate::net) fn writing(&self) -> Option<Duration> {
-        self.writing.lock().iter().flatten().map(Instant::elapsed).max()
+    /// Returns how long the store has been writing the current batch, if it counts as blocked.
+    pub(in crate::net) fn blocked(&self) -> Option<Duration> {
+        self.writing.lock().iter().flatten().map(Instant::elapsed).max().filter(|since| *since >= BLOCKED)
     }
 
     pub(in crate::net) fn opened(&self, open: bool) {

@@ -23,8 +23,6 @@ const BUSY: Duration = Duration::from_secs(1);
 
 /// The time for which a named document must stay locked. A long edit of one document is no reason to restart a host.
 const NAMED_BUSY: Duration = Duration::from_secs(30);
-/// The time for one write after which a store counts as blocked.
-const BLOCKED: Duration = Duration::from_secs(3);
 
 /// The remaining validity of a certificate that causes a warning.
 const ENDS_SOON: Duration = Duration::from_secs(30 * 24 * 3600);
@@ -113,7 +111,7 @@ fn store(hub: &Hub) -> Option<Reason> {
     if let Health::StoreFailing { since, error } = hub.store.health() {
         return Some(Reason::StoreFailing { since, error });
     }
-    let since = hub.store.writing().filter(|since| *since >= BLOCKED)?;
+    let since = hub.store.blocked()?;
     Some(Reason::StoreBlocked { since })
 }
 

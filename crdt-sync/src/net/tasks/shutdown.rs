@@ -15,6 +15,7 @@ use crate::net::env::{self, Boxed};
 use crate::net::hub::Hub;
 use crate::net::link::connection::PROBE;
 use crate::net::status::report::DrainReport;
+use crate::net::status::store_health::BLOCKED;
 use crate::proto::drain::{CopyStatus, Drain, is_elsewhere, is_received, is_stored};
 use crate::proto::duties::effects::HostEffects;
 use crate::proto::{Key, Machine};
@@ -65,9 +66,9 @@ pub(in crate::net) fn drain(hub: &Arc<Hub>) -> Boxed<'_, DrainReport> {
         hub.store_lags();
         within(MIN_SHUTDOWN_TIME, roster_stored(hub)).await;
         hub.end("shut down");
-        // The peers are notified, and the store is closed. If they did not finish in time, they may hang.
-        let limit = if flushed { hub.net.drain_timeout } else { MIN_SHUTDOWN_TIME };
-        within(limit, async { tokio::join!(hub.endpoint.wait_idle(), hub.store.closed()) }).await;
+        // Peers that did not finish in time may hang. That must not shorten the time of the store.
+        let notified = within(if flushed { limit } else { MIN_SHUTDOWN_TIME }, hub.endpoint.wait_idle());
+        tokio::join!(notified, within(limit.saturating_add(BLOCKED), hub.store.closed()));
         report
     })
 }

@@ -3,17 +3,14 @@
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, mpsc};
 use std::thread;
-use std::time::Duration;
 
 use super::deletions;
 use crate::net::document::loaded::Loaded;
 use crate::net::document::store::is_volatile;
 use crate::net::hub::Hub;
+use crate::net::status::store_health::BLOCKED;
 use crate::proto::{Batch, Machine};
 use crate::store::{DocumentInfo, NamedBatch, Store, StoreError, inherit};
-
-/// How long closing a store may take after the time limit of a shutdown.
-pub(super) const CLOSING: Duration = Duration::from_secs(1);
 
 /// Calls [`close`] if the runtime cancels the task of the store.
 pub(super) struct CloseGuard(pub(super) Option<Arc<Hub>>);
@@ -21,7 +18,7 @@ pub(super) struct CloseGuard(pub(super) Option<Arc<Hub>>);
 impl Drop for CloseGuard {
     fn drop(&mut self) {
         let Some(hub) = self.0.take().filter(|hub| hub.store_handle.is_given) else { return };
-        let limit = hub.net.drain_timeout.saturating_add(CLOSING);
+        let limit = hub.net.drain_timeout.saturating_add(BLOCKED);
         let (done, wait) = mpsc::sync_channel(1);
         // The runtime starts no more threads, and a blocked disk must not block this one.
         let closing = thread::Builder::new().spawn(move || {

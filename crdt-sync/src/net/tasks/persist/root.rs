@@ -10,7 +10,7 @@ use std::time::Duration;
 use tokio::task::{JoinError, spawn_blocking};
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::close::{CLOSING, CloseGuard, close};
+use super::close::{CloseGuard, close};
 use super::commit::{PAUSES, commit, next_batch};
 use super::{deletions, named};
 use crate::net::document::registry::DocumentGuard;
@@ -18,6 +18,7 @@ use crate::net::env::{self, spread_below};
 use crate::net::error::StartError;
 use crate::net::hub::Hub;
 use crate::net::replicated::SharedMachine;
+use crate::net::status::store_health::BLOCKED;
 use crate::net::tasks::count_conflicts;
 use crate::proto::{Machine, Now};
 use crate::store::{Store, StoreError, inherit};
@@ -104,7 +105,9 @@ async fn overdue(hub: &Hub) {
     while !hub.is_stopping() && changes.changed().await.is_ok() {}
     sleep(hub.net.drain_timeout).await;
     let _ = ended.wait_for(|ended| *ended).await;
-    sleep(CLOSING).await;
+    if hub.store.blocked().is_none() {
+        sleep(BLOCKED).await;
+    }
 }
 
 /// Writes the document of the empty name and the list of members until the node ends.
