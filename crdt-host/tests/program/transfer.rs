@@ -177,15 +177,26 @@ fn an_import_follows_the_placement_and_an_export_names_the_other_parts() {
 }
 
 #[test]
-fn an_import_asks_for_another_holder_if_one_is_away() {
+fn an_import_outlasts_a_lost_first_batch_and_a_holder_that_is_away() {
     let site = Site::new(&[]);
     let first = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}", first.local_addr().unwrap());
     let holders = ["http://127.0.0.1:0".to_owned(), site.host.url()];
     std::thread::spawn(move || {
-        for holder in holders {
-            let (mut stream, _) = first.accept().unwrap();
-            BufReader::new(&stream).skip_until(b']').unwrap();
+        let mut batches = first.incoming().map(Result::unwrap).filter(|mut stream| {
+            let mut reader = BufReader::new(stream);
+            let head: String =
+                (&mut reader).lines().map(Result::unwrap).take_while(|line| !line.is_empty()).collect();
+            let is_batch = head.starts_with("POST /batch");
+            if is_batch {
+                reader.skip_until(b']').unwrap();
+            } else {
+                write!(stream, "HTTP/1.0 200 \r\n\r\n").unwrap();
+            }
+            is_batch
+        });
+        drop(batches.next());
+        for (holder, mut stream) in holders.into_iter().zip(batches) {
             let item = json!({"status": 421, "headers": {}, "body": {"location": holder + "/batch"}});
             write!(stream, "HTTP/1.0 422 \r\n\r\n{}", json!({"results": [item]})).unwrap();
         }

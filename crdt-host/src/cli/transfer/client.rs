@@ -224,6 +224,10 @@ impl Client {
 
     /// Returns the answer to each item. It sends as many batches as their size and their holders need.
     pub(super) async fn batch(&mut self, items: &[String]) -> Result<Vec<Answer>, String> {
+        if !self.has_answered {
+            // A host that fails during the first batch would otherwise look like a wrong address.
+            self.attempt(&remote::url(&self.settings), "/ready", &[], None).await?;
+        }
         let mut answers = BTreeMap::new();
         let mut outage = Outage::default();
         loop {
