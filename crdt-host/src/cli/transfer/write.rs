@@ -150,6 +150,12 @@ impl Outcome {
     }
 }
 
+/// Asks with an empty change whether a name is one of a Yjs document. The host reads no name in a request that is too large.
+async fn is_yjs(client: &mut Client, name: &str) -> Result<bool, String> {
+    let answers = client.batch(&[json!({"method": "POST", "name": name, "body": []}).to_string()]).await?;
+    Ok(answers.iter().any(|answer| matches!(Outcome::of(answer), Outcome::NeedsYjs)))
+}
+
 /// Returns the outcome of each write.
 pub(super) async fn send(client: &mut Client, writes: &[Write]) -> Result<Vec<Outcome>, String> {
     let now = SystemTime::now();
@@ -170,7 +176,11 @@ pub(super) async fn send(client: &mut Client, writes: &[Write]) -> Result<Vec<Ou
                         .find(|later| later.status != 200)
                         .unwrap_or(answer);
                 }
-                Outcome::of(&answer)
+                if answer.status == 413 && is_yjs(client, &write.name).await? {
+                    Outcome::NeedsYjs
+                } else {
+                    Outcome::of(&answer)
+                }
             }
         });
     }

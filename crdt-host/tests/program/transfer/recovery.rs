@@ -58,6 +58,20 @@ fn a_recovery_shows_its_plan_and_then_writes_only_the_chosen_documents() {
 }
 
 #[test]
+fn a_yjs_document_returns_although_it_is_larger_than_a_request() {
+    let (old, new) = (Site::new(&["--yjs", "page"]), Site::new(&["--yjs", "page", "--max-request", "1000"]));
+    // Twenty writers insert 100 characters each.
+    let insertion = |writer| format!("\x01{writer}\0\x04\x01\x01t\x64{}", "x".repeat(100));
+    let update = format!("\x14{}\0", ('a'..='t').rev().map(insertion).collect::<String>());
+    old.host.change("POST /yjs/page", &update);
+    old.put("json", &json!("x".repeat(2000)), &json!({}));
+    let file = old.dir.join("backup");
+    old.expect(&["backup", &file], 0, "");
+    new.expect(&["recover", &file, "*", "--write"], 1, "json: the host answers 413");
+    assert_eq!((new.host.get("/documents"), new.host.get("/yjs/page")), (json!(["page"]), json!(update)));
+}
+
+#[test]
 fn a_recovery_returns_no_sold_unit() {
     let site = Site::new(&[]);
     let (host, file) = (&site.host, site.dir.join("backup"));
