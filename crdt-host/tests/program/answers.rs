@@ -4,7 +4,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use serde_json::{Value, json};
 
-use crate::{Dir, Host, header, token};
+use crate::{Dir, Host, expect, header, token, until};
 
 const ADD: &str = r#"[{"op": "add", "at": "/n", "amount": 1}]"#;
 
@@ -82,18 +82,33 @@ fn an_answer_has_the_deadline_of_its_document() {
 #[test]
 fn a_repeat_sets_the_first_deadline_if_only_its_change_was_stored() {
     let dir = Dir::new();
-    let host = Host::start(&dir.0, &[]);
-    for line in ["PUT /documents/a?commit=now", "PUT /documents/b?initial=true"] {
-        let deadline = |expires| {
-            let answer = host.exchange(&format!("{line}{expires}"), "Idempotency-Key: k\r\n", "1");
-            header(&answer.0, "crdt-expires").map(|time| time.parse::<u64>().unwrap())
-        };
-        let now = || SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs();
-        // This leaves the same state as a crash before the deadline.
-        assert_eq!(deadline(""), None);
-        let (before, set, after) = (now(), deadline("&expires=600"), now());
-        assert!((Some(before + 600)..=Some(after + 600)).contains(&set), "{line}: {set:?}");
-        assert_eq!(deadline("&expires=9000"), set, "{line}");
+    let certs = dir.join("certs");
+    expect(&["certs", "--dir", &certs, "tokyo", "oslo"], 0, "");
+    let start = |name: &str, more: &[&str]| {
+        Host::start(&dir.0.join(name), &[&["--certs", &certs, "--name", name, "--yjs", "y*"], more].concat())
+    };
+    let tokyo = start("tokyo", &[]);
+    let oslo = start("oslo", &["--peer", &tokyo.links]);
+    until("a link", || tokyo.ask("PUT /documents/linked?copies=1&expires=600", "1").0 == 200);
+    let now = || SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs();
+    for (number, second) in [&tokyo, &oslo].into_iter().enumerate() {
+        for (line, body) in [
+            (format!("PUT /documents/a{number}?copies=1"), "1"),
+            (format!("PUT /documents/b{number}?copies=1&initial=true"), "1"),
+            (format!("POST /yjs/y{number}?copies=1"), "\x01\x01\x01\0\x04\x01\x01t\x02hi\0"),
+        ] {
+            let deadline = |host: &Host, expires| {
+                let (head, body) = host.exchange(&format!("{line}{expires}"), "Idempotency-Key: k\r\n", body);
+                assert_eq!(&head[9..12], "200", "{line}: {body}");
+                header(&head, "crdt-expires").map(|time| time.parse::<u64>().unwrap())
+            };
+            // This leaves the same state as a crash before the deadline.
+            assert_eq!(deadline(&tokyo, ""), None);
+            let (before, set, after) = (now(), deadline(second, "&expires=600"), now());
+            // A host corrects its clock by those of its peers, which it measures with the delay of the link.
+            assert!((Some(before + 590)..=Some(after + 610)).contains(&set), "{line}: {set:?}");
+            assert_eq!(deadline(&tokyo, "&expires=9000"), set, "{line}");
+        }
     }
 }
 
