@@ -1,6 +1,7 @@
 // Offline typing, drags and pastes with signed tokens and the default limits of a user.
 
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import { describe, test } from "node:test";
 import { PROTOCOLS, inOnePacket, join } from "./clients.mjs";
 import { updateOf } from "./edits.mjs";
@@ -34,7 +35,7 @@ describe("bursts", { concurrency: true }, () => {
       const ann = await join(t, kind, host, { token: sign("ann") });
       await ann.confirmed();
       ann.sockets[0].terminate();
-      await ann.gets(1006);
+      await once(ann.sockets[0], "close");
       for (let word = 0; word < 500; word += 1) {
         [..."worx"].forEach(ann.type);
         ann.text.delete(ann.text.length - 1, 1);
@@ -50,7 +51,7 @@ describe("bursts", { concurrency: true }, () => {
       ann.type("xwo");
       await ann.confirmed();
       ann.sockets[0].terminate();
-      await ann.gets(1006);
+      await once(ann.sockets[0], "close");
       ann.text.delete(0, 1);
       ann.type("rdx");
       ann.text.delete(4, 1);
