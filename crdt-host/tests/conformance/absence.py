@@ -7,6 +7,7 @@ from rig import Proxy, freeze, lose_answer, lose_request, status, until
 
 BUSY = status(503, {"error": "later", "reason": "busy"})
 ISOLATED = status(409, {"error": "sold out", "isolated": True})
+READY = status(200, {"ready": True})  # a real host can miss the short time of a probe
 SALE = [op("add", "n", -1)]
 UNREACHABLE = status(503, {"error": "the host does not run", "reason": "unreachable"})
 
@@ -58,13 +59,13 @@ def after_away_no_write_goes_to_a_frozen_host(rig):
 
 
 def the_refusal_of_an_isolated_host_holds_if_no_other_answers(rig):
-    others = [Proxy(rig.tokyo, POST=[BUSY]), Proxy(rig.oslo, GET=[freeze]), Proxy(rig.oslo, GET=[status(504)])]
+    others = [Proxy(rig.tokyo, GET=[probe], POST=[BUSY]) for probe in (READY, freeze, status(504))]
     error = failure(rig.visitor(Proxy(rig.lima, POST=[ISOLATED]), *others).change, "away/isolated", SALE)
     equal([error.error, error.status, attempts(*others)], ["Refused", 409, [1, 0, 0]])
 
 
 def the_refusal_of_an_isolated_host_does_not_hide_a_lost_answer(rig):
-    db = rig.visitor(Proxy(rig.lima, POST=[ISOLATED] * 9), Proxy(rig.tokyo, POST=[lose_request] * 9))
+    db = rig.visitor(Proxy(rig.lima, POST=[ISOLATED] * 9), Proxy(rig.tokyo, GET=[READY] * 9, POST=[lose_request] * 9))
     error = failure(db.change, "away/hidden", SALE)
     equal([error.error, error.unsure], ["Unavailable", True])
 

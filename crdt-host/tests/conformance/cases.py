@@ -166,16 +166,16 @@ def calls_with_one_key_count_once(rig):
 
 @case()
 def an_error_tells_whether_the_change_may_be_written(rig):
-    def change(*faults, **options):
-        db = rig.visitor(
-            rig.closed_url(), Proxy(rig.tokyo, POST=[*faults, status(429, **{"retry-after": "3600"})]), timeout=2.5
-        )
-        error = failure(db.change, "unsure", [op("add", "n", 1)], upsert=True, **options)
+    def change(*faults, **settings):
+        away = status(503, {"error": "no answer", "reason": "away", "members": ["lima"]})
+        db = rig.visitor(rig.closed_url(), Proxy(rig.tokyo, POST=[*faults, status(429), away]), **settings)
+        error = failure(db.change, "unsure", [op("add", "n", 1)], upsert=True)
         equal(error.error, "Unavailable")
         return error
 
     equal([change(status(503, {"error": "nothing was written"})).unsure, change(status(503)).unsure], [False, True])
     equal(change(lose_request, status(401, {"error": "expired"})).unsure, True)
+    equal(change(lose_request, *[status(429, **{"retry-after": "3600"})] * 9, timeout=2.5).unsure, True)
     lost = change(lose_answer())
     assert lost.unsure and rig.visitor(rig.tokyo).change("unsure", [op("add", "n", 1)], upsert=True, key=lost.key)
     equal(rig.tokyo.get("unsure"), {"n": 1})
@@ -313,15 +313,18 @@ def a_stream_outlasts_an_outage_that_is_longer_than_the_timeout(rig):
     def one_value(passage):
         passage.reply(200, None, {"content-type": "text/event-stream"})
         passage.wfile.write(b"event: value\ndata: 0\n\n")
-        ends.append(time.monotonic() + 4)
 
     def outage(passage):
+        if not ends:
+            return one_value(passage)
         return lose_request(passage) if time.monotonic() < ends[0] else passage.relay()
 
     rig.tokyo.write("PUT", "outlasted", 1)
-    db = rig.visitor(Proxy(rig.tokyo, GET=[one_value] + [outage] * 999), timeout=3)
+    db = rig.visitor(Proxy(rig.tokyo, GET=[outage] * 999), timeout=3)
     values = db.follow("outlasted")
-    equal([db.next(values), db.next(values)], [0, 1])
+    equal(db.next(values), 0)
+    ends.append(time.monotonic() + 4)
+    equal(db.next(values), 1)
 
 
 @case(php=False)
