@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::context::HostContext;
+use super::context::{HostContext, LinkParts};
 use super::review::standing;
 use super::view::{ClusterView, Member, Silent};
 use crate::proto::digest::Key;
@@ -129,15 +129,23 @@ impl SyncBarrier {
                 }
                 is_due = !asked.is_heard && link.mux.is_synced(asked.last);
                 if is_due && asked.looks > 0 && asked.looked < asked.last {
-                    asked
-                        .exchanged
-                        .extend(link.mux.names().filter(|it| it.starts_with(&self.prefix)).cloned());
+                    asked.exchanged.extend(pending(&link).filter(|it| it.starts_with(&self.prefix)).cloned());
                     (asked.looks, asked.looked) = (asked.looks - 1, asked.last);
                 }
                 is_due &= asked.looks > 0 || now.mono >= asked.at + AGAIN;
             }
             if is_due && is_needed && is_compared && link.mux.shares_deletions() {
-                for key in key.iter().chain(awaited.get(&link.id).into_iter().flatten()) {
+                let mut probes: Vec<&Key> =
+                    key.iter().chain(awaited.get(&link.id).into_iter().flatten()).collect();
+                if let Some(asked) =
+                    self.asked.get(&link.id).filter(|asked| asked.exchanged.len() > EXPEDITED)
+                {
+                    // The peer may have dropped a deferred document, and only a probe shows that.
+                    let deferred =
+                        link.backlog.deferred().iter().filter(|(_, name)| asked.exchanged.contains(*name));
+                    probes.extend(deferred.map(|(key, _)| key).take(EXPEDITED));
+                }
+                for key in probes {
                     link.mux.probe(key, now.mono);
                 }
                 link.mux.tell_standing(&ours, now);
@@ -228,7 +236,7 @@ impl SyncBarrier {
     fn has_all_of(&mut self, site: &mut impl HostContext, link_id: u64, peer: &str) -> bool {
         let Some(asked) = self.asked.get_mut(&link_id).filter(|_| self.is_about_all) else { return true };
         let mut open = BTreeSet::new();
-        site.each_link(|link| open.extend(link.mux.names().filter(|_| link.id == link_id).cloned()));
+        site.each_link(|link| open.extend(pending(&link).filter(|_| link.id == link_id).cloned()));
         asked.exchanged.retain(|name| {
             let has_updates = |engine: &mut Machine, _| engine.catch_up(Some(peer), &mut self.vectors);
             open.contains(name) && site.input(name, has_updates) != Some(true)
@@ -319,6 +327,11 @@ impl Acks {
             .filter(|(name, member)| !(self.heard.contains(*name) || takes_relayed && member.is_relayed));
         Silent::check(silent.map(|(name, _)| name).chain(&self.survey.unreached))
     }
+}
+
+/// Returns the documents of which the peer may have updates: those of substreams, and those that wait for one on either side.
+fn pending<'a, P: Clone>(link: &'a LinkParts<'_, P>) -> impl Iterator<Item = &'a Arc<str>> {
+    link.mux.names().chain(link.backlog.deferred().values())
 }
 
 /// Answers the *sync* of a peer. Call it when the store has all tombstones, and the head, from the time of the *sync*.

@@ -7,15 +7,18 @@
 //! A tombstone stays in the backlog until the peer has answered a *sync* that followed it, and so has stored it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
-use crate::proto::digest::{Key, Range};
+use crate::proto::digest::{Digest, Key, Range};
 use crate::proto::status::PeerStatus;
 
 /// The range of a fence. It almost never has a document.
 pub(super) const FENCE: Range = Range { depth: 8, prefix: u32::MAX };
 /// The largest number of ranges that one comparison asks for. A million documents need a sixteenth of it.
 const MAX_ASKED: usize = 1 << 20;
+/// The largest number of deferred documents that a host remembers. It takes no more documents than that from its peers.
+const MAX_DEFERRED: usize = 1 << 20;
 /// If no missing document arrives for this long, the hosts compare again. The peer may have forgotten the document.
 pub(super) const STALLED: Duration = Duration::from_secs(30);
 
@@ -34,6 +37,8 @@ pub(crate) struct Backlog {
     missing: BTreeSet<Key>,
     /// The number of such documents that have arrived.
     arrived: usize,
+    /// Documents whose exchange waits for memory. Until the next attempt, no substream shows that the peer may have more.
+    deferred: BTreeMap<Key, Arc<str>>,
     /// Documents whose exchange ended with a fault, and whether they were missing then.
     failed: BTreeMap<Key, bool>,
     tombstones: TombstoneLag,
@@ -96,6 +101,7 @@ impl Backlog {
         let mut unstored = std::mem::take(&mut self.tombstones.unstored);
         unstored.values_mut().for_each(|(_, flush)| *flush = None);
         self.tombstones = TombstoneLag { unstored, ..TombstoneLag::default() };
+        self.deferred.clear();
         self.compare_again();
     }
 
@@ -107,6 +113,7 @@ impl Backlog {
         *self = Self {
             earlier,
             unstored,
+            deferred: std::mem::take(&mut self.deferred),
             tombstones: std::mem::take(&mut self.tombstones),
             recalled: self.recalled,
             found_new: self.found_new,
@@ -152,6 +159,24 @@ impl Backlog {
             self.found_new |= is_new;
             self.progressed = now;
         }
+    }
+
+    /// Notes that one of the hosts had no memory for a document.
+    pub(super) fn defer(&mut self, key: Key, name: Arc<str>) {
+        if self.deferred.len() < MAX_DEFERRED {
+            self.deferred.insert(key, name);
+        }
+    }
+
+    /// Forgets the deferred documents of a range that are not among the peer's digests. It will not offer them again.
+    pub(super) fn prune_deferred(&mut self, range: Range, theirs: &[Digest]) {
+        let deferred = self.deferred.range(range.keys()).map(|(key, _)| *key);
+        let gone: Vec<Key> = deferred.filter(|key| theirs.iter().all(|(other, _)| other != key)).collect();
+        gone.iter().for_each(|key| _ = self.deferred.remove(key));
+    }
+
+    pub(crate) fn deferred(&self) -> &BTreeMap<Key, Arc<str>> {
+        &self.deferred
     }
 
     /// Notes new updates of a document that has no engine connected to the peer.
@@ -402,6 +427,7 @@ impl Backlog {
 
     fn received(&mut self, key: &Key, now: Duration) {
         self.failed.remove(key);
+        self.deferred.remove(key);
         if self.missing.remove(key) {
             self.arrived += 1;
             self.progressed = now;

@@ -497,8 +497,11 @@ fn handle_digests(port: &mut impl LinkContext, range: Option<Range>, theirs: &[D
     let differing = plan.open.iter().filter(|key| keys.contains(*key) && port.name_of(key).is_none());
     let mut wanted: Vec<Key> = differing.copied().collect();
     port.backlog(|backlog| {
-        // This host needs not ask for these digests any more.
-        range.into_iter().for_each(|range| _ = backlog.ask(range));
+        if let Some(range) = range {
+            // This host needs not ask for these digests any more.
+            backlog.ask(range);
+            backlog.prune_deferred(range, theirs);
+        }
         plan.open
             .iter()
             .filter(|key| keys.contains(*key))
@@ -582,6 +585,9 @@ fn handle_close<'a, H: LinkContext>(
         CloseReason::Fault(OLD_HELLO_TIMEOUT) => CloseReason::Later,
         reason => reason,
     };
+    if reason == CloseReason::Later {
+        port.backlog(|backlog| backlog.defer(key, name.clone()));
+    }
     port.mux(|mux| mux.ended(&name, state.map_or(CloseReason::Absent, CloseReason::Idle)));
     let Some(state) = state else {
         if reason == CloseReason::Later {

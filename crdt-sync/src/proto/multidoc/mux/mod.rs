@@ -421,7 +421,8 @@ impl<P: Clone> Mux<P> {
         if reason == CloseReason::Absent {
             self.shared.remove(&name);
         }
-        if is_over {
+        // A declined substream lasts until the backlog has its document, so that no other thread misses both.
+        if is_over && reason != CloseReason::Later {
             self.end(&name);
         }
         // Otherwise the driver answers with the state hash, when it has disconnected the engine.

@@ -120,3 +120,16 @@ fn a_slow_host_asks_again_for_a_document_whose_substream_the_peer_has_closed() {
     exchange(&mut sides);
     assert_eq!((sides[1].backlog.missing(), sides[1].asked), (1, 2));
 }
+
+#[test]
+fn a_declined_document_counts_as_deferred_until_a_probe_shows_that_it_is_gone() {
+    let mut sides = linked();
+    sides[1].mux.close(NAME, CloseReason::Later);
+    exchange(&mut sides);
+    for (state, deferred) in [(Some(7), 1), (None, 0)] {
+        sides[0].state = state;
+        sides[1].mux.probe(&key_of("test", NAME), Duration::ZERO);
+        exchange(&mut sides);
+        assert_eq!(sides[1].backlog.deferred().len(), deferred);
+    }
+}
