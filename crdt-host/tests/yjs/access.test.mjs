@@ -97,6 +97,20 @@ describe("access", { concurrency: true }, () => {
     });
   }
 
+  test("a paste over a selection counts with its difference for the bytes of a user", async (t) => {
+    const host = await startSigned(t, { "max-user-bytes": 10_000 });
+    const ann = await join(t, "hocuspocus", host, { token: sign("ann") });
+    const replace = (text) => ann.doc.transact(() => (ann.text.delete(0, ann.text.length), ann.type(text)));
+    for (const text of ["w".repeat(6000), "x".repeat(3000), "y".repeat(6000)]) {
+      replace(text);
+      await until(async () => ann.ends.length > 0 || (await host.text()) === text);
+      assert.deepEqual(ann.ends, []);
+    }
+    replace("z".repeat(9000));
+    await ann.gets(4429);
+    assert.equal(await host.text(), "y".repeat(6000));
+  });
+
   test("removed text and single keys do not fill the bytes of a user", async (t) => {
     const host = await startSigned(t, { "max-user-bytes": 10_000 });
     const ann = await join(t, "hocuspocus", host, { token: sign("ann") });

@@ -199,6 +199,13 @@ impl Parts {
         if news.only_removes_from(&self.union) { 0 } else { news.encode(self.removed).len().div_ceil(3) * 4 }
     }
 
+    /// Returns the stored bytes that a merge would free after an update, because it removes their content.
+    pub(super) fn freed_by(&self, update: &Ranges) -> usize {
+        let news = self.union.news(update);
+        let apart = self.union.encode(self.removed).len() + news.encode(self.removed).len();
+        self.measure_with(news, usize::MAX).map_or(0, |merged| apart.saturating_sub(merged) / 3 * 4)
+    }
+
     /// Returns an update with the runs that were waiting for the news.
     fn add(&mut self, news: Ranges) -> Option<Vec<u8>> {
         self.frontier.add(&mut self.union, news).map(|ready| ready.encode(self.removed))

@@ -173,7 +173,8 @@ impl Room {
         let parts = self.parts().await?;
         let bytes = heavy::run(update.is_large || parts.is_large(), || parts.growth(&update.ranges));
         drop(parts);
-        let bytes = bytes + if update.request.is_some() && !self.has_run(update)? { KEY_BYTES } else { 0 };
+        let mut bytes =
+            bytes + if update.request.is_some() && !self.has_run(update)? { KEY_BYTES } else { 0 };
         if waits && bytes > 0 && self.app.quotas.changes.is_low(&user.name, Instant::now().into_std()) {
             // More updates join the next change, so a drag leaves a reserve for the requests and pages of its user.
             sleep(PAUSE).await;
@@ -187,6 +188,10 @@ impl Room {
                     if self.merge_for(user).await? {
                         // Like a removal, this lets the host measure the document again.
                         hold.admit_request(user, Growth { bytes: 0, deferred: 0 }, None).await?;
+                        let parts = self.parts().await?;
+                        // A change without bytes would not count for the rate.
+                        bytes =
+                            bytes.saturating_sub(heavy::run(true, || parts.freed_by(&update.ranges))).max(1);
                     }
                 }
                 admitted => return Ok(admitted.map(|()| Some(hold))?),
