@@ -52,8 +52,8 @@ impl Connection {
         };
         let (head, body) = timeout(patience, answer).await.map_err(|_| "timed out")??.into_parts();
         let body = pace::read_answer(Body::new(body), Self::MAX_PAGE, PATIENCE).await?;
-        // After a failure of the host, a load balancer can choose another one.
-        if !head.status.is_server_error() {
+        // After a failure of the host, a load balancer can choose another one. A body that is too large ends the connection.
+        if !head.status.is_server_error() && head.status != 413 {
             self.0 = connection;
         }
         Ok(Response::from_parts(head, body))

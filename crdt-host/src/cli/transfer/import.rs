@@ -103,7 +103,9 @@ impl Totals {
                     Outcome::NeedsYjs => {
                         failures.push((line, format!("{name}: --yjs of the host reserves this name")))
                     }
-                    Outcome::Refused(cause) => failures.push((line, format!("{name:.255}: {cause}"))),
+                    Outcome::Refused(cause) | Outcome::TooLarge(cause) => {
+                        failures.push((line, format!("{name:.255}: {cause}")))
+                    }
                     Outcome::Full(cause) => room = room.and(Err(format!("{file}:{line}: {cause}"))),
                 }
             }

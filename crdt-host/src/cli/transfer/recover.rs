@@ -21,6 +21,8 @@ use crate::cli::{counted, print, text};
 
 struct Recovery {
     backup: Client,
+    /// The backup without the removed content of Yjs documents. Only the cluster knows whether it keeps that.
+    compacted: Client,
     cluster: Client,
     writes: bool,
     /// Makes the idempotency keys new, because a document can need the same recovery twice.
@@ -51,9 +53,11 @@ pub(crate) fn run(settings: &Settings, file: &Path, patterns: &[String]) -> Resu
         let mut cluster = Client::new(settings, None);
         cluster.check_ready().await?;
         let (host, names) = open(&private, file, patterns).await?;
-        let backup = client_of(&host, private)?;
+        let (backup, compacted) =
+            (client_of(&host, private.clone(), true)?, client_of(&host, private, false)?);
         let (writes, run) = (settings.transfer.writes, Identity::new_secret());
-        let totals = Recovery { backup, cluster, writes, run, totals: Totals::default() }.run(&names).await;
+        let totals =
+            Recovery { backup, compacted, cluster, writes, run, totals: Totals::default() }.run(&names).await;
         host.shutdown().await;
         totals
     });
@@ -118,11 +122,11 @@ async fn open(private: &Settings, file: &Path, patterns: &[String]) -> Result<(H
 }
 
 /// Returns a client that calls the routes of a host directly, so that no port shows the backup.
-fn client_of(host: &Host, mut settings: Settings) -> Result<Client, String> {
+fn client_of(host: &Host, mut settings: Settings, keeps_removed: bool) -> Result<Client, String> {
     if cfg!(feature = "yjs") {
         // Only the cluster knows which names are Yjs documents.
         settings.yjs = vec!["*".to_owned()];
-        settings.yjs_keep_removed = settings.yjs.clone();
+        settings.yjs_keep_removed.extend(keeps_removed.then(|| "*".to_owned()));
     }
     settings.limits.rate = u32::MAX;
     let mut options = Options::default();
@@ -171,10 +175,7 @@ impl Recovery {
     async fn plan(&mut self, old: &mut Record, present: Option<&Found>) -> Result<bool, String> {
         let name = one_line(&old.name);
         if let Some(Found { is_yjs: true, record, .. }) = present {
-            let update = |found: Option<Record>| found.and_then(|record| record.yjs);
-            if record.content() == old.content()
-                || update(self.backup.read_yjs(old).await?) == update(self.cluster.read_yjs(old).await?)
-            {
+            if record.content() == old.content() || self.has_same_yjs(old).await? {
                 self.totals.equal += 1;
             } else {
                 self.totals.different += 1;
@@ -213,12 +214,23 @@ impl Recovery {
         Ok(needs_write)
     }
 
+    async fn has_same_yjs(&mut self, old: &Record) -> Result<bool, String> {
+        let update = |found: Option<Record>| found.and_then(|record| record.yjs);
+        let present = update(self.cluster.read_yjs(old).await?);
+        Ok(present == update(self.backup.read_yjs(old).await?)
+            || present == update(self.compacted.read_yjs(old).await?))
+    }
+
     async fn finish(&mut self, record: &Record, mut outcome: Outcome) -> Result<(), String> {
-        if matches!(outcome, Outcome::NeedsYjs)
-            && let Some(record) = self.backup.read_yjs(record).await?
-        {
-            let write = Write::new(&record, &Kinds::new(), &self.run, None)?;
-            outcome = write::send(&mut self.cluster, &[write]).await?.pop().unwrap_or(outcome);
+        if matches!(outcome, Outcome::NeedsYjs) {
+            for source in [&mut self.backup, &mut self.compacted] {
+                let Some(record) = source.read_yjs(record).await? else { break };
+                let write = Write::new(&record, &Kinds::new(), &self.run, None)?;
+                outcome = write::send(&mut self.cluster, &[write]).await?.pop().unwrap_or(outcome);
+                if !matches!(outcome, Outcome::TooLarge(_)) {
+                    break;
+                }
+            }
         }
         let cause = match outcome {
             Outcome::Written | Outcome::Repeated => {
@@ -228,7 +240,7 @@ impl Recovery {
             Outcome::Taken => "somebody has changed the document meanwhile; run the command again".to_owned(),
             Outcome::Expired => "the document has expired".to_owned(),
             Outcome::NeedsYjs => "cannot read this Yjs document from the backup".to_owned(),
-            Outcome::Refused(cause) | Outcome::Full(cause) => cause,
+            Outcome::Refused(cause) | Outcome::TooLarge(cause) | Outcome::Full(cause) => cause,
         };
         self.totals.failed += 1;
         eprintln!("{}", one_line(&format!("{}: {cause}", record.name)));

@@ -35,6 +35,7 @@ pub(super) enum Outcome {
     /// The record is JSON, and the name is one of a Yjs document.
     NeedsYjs,
     Refused(String),
+    TooLarge(String),
     /// The host takes no further documents.
     Full(String),
 }
@@ -144,16 +145,17 @@ impl Outcome {
             412 => Self::Taken,
             404 => Self::Refused("the token has no right to this name".to_owned()),
             409 if answer.cause().contains("this is a Yjs document") => Self::NeedsYjs,
+            413 => Self::TooLarge(answer.cause()),
             507 => Self::Full(answer.cause()),
             _ => Self::Refused(answer.cause()),
         }
     }
 }
 
-/// Asks with an empty change whether a name is one of a Yjs document. The host reads no name in a request that is too large.
-async fn is_yjs(client: &mut Client, name: &str) -> Result<bool, String> {
+/// Returns the refusal of an empty change, if the name takes no JSON from this token.
+async fn refusal_of_name(client: &mut Client, name: &str) -> Result<Option<Answer>, String> {
     let answers = client.batch(&[json!({"method": "POST", "name": name, "body": []}).to_string()]).await?;
-    Ok(answers.iter().any(|answer| matches!(Outcome::of(answer), Outcome::NeedsYjs)))
+    Ok(answers.into_iter().find(|answer| matches!(answer.status, 403 | 404 | 409)))
 }
 
 /// Returns the outcome of each write.
@@ -176,11 +178,11 @@ pub(super) async fn send(client: &mut Client, writes: &[Write]) -> Result<Vec<Ou
                         .find(|later| later.status != 200)
                         .unwrap_or(answer);
                 }
-                if answer.status == 413 && is_yjs(client, &write.name).await? {
-                    Outcome::NeedsYjs
-                } else {
-                    Outcome::of(&answer)
+                if answer.status == 413 {
+                    // The host has not read the name, which can be one of a Yjs document with a higher limit.
+                    answer = refusal_of_name(client, &write.name).await?.unwrap_or(answer);
                 }
+                Outcome::of(&answer)
             }
         });
     }

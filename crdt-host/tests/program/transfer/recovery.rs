@@ -72,6 +72,24 @@ fn a_yjs_document_returns_although_it_is_larger_than_a_request() {
 }
 
 #[test]
+fn a_yjs_document_returns_without_its_removed_text_if_that_is_too_large() {
+    let old = Site::new(&["--yjs", "page", "--yjs-keep-removed", "page"]);
+    let new = Site::new(&["--yjs", "page", "--max-yjs-bytes", "1024"]);
+    old.host.change("POST /yjs/page", UPDATE);
+    for writer in 'a'..='t' {
+        // It inserts 100 characters, and removes them.
+        let update = format!("\x01\x01{writer}\0\x04\x01\x01t\x64{}\x01{writer}\x01\0\x64", "x".repeat(100));
+        old.host.change("POST /yjs/page", &update);
+    }
+    let file = old.dir.join("backup");
+    old.expect(&["backup", &file], 0, "");
+    new.expect(&["recover", &file, "page", "--write"], 0, "1 written");
+    let page = new.host.get("/yjs/page");
+    assert!(page.as_str().is_some_and(|page| page.contains("t\x02hi") && !page.contains('x')), "{page}");
+    new.expect(&["recover", &file, "page", "--write"], 0, "1 equal");
+}
+
+#[test]
 fn a_recovery_returns_no_sold_unit() {
     let site = Site::new(&[]);
     let (host, file) = (&site.host, site.dir.join("backup"));
