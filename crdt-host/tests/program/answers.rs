@@ -187,7 +187,11 @@ fn the_values_in_the_answer_to_a_batch_have_a_limit() {
     let mut items = vec![json!({ "method": "GET", "name": "large" }); 18];
     items.push(json!({ "method": "PUT", "name": "a", "body": 1, "return": "" }));
     items.push(json!({ "method": "PUT", "name": "b", "body": 1 }));
-    let (status, results) = batch(&host, "", &json!(items));
+    let (mut status, mut results) = (0, Vec::new());
+    until("a batch within its time limit", || {
+        (status, results) = batch(&host, "", &json!(items));
+        !statuses(&results).contains(&503)
+    });
     assert_eq!((status, statuses(&results)), (422, [vec![200; 17], vec![413, 413, 200]].concat()));
     assert_eq!(host.get("/documents"), json!(["b", "large"]));
 }

@@ -24,13 +24,13 @@ fn status((head, body): (String, String)) -> u16 {
     status
 }
 
-/// Sends a body without its last byte.
-fn stall(host: &Host, user: &str, len: usize) -> TcpStream {
+/// Sends a body without its last `missing` bytes.
+fn stall(host: &Host, user: &str, len: usize, missing: usize) -> TcpStream {
     let mut stream = TcpStream::connect(host.http).unwrap();
     let head = format!(
         "PUT /documents/slow HTTP/1.1\r\nHost: localhost\r\n{user}Content-Type: application/json\r\n\
          Content-Length: {}\r\n\r\n",
-        len + 1
+        len + missing
     );
     stream.write_all(head.as_bytes()).and_then(|()| stream.write_all(&vec![b' '; len])).unwrap();
     stream
@@ -42,7 +42,8 @@ fn slow_uploads_fill_the_budget_of_their_user_and_then_that_of_the_host() {
     let (host, [ann, bob, eve, joe, new]) = start(&dir, ["ann", "bob", "eve", "joe", "new"], &[]);
     let body = json!("x".repeat(100_000)).to_string();
     let put = |user: &str| status(host.exchange("PUT /documents/a", user, &body));
-    let fill = |user: &str, count| (0..count).map(|_| stall(&host, user, (1 << 20) - 1)).collect::<Vec<_>>();
+    let fill =
+        |user: &str, count| (0..count).map(|_| stall(&host, user, (1 << 20) - 1, 1)).collect::<Vec<_>>();
     let uploads = fill(&ann, 64);
     until("the refusal of the user", || put(&ann) == 429);
     assert_eq!((put(&bob), host.ask_with("PUT /documents/tiny", &ann, "1").0), (200, 200));
@@ -68,7 +69,13 @@ fn answers_count_until_their_client_takes_them() {
         (first.ends_with(b"200"), stream)
     };
     // This leaves 20 MiB of the budget, and at most the buffers of its socket.
-    let _upload = stall(&host, &ann, 236 << 20);
+    let mut upload = stall(&host, &ann, 236 << 20, 1 << 20);
+    // The host ends a silent upload after 30 seconds.
+    std::thread::spawn(move || {
+        while upload.write_all(&[b' '; 2000]).is_ok() {
+            std::thread::sleep(std::time::Duration::from_secs(1));
+        }
+    });
     let downloads = (0..6).map(|_| begin("GET /documents/a", &ann)).take_while(|(is_sent, _)| *is_sent);
     let downloads: Vec<_> = downloads.collect();
     assert!((2..6).contains(&downloads.len()), "{}", downloads.len());

@@ -13,12 +13,12 @@ use crate::{Dir, Host, header, sign_in, token, until};
 const FAST: [&str; 4] = ["--max-rate", "1000000", "--max-documents", "100000"];
 
 impl Host {
-    /// Returns the answer to a query, which must succeed. On a busy machine, the copy or an index can be late.
+    /// Returns the answer to a query, which must succeed. On a busy machine, the copy, an index or the search can be late.
     pub(crate) fn query_with(&self, headers: &str, query: &Value) -> Value {
         let mut answer = (0, Value::Null);
         until("an answer", || {
             answer = self.ask_with("POST /query", headers, &query.to_string());
-            answer.0 != 503
+            answer.0 != 503 && !answer.1["error"].to_string().contains("needs more than 2 s")
         });
         assert_eq!(answer.0, 200, "{query}: {}", answer.1);
         answer.1
@@ -38,11 +38,16 @@ impl Host {
         self.events(&format!("/query/events?q={query}"), token).map(|data| names(&data.parse().unwrap()))
     }
 
-    /// Sends changes in batches.
+    /// Sends changes in batches. On a busy machine, the time of a batch can end before its last changes.
     fn batch(&self, headers: &str, changes: impl IntoIterator<Item = Value>) {
-        for batch in changes.into_iter().collect::<Vec<_>>().chunks(250) {
-            let (status, answer) = self.ask_with("POST /batch", headers, &json!(batch).to_string());
-            assert_eq!(status, 200, "{answer}");
+        for mut rest in changes.into_iter().collect::<Vec<_>>().chunks(250) {
+            until("all changes of a batch", || {
+                let (status, answer) = self.ask_with("POST /batch", headers, &json!(rest).to_string());
+                assert!(status == 200 || answer["error"].to_string().contains("took too long"), "{answer}");
+                let results = answer["results"].as_array().unwrap();
+                rest = &rest[results.iter().take_while(|result| result["status"] == 200).count()..];
+                status == 200
+            });
         }
     }
 
@@ -206,8 +211,7 @@ fn pages_end_at_four_mebibytes_and_continue_behind_long_keys() {
     }
     let query = json!({ "sort": ["text"], "fields": [], "limit": 2 });
     assert_eq!(host.all_pages("", query), ["4", "3", "2", "1", "0"]);
-    let (_, body) = host.exchange("POST /query", "", "{}");
-    let first: Value = body.parse().unwrap();
+    let first = host.query(&json!({}));
     assert_eq!(names(&first), ["0", "1", "2", "3"]);
     assert_eq!(names(&host.query(&json!({ "bookmark": first["bookmark"] }))), ["4"]);
     let other_sort = json!({ "bookmark": first["bookmark"], "sort": ["text"] });

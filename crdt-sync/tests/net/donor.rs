@@ -100,5 +100,5 @@ async fn a_donor_that_is_killed_in_the_middle_is_replaced_by_another_while_write
     other.heal();
     until("everything is there", || new.read(|set| set.len()) == Ok(SIZE + 3)).await;
     until("and there", || new.fingerprint() == other.fingerprint()).await;
-    assert!(!new.status().unwrap().engine.partial);
+    until("the end of the transfer", || !new.status().unwrap().engine.partial).await;
 }
