@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crdt_core::{BoundedCounter, LwwMap, OrSet};
 use crdt_sync::sim::rand::{RngExt, SeedableRng};
-use crdt_sync::sim::{HostEvent, Hosts, HostsConfig, SimRng};
+use crdt_sync::sim::{HostEvent, Hosts, HostsConfig, LinkSpeed, SimRng};
 
 const NAMES: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
 const SECOND: Duration = Duration::from_secs(1);
@@ -291,24 +291,30 @@ fn a_host_without_memory_gets_all_documents_later_and_is_asked_rarely() {
 
 #[test]
 fn a_question_about_all_documents_waits_for_those_that_found_no_memory() {
-    for (seed, (count, deleted)) in (0..24).zip([(1, 0), (1, 1), (30, 0), (30, 20)].into_iter().cycle()) {
+    let cases = [(1, 0, 0), (1, 1, 0), (1, 1, 1), (30, 0, 0), (30, 20, 5)];
+    for (seed, (count, deleted, renewed)) in (0..30).zip(cases.into_iter().cycle()) {
         let mut hosts = Hosts::<OrSet<u32>>::cluster(&HostsConfig::new(2), seed).unwrap();
         hosts.link(0, 1);
+        hosts.set_speed(0, 1, LinkSpeed::new(100_000_000, SECOND / 10));
         hosts.write(1, "large", |set| set.insert(0)).unwrap();
         hosts.run_for(5 * SECOND);
         hosts.limit_memory(1, 0);
         for name in 0..count {
             hosts.write(0, &name.to_string(), |set| set.insert(1)).unwrap();
         }
-        hosts.run_for(SECOND / 24 * seed as u32);
+        hosts.run_for(Duration::from_millis([0, 20, 500][seed as usize % 3]));
         (0..deleted).for_each(|name| assert!(hosts.delete(0, &name.to_string()).unwrap()));
+        for name in 0..renewed {
+            hosts.write(0, &name.to_string(), |set| set.insert(1)).unwrap();
+        }
+        hosts.run_for(SECOND / 5);
         hosts.catch_up(1, None);
         let event = hosts.next_event(hosts.elapsed() + SECOND).or_else(|| {
             hosts.limit_memory(1, 100);
             hosts.next_event(hosts.elapsed() + 10 * SECOND)
         });
         assert!(matches!(event, Some(HostEvent::CaughtUp { .. })), "seed {seed}: {event:?}");
-        assert_eq!(having(&mut hosts, 1, 1), count - deleted, "seed {seed}");
+        assert_eq!(having(&mut hosts, 1, 1), count - deleted + renewed, "seed {seed}");
     }
 }
 

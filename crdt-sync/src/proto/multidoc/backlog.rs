@@ -226,6 +226,13 @@ impl Backlog {
         self.unstored.remove(key);
     }
 
+    /// Notes that both hosts have deleted a document. It stays deferred, because the next one of its name can wait in its place.
+    pub(super) fn deleted(&mut self, key: &Key, now: Duration) {
+        let deferred = self.deferred.remove_entry(key);
+        self.forget(key, now);
+        self.deferred.extend(deferred);
+    }
+
     /// Notes that this host has dropped its copy of a document. The peer can have the next one of the name.
     pub(super) fn dropped(&mut self, key: &Key) {
         self.delivered(key);

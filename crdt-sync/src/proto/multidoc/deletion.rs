@@ -91,7 +91,7 @@ pub(crate) fn received(port: &mut impl LinkContext, theirs: &Report, is_merged: 
     port.backlog(|backlog| {
         backlog.equal(&twin(key), now);
         if !theirs.has_document && !ours.has_document {
-            backlog.forget(&key, now);
+            backlog.deleted(&key, now);
         }
     });
     if !is_merged {

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use super::backlog::{Backlog, FENCE, STALLED};
 use super::mux::notes::Note;
-use super::mux::{CloseReason, Mux, MuxEvent, Report, Terms};
+use super::mux::{CloseReason, MAX_COMPARED, Mux, MuxEvent, Report, Terms};
 use crate::proto::digest::{Answer, Digest, Key, Range, compare, plan};
 use crate::proto::error::{FrameError, PeerError};
 use crate::proto::machine::Machine;
@@ -308,6 +308,7 @@ pub(super) fn tombstone_sent(port: &mut impl LinkContext, key: Key) {
 pub(crate) fn tick(port: &mut impl LinkContext) {
     pursue(port);
     forget_purged(port);
+    probe_deleted(port);
     let now = port.now();
     if port.mux(|mux| now < mux.activity.received.progressed() + STALLED) && is_receiving(port, now) {
         return;
@@ -341,6 +342,15 @@ pub(crate) fn compare_with_donor(port: &mut impl LinkContext) {
         port.backlog(Backlog::compare_again);
         compare_all(port);
     }
+}
+
+/// Keeps a backlog from growing with deferred documents that are deleted. The answer shows whether a name has a new one.
+fn probe_deleted(port: &mut impl LinkContext) {
+    let mut keys: Vec<Key> =
+        port.backlog(|backlog| backlog.deferred().keys().take(MAX_COMPARED).copied().collect());
+    port.tombstones(|tombstones| keys.retain(|key| tombstones.record(key).deletions_hash() != 0));
+    let now = port.now();
+    port.mux(|mux| keys.iter().for_each(|key| mux.probe(key, now)));
 }
 
 /// Keeps a backlog from growing with tombstones that are gone.

@@ -1,5 +1,6 @@
 use super::*;
 use crate::proto::digest::key_of;
+use crate::proto::multidoc::deletion;
 use crate::proto::multidoc::mux::Next;
 
 const NAME: &str = "a";
@@ -132,4 +133,15 @@ fn a_declined_document_counts_as_deferred_until_a_probe_shows_that_it_is_gone() 
         exchange(&mut sides);
         assert_eq!(sides[1].backlog.deferred().len(), deferred);
     }
+}
+
+#[test]
+fn a_deletion_leaves_a_name_deferred_because_its_next_document_can_wait_too() {
+    let mut sides = linked();
+    sides[1].mux.close(NAME, CloseReason::Later);
+    exchange(&mut sides);
+    let key = key_of("test", NAME);
+    let report = Report { key, name: None, record: Default::default(), has_document: false };
+    deletion::received(&mut sides[1], &report, true);
+    assert!(sides[1].backlog.deferred().contains_key(&key) && !sides[1].backlog.is_missing(&key));
 }
