@@ -76,6 +76,18 @@ impl Hold {
         self.pending += admitted?;
         Ok(())
     }
+
+    /// Counts a change that removes this many bytes. They stay charged until a measurement, so they make room only once.
+    #[cfg(feature = "yjs")]
+    pub(crate) fn admit_replacement(
+        &mut self,
+        user: &User,
+        growth: Growth,
+        freed: usize,
+    ) -> Result<(), Exceeded> {
+        self.pending += self.app.quotas.admit(user, &self.name, growth, freed as u64, true)?;
+        Ok(())
+    }
 }
 
 impl Drop for Hold {

@@ -111,6 +111,17 @@ describe("access", { concurrency: true }, () => {
     assert.equal(await host.text(), "y".repeat(6000));
   });
 
+  test("the replaced text of another writer makes no room for the bytes of a user", async (t) => {
+    const host = await startSigned(t, { "max-user-bytes": 10_000 });
+    assert.equal(await postAs(host, sign("bob"), "b".repeat(6000)), 200);
+    assert.equal(await postAs(host, sign("ann"), "a".repeat(6000), "pages/8"), 200);
+    const ann = await join(t, "hocuspocus", host, { token: sign("ann") });
+    await ann.shows("b".repeat(6000));
+    ann.doc.transact(() => (ann.text.delete(0, 6000), ann.type("a".repeat(6000))));
+    await until(async () => ann.ends.length > 0 || (await host.text()).includes("a"));
+    assert.equal(await host.text(), "b".repeat(6000));
+  });
+
   test("removed text and single keys do not fill the bytes of a user", async (t) => {
     const host = await startSigned(t, { "max-user-bytes": 10_000 });
     const ann = await join(t, "hocuspocus", host, { token: sign("ann") });

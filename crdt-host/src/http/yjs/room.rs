@@ -173,15 +173,17 @@ impl Room {
         let parts = self.parts().await?;
         let bytes = heavy::run(update.is_large || parts.is_large(), || parts.growth(&update.ranges));
         drop(parts);
-        let mut bytes =
-            bytes + if update.request.is_some() && !self.has_run(update)? { KEY_BYTES } else { 0 };
+        let bytes = bytes + if update.request.is_some() && !self.has_run(update)? { KEY_BYTES } else { 0 };
         if waits && bytes > 0 && self.app.quotas.changes.is_low(&user.name, Instant::now().into_std()) {
             // More updates join the next change, so a drag leaves a reserve for the requests and pages of its user.
             sleep(PAUSE).await;
         }
-        let mut may_merge = true;
+        let (growth, mut may_merge, mut freed) = (Growth { bytes, deferred: 0 }, true, 0);
         loop {
-            match hold.admit_request(user, Growth { bytes, deferred: 0 }, None).await {
+            let admitted = hold.admit_request(user, growth, None).await;
+            match admitted.or_else(|error| {
+                if freed > 0 { hold.admit_replacement(user, growth, freed) } else { Err(error) }
+            }) {
                 Err(Exceeded::Changes(_)) if waits => sleep(PAUSE).await,
                 Err(Exceeded::Bytes(_)) if may_merge => {
                     may_merge = false;
@@ -189,9 +191,7 @@ impl Room {
                         // Like a removal, this lets the host measure the document again.
                         hold.admit_request(user, Growth { bytes: 0, deferred: 0 }, None).await?;
                         let parts = self.parts().await?;
-                        // A change without bytes would not count for the rate.
-                        bytes =
-                            bytes.saturating_sub(heavy::run(true, || parts.freed_by(&update.ranges))).max(1);
+                        freed = heavy::run(true, || parts.freed_by(&update.ranges));
                     }
                 }
                 admitted => return Ok(admitted.map(|()| Some(hold))?),
