@@ -179,9 +179,16 @@ impl<T> Pages<T> {
 }
 
 impl<T> Page<T> {
+    /// The number of slots in use. Common allocators have four sizes for each power of two, and the cells fill one.
+    const CAPACITY: usize = {
+        let bytes = PAGE as usize * size_of::<Cell<T>>();
+        let step = 1 << (bytes.ilog2() - 2);
+        (bytes - bytes % step) / size_of::<Cell<T>>()
+    };
+
     /// Returns whether every slot is full.
     fn is_full(&self) -> bool {
-        self.cells.len() == PAGE as usize && self.holes == 0
+        self.cells.len() == Self::CAPACITY && self.holes == 0
     }
 
     /// Returns the index of the cell of a slot.
@@ -226,13 +233,13 @@ impl<T> Page<T> {
 
     /// Puts a value into the first slot without a cell.
     fn add_cell(&mut self, value: T) -> u32 {
-        let room = PAGE as usize - self.cells.len();
+        let room = Self::CAPACITY - self.cells.len();
         if self.cells.len() == self.cells.capacity() {
             self.grow(room);
         }
         let Some(present) = &mut self.present else {
             self.cells.push(Cell::Full(value));
-            return PAGE - room as u32;
+            return (Self::CAPACITY - room) as u32;
         };
         let slot = (!**present).iter().next().expect("a page with room has a free cell");
         self.cells.insert(present.rank(slot), Cell::Full(value));
