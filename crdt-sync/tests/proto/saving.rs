@@ -3,7 +3,7 @@
 use std::cell::Cell;
 use std::collections::BTreeSet;
 
-use crdt_core::OrSet;
+use crdt_core::{Json, OrSet};
 use crdt_sync::proto::{Batch, Config, Engine, Now, Token};
 use crdt_sync::store::{DiskFault, FaultyStore, Store};
 use rand::rngs::StdRng;
@@ -336,4 +336,26 @@ fn after_any_crash_a_node_has_a_past_state_with_all_acknowledged_writes() {
         crashes > 2_000 && half_written > 300 && whole > 500 && lost > 500,
         "{crashes} {half_written} {whole} {lost}"
     );
+}
+
+#[test]
+fn the_pieces_of_a_large_state_fill_the_pages_of_a_file() {
+    for width in [10, 100, 1_000] {
+        let (mut disk, now) = (FaultyStore::default(), Now::default());
+        let mut engine = Engine::<Json>::recover(Config::new("c"), [1; 32], now, &disk.content()).unwrap();
+        for key in 0..1_000_000 / (width + 10) {
+            engine
+                .update(now, |json| {
+                    json.entry(&format!("key{key}")).unwrap().set(format!("{key:width$}")).unwrap()
+                })
+                .unwrap();
+        }
+        while let Some(batch) = engine.poll_persist() {
+            disk.commit(&batch).unwrap();
+            engine.persisted(now);
+        }
+        let sizes: Vec<usize> = disk.content().state.iter().map(Vec::len).collect();
+        let pages: usize = sizes.iter().map(|size| (size + 64).next_power_of_two()).sum();
+        assert!(pages < sizes.iter().sum::<usize>() * 5 / 4, "{width}: {sizes:?}");
+    }
 }

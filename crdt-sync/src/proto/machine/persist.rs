@@ -231,7 +231,7 @@ impl Machine {
         let (room, before) = (self.config.store_batch_bytes, size(batch));
         while self.add_piece(batch) {
             let size = if in_one_pass { 0 } else { size(batch) };
-            if size >= room || size - before.min(size) >= self.config.batch_bytes {
+            if size >= room || size - before.min(size) > self.config.batch_bytes / 2 {
                 return size < room;
             }
         }

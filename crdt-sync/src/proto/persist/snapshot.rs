@@ -20,6 +20,8 @@ pub(in crate::proto) struct Saving {
     is_unwritable: bool,
     /// The whole state, if it is encoded already. It is empty after its piece.
     encoded: Option<Vec<u8>>,
+    /// The bytes of content for the next piece. Its paths and dots come on top.
+    budget: usize,
 }
 
 /// The next step of the saving.
@@ -51,6 +53,7 @@ impl Saving {
             seen: doc.context(),
             is_unwritable: false,
             encoded,
+            budget: piece_bytes(config),
         }
     }
 
@@ -65,8 +68,13 @@ impl Saving {
         } else if CAN_BE_MEMBER && let Some(encoded) = &mut self.encoded {
             Some(std::mem::take(encoded)).filter(|piece| !piece.is_empty())?
         } else {
-            match doc.next_chunk(self.transfer, config.walk_entries, config.batch_bytes)? {
-                Ok(chunk) => chunk.bytes,
+            match doc.next_chunk(self.transfer, config.walk_entries, self.budget)? {
+                Ok(chunk) => {
+                    let target = piece_bytes(config);
+                    let scaled = self.budget.saturating_mul(target) / chunk.bytes.len().max(1);
+                    self.budget = scaled.clamp(target.div_ceil(2), target);
+                    chunk.bytes
+                }
                 Err(_) => {
                     self.is_unwritable = true;
                     return None;
@@ -87,4 +95,10 @@ impl Saving {
         doc.end_transfer(self.transfer);
         if missed { Saved::Missed } else { Saved::Whole(self.whole) }
     }
+}
+
+/// Returns the target size of a piece. The file and its cache round a large value up to a power of two, so a piece just
+/// above `batch_bytes` would take twice its size.
+fn piece_bytes(config: &Config) -> usize {
+    config.batch_bytes - config.batch_bytes / 16
 }
