@@ -2,21 +2,23 @@
 //!
 //! The driver and the simulator both call these functions (I17). They hold no lock while they read a document.
 
-use std::collections::BTreeSet;
+mod comparison;
+
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::backlog::{Backlog, FENCE, STALLED};
+use self::comparison::{compare_all, fence, handle_digests, handle_ranges, open_differing};
+use super::backlog::{Backlog, STALLED};
 use super::mux::notes::Note;
 use super::mux::{CloseReason, MAX_COMPARED, Mux, MuxEvent, Report, Terms};
-use crate::proto::digest::{Answer, Digest, Key, Range, compare, plan};
+use crate::proto::digest::{Digest, Key, Range};
 use crate::proto::error::{FrameError, PeerError};
 use crate::proto::machine::Machine;
 use crate::proto::peer_id::PeerId;
 use crate::proto::status::PeerStatus;
 use crate::proto::time::Now;
-use crate::proto::tombstones::{Horizon, Times, Tombstones, twin};
+use crate::proto::tombstones::{Horizon, Times, Tombstones};
 
 /// After a fault, the hosts wait this long before they try the document again.
 pub(crate) const RETRY_AFTER: Duration = Duration::from_secs(60);
@@ -405,164 +407,6 @@ fn greet_deleter(port: &mut impl LinkContext) {
     if !port.mux(|mux| mux.keeps_all()) {
         let digests = port.tombstones(|tombstones| tombstones.digests(Range::ALL.keys()));
         port.mux(|mux| mux.tell(&digests));
-    }
-}
-
-/// Returns the digests of documents and tombstones, sorted. Without `with_tombstones`, only those of documents.
-fn digests(port: &impl LinkContext, keys: RangeInclusive<Key>, with_tombstones: bool) -> Vec<Digest> {
-    let mut digests = port.digests(keys.clone());
-    if with_tombstones {
-        digests.extend(port.tombstones(|tombstones| tombstones.digests(keys)));
-        digests.sort();
-    }
-    digests
-}
-
-fn compare_all(port: &mut impl LinkContext) {
-    // The peer's announcement may still follow. If it keeps no tombstones, the next step finds no difference.
-    let hash = Range::ALL.hash(&digests(port, Range::ALL.keys(), true));
-    port.mux(|mux| mux.answer(vec![Answer::Ranges(vec![(Range::ALL, hash)])]));
-    fence(port);
-}
-
-fn fence(port: &mut impl LinkContext) {
-    port.backlog(Backlog::fence_sent);
-    port.mux(|mux| mux.answer(vec![Answer::Ranges(vec![(FENCE, 0)])]));
-}
-
-/// Answers the ranges that differ. Digests alone would tell only the peer of the differences. So this host also asks
-/// for those of the peer.
-fn handle_ranges(port: &mut impl LinkContext, ranges: &[(Range, u64)]) {
-    let first = ranges.iter().map(|(range, _)| *range.keys().start()).min();
-    let last = ranges.iter().map(|(range, _)| *range.keys().end()).max();
-    let Some((first, last)) = first.zip(last) else { return };
-    if let [(probe, _)] = ranges
-        && probe.is_deepest()
-    {
-        // A caller at the peer waits for a document in this range.
-        for (key, _) in port.digests(probe.keys()) {
-            let Some(name) = port.name_of(&key) else { continue };
-            port.mux(|mux| mux.hurry(&name));
-        }
-    }
-    let with_tombstones = port.mux(|mux| mux.shares_deletions());
-    let mut answers = compare(&digests(port, first..=last, with_tombstones), ranges);
-    let (mut asked, mut lacking) = (Vec::new(), Vec::new());
-    for answer in &answers {
-        if let Answer::Digests(range, own) = answer
-            && port.backlog(|backlog| backlog.ask(*range))
-        {
-            asked.push((*range, range.hash(own)));
-            if ranges.contains(&(*range, range.hash(&[]))) {
-                lacking.extend(own.iter().map(|(key, _)| *key).filter(|key| port.name_of(key).is_some()));
-            }
-        }
-    }
-    if !asked.is_empty() {
-        answers.push(Answer::Ranges(asked));
-    }
-    let continues =
-        ranges[0].0 == Range::ALL || answers.iter().any(|answer| matches!(answer, Answer::Ranges(_)));
-    port.mux(|mux| mux.answer(answers));
-    // The peer has nothing in their ranges, so its *want* would only cost a round trip.
-    for key in lacking {
-        open_differing(port, key);
-    }
-    if continues && !port.backlog(|backlog| backlog.is_compared()) {
-        fence(port);
-    }
-}
-
-/// At the end of a comparison, notes that a peer which keeps all documents has got all tombstones.
-fn handle_fence(port: &mut impl LinkContext) {
-    let was_compared = port.backlog(|backlog| backlog.is_compared());
-    port.backlog(Backlog::fence_answered);
-    if was_compared || !port.backlog(|backlog| backlog.is_compared()) {
-        return;
-    }
-    let Some(flush) = port.mux(|mux| mux.next_flush()) else {
-        return port.backlog(Backlog::tombstones_refused);
-    };
-    if port.mux(|mux| mux.peer_keeps_all()) == Some(true) {
-        let flush = if port.tombstones(Tombstones::len) == 0 { 0 } else { flush };
-        port.backlog(|backlog| backlog.tombstones_compared(flush));
-    }
-    flush_tombstones(port);
-}
-
-/// Opens substreams for the documents that differ from those of the peer.
-fn handle_digests(port: &mut impl LinkContext, range: Option<Range>, theirs: &[Digest]) {
-    if range == Some(FENCE) {
-        return handle_fence(port);
-    }
-    // A comparison has thousands of these frames, so each reads only its own documents.
-    let keys: BTreeSet<Key> = theirs.iter().map(|(key, _)| *key).collect();
-    let with_tombstones = port.mux(|mux| mux.shares_deletions());
-    let own = match range {
-        Some(range) => digests(port, range.keys(), with_tombstones),
-        None => keys.iter().flat_map(|key| digests(port, *key..=*key, with_tombstones)).collect(),
-    };
-    let (plan, now) = (plan(&own, range, theirs), port.now());
-    // Both sides send a tombstone that differs.
-    let differing = plan.open.iter().filter(|key| keys.contains(*key) && port.name_of(key).is_none());
-    let mut wanted: Vec<Key> = differing.copied().collect();
-    port.backlog(|backlog| {
-        if let Some(range) = range {
-            // This host needs not ask for these digests any more.
-            backlog.ask(range);
-            backlog.prune_deferred(range, theirs);
-        }
-        plan.open
-            .iter()
-            .filter(|key| keys.contains(*key))
-            .for_each(|key| backlog.host_lacks(*key, false, now));
-    });
-    // The equal documents have the order of the digests.
-    let mut same = plan.same.iter().peekable();
-    for (key, state) in theirs {
-        if let Some(name) = same.next_if_eq(&key).and_then(|key| port.name_of(key)) {
-            port.mux(|mux| mux.shares(&name));
-            port.confirm(&name, *state);
-            watch_from(port, &name, *state);
-        }
-    }
-    if range.is_none() && port.mux(|mux| mux.peer_keeps_all()) == Some(false) {
-        plan.same.iter().for_each(|key| tombstone_sent(port, twin(*key)));
-    }
-    for key in plan.open {
-        open_differing(port, key);
-    }
-    if port.mux(|mux| mux.keeps_all()) {
-        port.backlog(|backlog| plan.missing.iter().for_each(|key| backlog.host_lacks(*key, true, now)));
-        wanted.extend(plan.missing);
-    } else {
-        // These are the tombstones of documents that this host has.
-        wanted.extend(plan.missing.iter().filter(|key| port.name_of(&twin(**key)).is_some()));
-    }
-    port.mux(|mux| mux.want(&wanted));
-}
-
-/// Opens a substream for a document of which the peer has another state, or none.
-fn open_differing(port: &mut impl LinkContext, key: Key) {
-    let name = port.name_of(&key);
-    let Some((terms, name)) = name.and_then(|name| Some((port.terms(&name)?, name))) else {
-        return offer_tombstone(port, key);
-    };
-    let now = port.now();
-    port.backlog(|backlog| backlog.peer_lacks(key, now));
-    port.mux(|mux| {
-        mux.shares(&name);
-        mux.open(&name, terms);
-    });
-}
-
-/// Sends the tombstone that a key of a comparison names, or that of a document which this host no longer has.
-fn offer_tombstone(port: &mut impl LinkContext, key: Key) {
-    for key in [key, twin(key)] {
-        if port.tombstones(|tombstones| tombstones.contains(&key)) {
-            port.mux(|mux| mux.owe(key));
-            tombstone_sent(port, key);
-        }
     }
 }
 
