@@ -7,6 +7,7 @@ use std::time::Duration;
 use crdt_core::clock::Stamp;
 use crdt_core::{Doc, LwwMap, LwwRegister, OrSet, Replica, ReplicaId};
 use crdt_sync::proto::{Event, Now, WalkOutcome, WalkRole};
+use crdt_sync::store::{FaultyStore, Store};
 
 use crate::proto::lab::{Lab, SetLab, config, short_log};
 
@@ -227,6 +228,30 @@ fn lie(lab: &mut SetLab) {
         let frame = update_frame(ReplicaId::from_u128(99), &bytes);
         lab.forge("liar", victim, &frame).expect("a well-formed frame");
     }
+}
+
+#[test]
+fn the_repair_of_unequal_states_survives_a_restart() {
+    let (mut lab, mut disk) = (SetLab::new(&["liar", "b"], &config()), FaultyStore::default());
+    lab.start_from("a", &config(), &disk);
+    let mut store = |lab: &mut SetLab| {
+        let now = lab.now;
+        while let Some(batch) = lab.engine("a").poll_persist() {
+            disk.commit(&batch).unwrap();
+            lab.engine("a").persisted(now);
+        }
+    };
+    lab.link("liar", "a");
+    lab.link("liar", "b");
+    lie(&mut lab);
+    lab.stop("liar");
+    store(&mut lab);
+    lab.link("a", "b");
+    lab.run_for(MINUTE);
+    store(&mut lab);
+    lab.stop("a");
+    lab.start_from("a", &config(), &disk);
+    assert_eq!(lab.shown("a"), [1, 2]);
 }
 
 /// The vectors are equal, but the states are not. No exchange of vectors can find this, and no update id is

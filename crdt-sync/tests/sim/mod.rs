@@ -2,6 +2,7 @@
 
 mod clocks;
 mod collect;
+mod cut_transfers;
 mod deletions;
 mod distance;
 mod documents;

@@ -53,7 +53,8 @@ impl Machine {
             || self.state.is_saving()
             || !self.rights.retirements.is_empty()
             || self.rights.stranded.is_moving();
-        let is_stored = self.disk.is_some() && self.is_stored() && self.roster.is_saved();
+        let has_state = self.disk.as_ref().is_some_and(|disk| !disk.lacks_transfer(self.state.claims()));
+        let is_stored = has_state && self.is_stored() && self.roster.is_saved();
         !holds_rights && !is_busy && self.peers.is_empty() && is_stored
     }
 
@@ -131,6 +132,11 @@ impl Machine {
 
     pub(crate) fn is_partial(&self) -> bool {
         self.state.is_partial()
+    }
+
+    /// Returns whether the document shows entries from an unfinished state transfer of a member. The store may lack them.
+    pub(crate) fn has_unstored_parts(&self) -> bool {
+        self.state.has_unclaimed()
     }
 
     /// Returns whether the document has parts of updates whose rest no connected member has.

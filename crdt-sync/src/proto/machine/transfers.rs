@@ -92,7 +92,7 @@ impl Machine {
         let staged = self.state.stage(bytes, &self.config.chunk_limits());
         staged.map_err(|error| PeerError::undecodable(None, &error))?;
         self.observe(None, now);
-        let brought = self.state.merge_part();
+        let brought = self.state.merge_part(self.peers.get(&peer).is_some_and(|peer| peer.is_member()));
         if brought {
             self.tell(Event::WalkMerged { peer });
         }

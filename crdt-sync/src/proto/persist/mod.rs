@@ -249,6 +249,11 @@ impl Disk {
         self.durable.is_superset(updates)
     }
 
+    /// Returns whether the last snapshot may lack the data of a state transfer.
+    pub(super) fn lacks_transfer(&self, claims: u64) -> bool {
+        self.claims.unwrap_or(0) != claims
+    }
+
     /// Returns whether the store has all these updates when it has written the current batch.
     pub(super) fn will_hold(&self, updates: &CausalContext) -> bool {
         let lacking = updates.difference(&self.durable);
