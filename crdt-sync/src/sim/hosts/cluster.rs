@@ -203,6 +203,13 @@ impl<T: Wire> Hosts<T> {
         self.is_up(host) && self.act(host, |host| host.is_sure(name))
     }
 
+    /// Returns whether a loaded document shows entries of an unfinished state transfer, which its disk may lack.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_unstored_parts(&self, host: usize, name: &str) -> bool {
+        self.hosts[host].engine(name).is_some_and(|engine| engine.has_unstored_parts())
+    }
+
     /// Returns whether a host knows that all members have this version.
     #[doc(hidden)]
     pub fn all_keep_promises(&mut self, host: usize) -> bool {

@@ -235,3 +235,18 @@ fn a_backup_of_a_single_host_brings_no_deleted_document_into_its_later_cluster()
     client.wait(5_000);
     assert!(client.hosts.names(1).is_empty());
 }
+
+#[test]
+fn a_transfer_whose_donor_loses_its_disk_breaks_no_promise() {
+    let send = |host, key, body, spaces| Send(host, Request { name: ACCOUNT, key, body, spaces });
+    let pay = Body::Pay(100);
+    let deleted = [Isolate(1), send(2, 0, pay, 0), Wait(281), Delete(0, ACCOUNT), Wipe(2), Wait(506)];
+    let written = [send(2, 0, pay, 1), Wait(11_000), send(2, 1, Body::State, 0), Wait(960)];
+    let lost = [Wipe(2), Wait(283), send(0, 2, pay, 0), Wipe(0), Wait(732), Wipe(2), Judge];
+    let steps = [&deleted[..], &written, &lost].concat();
+    // With these seeds, the last disk is lost between a chunk and the end of its transfer.
+    for seed in [3757, 3770, 3851] {
+        let broken = report(&Plan { seed, hosts: 3, holders: Some([0b101, 0b011]), steps: steps.clone() });
+        assert!(broken.is_none(), "{}", broken.unwrap_or_default());
+    }
+}
