@@ -25,7 +25,7 @@ fn read(hosts: &mut Cluster, host: usize) -> BTreeSet<String> {
 
 /// Host 1 has received a part of the one update of host 0.
 fn cut_transfer() -> Cluster {
-    let mut hosts = Cluster::cluster(&HostsConfig::new(3), 0).expect("valid settings");
+    let mut hosts = Cluster::cluster(&HostsConfig::new(2), 0).expect("valid settings");
     hosts.write(0, NAME, |set| elements().for_each(|element| set.insert(element))).expect("a valid update");
     hosts.set_speed(0, 1, LinkSpeed::new(500_000, Duration::from_millis(100)));
     hosts.link(0, 1);
@@ -38,39 +38,14 @@ fn cut_transfer() -> Cluster {
     hosts
 }
 
-fn check_return_of_donor(hosts: &mut Cluster) {
+#[test]
+fn half_an_update_leaves_memory_with_its_document_and_arrives_whole_later() {
+    let mut hosts = cut_transfer();
+    assert!(!read(&mut hosts, 1).is_empty());
+    hosts.run_for(MINUTE);
+    assert!(read(&mut hosts, 1).is_empty());
+    assert!(!hosts.is_partial(1, NAME));
     hosts.link(0, 1);
     hosts.run_for(MINUTE);
-    assert!(hosts.doc(1, NAME).is_none(), "the whole document leaves memory");
-    assert!(read(hosts, 1) == elements().collect());
-}
-
-#[test]
-fn entries_that_a_program_has_read_do_not_vanish() {
-    let mut hosts = cut_transfer();
-    let seen = read(&mut hosts, 1).len();
-    hosts.run_for(MINUTE);
-    assert_eq!(read(&mut hosts, 1).len(), seen);
-    check_return_of_donor(&mut hosts);
-}
-
-#[test]
-fn half_an_update_that_nobody_has_read_is_dropped() {
-    let mut hosts = cut_transfer();
-    hosts.run_for(MINUTE);
-    assert_eq!(read(&mut hosts, 1).len(), 0);
-    check_return_of_donor(&mut hosts);
-}
-
-#[test]
-fn a_complete_transfer_without_new_updates_is_stored() {
-    let mut hosts = cut_transfer();
-    let seen = read(&mut hosts, 1).len();
-    hosts.write(2, NAME, |set| set.insert("own".to_owned())).unwrap();
-    hosts.run_for(Duration::from_secs(2));
-    hosts.link(1, 2);
-    hosts.run_for(MINUTE);
-    assert_eq!(read(&mut hosts, 2).len(), seen + 1);
-    hosts.restart(2).unwrap();
-    assert_eq!(read(&mut hosts, 2).len(), seen + 1);
+    assert!(read(&mut hosts, 1) == elements().collect());
 }

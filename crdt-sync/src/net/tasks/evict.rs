@@ -111,7 +111,7 @@ fn displace(hub: &mut Driver, key: &Key) -> bool {
     if !document.is_draft.load(Ordering::Acquire) && document.is_dirty.load(Ordering::Acquire) {
         hub.dirty.add(&document, true);
     }
-    !hub.store_handle.is_volatile && !document.read(Machine::has_unstored_parts)
+    !hub.store_handle.is_volatile
 }
 
 fn evict_if_idle(hub: &mut Driver, document: DocumentGuard, rest_after: Duration) {
@@ -126,7 +126,6 @@ fn evict_if_idle(hub: &mut Driver, document: DocumentGuard, rest_after: Duration
         is_settled: document.has_peers() && document.read(Machine::is_settled),
         is_stored: document.read(Machine::is_stored_everywhere),
         is_only_copy: hub.store_handle.is_volatile && !is_volatile(name) && !document.is_shared(),
-        has_unstored_parts: document.read(Machine::has_unstored_parts),
         is_full: hub.is_full(),
     });
     if let Some(state) = compared {

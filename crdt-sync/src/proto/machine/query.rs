@@ -134,11 +134,6 @@ impl Machine {
         self.state.is_partial()
     }
 
-    /// Returns whether the document shows entries from an unfinished state transfer of a member. The store may lack them.
-    pub(crate) fn has_unstored_parts(&self) -> bool {
-        self.state.has_unclaimed()
-    }
-
     /// Returns whether the document has parts of updates whose rest no connected member has.
     pub(crate) fn is_stuck(&self) -> bool {
         let has_no_more = |peer: &Peer| peer.is_live() && peer.holdings.beyond(self.state.held()) == 0;

@@ -57,8 +57,6 @@ pub(crate) struct Usage {
     pub(crate) is_stored: bool,
     /// Whether this process has the only copy of an update, because there is no lasting store.
     pub(crate) is_only_copy: bool,
-    /// Whether it shows entries of an unfinished state transfer, which would leave memory with it.
-    pub(crate) has_unstored_parts: bool,
     /// Whether the loaded documents take all memory that they may.
     pub(crate) is_full: bool,
 }
@@ -83,10 +81,9 @@ impl Usage {
 
     /// Returns whether the document leaves memory, as soon as the store has all of it.
     pub(crate) fn evicts(&self) -> bool {
-        // A document that no program has used was only compared. Its stored state is better than half a transfer, but
-        // entries that a program has seen must not vanish.
-        let is_needed = self.was_visited && (self.idle < self.patience() || self.has_unstored_parts);
-        !self.has_handles && !self.has_peers && !is_needed && !self.is_only_copy
+        // A document that no program has used was only compared.
+        let is_recent = self.was_visited && self.idle < self.patience();
+        !self.has_handles && !self.has_peers && !is_recent && !self.is_only_copy
     }
 
     fn patience(&self) -> Duration {

@@ -54,8 +54,6 @@ pub(super) struct State<D: ?Sized = dyn Document> {
     lost: CausalContext,
     /// How often a state transfer has brought data that the store needs and the log lacks.
     claims: u64,
-    /// Whether a member has sent some of the `parts` since the last complete state transfer.
-    has_unclaimed: bool,
     /// Updates of which the document may have only parts.
     parts: CausalContext,
     /// The state transfers to peers. There are only a few, in the order of their start.
@@ -110,7 +108,6 @@ impl<D> State<D> {
             compaction: Compaction::default(),
             lost: CausalContext::default(),
             claims: 0,
-            has_unclaimed: false,
             parts: CausalContext::default(),
             outgoing_transfers: Vec::new(),
             largest_chunk: 0,
@@ -274,11 +271,9 @@ impl State {
     pub(super) fn merge_part(&mut self, is_from_member: bool) -> bool {
         self.take_only_update();
         let brought = self.doc.merge();
-        if brought && is_from_member {
-            self.has_unclaimed = self.is_partial();
-            // Otherwise the entries repair applied updates, and are valid without the end of their transfer.
-            self.claims += u64::from(!self.has_unclaimed);
-        }
+        // Entries that repair applied updates need a snapshot. Parts of other updates get none: if their rest is lost, an
+        // eviction or a restart can then make the document whole again.
+        self.claims += u64::from(brought && is_from_member && !self.is_partial());
         brought
     }
 
@@ -291,8 +286,7 @@ impl State {
     /// Marks these updates as applied after a complete state transfer.
     pub(super) fn claim(&mut self, updates: &CausalContext) {
         let news = updates.difference(&self.applied);
-        // A partial donor can bring entries but no updates. The store needs them too.
-        if !std::mem::take(&mut self.has_unclaimed) && news.is_empty() {
+        if news.is_empty() {
             return;
         }
         Arc::make_mut(&mut self.applied).union_with(&news);
@@ -304,7 +298,7 @@ impl State {
     fn grown(&mut self) {
         self.hash = None;
         if !self.parts.is_empty() && self.applied.is_superset(&self.parts) {
-            (self.parts, self.has_unclaimed) = (CausalContext::default(), false);
+            self.parts = CausalContext::default();
         }
     }
 
@@ -512,10 +506,6 @@ impl State {
     /// Returns whether the document may have parts of updates that are not applied.
     pub(super) fn is_partial(&self) -> bool {
         !self.parts.is_empty()
-    }
-
-    pub(super) fn has_unclaimed(&self) -> bool {
-        self.has_unclaimed
     }
 
     pub(super) fn replica(&self) -> Option<ReplicaId> {

@@ -203,11 +203,11 @@ impl<T: Wire> Hosts<T> {
         self.is_up(host) && self.act(host, |host| host.is_sure(name))
     }
 
-    /// Returns whether a loaded document shows entries of an unfinished state transfer, which its disk may lack.
+    /// Returns whether a loaded document may have entries of an unfinished state transfer.
     #[doc(hidden)]
     #[must_use]
-    pub fn has_unstored_parts(&self, host: usize, name: &str) -> bool {
-        self.hosts[host].engine(name).is_some_and(|engine| engine.has_unstored_parts())
+    pub fn is_partial(&self, host: usize, name: &str) -> bool {
+        self.hosts[host].engine(name).is_some_and(|engine| engine.is_partial())
     }
 
     /// Returns whether a host knows that all members have this version.

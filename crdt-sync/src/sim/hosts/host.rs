@@ -523,7 +523,6 @@ impl<T: Wire> Host<T> {
             is_settled: peers > 0 && engine.is_settled(),
             is_stored: engine.is_stored_everywhere(),
             is_only_copy: false,
-            has_unstored_parts: engine.has_unstored_parts(),
             is_full,
         }
     }

@@ -209,9 +209,8 @@ impl Oracle {
             let mut in_transfer = Runs::new();
             for host in 0..all {
                 // Half a transfer is no copy: its host has confirmed nothing, and can have half an update.
-                if hosts.has_unstored_parts(host, name) {
+                if hosts.is_partial(host, name) {
                     in_transfer.extend(runs_at(hosts, host, name));
-                    runs = &runs - &runs_on(hosts.disk(host), name);
                 } else if !runs.is_empty() {
                     runs = &runs - &runs_at(hosts, host, name);
                 }
