@@ -1,6 +1,7 @@
 //! The commands `export`, `import` and `recover`.
 
 mod formats;
+mod partial;
 mod recovery;
 
 use std::fs;

@@ -43,6 +43,7 @@ pub(super) struct Found {
     pub(super) record: Record,
     pub(super) etag: String,
     pub(super) is_yjs: bool,
+    is_partial: bool,
 }
 
 pub(super) struct Client {
@@ -285,6 +286,8 @@ impl Client {
             kinds: Kinds,
             #[serde(default)]
             yjs: bool,
+            #[serde(default)]
+            partial: bool,
         }
         let item = |name| json!({"method": "GET", "name": name, "kinds": true}).to_string();
         let items: Vec<_> = names.iter().take(BATCH_ITEMS).map(item).collect();
@@ -294,7 +297,7 @@ impl Client {
                 404 => None,
                 413 if !all.is_empty() => break,
                 _ => {
-                    let Read { value, kinds, yjs } =
+                    let Read { value, kinds, yjs, partial } =
                         answer.parse().map_err(|error| format!("{name}: {error}"))?;
                     let expires = answer.headers.get("crdt-expires").and_then(|seconds| seconds.parse().ok());
                     let record = Record { name: name.clone(), value: Some(value), yjs: None, kinds, expires };
@@ -302,11 +305,36 @@ impl Client {
                         record,
                         etag: answer.headers.remove("etag").unwrap_or_default(),
                         is_yjs: yjs,
+                        is_partial: partial,
                     })
                 }
             });
         }
         Ok(all)
+    }
+
+    /// Works like `read_first`, but waits for partial documents. With `--force` or in a backup, it only warns of them.
+    pub(super) async fn read_whole(&mut self, mut names: &[String]) -> Result<Vec<Option<Found>>, String> {
+        let mut outage = Outage::default();
+        loop {
+            let mut all = self.read_first(names).await?;
+            let first = all.iter().position(|found| found.as_ref().is_some_and(|found| found.is_partial));
+            let Some(first) = first else { return Ok(all) };
+            let cause =
+                format!("{}: a state transfer is incomplete, so values may be missing or old", names[first]);
+            if self.settings.is_forced || self.local.is_some() {
+                eprintln!("crdt-host: warning: {}", one_line(&cause));
+                all.truncate(first + 1);
+                return Ok(all);
+            }
+            if first > 0 {
+                all.truncate(first);
+                return Ok(all);
+            }
+            names = &names[..1];
+            let body = format!("{cause}; --force exports it as it is").into();
+            outage.pause(&Answer { status: NO_ANSWER, body, ..Answer::default() }).await?;
+        }
     }
 
     /// Returns a Yjs document with one update in place of its stored parts, unless it is gone.

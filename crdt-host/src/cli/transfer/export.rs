@@ -34,7 +34,7 @@ async fn export(settings: &Settings) -> Result<u64, String> {
     let mut progress = Progress::new("exported", 0);
     let (mut count, mut bytes) = (0, 0);
     while !names.is_empty() {
-        let found = client.read_first(&names).await?;
+        let found = client.read_whole(&names).await?;
         let last = names.drain(..found.len()).next_back().unwrap_or_default();
         for Found { record, is_yjs, .. } in found.into_iter().flatten() {
             let record = if is_yjs { client.read_yjs(&record).await? } else { Some(record) };

@@ -149,7 +149,7 @@ impl Recovery {
     async fn run(mut self, mut names: &[String]) -> Result<Totals, String> {
         let mut planned = Vec::new();
         while !names.is_empty() {
-            let old = self.backup.read_first(names).await?;
+            let old = self.backup.read_whole(names).await?;
             let present = self.cluster.read_first(&names[..old.len()]).await?;
             names = &names[present.len()..];
             for (old, present) in old.into_iter().zip(present) {

@@ -32,7 +32,7 @@ pub(crate) async fn read(call: &Call, conditions: &Conditions, share: &Share) ->
     let (node, reserved) = (app.documents.find(name).await?, share.bytes());
     let found = loop {
         let Some(node) = &node else { break None };
-        let found = node.read(|doc| look(doc, call))?;
+        let found = node.read_with_partial(|doc, is_partial| look(doc, call, is_partial))?;
         let bytes = reserved + found.as_ref().map_or(0, |found| found.body.len());
         if share.try_resize(bytes).is_ok() {
             break found;
@@ -67,7 +67,7 @@ pub(crate) async fn read(call: &Call, conditions: &Conditions, share: &Share) ->
     })
 }
 
-fn look(doc: &Doc<Json>, call: &Call) -> Option<Found> {
+fn look(doc: &Doc<Json>, call: &Call, is_partial: bool) -> Option<Found> {
     let Parameters { at, conflicts, .. } = &call.parameters;
     // The step `id=7` scans a list, so it counts as heavy and runs once.
     let is_small = doc.live_len() < heavy::ENTRIES
@@ -80,8 +80,10 @@ fn look(doc: &Doc<Json>, call: &Call) -> Option<Found> {
         let digest = conditions::digest(&body);
         if call.parameters.kinds {
             let kinds = conditions::json_of(&kinds::below(doc, at));
+            let partial = if is_partial { r#","partial":true"# } else { "" };
             let end = if call.app.options.yjs.names.has(&call.name) { r#","yjs":true}"# } else { "}" };
-            body = [br#"{"value":"#, &body[..], br#","kinds":"#, &kinds, end.as_bytes()].concat();
+            body = [br#"{"value":"#, &body[..], br#","kinds":"#, &kinds, partial.as_bytes(), end.as_bytes()]
+                .concat();
         }
         Some(Found { body, digest, observed: doc.observe_live(), items: seen::items_at(doc, at) })
     })

@@ -302,6 +302,12 @@ impl<T: Replicated> Node<T> {
         self.engine(|engine| read(engine.doc()))
     }
 
+    /// Works like [`read`](Self::read), and also tells whether a state transfer is incomplete at that moment.
+    #[doc(hidden)]
+    pub fn read_with_partial<R>(&self, read: impl FnOnce(&Doc<T>, bool) -> R) -> Result<R, NodeError> {
+        self.engine(|engine| read(engine.doc(), engine.any().is_partial()))
+    }
+
     /// Returns the changes of one update, for example after [`Event::Applied`](crate::proto::Event::Applied):
     /// its entries, each with its path, and the dots of the entries that it removed.
     ///
