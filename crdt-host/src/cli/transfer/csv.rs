@@ -13,6 +13,9 @@ use super::record::raw;
 const DELIMITERS: [u8; 4] = *b"|\t;,";
 /// The most rows above the header.
 const MAX_TITLE: usize = 50;
+/// The labels that spreadsheets and their users give to a row of totals.
+const TOTALS: &str =
+    "total,totals,grand total,subtotal,sum,summe,gesamt,ergebnis,gesamtergebnis,totale,totaal";
 
 pub(super) struct Table {
     dialect: Dialect,
@@ -124,6 +127,12 @@ impl Table {
         }
         Ok(Some(raw(&fields)))
     }
+}
+
+/// Returns a warning if this id is a label for totals. The row stays a record, because a real id can be such a word.
+pub(super) fn warning_of_totals(id: &str) -> Option<String> {
+    let is_label = TOTALS.split(',').any(|label| id.trim_matches([' ', ':']).eq_ignore_ascii_case(label));
+    is_label.then(|| format!("`{id:.40}` looks like a row of totals; if it is one, delete its document"))
 }
 
 /// Returns the cell of a header with one of these names. An exact match comes before one in another case.

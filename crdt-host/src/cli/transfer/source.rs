@@ -2,7 +2,7 @@
 
 use serde_json::value::RawValue;
 
-use super::csv::Table;
+use super::csv::{Table, warning_of_totals};
 use super::input::{Fault, Input};
 use super::json::{Layout, Splitter};
 use super::mongo;
@@ -78,6 +78,9 @@ impl Source {
             Format::Mongo => self.named(mongo::plain(&value, 0)),
             Format::Json | Format::Csv => self.named(value),
         };
+        if let (Format::Csv, Ok(Entry::Document(record))) = (self.format, &entry) {
+            self.warning = warning_of_totals(&record.name);
+        }
         entry.map(Some).map_err(Fault::Record)
     }
 

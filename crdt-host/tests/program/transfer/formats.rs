@@ -92,6 +92,14 @@ fn a_dump_of_couchdb_gives_only_its_live_documents() {
 }
 
 #[test]
+fn a_row_of_totals_gets_a_warning() {
+    let site = Site::new(&[]);
+    let output = site.import("id,n\nsummer,1\ntotal-2,2\nTOTAL:,3", &[], 0, "3 created");
+    assert!(output.contains("in:4: warning: `TOTAL:` looks like a row of totals"), "{output}");
+    assert_eq!(output.matches("warning").count(), 1, "{output}");
+}
+
+#[test]
 fn a_fault_is_reported_with_its_line_and_its_cause() {
     let site = Site::new(&[]);
     let cases: [(&[u8], usize, &str); 18] = [
