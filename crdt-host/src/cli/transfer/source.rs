@@ -26,6 +26,8 @@ enum Parser {
 pub(super) struct Source {
     parser: Parser,
     format: Format,
+    /// Whether `--format` is absent.
+    is_guessed: bool,
     /// The first of these fields that a record has is its id.
     ids: Vec<String>,
     /// The records since the first line of an export, until its last line.
@@ -44,6 +46,7 @@ impl Source {
         let ids = options.id.clone().map_or_else(|| vec!["_id".to_owned(), "id".to_owned()], |id| vec![id]);
         let splitter = Splitter::new(head, &ids, matches!(options.format, None | Some(Format::Couchdb)));
         let format = options.format.unwrap_or_else(|| recognise(file, head, splitter.layout));
+        let is_guessed = options.format.is_none();
         if format == Format::Csv {
             let table = Table::open(input, head, &ids, &options.numbers)?;
             let warning = (table.title_rows > 0)
@@ -52,6 +55,7 @@ impl Source {
                 ids: vec![table.id.clone()],
                 parser: Parser::Csv(table),
                 format,
+                is_guessed,
                 count: None,
                 warning,
             });
@@ -62,7 +66,7 @@ impl Source {
         if format == Format::Export && options.id.is_some() {
             return Err(Fault::File("an export has its own names; leave out --id".to_owned()));
         }
-        Ok(Self { parser: Parser::Json(splitter), format, ids, count: None, warning: None })
+        Ok(Self { parser: Parser::Json(splitter), format, is_guessed, ids, count: None, warning: None })
     }
 
     pub(super) fn next(&mut self, input: &mut Input) -> Result<Option<Entry>, Fault> {
@@ -75,6 +79,9 @@ impl Source {
         let entry = match self.format {
             Format::Export => return self.of_export(&value).map(Some),
             Format::Couchdb => self.of_couchdb(&value, is_row),
+            Format::Mongo if self.is_guessed && has_revision(&value) => {
+                self.of_couchdb(&mongo::plain(&value, 0), false)
+            }
             Format::Mongo => self.named(mongo::plain(&value, 0)),
             Format::Json | Format::Csv => self.named(value),
         };
@@ -138,6 +145,7 @@ impl Source {
             return Ok(Entry::Skipped);
         }
         doc.remove("_rev");
+        doc.remove("_revisions");
         if doc.contains_key("_attachments") {
             self.warning = Some(format!("{id} has attachments; only the JSON of `_attachments` is imported"));
         }
@@ -171,6 +179,17 @@ fn fields(value: &RawValue) -> Result<Fields<'_>, String> {
         return Err(format!("a record must be an object, and not `{:.40}`", value.get()));
     }
     serde_json::from_str(value.get()).map_err(|error| format!("invalid JSON: {error}"))
+}
+
+/// Returns whether `_rev` is a revision of CouchDB: a number, a hyphen, and 32 hexadecimal digits.
+fn has_revision(value: &RawValue) -> bool {
+    if !value.get().contains(r#""_rev""#) {
+        return false;
+    }
+    let revision = fields(value).ok().and_then(|doc| doc.get("_rev").map(|revision| unquoted(revision)));
+    revision.unwrap_or_default().split_once('-').is_some_and(|(number, hash)| {
+        number.parse::<u64>().is_ok() && hash.len() == 32 && hash.bytes().all(|byte| byte.is_ascii_hexdigit())
+    })
 }
 
 fn recognise(file: &str, head: &str, layout: Layout) -> Format {

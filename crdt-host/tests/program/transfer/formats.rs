@@ -100,6 +100,20 @@ fn a_row_of_totals_gets_a_warning() {
 }
 
 #[test]
+fn a_revision_shows_that_a_record_comes_from_couchdb() {
+    let site = Site::new(&[]);
+    let revision = format!("2-{}", "c0".repeat(16));
+    let gone = json!({"_id": "gone", "_rev": revision, "_deleted": true});
+    let live = json!({"_id": "live", "_rev": revision, "_revisions": {"start": 2}, "n": 1});
+    let own = json!({"_id": "own", "_rev": "2-b", "_deleted": true, "copy": gone});
+    site.import(format!("[{own},{gone}]\n[{live}]\n"), &[], 0, "2 created, 0 existing, 1 skipped");
+    assert_eq!(site.get("live"), json!({"_id": "live", "n": 1}));
+    assert_eq!(site.get("own"), own);
+    site.import(gone.to_string(), &["--format", "mongoexport"], 0, "1 created");
+    assert_eq!(site.get("gone"), gone);
+}
+
+#[test]
 fn a_fault_is_reported_with_its_line_and_its_cause() {
     let site = Site::new(&[]);
     let cases: [(&[u8], usize, &str); 18] = [
