@@ -201,11 +201,11 @@ impl Dialect {
     }
 }
 
-/// Returns a cell as a JSON number with the same digits, or `null` if it is empty.
+/// Returns a cell as a JSON number with the same digits, or `null` if it marks a missing value.
 fn number(cell: &str, mark: Option<char>) -> Result<Box<RawValue>, &'static str> {
     const INVALID: &str = "is no number; write it without a unit and without thousands separators";
     let cell = cell.trim();
-    if cell.is_empty() {
+    if ["", "NA", "N/A", "#N/A", "NaN", "NULL", r"\N"].iter().any(|mark| cell.eq_ignore_ascii_case(mark)) {
         return Ok(raw(&()));
     }
     let sign = if cell.starts_with(['-', '\u{2212}']) { "-" } else { "" };

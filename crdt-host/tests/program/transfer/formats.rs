@@ -114,6 +114,15 @@ fn a_revision_shows_that_a_record_comes_from_couchdb() {
 }
 
 #[test]
+fn a_missing_number_becomes_null_and_the_same_text_stays() {
+    let site = Site::new(&[]);
+    for (id, mark) in ["NA", "#N/A", "null", r"\N"].into_iter().enumerate() {
+        site.import(format!("id,n,text\n{id},{mark},{mark}"), &["--numbers", "n"], 0, "1 created");
+        assert_eq!(site.get(&id.to_string()), json!({"id": id.to_string(), "n": null, "text": mark}));
+    }
+}
+
+#[test]
 fn a_fault_is_reported_with_its_line_and_its_cause() {
     let site = Site::new(&[]);
     let cases: [(&[u8], usize, &str); 18] = [
