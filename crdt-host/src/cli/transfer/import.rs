@@ -10,6 +10,7 @@ use crdt_host::health::one_line;
 use tokio::sync::mpsc::{Receiver, Sender, channel};
 
 use super::client::{BATCH_BYTES, BATCH_ITEMS, Client};
+use super::declared::Declared;
 use super::input::{Fault, Input};
 use super::record::Record;
 use super::source::{Entry, Source};
@@ -66,6 +67,7 @@ pub(crate) fn run(settings: &Settings, file: &str) -> Result<(), String> {
         sender,
         batch: Batch::default(),
         seen: BTreeMap::new(),
+        declared: Declared::new(settings.transfer.kinds.clone()),
     };
     let reader = std::thread::spawn(move || reader.run(stream));
     let mut totals = Totals::default();
@@ -130,6 +132,7 @@ struct Reader {
     batch: Batch,
     /// The line of each name, by its hash.
     seen: BTreeMap<[u8; 16], u64>,
+    declared: Declared,
 }
 
 impl Reader {
@@ -165,6 +168,10 @@ impl Reader {
                 self.flush();
             }
         }
+        for pointer in self.declared.unused.iter().filter(|_| !self.seen.is_empty()) {
+            let warning = format!("warning: --kinds names {pointer:?}, but no record has that place");
+            self.batch.warnings.push((input.start, warning));
+        }
         Ok(())
     }
 
@@ -181,7 +188,8 @@ impl Reader {
         if record.name.starts_with("volatile/") {
             return Err("no host stores a name that begins with volatile/; use another --prefix".to_owned());
         }
-        let write = Write::new(&record, &self.settings.transfer.kinds, "import", None)?;
+        record.value = record.value.map(|value| self.declared.fit(value));
+        let write = Write::new(&record, &self.declared.kinds, "import", None)?;
         if self.batch.bytes + write.bytes() >= BATCH_BYTES {
             self.flush();
         }

@@ -10,6 +10,7 @@
 // - `csv`: turns the rows of a table into records
 // - `mongo`: MongoDB's Extended JSON
 // - `source`: recognises the format of a file, and names its records
+// - `declared`: fits the records of an import to `--kinds`
 // - `export`: the command `export`
 // - `import`: the command `import`
 // - `stocks`: keeps sold units out of a recovery
@@ -17,6 +18,7 @@
 
 mod client;
 mod csv;
+mod declared;
 pub(crate) mod export;
 pub(crate) mod import;
 mod input;

@@ -123,6 +123,23 @@ fn a_missing_number_becomes_null_and_the_same_text_stays() {
 }
 
 #[test]
+fn a_stock_takes_a_whole_double_and_an_unused_kind_gets_a_warning() {
+    let site = Site::new(&[]);
+    let file = r#"{"id":"a","price":2.0,"l":[{"a/b":50.00},{"a/b":{"$numberDouble":"0.0"}},{"a/b":10}],"n":-3.0}
+        {"id":"b","n":1.50}"#;
+    let kinds = r#"{"/l/*/a~1b": "stock", "/n": "counter", "/seets": "stock"}"#;
+    let output = site.import(file, &["--kinds", kinds], 1, "1 created, 0 existing, 0 skipped, 1 failed");
+    assert!(output.contains(r#"warning: --kinds names "/seets""#), "{output}");
+    assert_eq!(output.matches("warning").count(), 1, "{output}");
+    let read = site.get("a?kinds=true");
+    assert_eq!(
+        read["value"],
+        json!({"id": "a", "price": 2.0, "l": [{"a/b": 50}, {"a/b": 0}, {"a/b": 10}], "n": -3})
+    );
+    assert_eq!(read["kinds"]["/l/0/a~1b"], "stock");
+}
+
+#[test]
 fn a_fault_is_reported_with_its_line_and_its_cause() {
     let site = Site::new(&[]);
     let cases: [(&[u8], usize, &str); 18] = [
