@@ -331,6 +331,8 @@ pub use view::Crdt;
 // Only implementations of `Crdt` need these names.
 #[doc(hidden)]
 pub use counter::{CounterScratch, RightsScratch};
+#[doc(hidden)]
+pub use doc::Pending;
 #[cfg(feature = "derive")]
 #[doc(hidden)]
 pub use json::{JsonScratch, JsonSlot};

@@ -1,5 +1,6 @@
 //! Finds the blocks in which two states differ, by hashes of smaller and smaller ranges.
 
+use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::ops::RangeInclusive;
 
@@ -100,6 +101,24 @@ impl<T: Crdt> Live for Doc<T> {
         let Some(replica) = self.replica_index(id) else { return };
         let (first, last) = (blocks.start() * BLOCK, blocks.end() * BLOCK + (BLOCK - 1));
         replica.for_each_block(first, last, &mut |base, bits| each(base / BLOCK, bits));
+    }
+}
+
+/// The dots that are live in one of two sources.
+pub(super) struct Union<'a>(pub(super) [&'a dyn Live; 2]);
+
+impl Live for Union<'_> {
+    fn live(&self, id: ReplicaId, blocks: RangeInclusive<u64>, each: &mut dyn FnMut(u64, Bits)) {
+        let mut union = BTreeMap::<u64, Bits>::new();
+        for source in self.0 {
+            source.live(id, blocks.clone(), &mut |number, bits| {
+                let block = union.entry(number).or_default();
+                *block = *block | bits;
+            });
+        }
+        for (number, bits) in union {
+            each(number, bits);
+        }
     }
 }
 

@@ -57,6 +57,13 @@ impl<T: Crdt> Journal<T> {
             self.has_unreadable || delta.unreadable_len() > 0 || doc.has_unread_among(delta.dead());
     }
 
+    /// Adds the entries of a state transfer. Call it directly before they move into this document.
+    #[doc(hidden)]
+    pub fn note_entries(&mut self, doc: &Doc<T>, entries: &Doc<T>) {
+        self.added.union_with(&entries.context().difference(&doc.context()));
+        self.has_unreadable |= entries.unreadable_len() > 0;
+    }
+
     /// Merges a delta as [`Doc::merge`] does, and notes it.
     pub fn merge(&mut self, doc: &mut Doc<T>, delta: Delta<T>) -> bool {
         self.note(doc, &delta);

@@ -16,6 +16,7 @@ mod news;
 mod offered;
 #[cfg(feature = "codec")]
 mod outdated;
+mod pending;
 #[cfg(feature = "derive")]
 mod progress;
 mod repack;
@@ -36,6 +37,7 @@ pub(crate) use fill::{Filling, Late};
 pub use inspect::{Conflict, Disagreement, Holder, Observed, Stats};
 pub use journal::Journal;
 pub use offered::{Objection, Offered};
+pub use pending::Pending;
 #[cfg(feature = "derive")]
 pub(crate) use progress::Progress;
 #[cfg(feature = "codec")]

@@ -81,6 +81,16 @@ impl Ledger {
         }
     }
 
+    /// Adds the entries of a state transfer. Call it directly before they move into this document.
+    #[doc(hidden)]
+    pub fn note_entries<T: Crdt>(&mut self, doc: &Doc<T>, entries: &Doc<T>) {
+        for (dot, receipt, bytes) in Receipt::all(entries.look()) {
+            if !doc.seen_of(dot.replica).is_some_and(|seen| seen.contains(dot.seq)) {
+                self.index.get_or_insert_default().add(dot, &receipt, bytes);
+            }
+        }
+    }
+
     fn add(&mut self, dot: Dot, entry: &Opaque) {
         let Some(receipt) = Receipt::read(entry) else { return };
         self.index.get_or_insert_default().add(dot, &receipt, entry.bytes.len());

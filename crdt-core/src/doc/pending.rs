@@ -1,0 +1,165 @@
+//! The receiving end of a state transfer: chunks that wait beside a document.
+
+use alloc::vec::Vec;
+use core::{fmt, mem};
+
+use super::compare::Union;
+use super::{Delta, Doc, Past, Span};
+use crate::clock::CausalContext;
+use crate::few::Few;
+use crate::view::Crdt;
+
+/// About the memory of an entry without its content, and of a run of dots.
+const ENTRY_BYTES: usize = 128;
+const RUN_BYTES: usize = 32;
+/// The entries that are copied at a time. They take more memory in a delta than in a document.
+const COPIED_AT_ONCE: usize = 1024;
+
+/// The chunks of a [`Walk`](super::Walk) that have arrived, and that the document does not show yet.
+///
+/// They form a second document. At the end, the smaller document is merged into the larger one. So a join does its work
+/// while the chunks arrive, and its last step is short.
+pub struct Pending<T: Crdt> {
+    /// The entries that the present donor has seen. Neither this document nor `spare` has a dead dot.
+    entries: Doc<T>,
+    /// Entries from earlier donors that the present one has never seen. It cannot send the rest of their updates.
+    spare: Doc<T>,
+    /// The dots that are gone at the present donor.
+    dead: CausalContext,
+    entry_bytes: usize,
+    dead_bytes: usize,
+}
+
+impl<T: Crdt> Pending<T> {
+    /// Returns an empty place for the chunks of this document.
+    #[must_use]
+    pub fn beside(doc: &Doc<T>) -> Self {
+        Self {
+            entries: empty_like(doc),
+            spare: empty_like(doc),
+            dead: CausalContext::default(),
+            entry_bytes: 0,
+            dead_bytes: 0,
+        }
+    }
+
+    /// Begins a walk. `common` are the dots of the request that the donor has seen, and so does not send as entries.
+    pub fn begin(&mut self, common: &CausalContext) {
+        // The removals of another donor can be half an update. This one sends all of its own.
+        drop(self.take_removals());
+        absorb(&mut self.entries, &mut self.spare);
+        let unseen = self.entries.context().difference(common);
+        if unseen.is_empty() {
+            return;
+        }
+        mem::swap(&mut self.entries, &mut self.spare);
+        self.entries = copy_without(&self.spare, &unseen);
+        if self.entries.live_len() > 0 {
+            self.spare = copy_without(&self.spare, common);
+        }
+    }
+
+    /// Adds a chunk that had this many bytes on the link. Returns whether it has news.
+    pub fn add(&mut self, doc: &Doc<T>, mut chunk: Delta<T>, encoded_len: usize) -> bool {
+        let dead = mem::take(&mut chunk.dead);
+        let has_removals = self.dead.union_with(&dead);
+        if has_removals {
+            self.dead_bytes = self.dead_bytes.saturating_add(dead.runs().saturating_mul(RUN_BYTES));
+        }
+        // The entry under a dot never changes (I2), even if this document replaces the other one.
+        let live = chunk.live();
+        let seen: CausalContext =
+            live.iter().filter_map(|(id, seqs)| Some((id, seqs.intersection(doc.seen_of(id)?)))).collect();
+        if !seen.is_empty() {
+            chunk = chunk.without(&seen);
+        }
+        let bytes = (chunk.entries.len() + chunk.unreadable_len()).saturating_mul(ENTRY_BYTES);
+        let has_entries = self.entries.merge(chunk);
+        if has_entries {
+            self.entry_bytes = self.entry_bytes.saturating_add(bytes).saturating_add(encoded_len);
+        }
+        has_entries || has_removals
+    }
+
+    /// Moves the [entries](Self::entries) of a complete walk into the document. This removes none of its entries. Returns
+    /// whether the document has changed. Merge the [removals](Self::take_removals) next.
+    pub fn move_entries(&mut self, doc: &mut Doc<T>) -> bool {
+        let before = doc.live_len();
+        let all = self.entries.live_len() + self.spare.live_len();
+        self.entry_bytes = self.entry_bytes.div_ceil(all.max(1)).saturating_mul(self.spare.live_len());
+        absorb(doc, &mut self.entries);
+        debug_assert!(doc.live_len() >= before, "pending entries come without dead dots");
+        doc.live_len() > before
+    }
+
+    /// Takes the removals of the present walk.
+    pub fn take_removals(&mut self) -> Delta<T> {
+        self.dead_bytes = 0;
+        Delta::new(Few::default(), mem::take(&mut self.dead))
+    }
+
+    /// Returns the entries of the present walk.
+    #[must_use]
+    pub fn entries(&self) -> &Doc<T> {
+        &self.entries
+    }
+
+    /// Returns the dots that the next donor need not send.
+    #[must_use]
+    pub fn dots(&self) -> CausalContext {
+        let mut dots = self.entries.context();
+        dots.union_with(&self.spare.context());
+        dots
+    }
+
+    /// Returns an estimate of the memory.
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        self.entry_bytes.saturating_add(self.dead_bytes)
+    }
+
+    /// Works like [`Past::answer`], and counts the pending entries as live. Otherwise the donor would not send the removal of
+    /// an entry that an earlier walk has brought.
+    #[must_use]
+    pub fn answer(
+        &self,
+        doc: &Doc<T>,
+        past: &Past,
+        questions: &[Span],
+        pieces: usize,
+        most: usize,
+    ) -> Vec<Span> {
+        past.answer_of(&Union([doc, &self.entries]), questions, pieces, most)
+    }
+}
+
+impl<T: Crdt> fmt::Debug for Pending<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Pending").field("bytes", &self.bytes()).finish_non_exhaustive()
+    }
+}
+
+#[inline(never)]
+fn empty_like<T: Crdt>(doc: &Doc<T>) -> Doc<T> {
+    Doc::with_key(doc.index.key())
+}
+
+/// Merges `other` into `doc`, and empties it. The cost is the size of the smaller one.
+#[inline(never)]
+fn absorb<T: Crdt>(doc: &mut Doc<T>, other: &mut Doc<T>) {
+    if other.live_len() > doc.live_len() {
+        mem::swap(doc, other);
+    }
+    doc.merge_from(other);
+    *other = empty_like(doc);
+}
+
+#[inline(never)]
+fn copy_without<T: Crdt>(doc: &Doc<T>, dots: &CausalContext) -> Doc<T> {
+    let mut copy = empty_like(doc);
+    let mut walk = doc.walk(dots, 0).in_runs();
+    while let Some(chunk) = walk.next_chunk(doc, COPIED_AT_ONCE, usize::MAX, |_| 0) {
+        copy.merge(chunk);
+    }
+    copy
+}
