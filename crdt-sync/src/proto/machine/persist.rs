@@ -214,7 +214,7 @@ impl Machine {
             disk.begins_snapshot();
             state.save(&self.config);
         }
-        let records = disk.begin(state.log(), &self.config);
+        let records = disk.begin(state.log(), state.claims(), &self.config);
         let snapshot = state.is_saving().then(|| Snapshot { first, ..Snapshot::default() });
         let members = self.roster.save();
         if snapshot.is_none() && records.is_empty() && members.is_none() {
@@ -249,7 +249,7 @@ impl Machine {
                 snapshot.pieces.push(piece);
                 return true;
             }
-            Saved::Whole(whole) => disk.finish(&whole, self.state.log(), &self.config),
+            Saved::Whole(whole) => disk.finish(&whole, self.state.log(), self.state.claims(), &self.config),
             Saved::Missed => None,
         };
         if let Some((records, keep_from)) = finished {

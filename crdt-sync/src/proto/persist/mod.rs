@@ -5,6 +5,7 @@ mod head;
 mod outline;
 pub(in crate::proto) mod snapshot;
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use crdt_core::Dot;
@@ -397,11 +398,16 @@ impl Disk {
 
     /// Starts a batch with updates that the store lacks, as many as fit. It has no records if the store has
     /// no snapshot before them, or if the log has dropped updates that the store lacks.
-    pub(super) fn begin(&mut self, log: &Log, config: &Config) -> Vec<Record> {
-        let goes_on = self.claims.is_some() && self.cursor >= log.start_as_came();
+    ///
+    /// Records also wait for the snapshot with the last state transfer. Otherwise a crash would leave later updates without the
+    /// state on which they build, such as a booking without its ledger. If no snapshot can be written, they are better than nothing.
+    pub(super) fn begin(&mut self, log: &Log, claims: u64, config: &Config) -> Vec<Record> {
+        let awaits_transfer =
+            self.lacks_transfer(claims) && !matches!(self.next_snapshot, NextSnapshot::Later(_));
+        let goes_on = self.claims.is_some() && !awaits_transfer && self.cursor >= log.start_as_came();
         let mut updates = CausalContext::default();
         let (records, bytes) = match goes_on {
-            true => records(log, self.cursor, config.store_batch_bytes, &mut updates),
+            true => records(log, self.cursor..log.end(), config.store_batch_bytes, &mut updates),
             false => Default::default(),
         };
         let cursor = self.cursor + records.len() as u64;
@@ -417,14 +423,23 @@ impl Disk {
     /// Adds the rest of the log to the batch with the last piece of a state. Returns these records, and the
     /// index of the first record that stays in the store. Returns `None` if there is a gap between the state
     /// and the log.
-    pub(super) fn finish(&mut self, state: &Whole, log: &Log, config: &Config) -> Option<(Vec<Record>, u64)> {
+    pub(super) fn finish(
+        &mut self,
+        state: &Whole,
+        log: &Log,
+        claims: u64,
+        config: &Config,
+    ) -> Option<(Vec<Record>, u64)> {
         let flight = self.flight.as_mut()?;
-        if log.start_as_came() > flight.cursor.max(state.head.end) {
+        let covered = flight.cursor.max(state.head.end);
+        if log.start_as_came() > covered {
             return None;
         }
-        let (records, bytes) = records(log, flight.cursor, usize::MAX, &mut flight.updates);
+        // If a state transfer has ended meanwhile, the rest of the log waits for the next snapshot.
+        let end = if state.claims == claims { log.end() } else { covered };
+        let (records, bytes) = records(log, flight.cursor..end, usize::MAX, &mut flight.updates);
         flight.updates.union_with(&state.head.updates);
-        (flight.cursor, flight.bytes) = (log.end(), flight.bytes + bytes);
+        (flight.cursor, flight.bytes) = (end, flight.bytes + bytes);
         if CAN_BE_MEMBER && log.end() == state.head.end {
             // The state includes these records, so they are no reason for the next one.
             flight.bytes = 0;
@@ -478,17 +493,23 @@ fn keep_from(log: &Log, state: &Whole, config: &Config) -> Position {
     first
 }
 
-/// Returns the log from a position on as records, and their size in bytes. The result has at least one update
+/// Returns a range of the log as records, and their size in bytes. The result has at least one update
 /// and about `limit` bytes. Adds the update ids to `numbers`.
-fn records(log: &Log, from: Position, limit: usize, numbers: &mut CausalContext) -> (Vec<Record>, usize) {
-    let first = from.max(log.start_as_came());
+fn records(
+    log: &Log,
+    range: Range<Position>,
+    limit: usize,
+    numbers: &mut CausalContext,
+) -> (Vec<Record>, usize) {
+    let first = range.start.max(log.start_as_came());
+    let count = usize::try_from(range.end.saturating_sub(first)).unwrap_or(usize::MAX);
     let mut bytes = 0usize;
     let fits = |update: &Update<'_>| {
         let before = bytes;
         bytes = bytes.saturating_add(update.cost());
         before == 0 || bytes <= limit
     };
-    let updates: Vec<Update<'_>> = log.since(first).take_while(fits).collect();
+    let updates: Vec<Update<'_>> = log.since(first).take(count).take_while(fits).collect();
     let bytes = updates.iter().map(Update::cost).sum();
     updates.iter().for_each(|update| update.add_to(numbers));
     ((first..).zip(&updates).map(|(index, update)| Record::new(index, update)).collect(), bytes)
