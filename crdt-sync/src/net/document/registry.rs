@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use super::activity::{Activity, Dormant};
 use super::loaded::Loaded;
-use super::summary::{Summaries, Summary};
+use super::summary::{Count, Summaries, Summary};
 use super::typed::{AnyDocument, Entry, Make, ValueCheck, make_untyped};
 use crate::net::env;
 use crate::net::status::totals::{Figures, Totals};
@@ -78,6 +78,8 @@ struct Table {
     kept_type: Option<(Make, bool)>,
     /// The documents whose data did not fit that type.
     foreign: BTreeSet<Key>,
+    /// The documents that are known to have a fragment of version 0.1.4.
+    partial: BTreeSet<Key>,
     /// The figures of all engines that have left memory.
     past: Totals,
     /// About the size of the conflict records of evicted documents.
@@ -275,12 +277,29 @@ impl Documents {
     }
 
     /// Notes the result of a count, unless the document has changed or got a type meanwhile.
-    pub(in crate::net) fn counted(&self, key: Key, info: DocumentInfo, (open, has_value): (usize, bool)) {
+    pub(in crate::net) fn counted(&self, key: Key, info: DocumentInfo, count: Count) {
         let mut table = self.table();
         if table.evicted.get(&key).is_some_and(|evicted| evicted.info == info && !evicted.is_typed) {
-            table.set_counted(key, open);
-            table.set_valued(key, has_value);
+            table.set_counted(key, count.open_conflicts);
+            table.set_valued(key, count.has_value);
+            table.partial.extend(count.is_partial.then_some(key));
         }
+    }
+
+    /// Notes whether a loaded document has a fragment.
+    pub(in crate::net) fn note_partial(&self, key: Key, is_partial: bool) {
+        let mut table = self.table();
+        if is_partial && table.contains(&key) {
+            table.partial.insert(key);
+        } else {
+            table.partial.remove(&key);
+        }
+    }
+
+    /// Returns the names of the documents with a fragment.
+    pub(in crate::net) fn partial(&self) -> Vec<String> {
+        let keys = self.table().partial.clone();
+        keys.iter().filter_map(|key| self.name_of(key)).collect()
     }
 
     /// Takes a summary from the store instead of a count, if it is that of the stored state.
@@ -611,6 +630,7 @@ impl Documents {
         table.set_counted(*key, 0);
         let was_held = !table.drafts.remove(key) && (loaded.is_some() || evicted.is_some());
         table.foreign.remove(key);
+        table.partial.remove(key);
         table.update_hidden(*key);
         table.valueless.remove(key);
         let share = loaded.as_ref().map(|entry| table.add_past(entry));

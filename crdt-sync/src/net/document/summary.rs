@@ -20,6 +20,15 @@ pub(in crate::net) struct Summary {
     pub(in crate::net) has_value: bool,
 }
 
+/// The result of reading a resting document.
+#[derive(Clone, Copy)]
+pub(in crate::net) struct Count {
+    pub(in crate::net) open_conflicts: usize,
+    pub(in crate::net) has_value: bool,
+    /// A document with a fragment gets no summary, so each start finds it again.
+    pub(in crate::net) is_partial: bool,
+}
+
 /// Makes the summaries for one type.
 pub(in crate::net) struct Summaries {
     pub(in crate::net) make: Make,

@@ -109,7 +109,7 @@ pub enum Reason {
     /// The UDP socket of the node does not work any more. There are no links.
     SocketDead,
     /// A state transfer brings data that this node lacked, or named documents arrive after a new link. Until this ends,
-    /// reads may show old values or a part of an update.
+    /// reads may show old values.
     CatchingUp,
     /// The clock of this machine was set, within the last hour, by more than
     /// [`Config::max_drift`](crate::Config::max_drift). A machine that was asleep looks the same. Writes from the
@@ -197,6 +197,12 @@ pub enum Reason {
     /// The store is older than the tombstones of the cluster, so peers refuse it. It can have deleted documents. Start the host
     /// with an empty store. **Not ready.**
     StoreRefused,
+    /// Documents have a [fragment](crate::proto::Engine::is_partial) from version 0.1.4 or earlier, and can show half an update.
+    /// A member with the rest completes them.
+    Partial {
+        /// Their names, sorted. A resting document counts once it was loaded, or once the host has counted its conflicts.
+        documents: Vec<String>,
+    },
 }
 
 impl Reason {
@@ -251,6 +257,7 @@ impl Reason {
             Self::HandingOver { .. } => "handing_over",
             Self::AwaitsKeepers { .. } => "awaits_keepers",
             Self::StoreRefused => "store_refused",
+            Self::Partial { .. } => "partial",
         }
     }
 
@@ -321,6 +328,15 @@ fn awaits_keepers(f: &mut fmt::Formatter<'_>, prefixes: &[String], silent: &Sile
     write!(f, ", and {silent}; start them, or retire those that are gone for good")
 }
 
+fn partial(f: &mut fmt::Formatter<'_>, documents: &[String]) -> fmt::Result {
+    let (shown, others) = documents.split_at(documents.len().min(20));
+    write!(f, "an earlier version has left half a state transfer in the documents {shown:?}")?;
+    if !others.is_empty() {
+        write!(f, " and {} more", others.len())?;
+    }
+    f.write_str("; start the member that has the rest, or delete them and write them again")
+}
+
 const REFUSED: &str = "peers refuse the store of this host, because it is older than their tombstones; start this host with an \
                        empty store, or restore it with `--as-new`";
 
@@ -388,6 +404,7 @@ impl fmt::Display for Reason {
             Self::HandingOver { documents, awaited } => handing_over(f, *documents, awaited),
             Self::AwaitsKeepers { prefixes, silent } => awaits_keepers(f, prefixes, silent),
             Self::StoreRefused => f.write_str(REFUSED),
+            Self::Partial { documents } => partial(f, documents),
             Self::LimitNear { limit, used, allowed } => {
                 write!(f, "the limit {limit} is almost reached: {used} of {allowed}")
             }

@@ -9,6 +9,7 @@ use std::time::Duration;
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
+use crate::net::document::summary::Count;
 use crate::net::document::typed::Make;
 use crate::net::env;
 use crate::net::hub::Hub;
@@ -63,7 +64,8 @@ pub(in crate::net) async fn count_conflicts(hub: Arc<Hub>, make: Make) {
         while let Some((key, name, info)) = hub.documents.next_uncounted() {
             let begun = env::instant();
             // A document of another type has no conflicts of this one.
-            let found = count(&hub, name, info.is_struct, make).await.unwrap_or((0, true));
+            let unknown = Count { open_conflicts: 0, has_value: true, is_partial: false };
+            let found = count(&hub, name, info.is_struct, make).await.unwrap_or(unknown);
             hub.documents.counted(key, info, found);
             sleep(begun.elapsed() * PAUSE).await;
             if saved.elapsed() >= GATHER {
@@ -82,8 +84,7 @@ pub(in crate::net) async fn count_conflicts(hub: Arc<Hub>, make: Make) {
     }
 }
 
-/// Returns the number of open conflicts, and whether the document has a value.
-async fn count(hub: &Arc<Hub>, name: String, is_struct: bool, make: Make) -> Option<(usize, bool)> {
+async fn count(hub: &Arc<Hub>, name: String, is_struct: bool, make: Make) -> Option<Count> {
     let (config, now) = (hub.read(|engine| named_config(engine.config())), hub.now());
     let copy = make(&name, config, now).ok().filter(|copy| copy.loaded.is_struct == is_struct)?;
     let stored = hub.store_of(&name).with(move |store| store.load_document(&name)).await?.ok()?;
@@ -97,7 +98,8 @@ async fn count(hub: &Arc<Hub>, name: String, is_struct: bool, make: Make) -> Opt
             check(&*copy.typed, &mut |found| has_value = found);
         }
         hub.documents.summaries.get()?.note(&copy.loaded, &*copy.typed, hub.documents.value_check.get());
-        Some((copy.loaded.conflicts.counts().open, has_value))
+        let is_partial = copy.loaded.read(Machine::is_partial);
+        Some(Count { open_conflicts: copy.loaded.conflicts.counts().open, has_value, is_partial })
     };
     spawn_blocking(search).await.ok()?
 }

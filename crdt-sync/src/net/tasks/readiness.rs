@@ -45,7 +45,8 @@ pub(in crate::net) fn readiness(hub: &Hub) -> Readiness {
     reasons.extend(store(hub));
     reasons.extend(clocks(hub));
     let inside = Inside::enter(&hub.root).ok();
-    let Some(mut status) = inside.and_then(|_inside| hub.root.try_read(BUSY, Machine::status)) else {
+    let read = |engine: &Machine| (engine.status(), engine.is_partial());
+    let Some((mut status, is_root_partial)) = inside.and_then(|_inside| hub.root.try_read(BUSY, read)) else {
         reasons.push(Reason::Busy);
         return Readiness::new(reasons);
     };
@@ -66,6 +67,7 @@ pub(in crate::net) fn readiness(hub: &Hub) -> Readiness {
         is_joining.then_some(Reason::Joining).or(named).or(status.partial.then_some(Reason::CatchingUp)),
     );
     reasons.extend(document_problems(&status));
+    reasons.extend(fragments(hub, is_root_partial));
     Readiness::new(reasons)
 }
 
@@ -153,6 +155,13 @@ fn keepers(hub: &Hub, review: &Review) -> Vec<Reason> {
         reasons.push(Reason::HandingOver { documents, awaited: hub.placed.awaited.lock().clone() });
     }
     reasons
+}
+
+fn fragments(hub: &Hub, is_root_partial: bool) -> Option<Reason> {
+    let mut documents = hub.documents.partial();
+    documents.extend(is_root_partial.then(String::new));
+    documents.sort_unstable();
+    (!documents.is_empty()).then_some(Reason::Partial { documents })
 }
 
 fn document_problems(status: &Status) -> Vec<Reason> {
