@@ -439,7 +439,7 @@ fn exchange<T: Wire>(
         if !is_quiet {
             continue;
         }
-        if one.covers(&other.token()) && !one.is_partial() {
+        if one.covers(&other.token()) {
             return Ok(());
         }
         let due = one.poll_timeout().into_iter().chain(other.poll_timeout()).min();

@@ -138,6 +138,7 @@ pub(crate) const HOST: [(&str, &[Opt]); 5] = [
             #[rare] "max-update-bytes" "BYTES", config.max_update_bytes = count, "one encoded change; default 16777216, or 8 times --max-request";
             #[rare] "max-frame" "BYTES", config.max_frame = count, "one frame on a link; a change must fit; default 1 MiB more than a change";
             #[rare] "max-chunk-bytes" "BYTES", config.max_chunk_bytes = count, "all concurrent values of one place; default 4 changes";
+            #[rare] "max-pending-bytes" "BYTES", config.max_pending_bytes = count, "memory for one arriving document; default 2147483648";
             #[rare] "max-peers" "NUMBER", config.max_peers = count, "links; default 128";
             #[rare] "max-members" "NUMBER", config.max_members = count, "names of members, with retired ones; default 10000";
             #[rare] "max-replicas" "NUMBER", config.max_replicas = count, "expected replica ids in a document; default 16384";

@@ -43,7 +43,7 @@ pub enum Event {
         /// The role of this node.
         role: WalkRole,
     },
-    /// A state transfer changed this node's state: it brought entries that no applied update had brought.
+    /// A complete state transfer changed this node's state: it brought entries that no applied update had brought.
     WalkMerged {
         /// The donor.
         peer: PeerId,

@@ -27,10 +27,9 @@
 //!    state as of the start of the transfer.
 //!    It sends the live entries first, each with its own dot only, and then the dots of removed entries. If
 //!    there are many of these dots, the two nodes first compare hashes of ranges to find the blocks that
-//!    differ. Only those blocks are sent ([`Past`](crdt_core::Past)). After a complete transfer, the receiver
-//!    adds the donor's version vector from the start of the transfer to its own. An interrupted transfer
-//!    starts again with any donor. The entries that have arrived stay, and the node reports that its state is
-//!    incomplete.
+//!    differ. Only those blocks are sent ([`Past`](crdt_core::Past)). The receiver keeps the chunks beside its document.
+//!    After the last one, it merges them and the donor's version vector in one step. An interrupted transfer
+//!    continues with any donor.
 //!
 //! Push is an optimisation. The exchange repairs lost, duplicated and late data without a new write.
 //!
@@ -44,14 +43,13 @@
 //! keep even shares of each stock.
 //!
 //! # Guarantees and limits
-//! - Nodes that have applied the same updates, and no parts of others, show the same state.
+//! - Nodes that have applied the same updates show the same state.
 //! - A node never refuses a well-formed update. The writer refuses an update that no node could accept.
 //! - An update that any connected node has applied reaches all nodes that stay connected to it.
 //! - There is no causal order between updates of different writers. A reader gets it with a [`Token`].
 //! - An engine without a store loses its data at a restart, including updates that no other node has. An
 //!   engine with a store ([`Engine::recover`]) restarts with all durable data.
-//! - An interrupted state transfer can bring a part of an update. It stays a part if all nodes with the whole
-//!   update are lost.
+//! - A read shows whole updates. Only a [fragment](Engine::is_partial) of version 0.1.4 or earlier has a part of one.
 
 // The layers. Each one uses only those above it.
 // - `activity`: the progress of a link

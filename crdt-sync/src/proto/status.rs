@@ -27,8 +27,8 @@ pub struct Status {
     pub unreadable: usize,
     /// Stored records that a [new required field](crdt_core::codec::HiddenRecords) hid when the node loaded the document.
     pub hidden_records: usize,
-    /// Whether the state may include parts of updates that are not in the version vector. This is so during a
-    /// state transfer and after an interrupted one.
+    /// Whether a state transfer is bringing new updates, or the document [has a fragment](super::Engine::is_partial). Reads
+    /// show the previous state until the transfer ends.
     pub partial: bool,
     /// Whether another process continued from a copy of this node's store, for example because the disk was cloned
     /// while it ran. See [`Reason::StoreCloned`](crate::Reason::StoreCloned).

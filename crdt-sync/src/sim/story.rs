@@ -40,7 +40,7 @@ impl Story {
                 let (writer, when) = (name(*writer), when.as_secs_f64());
                 self.line(at, &format!("{node} gets what {writer} wrote at {when:.3} s"));
             }
-            Event::WalkMerged { .. } => self.line(at, &format!("{node} gets part of another's state")),
+            Event::WalkMerged { .. } => self.line(at, &format!("{node} gets another's state")),
             _ => {}
         }
     }

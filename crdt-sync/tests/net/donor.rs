@@ -89,14 +89,15 @@ async fn a_donor_that_is_killed_in_the_middle_is_replaced_by_another_while_write
     let proxy = Proxy::before(donor_at, 1).await;
     proxy.weather(Weather { bytes_per_second: 500_000.0, bytes_back: 100 * SIZE as u64 / 2, ..FAIR });
     let new = run(ca.issue("new").unwrap(), loopback(), &[proxy.address, other.local_addr()]).await;
-    until("the walk begins", || new.read(|set| set.len()) != Ok(0)).await;
+    let limits = || new.status().unwrap().engine.limits;
+    until("a chunk", || limits().iter().any(|line| line.limit == "max_pending_bytes" && line.used > 0)).await;
     add(&new, "written in the middle");
     let before = new.read(|set| set.len()).unwrap();
     donor.0.kill().unwrap();
     donor.0.wait().unwrap();
     add(&new, "written when the donor was gone");
     add(&other, "written elsewhere");
-    assert!((1..SIZE / 2).contains(&before), "{before} of {SIZE} were there when the donor was killed");
+    assert_eq!(before, 1, "only its own write showed when the donor was killed");
     other.heal();
     until("everything is there", || new.read(|set| set.len()) == Ok(SIZE + 3)).await;
     until("and there", || new.fingerprint() == other.fingerprint()).await;

@@ -335,7 +335,7 @@ fn groups_follow_a_walk() {
     let mut lab = SetLab::new(&["a", "b"], &config);
     lab.insert_all("a", 0..2_000);
     lab.link("a", "b");
-    lab.until("a", "b", |lab| !lab.shown("b").is_empty());
+    lab.pass_chunks("a", "b", 1);
     lab.insert_all("a", 2_000..2_300);
     lab.remove_all("a", 1_900..2_100);
     lab.settle();

@@ -60,7 +60,7 @@ fn a_walk_claims_the_vector_at_its_start_not_at_its_end() {
     lab.settle();
     lab.fill("donor");
     lab.link("donor", "receiver");
-    lab.until("donor", "receiver", |lab| lab.shows("receiver", X));
+    lab.pass_chunks("donor", "receiver", 1);
 
     let removal = lab.remove("p", X);
     lab.until("p", "donor", |lab| !lab.shows("donor", X));
@@ -145,9 +145,9 @@ fn a_walk_cut_with_one_donor_starts_again_with_another_and_claims_only_that_vect
     lab.fill("q");
     let only_p = lab.insert("p", 1);
     lab.link("p", "receiver");
-    lab.until("p", "receiver", |lab| lab.shows("receiver", 100));
+    lab.pass_chunks("p", "receiver", 1);
     lab.cut("p", "receiver");
-    assert!(lab.engine("receiver").is_partial());
+    assert!(lab.shown("receiver").is_empty());
     assert!(lab.engine("receiver").vector().is_empty(), "nothing of a cut walk is claimed");
 
     lab.wait(config().walk_retry);
@@ -155,7 +155,7 @@ fn a_walk_cut_with_one_donor_starts_again_with_another_and_claims_only_that_vect
     lab.settle();
     let q = lab.engine("q").vector().clone();
     assert_eq!(lab.engine("receiver").vector(), &q);
-    assert!(lab.engine("receiver").is_partial(), "it still holds parts of what p had");
+    assert_eq!(lab.engine("receiver").fingerprint(), lab.engine("q").fingerprint(), "it shows nothing of p");
 
     lab.link("p", "receiver");
     lab.run_for(MINUTE);
@@ -179,7 +179,7 @@ fn the_second_donor_of_a_cut_walk_sends_live_entries_before_removals() {
         lab.fill("q");
 
         lab.link("p", "receiver");
-        lab.until("p", "receiver", |lab| lab.shows("receiver", X));
+        lab.pass_chunks("p", "receiver", 1);
         for _ in 0..moment {
             let _said = lab.one("receiver", "p") | lab.one("p", "receiver");
         }
@@ -189,7 +189,8 @@ fn the_second_donor_of_a_cut_walk_sends_live_entries_before_removals() {
         let mut frames = 0;
         while lab.one("receiver", "q") | lab.one("q", "receiver") {
             frames += 1;
-            assert!(lab.shows("receiver", X), "cut after {moment}, then after {frames} frames");
+            let has_state = !lab.engine("receiver").vector().is_empty();
+            assert_eq!(lab.shows("receiver", X), has_state, "cut after {moment}, then after {frames} frames");
         }
         lab.stop("q");
         assert!(lab.shows("receiver", X));
@@ -204,7 +205,7 @@ fn entries_removed_during_a_walk_are_sent_because_its_vector_claims_them() {
     lab.fill("donor");
     let addition = lab.insert("donor", X);
     lab.link("donor", "receiver");
-    lab.until("donor", "receiver", |lab| lab.shows("receiver", 100));
+    lab.pass_chunks("donor", "receiver", 1);
     lab.remove("donor", X);
     let complete = |lab: &mut SetLab| lab.engine("receiver").status().counters.walks_in_complete == 1;
     lab.until("donor", "receiver", complete);
@@ -329,10 +330,8 @@ fn the_periodic_exchange_finds_unequal_states_under_equal_vectors() {
 /// A node with parts of a state transfer can have another state with an equal vector. This is not an error.
 #[test]
 fn parts_of_a_cut_walk_are_no_divergence_but_do_not_stay_unequal() {
-    let mut lab = SetLab::new(&["donor", "receiver", "other"], &short_log());
-    lab.fill("donor");
-    lab.link("donor", "receiver");
-    lab.until("donor", "receiver", |lab| lab.shows("receiver", 100));
+    let mut lab = SetLab::new(&["other"], &short_log());
+    lab.start_with_fragment("receiver", "donor");
     lab.stop("donor"); // its updates are lost with it
     lab.link("receiver", "other");
     lab.run_for(2 * MINUTE);

@@ -179,12 +179,12 @@ fn a_walk_is_durable_whole_or_not_at_all() {
     lab.insert("kept", 1);
     persist(&mut lab, "kept", &disk);
     lab.link("donor", "kept");
-    lab.until("donor", "kept", |lab| lab.shows("kept", 105));
-    assert!(lab.engine("kept").is_partial());
+    lab.pass_chunks("donor", "kept", 6);
     lab.insert("kept", 2);
     persist(&mut lab, "kept", &disk);
     lab.start_from("half", &short_log(), &disk.as_of(0));
     assert_eq!(lab.engine("half").vector().len(), 2, "nothing of the walk is claimed");
+    assert_eq!(lab.shown("half"), [1, 2]);
     lab.settle();
     let whole = lab.shown("kept");
     assert_eq!(whole.len(), 22);

@@ -256,7 +256,7 @@ fn freezing_cuts_the_walk_that_is_received_and_begins_none() {
     let mut lab = SetLab::new(&["donor", "new"], &short_log());
     lab.insert_all("donor", 0..60);
     lab.link("donor", "new");
-    lab.until("donor", "new", |lab| lab.shown("new").len() > 5);
+    lab.pass_chunks("donor", "new", 6);
     let so_far = lab.shown("new");
     lab.events("new");
     freeze(&mut lab, "new");

@@ -119,6 +119,16 @@ impl<T: Wire> Lab<T> {
         }
     }
 
+    /// Connects a guest that may write.
+    pub(crate) fn attach(&mut self, guest: &'static str, node: &'static str) {
+        self.next += 1;
+        let peer = PeerId(self.next);
+        let now = self.now;
+        self.links.extend([((guest, node), peer), ((node, guest), peer)]);
+        self.engine(node).connected_guest(peer, guest, true, now);
+        self.engine(guest).connected(peer, node, now);
+    }
+
     /// Cuts a link. Both sides notice at once, and frames in flight are lost.
     pub(crate) fn cut(&mut self, a: &'static str, b: &'static str) {
         let now = self.now;
@@ -204,6 +214,19 @@ impl<T: Wire> Lab<T> {
             assert!(there || back || done(self), "nothing more is said");
         }
         unreachable!("it never happens");
+    }
+
+    /// Delivers frames until this many further chunks of a state transfer are pending.
+    pub(crate) fn pass_chunks(&mut self, donor: &'static str, receiver: &'static str, chunks: usize) {
+        for _ in 0..chunks {
+            let before = self.pending_bytes(receiver);
+            self.until(donor, receiver, |lab| lab.pending_bytes(receiver) > before);
+        }
+    }
+
+    pub(crate) fn pending_bytes(&mut self, name: &str) -> usize {
+        let limits = self.engine(name).status().limits;
+        limits.iter().find(|line| line.limit == "max_pending_bytes").expect("each limit is listed").used
     }
 
     /// Delivers all frames until no node has more to send. No time passes.
@@ -292,6 +315,20 @@ impl SetLab {
     /// Makes 20 writes. A short log cannot keep all of them.
     pub(crate) fn fill(&mut self, name: &str) {
         self.insert_all(name, 100..120);
+    }
+
+    /// Starts a filled donor, and a node with the store that version 0.1.4 wrote after three of its chunks.
+    pub(crate) fn start_with_fragment(&mut self, name: &'static str, donor: &'static str) {
+        self.recover(donor, &short_log(), &Stored::default());
+        self.fill(donor);
+        let batch = self.engine(donor).poll_persist().expect("a new store needs a snapshot");
+        let mut state = batch.snapshot.expect("this is that snapshot").pieces;
+        state.truncate(4);
+        // The head ends with the number of updates, the version vector and no parts. That vector becomes the parts.
+        let end = 2 + short_log().cluster.len();
+        state[0][end] = 0;
+        state[0][end + 1..].rotate_right(1);
+        self.recover(name, &short_log(), &Stored { state, ..Stored::default() });
     }
 
     pub(crate) fn shows(&mut self, name: &str, element: u64) -> bool {

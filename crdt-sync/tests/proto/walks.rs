@@ -39,7 +39,7 @@ fn writes_go_on_during_a_walk_and_follow_it() {
     let mut lab = SetLab::new(&["donor", "new"], &short_log());
     lab.fill("donor");
     lab.link("donor", "new");
-    lab.until("donor", "new", |lab| lab.shows("new", 100));
+    lab.pass_chunks("donor", "new", 1);
     let mut most = 0;
     for element in 0..30 {
         lab.insert("donor", element);
@@ -82,7 +82,7 @@ fn a_donor_that_writes_more_than_it_may_keep_begins_again() {
     let mut lab = SetLab::new(&["donor", "new"], &bounded);
     lab.fill("donor");
     lab.link("donor", "new");
-    lab.until("donor", "new", |lab| lab.shows("new", 100));
+    lab.pass_chunks("donor", "new", 1);
     lab.insert_all("donor", 0..30);
     assert!(lab.engine("donor").status().log_bytes <= 1_024 + 500);
     lab.run_for(MINUTE);
@@ -99,7 +99,7 @@ fn a_donor_whose_entries_die_faster_than_it_may_keep_begins_again() {
     let mut lab = SetLab::new(&["donor", "new"], &bounded);
     lab.fill("donor");
     lab.link("donor", "new");
-    lab.until("donor", "new", |lab| lab.shows("new", 100));
+    lab.pass_chunks("donor", "new", 1);
     lab.remove_all("donor", 110..115);
     lab.run_for(MINUTE);
     assert_eq!(lab.engine("new").fingerprint(), lab.engine("donor").fingerprint());
@@ -142,7 +142,7 @@ fn a_donor_serves_as_many_walks_as_it_may_and_the_others_afterwards() {
     lab.fill("donor");
     lab.link("donor", "x");
     lab.link("donor", "y");
-    lab.until("donor", "x", |lab| lab.shows("x", 100));
+    lab.pass_chunks("donor", "x", 1);
     for _ in 0..5 {
         let _said = lab.one("donor", "y") | lab.one("y", "donor");
     }
@@ -158,12 +158,13 @@ fn a_lost_piece_cuts_a_walk_and_another_one_completes() {
     let mut lab = SetLab::new(&["donor", "new"], &short_log());
     lab.fill("donor");
     lab.link("donor", "new");
-    lab.until("donor", "new", |lab| lab.shows("new", 100));
+    lab.pass_chunks("donor", "new", 1);
     lab.lose("donor", "new");
     lab.settle();
     assert_eq!(finished(&mut lab, "new", WalkRole::Receiver), [WalkOutcome::Cut]);
     assert!(lab.engine("new").vector().is_empty(), "nothing of it is claimed");
-    assert!(lab.engine("new").is_partial());
+    assert!(lab.shown("new").is_empty());
+    assert!(lab.engine("new").status().partial);
     lab.run_for(MINUTE);
     assert_eq!(finished(&mut lab, "new", WalkRole::Receiver), [WalkOutcome::Complete]);
     assert_eq!(lab.engine("new").fingerprint(), lab.engine("donor").fingerprint());
@@ -198,7 +199,7 @@ fn a_walk_that_stands_still_gives_its_place_to_another() {
     let mut lab = SetLab::new(&["donor", "stuck", "new"], &config);
     lab.fill("donor");
     lab.link("donor", "stuck");
-    lab.until("donor", "stuck", |lab| lab.shows("stuck", 100));
+    lab.pass_chunks("donor", "stuck", 1);
     lab.wait(config.walk_timeout); // nothing is taken from the donor's stream
     assert_eq!(lab.engine("donor").status().donor_walks, 0);
     assert_eq!(finished(&mut lab, "donor", WalkRole::Donor), [WalkOutcome::Cut]);
@@ -215,7 +216,7 @@ fn a_receiver_of_a_walk_gives_walks_itself() {
     lab.fill("a");
     lab.fill("b");
     lab.link("b", "c");
-    lab.until("b", "c", |lab| lab.shows("c", 100));
+    lab.pass_chunks("b", "c", 1);
     lab.link("a", "b"); // both lack what the other's log lost
     lab.run_for(MINUTE);
     for name in ["a", "b", "c"] {
@@ -275,7 +276,7 @@ fn an_old_request_does_not_end_a_walk() {
     assert!(lab.one("donor", "new"), "an offer");
     let request = lab.lose("new", "donor");
     lab.forge("new", "donor", &request).expect("an honest frame");
-    lab.until("donor", "new", |lab| lab.shows("new", 100));
+    lab.pass_chunks("donor", "new", 1);
     lab.forge("new", "donor", &request).expect("an honest frame");
     lab.settle();
     assert_eq!(finished(&mut lab, "donor", WalkRole::Donor), [WalkOutcome::Complete]);

@@ -23,29 +23,50 @@ fn read(hosts: &mut Cluster, host: usize) -> BTreeSet<String> {
     shown
 }
 
-/// Host 1 has received a part of the one update of host 0.
-fn cut_transfer() -> Cluster {
+/// Host 0 has one update of about 500 kB.
+fn donor_and_receiver() -> Cluster {
     let mut hosts = Cluster::cluster(&HostsConfig::new(2), 0).expect("valid settings");
     hosts.write(0, NAME, |set| elements().for_each(|element| set.insert(element))).expect("a valid update");
+    hosts.close(0, NAME);
+    // The document leaves memory, and its log with it.
+    hosts.run_for(MINUTE);
     hosts.set_speed(0, 1, LinkSpeed::new(500_000, Duration::from_millis(100)));
-    hosts.link(0, 1);
-    while hosts.doc(1, NAME).is_none_or(|set| set.is_empty()) {
-        assert!(hosts.elapsed() < MINUTE);
-        hosts.run_for(Duration::from_millis(10));
-    }
-    hosts.cut(0, 1);
-    assert!(hosts.doc(1, NAME).expect("it is loaded").len() < COUNT as usize);
     hosts
 }
 
-#[test]
-fn half_an_update_leaves_memory_with_its_document_and_arrives_whole_later() {
-    let mut hosts = cut_transfer();
-    assert!(!read(&mut hosts, 1).is_empty());
-    hosts.run_for(MINUTE);
-    assert!(read(&mut hosts, 1).is_empty());
-    assert!(!hosts.is_partial(1, NAME));
+/// Links the hosts for about 240 kB. No half update may show meanwhile.
+fn link_briefly(hosts: &mut Cluster) {
     hosts.link(0, 1);
+    for _ in 0..430 {
+        hosts.run_for(Duration::from_millis(10));
+        let shown = hosts.doc(1, NAME).map_or(0, |set| set.len());
+        assert!([0, COUNT as usize].contains(&shown), "{shown} elements");
+    }
+    hosts.cut(0, 1);
     hosts.run_for(MINUTE);
+}
+
+#[test]
+fn a_document_arrives_whole_over_links_that_each_carry_less_than_half() {
+    let mut hosts = donor_and_receiver();
+    link_briefly(&mut hosts);
+    link_briefly(&mut hosts);
+    assert!(read(&mut hosts, 1).is_empty());
+    link_briefly(&mut hosts);
     assert!(read(&mut hosts, 1) == elements().collect());
+}
+
+#[test]
+fn the_chunks_of_a_lost_donor_leave_memory_after_ten_minutes_or_if_it_is_full() {
+    for is_full in [false, true] {
+        let mut hosts = donor_and_receiver();
+        link_briefly(&mut hosts);
+        assert_eq!(hosts.awake(1), 1);
+        if is_full {
+            hosts.limit_memory(1, 0);
+        }
+        hosts.run_for(if is_full { MINUTE } else { 10 * MINUTE });
+        assert_eq!(hosts.awake(1), 0);
+        assert!(read(&mut hosts, 1).is_empty());
+    }
 }

@@ -30,7 +30,7 @@ impl Tally {
     }
 }
 
-/// A cluster of sets, its oracle, and the known facts about running state transfers.
+/// A cluster of sets, and its oracle.
 pub(crate) struct History {
     pub(crate) cluster: Cluster<OrSet<u64>>,
     pub(crate) tally: Tally,
@@ -42,13 +42,10 @@ pub(crate) struct History {
     oracle: Oracle,
     rng: SimRng,
     next_unique: u64,
-    /// The donor's vector at the start of each state transfer, by (donor, receiver). `None` if the donor was
-    /// incomplete.
-    begun: BTreeMap<(usize, usize), Option<CausalContext>>,
     /// For each node, the number of updates that arrived in groups, and the number of duplicates.
     came: BTreeMap<usize, (u64, u64)>,
-    /// For each node, the state transfers that it has started to receive since it was last complete.
-    parts: BTreeMap<usize, Vec<Option<CausalContext>>>,
+    /// The nodes that are receiving a state transfer.
+    receivers: BTreeSet<usize>,
 }
 
 /// Elements below this are inserted repeatedly, and all others once.
@@ -65,9 +62,8 @@ impl History {
             oracle: Oracle::default(),
             rng: SimRng::seed_from_u64(!seed),
             next_unique: SHARED,
-            begun: BTreeMap::new(),
             came: BTreeMap::new(),
-            parts: BTreeMap::new(),
+            receivers: BTreeSet::new(),
         }
     }
 
@@ -115,19 +111,15 @@ impl History {
         if engine.status().frozen {
             return;
         }
-        let (before, partial) = (engine.vector().clone(), engine.is_partial());
+        let before = engine.vector().clone();
         let shown: Vec<u64> = engine.doc().sorted().into_iter().copied().collect();
         let live = self.oracle.live(&before);
         let mut effect = Effect::default();
         for _ in 0..self.rng.random_range(1..=2u8) {
-            self.choose(&shown, partial, &mut effect);
+            self.choose(&shown, &mut effect);
         }
         for element in effect.added.union(&effect.removed) {
-            if partial {
-                effect.taken.extend(self.oracle.only_tag(*element));
-            } else {
-                effect.taken.extend(live.iter().filter(|(_, live)| live == element));
-            }
+            effect.taken.extend(live.iter().filter(|(_, live)| live == element));
         }
         let edit = |set: OrSetEditor<'_, u64>| {
             effect.removed.iter().for_each(|element| assert!(set.remove(element), "{element} was shown"));
@@ -137,26 +129,23 @@ impl History {
         let Some(number) = written.update else { return };
         effect.seen = written.token.updates().clone();
         self.tally.count("writes", 1);
-        self.tally.count("writes while partial", u64::from(partial));
+        self.tally.count("writes within a walk", u64::from(self.receivers.contains(&node)));
         self.tally.count("removals", u64::from(!effect.removed.is_empty()));
         self.oracle.record(number, effect);
     }
 
-    /// Chooses an element to insert or remove. An incomplete node can see some insertions of an element and
-    /// not others. The oracle only knows which ones if there was a single insertion.
-    fn choose(&mut self, shown: &[u64], partial: bool, effect: &mut Effect) {
+    /// Chooses an element to insert or remove.
+    fn choose(&mut self, shown: &[u64], effect: &mut Effect) {
         let remove = self.rng.random_bool(0.45);
         if remove {
-            let removable = shown.iter().filter(|element| **element >= SHARED || !partial);
-            let removable: Vec<u64> = removable.copied().collect();
-            if removable.is_empty() {
+            if shown.is_empty() {
                 return;
             }
-            let element = removable[self.rng.random_range(0..removable.len())];
+            let element = shown[self.rng.random_range(0..shown.len())];
             if !effect.added.contains(&element) {
                 effect.removed.insert(element);
             }
-        } else if partial || self.rng.random_bool(0.5) {
+        } else if self.rng.random_bool(0.5) {
             effect.added.insert(self.next_unique);
             self.next_unique += 1;
         } else {
@@ -173,7 +162,7 @@ impl History {
         }
         let acknowledged = self.acknowledged();
         self.cluster.crash(node);
-        self.parts.remove(&node);
+        self.receivers.remove(&node);
         self.came.remove(&node);
         self.tally.count("restarts", 1);
         self.only_left();
@@ -224,11 +213,6 @@ impl History {
             self.tally.count("states half on disk", u64::from(!content.unfinished.is_empty()));
             let groups = content.records.iter().filter(|record| record.bytes[0] == 0).count();
             self.tally.count("groups found on disk", groups as u64);
-            if engine.is_partial() {
-                // The node has parts of an earlier state transfer, so the next one is not the only source of
-                // parts.
-                self.parts.insert(node, vec![None]);
-            }
             self.check(node);
         }
     }
@@ -255,7 +239,9 @@ impl History {
 
     pub(crate) fn run_until(&mut self, end: Duration) {
         while let Some(step) = self.cluster.step(end) {
-            let touched: BTreeSet<usize> = step.events.iter().map(|(node, _)| *node).collect();
+            let mut touched: BTreeSet<usize> = step.events.iter().map(|(node, _)| *node).collect();
+            // A chunk causes no event.
+            touched.extend(&self.receivers);
             for (node, event) in &step.events {
                 self.note(*node, event);
             }
@@ -270,24 +256,15 @@ impl History {
     fn note(&mut self, node: usize, event: &Event) {
         match event {
             Event::Diverged { .. } => self.tally.count("diverged", 1),
-            Event::WalkStarted { peer, role } => {
-                let Some(other) = self.cluster.other_end(node, *peer) else { return };
-                match role {
-                    WalkRole::Donor => {
-                        let engine = self.cluster.engine(node).filter(|engine| !engine.is_partial());
-                        self.begun.insert((node, other), engine.map(|engine| engine.vector().clone()));
-                    }
-                    _ => {
-                        let donor = self.begun.get(&(other, node)).cloned().flatten();
-                        self.parts.entry(node).or_default().push(donor);
-                    }
+            Event::WalkStarted { role: WalkRole::Receiver, .. } => _ = self.receivers.insert(node),
+            Event::WalkFinished { role: WalkRole::Receiver, outcome, .. } => {
+                self.receivers.remove(&node);
+                match outcome {
+                    WalkOutcome::Complete => self.tally.count("walks complete", 1),
+                    WalkOutcome::Overflow => self.tally.count("walks overflowed", 1),
+                    _ => self.tally.count("walks cut", 1),
                 }
             }
-            Event::WalkFinished { role: WalkRole::Receiver, outcome, .. } => match outcome {
-                WalkOutcome::Complete => self.tally.count("walks complete", 1),
-                WalkOutcome::Overflow => self.tally.count("walks overflowed", 1),
-                _ => self.tally.count("walks cut", 1),
-            },
             _ => {}
         }
     }
@@ -302,30 +279,15 @@ impl History {
         self.tally.count("groups known in part", u64::from(new && now.duplicates > before.1));
     }
 
-    /// Checks that a node shows the value for its vector. An incomplete node must stay within bounds.
+    /// Checks that a node shows exactly the value of the updates in its vector.
     fn check(&mut self, node: usize) {
         let Some(engine) = self.cluster.engine(node) else { return };
         let (applied, now) = (engine.vector(), self.cluster.now());
         let shown: BTreeSet<u64> = engine.doc().iter().copied().collect();
         self.tally.count("checks", 1);
-        if !engine.is_partial() {
-            self.parts.remove(&node);
-            assert_eq!(shown, self.oracle.value(applied), "node {node} at {now:?}");
-            return;
-        }
-        let possible = self.oracle.possible(applied);
-        assert!(shown.is_subset(&possible), "node {node} at {now:?} shows {shown:?}, more than {possible:?}");
-        let mut needed = self.oracle.untouched(applied);
-        if let Some([Some(whole)]) = self.parts.get(&node).map(Vec::as_slice) {
-            // An element that is visible both without the transfer and after all of it is also visible after
-            // each part.
-            let mut with = applied.clone();
-            with.union_with(whole);
-            let with = self.oracle.value(&with);
-            needed.extend(self.oracle.value(applied).intersection(&with));
-            self.tally.count("checks within one walk", 1);
-        }
-        assert!(needed.is_subset(&shown), "node {node} at {now:?} shows {shown:?}, less than {needed:?}");
+        self.tally.count("checks within one walk", u64::from(self.receivers.contains(&node)));
+        assert_eq!(shown, self.oracle.value(applied), "node {node} at {now:?}");
+        assert!(!engine.is_partial(), "node {node} at {now:?}");
     }
 
     fn converge(&mut self) {
@@ -341,22 +303,12 @@ impl History {
     /// Checks that every node has all updates that survived, and shows exactly their value.
     fn finish(&mut self) {
         let surviving = self.oracle.surviving();
-        let (mut whole, mut partial) = (BTreeSet::new(), BTreeSet::new());
         for (node, engine) in self.cluster.engines() {
             assert_eq!(engine.vector(), &surviving, "node {node} has every update that can be had");
             let shown: BTreeSet<u64> = engine.doc().iter().copied().collect();
-            let set = if engine.is_partial() { &mut partial } else { &mut whole };
-            set.insert(shown);
-        }
-        if partial.is_empty() {
-            assert_eq!(whole, BTreeSet::from([self.oracle.value(&surviving)]));
-        } else {
-            // If an update was lost with all its copies, parts of it may stay. They must be the same on all
-            // nodes.
-            assert_eq!(whole.union(&partial).count(), 1);
+            assert_eq!(shown, self.oracle.value(&surviving), "node {node}");
         }
         self.tally.count("runs", 1);
-        self.tally.count("partial to the end", u64::from(!partial.is_empty()));
         self.tally.count("concurrent add and remove", self.oracle.concurrent_add_and_remove());
         for counters in self.cluster.engines().map(|(_, it)| it.status().counters).collect::<Vec<_>>() {
             self.tally.count("updates received again", counters.duplicates);

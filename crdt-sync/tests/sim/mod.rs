@@ -136,7 +136,7 @@ fn slow_histories_take_writes_and_cuts_in_the_middle_of_walks() {
     let tally = run_many(1_000, &slow(), &plan);
     let floors = [
         ("writes", 40_000),
-        ("writes while partial", 1_500),
+        ("writes within a walk", 1_500),
         ("questions in walks", 100),
         ("walks complete", 1_200),
         ("walks cut", 300),

@@ -96,9 +96,7 @@ impl Month {
 
     fn write(&mut self, node: usize) {
         let Some(engine) = self.cluster.engine(node) else { return };
-        if engine.is_partial() {
-            return;
-        }
+        assert!(!engine.is_partial());
         let live = self.tags.live(engine.vector());
         self.next += 1;
         let (value, kind, key) = (self.next, self.rng.random_range(0..4u8), self.rng.random_range(0..6u8));

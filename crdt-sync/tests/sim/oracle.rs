@@ -58,33 +58,6 @@ impl Oracle {
         self.live(applied).into_iter().map(|(_, element)| element).collect()
     }
 
-    /// Returns the elements of these updates with an insertion that no update has ever removed.
-    pub(crate) fn untouched(&self, applied: &CausalContext) -> BTreeSet<u64> {
-        let taken: BTreeSet<Tag> = self.updates.values().flat_map(|effect| effect.taken.clone()).collect();
-        self.live(applied)
-            .into_iter()
-            .filter(|tag| !taken.contains(tag))
-            .map(|(_, element)| element)
-            .collect()
-    }
-
-    /// Returns all elements that may be visible on a node with these updates and parts of others. An element
-    /// is excluded if these updates removed all its insertions.
-    pub(crate) fn possible(&self, applied: &CausalContext) -> BTreeSet<u64> {
-        let known = self.updates.iter().filter(|(number, _)| applied.contains(**number));
-        let taken: BTreeSet<Tag> = known.flat_map(|(_, effect)| effect.taken.clone()).collect();
-        let all = self.updates.iter();
-        let tags = all.flat_map(|(number, effect)| effect.added.iter().map(|element| (*number, *element)));
-        tags.filter(|tag| !taken.contains(tag)).map(|(_, element)| element).collect()
-    }
-
-    /// Returns the insertion of an element that was inserted only once.
-    pub(crate) fn only_tag(&self, element: u64) -> Option<Tag> {
-        let mut adders = self.updates.iter().filter(|(_, effect)| effect.added.contains(&element));
-        let (number, _) = adders.next()?;
-        adders.next().is_none().then_some((*number, element))
-    }
-
     /// Marks all updates as lost that are in none of these vectors. Returns the numbers of newly lost and of
     /// remaining updates.
     pub(crate) fn only_left(&mut self, vectors: &[&CausalContext]) -> (u64, u64) {

@@ -302,7 +302,7 @@ impl<T: Replicated> Node<T> {
         self.engine(|engine| read(engine.doc()))
     }
 
-    /// Works like [`read`](Self::read), and also tells whether a state transfer is incomplete at that moment.
+    /// Works like [`read`](Self::read), and also tells whether the document has a fragment of version 0.1.4 at that moment.
     #[doc(hidden)]
     pub fn read_with_partial<R>(&self, read: impl FnOnce(&Doc<T>, bool) -> R) -> Result<R, NodeError> {
         self.engine(|engine| read(engine.doc(), engine.any().is_partial()))

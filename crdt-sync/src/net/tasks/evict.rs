@@ -126,6 +126,7 @@ fn evict_if_idle(hub: &mut Driver, document: DocumentGuard, rest_after: Duration
         is_settled: document.has_peers() && document.read(Machine::is_settled),
         is_stored: document.read(Machine::is_stored_everywhere),
         is_only_copy: hub.store_handle.is_volatile && !is_volatile(name) && !document.is_shared(),
+        has_pending_chunks: document.read(Machine::has_pending_chunks),
         is_full: hub.is_full(),
     });
     if let Some(state) = compared {
@@ -141,7 +142,7 @@ fn evict_if_idle(hub: &mut Driver, document: DocumentGuard, rest_after: Duration
     let can_evict = usage.evicts() && document.read(Machine::can_evict);
     hub.documents.note_partial(key, document.read(Machine::is_partial));
     drop(document);
-    if is_draft {
+    if is_draft && !usage.awaits_donor() {
         hub.documents.discard(&key);
     } else if usage.evicts() {
         if can_evict {

@@ -123,6 +123,11 @@ pub struct Config {
     /// receiver may have to buffer one chunk. Default 64 MiB.
     pub max_chunk_bytes: usize,
 
+    /// Bytes of memory for the chunks of a state transfer, which wait beside the document until the last one has arrived. At least 1 KiB. An
+    /// entry counts with its encoded size and 128 bytes more. A member that sends more is refused, and so is a guest at a
+    /// quarter of the limit. Default 2 GiB: a join of ten million small keys.
+    pub max_pending_bytes: usize,
+
     /// State transfers that this node serves to members at the same time, at least 1. Each one keeps a part of the log
     /// and a list of removed entries. Further peers wait and ask again. Guests have as many places of their own, at
     /// least 2, and guests of one name get at most half of them. A guest needs no place for a document of up to 64 times
@@ -292,6 +297,7 @@ impl Config {
             walk_entries: 64,
             walk_ranges: 1_024,
             max_chunk_bytes: 4 * DEFAULT_UPDATE_BYTES,
+            max_pending_bytes: 2048 * MIB,
             max_donor_walks: 4,
             walk_timeout: Duration::from_secs(10),
             walk_retry: Duration::from_secs(1),
@@ -384,6 +390,7 @@ impl Config {
             self.log_bytes >= self.max_update_bytes.min(MIB),
             "must hold one update, or 1 MiB",
         )?;
+        check("max_pending_bytes", self.max_pending_bytes >= KIB, "takes at least 1 KiB")?;
         let chunk = self.max_chunk_bytes >= self.update_bytes();
         check("max_chunk_bytes", chunk, "must be at least max_update_bytes")
     }

@@ -28,9 +28,10 @@ use super::rights::CounterPath;
 /// A document, the delta that it will merge next, and its state transfers.
 ///
 /// A change takes two steps. First, a delta is *staged*: a received one by [`stage`](Document::stage), or the
-/// result of an edit. Then [`merge`](Document::merge) merges it. No other method changes the document. Every
-/// state transfer sees the delta before the document changes. A staged delta has no effect until then, and
-/// the next one replaces it.
+/// result of an edit. Then [`merge`](Document::merge) merges it. Every
+/// outgoing state transfer sees the delta before the document changes. A staged delta has no effect until then, and
+/// the next one replaces it. The chunks of an incoming state transfer are *pending* in between, until
+/// [`merge_pending`](Document::merge_pending) merges all of them.
 ///
 /// The document has no information about update ids, peers or time.
 pub(crate) trait Document: Any {
@@ -62,7 +63,7 @@ pub(crate) trait Document: Any {
     /// Returns whether other entries conflict with the entry of this dot.
     fn is_contested(&self, dot: Dot) -> bool;
 
-    /// Answers the questions of a donor, like [`Past::answer`].
+    /// Answers the questions of a donor, with the pending entries.
     fn answer(&self, past: &Past, questions: &[Span], pieces: usize, most: usize) -> Vec<Span>;
 
     /// Decodes and stages a delta.
@@ -110,6 +111,31 @@ pub(crate) trait Document: Any {
     #[cfg(not(crdt_guest))]
     fn merge_encoded(&mut self, _bytes: &[u8]) {
         self.merge();
+    }
+
+    /// Begins an incoming state transfer. `common` are the dots of the request that the donor has seen.
+    fn begin_pending(&mut self, _common: &CausalContext) {}
+
+    /// Adds the staged delta to the pending chunks. Returns whether it has news.
+    fn add_pending(&mut self, _encoded_len: usize) -> bool {
+        false
+    }
+
+    /// Merges the state of the donor. Entries that only other donors have stay pending. Returns whether the document has changed.
+    fn merge_pending(&mut self) -> bool {
+        false
+    }
+
+    fn drop_pending(&mut self) {}
+
+    /// Returns the dots of the pending entries.
+    fn pending_dots(&self) -> CausalContext {
+        CausalContext::default()
+    }
+
+    /// Returns about how much memory the pending chunks take.
+    fn pending_bytes(&self) -> usize {
+        0
     }
 
     /// Checks that these bytes are a delta of the document's type within these limits.

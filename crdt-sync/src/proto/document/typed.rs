@@ -11,7 +11,7 @@ use crdt_core::codec::{
 };
 use crdt_core::guest::Ledger;
 use crdt_core::view::Rights;
-use crdt_core::{Delta, Doc, Dot, Journal, Json, Observed, Past, Replica, ReplicaId, Span, Walk};
+use crdt_core::{Delta, Doc, Dot, Journal, Json, Observed, Past, Pending, Replica, ReplicaId, Span, Walk};
 
 use super::chunk_cache::ChunkCache;
 use super::guest_changes::GuestChanges;
@@ -25,6 +25,8 @@ const WITH_LENGTHS: u8 = 2;
 /// A chunk in version 6 has this many times as many entries as another one.
 const COMPACT_CHUNK: usize = 256;
 
+const HAS_BEGUN: &str = "the pending chunks stay while their transfer runs";
+
 /// A document of one type. One function drops its parts, because the compiler would copy that code into each owner.
 pub(crate) struct Typed<T: Wire>(ManuallyDrop<Option<Parts<T>>>);
 
@@ -33,6 +35,7 @@ pub(crate) struct Parts<T: Wire> {
     is_compact: bool,
     pub(in crate::proto) doc: Doc<T>,
     pub(super) staged: Delta<T>,
+    pending: Option<Box<Pending<T>>>,
     pub(super) ledger: Ledger,
     /// The merges since the application has last asked, if it does.
     pub(crate) journal: Option<Box<Journal<T>>>,
@@ -74,6 +77,7 @@ impl<T: Wire> Typed<T> {
             is_compact,
             doc,
             staged,
+            pending: None,
             ledger: Ledger::default(),
             journal: None,
             watched: Vec::new(),
@@ -265,7 +269,7 @@ impl<T: Wire> Document for Typed<T> {
     }
 
     fn answer(&self, past: &Past, questions: &[Span], pieces: usize, most: usize) -> Vec<Span> {
-        past.answer(&self.doc, questions, pieces, most)
+        self.pending.as_ref().expect(HAS_BEGUN).answer(&self.doc, past, questions, pieces, most)
     }
 
     #[inline(never)]
@@ -341,6 +345,43 @@ impl<T: Wire> Document for Typed<T> {
         } else {
             self.merge();
         }
+    }
+
+    fn begin_pending(&mut self, common: &CausalContext) {
+        let Parts { doc, pending, .. } = &mut **self;
+        pending.get_or_insert_with(|| Box::new(Pending::beside(doc))).begin(common);
+    }
+
+    fn add_pending(&mut self, encoded_len: usize) -> bool {
+        let Parts { doc, pending, staged, .. } = &mut **self;
+        pending.as_mut().expect(HAS_BEGUN).add(doc, mem::take(staged), encoded_len)
+    }
+
+    fn merge_pending(&mut self) -> bool {
+        let Parts { doc, pending, staged, ledger, journal, watched, .. } = &mut **self;
+        let pending = pending.as_mut().expect(HAS_BEGUN);
+        // Outgoing transfers follow only removals, which take the way of all deltas.
+        for journal in watched.iter_mut().map(|(_, journal)| journal).chain(journal.as_deref_mut()) {
+            journal.note_entries(doc, pending.entries());
+        }
+        if CAN_BE_MEMBER && T::IS_STRUCT {
+            ledger.note_entries(doc, pending.entries());
+        }
+        let has_entries = pending.move_entries(doc);
+        *staged = pending.take_removals();
+        self.merge() || has_entries
+    }
+
+    fn drop_pending(&mut self) {
+        self.pending = None;
+    }
+
+    fn pending_dots(&self) -> CausalContext {
+        self.pending.as_deref().map(Pending::dots).unwrap_or_default()
+    }
+
+    fn pending_bytes(&self) -> usize {
+        self.pending.as_deref().map_or(0, Pending::bytes)
     }
 
     fn check(&self, bytes: &[u8], limits: &Limits) -> Result<(), DecodeError> {

@@ -490,8 +490,8 @@ impl<T: Wire> Engine<T> {
         self.machine.any().fingerprint()
     }
 
-    /// Returns whether the document may include parts of updates that are not in the version vector. This is
-    /// so during a state transfer and after an interrupted one. The fingerprint is then not comparable.
+    /// Returns whether the document may include parts of updates that are not in the version vector. Such a fragment
+    /// comes from a store or a peer of version 0.1.4 or earlier. The fingerprint is then not comparable.
     #[must_use]
     pub fn is_partial(&self) -> bool {
         self.machine.any().is_partial()

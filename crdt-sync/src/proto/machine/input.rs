@@ -13,6 +13,7 @@ use crate::proto::peer::known_updates::Answer;
 use crate::proto::peer::{Phase, Role};
 use crate::proto::peer_id::PeerId;
 use crate::proto::time::Now;
+use crate::proto::transfer::receiver::DonorState;
 use crate::proto::wire::Reader;
 use crate::proto::wire::vector::Run;
 
@@ -402,7 +403,7 @@ impl Machine {
             }
             Frame::Request { id: transfer, context } => self.handle_request(id, transfer, &context, now),
             Frame::Begin { id: transfer, updates, parts, unseen } => {
-                self.handle_begin((id, transfer), (updates, &unseen), &parts, now)?;
+                self.handle_begin((id, transfer), DonorState { updates, parts }, &unseen, now);
             }
             Frame::Compare { id: transfer, index, spans } => {
                 self.handle_question((id, transfer), index, &spans, now)

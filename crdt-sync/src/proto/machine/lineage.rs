@@ -13,7 +13,7 @@ use crate::proto::peer_id::PeerId;
 pub(crate) struct Lineage {
     /// Hashes of the replica ids in its version vector.
     pub(in crate::proto) writers: BTreeSet<u64>,
-    /// Whether the copy can have data of other writers too, from an incomplete state transfer.
+    /// Whether the copy can have data of other writers too, in a fragment of version 0.1.4.
     pub(in crate::proto) is_partial: bool,
 }
 

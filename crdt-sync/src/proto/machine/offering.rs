@@ -34,7 +34,7 @@ impl<T: Wire> Machine<Typed<T>> {
         self.state.doc_mut().stage_delta(news);
         let this = self.any_mut();
         this.state.observe(now, &this.config);
-        this.state.merge_part(false);
+        this.state.merge_change();
         this.state.claim(other.any().state.applied());
     }
 }
@@ -69,7 +69,7 @@ impl Machine {
     pub(crate) fn merge_change(&mut self, change: &[u8], now: Now) -> Result<(), DecodeError> {
         self.state.doc_mut().stage(change, &Limits::TRUSTED)?;
         self.state.observe(now, &self.config);
-        self.state.merge_part(false);
+        self.state.merge_change();
         Ok(())
     }
 

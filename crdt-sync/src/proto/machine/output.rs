@@ -156,6 +156,7 @@ impl Machine {
             return Some(want_frame(&mut waiting.wants, &self.config));
         } else if let Some(id) = waiting.request.take() {
             let mut context = self.state.doc().context();
+            context.union_with(&self.state.doc().pending_dots());
             if !peer.limits_each_link {
                 context = vector::shortened(context, peer.accepts.replicas, peer.accepts.runs);
             }

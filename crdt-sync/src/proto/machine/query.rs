@@ -76,7 +76,8 @@ impl Machine {
     /// Returns the part of [`memory`](Self::memory) that is known without reading entries. A document does not count the
     /// content of its strings, so its size in the store stands for that.
     pub(crate) fn rough_memory(&self) -> usize {
-        self.state.log().bytes() + self.disk.as_ref().map_or(0, |disk| disk.bytes())
+        let stored = self.disk.as_ref().map_or(0, |disk| disk.bytes());
+        self.state.log().bytes() + self.state.doc().pending_bytes() + stored
     }
 
     /// Returns whether this node has received everything that one of its peers had.
@@ -134,7 +135,7 @@ impl Machine {
         self.state.is_partial()
     }
 
-    /// Returns whether the document has parts of updates whose rest no connected member has.
+    /// Returns whether the document has a fragment of version 0.1.4 whose rest no connected member has.
     pub(crate) fn is_stuck(&self) -> bool {
         let has_no_more = |peer: &Peer| peer.is_live() && peer.holdings.beyond(self.state.held()) == 0;
         self.is_partial() && self.peers.values().filter(|peer| peer.is_member()).all(has_no_more)
@@ -202,7 +203,7 @@ impl Machine {
             log_bytes: self.state.log().bytes(),
             unreadable: self.state.doc().unreadable_len(),
             hidden_records: self.hidden_records,
-            partial: self.state.is_partial(),
+            partial: self.state.is_partial() || self.is_receiving(),
             store_cloned: self.is_cloned() || self.rights.is_double,
             stranded_rights: self.rights.stranded.rights,
             frozen: self.state.is_frozen(),

@@ -20,10 +20,15 @@ use crate::proto::peer_id::PeerId;
 use crate::proto::persist::Disk;
 use crate::proto::time::Now;
 use crate::proto::transfer::places::Admission;
-use crate::proto::transfer::receiver::Step;
+use crate::proto::transfer::receiver::{DonorState, Step};
 
 /// The pause before the next state transfer if the last one had data that is larger than the peer accepts.
 const STUCK_PAUSE: Duration = Duration::from_secs(30);
+
+/// Pending chunks wait this long for the next one.
+const PENDING_PATIENCE: Duration = Duration::from_secs(600);
+/// A guest may fill `max_pending_bytes` divided by this, which leaves room for members.
+const GUEST_SHARE: u64 = 4;
 
 /// A state of this many times `walk_entries` is small.
 const SMALL_STATE: usize = 64;
@@ -36,6 +41,7 @@ const SHORT_DUPLICATE: usize = 512;
 impl Machine {
     /// Requests a state transfer from a random suitable peer, if none is in progress.
     pub(super) fn seek_transfer(&mut self, now: Now) {
+        self.drop_useless_chunks(now);
         if self.state.is_frozen() || !self.receiver.is_free(now.mono) {
             return;
         }
@@ -44,6 +50,11 @@ impl Machine {
         let mut donors: Vec<PeerId> = wanted.map(|(id, _)| *id).collect();
         if donors.len() > 1 {
             donors.retain(|id| Some(*id) != self.receiver.stalled_donor);
+        }
+        // A donor with a fragment of version 0.1.4 would pass it on.
+        let is_whole = |id: &PeerId| self.peers.get(id).is_some_and(|peer| !peer.partial);
+        if donors.iter().any(is_whole) {
+            donors.retain(is_whole);
         }
         if donors.is_empty() {
             return;
@@ -55,21 +66,53 @@ impl Machine {
         }
     }
 
+    fn drop_useless_chunks(&mut self, now: Now) {
+        let Some(unfinished) = &self.receiver.unfinished else { return };
+        // The request has named the pending entries, so the donor leaves them out.
+        if self.receiver.donor().is_some() {
+            return;
+        }
+        let is_covered = self.state.applied().is_superset(&unfinished.updates);
+        if is_covered || !self.has_pending_chunks() || unfinished.until <= now.mono {
+            self.drop_chunks();
+        }
+    }
+
+    fn drop_chunks(&mut self) {
+        debug_assert!(self.receiver.donor().is_none(), "a transfer builds on the pending chunks");
+        self.receiver.unfinished = None;
+        self.state.doc_mut().drop_pending();
+    }
+
+    pub(crate) fn has_pending_chunks(&self) -> bool {
+        self.state.doc().pending_bytes() > 0
+    }
+
+    /// Returns whether a state transfer with new updates is running, or is about to continue with a linked donor.
+    pub(super) fn is_receiving(&self) -> bool {
+        let Some(unfinished) = &self.receiver.unfinished else { return false };
+        let applied = self.state.applied();
+        let has_donor =
+            self.receiver.running().is_some() || self.peers.values().any(|peer| peer.wants_transfer(applied));
+        has_donor && !applied.is_superset(&unfinished.updates)
+    }
+
     pub(super) fn handle_begin(
         &mut self,
         transfer: (PeerId, u64),
-        (updates, unseen): (CausalContext, &CausalContext),
-        parts: &CausalContext,
+        donor: DonorState,
+        unseen: &CausalContext,
         now: Now,
-    ) -> Result<(), PeerError> {
-        let mut expected = updates.clone();
-        expected.union_with(parts);
-        if self.receiver.begin(transfer, (updates, unseen), now.mono, &self.config) {
-            self.counters.walks_in += 1;
-            self.tell(Event::WalkStarted { peer: transfer.0, role: WalkRole::Receiver });
-            self.state.expect_parts(&expected);
-        }
-        Ok(())
+    ) {
+        let mut expected = donor.updates.clone();
+        expected.union_with(&donor.parts);
+        let Some(common) = self.receiver.begin(transfer, (donor, unseen), now.mono, &self.config) else {
+            return;
+        };
+        self.receiver.unfinished.get_or_insert_default().updates.union_with(&expected);
+        self.state.doc_mut().begin_pending(&common);
+        self.counters.walks_in += 1;
+        self.tell(Event::WalkStarted { peer: transfer.0, role: WalkRole::Receiver });
     }
 
     /// Returns whether the piece brought new data.
@@ -80,7 +123,7 @@ impl Machine {
         now: Now,
     ) -> Result<bool, PeerError> {
         match self.receiver.chunk(transfer, piece, now.mono, &self.config)? {
-            Step::Chunk(bytes) => return self.merge_chunk(transfer.0, &bytes, now),
+            Step::Chunk(bytes) => return self.keep_chunk(transfer.0, &bytes, now),
             Step::Cut => self.stop_receiving(WalkOutcome::Cut, now),
             Step::Part => return Ok(true),
             Step::Nothing | Step::Complete(_) => {}
@@ -88,15 +131,29 @@ impl Machine {
         Ok(false)
     }
 
-    fn merge_chunk(&mut self, peer: PeerId, bytes: &[u8], now: Now) -> Result<bool, PeerError> {
+    fn keep_chunk(&mut self, peer: PeerId, bytes: &[u8], now: Now) -> Result<bool, PeerError> {
         let staged = self.state.stage(bytes, &self.config.chunk_limits());
         staged.map_err(|error| PeerError::undecodable(None, &error))?;
         self.observe(None, now);
-        let brought = self.state.merge_part(self.peers.get(&peer).is_some_and(|peer| peer.is_member()));
-        if brought {
-            self.tell(Event::WalkMerged { peer });
+        if !self.state.doc_mut().add_pending(bytes.len()) {
+            return Ok(false);
         }
-        Ok(brought)
+        let is_member = self.peers.get(&peer).is_some_and(|peer| peer.is_member());
+        let unfinished = self.receiver.unfinished.get_or_insert_default();
+        unfinished.has_member_donor |= is_member;
+        let found = self.state.doc().pending_bytes() as u64;
+        let limit = self.config.max_pending_bytes as u64;
+        let allowed = if is_member { limit } else { limit / GUEST_SHARE };
+        if found <= allowed {
+            unfinished.until = now.mono.saturating_add(PENDING_PATIENCE);
+            return Ok(true);
+        }
+        // This makes room for other donors. But a guest must not undo the progress of a member.
+        if found > limit || !unfinished.has_member_donor {
+            self.stop_receiving(WalkOutcome::Cut, now);
+            self.drop_chunks();
+        }
+        Err(PeerError::LimitExceeded { limit: "max_pending_bytes", found, allowed })
     }
 
     /// Answers the donor's question about differences between the two documents.
@@ -117,18 +174,20 @@ impl Machine {
 
     pub(super) fn handle_end(&mut self, transfer: (PeerId, u64), chunks: u64, now: Now) {
         match self.receiver.end(transfer, chunks) {
-            Step::Complete(updates) => self.complete(transfer.0, &updates, now),
+            Step::Complete(state) => self.complete(transfer.0, &state, now),
             Step::Cut => self.stop_receiving(WalkOutcome::Cut, now),
             Step::Nothing | Step::Part | Step::Chunk(_) => {}
         }
     }
 
-    /// Completes a transfer: adds the donor's version vector from the start to that of this node.
-    fn complete(&mut self, donor: PeerId, updates: &CausalContext, now: Now) {
-        self.state.claim(updates);
+    /// Completes a transfer: the state of the donor becomes visible in one step.
+    fn complete(&mut self, donor: PeerId, state: &DonorState, now: Now) {
+        if self.state.merge_transfer(state) {
+            self.tell(Event::WalkMerged { peer: donor });
+        }
         self.counters.walks_in_complete += 1;
         if let Some(peer) = self.peers.get_mut(&donor) {
-            peer.holdings.reported(updates);
+            peer.holdings.reported(&state.updates);
             peer.await_store();
             peer.advance_reported(self.state.log());
             peer.transfers.diverged = false;
@@ -205,15 +264,7 @@ impl Machine {
         }
         let is_early = self.peers.get(&id).is_some_and(|peer| now.mono < peer.transfers.next_start);
         let may_start = !is_early && self.take_place(id, now);
-        let mut undurable_until = self.disk.as_ref().map_or(0, Disk::undurable_until);
-        // If a crash ends the transfer and loses updates, the member stays partial for good. It would then take part in no
-        // agreement, and could have entries of guests without their receipts.
-        let is_member = self.peers.get(&id).is_some_and(|peer| peer.is_member());
-        let must_store = may_start && is_member && self.needs_keepers();
-        if let Some(disk) = self.disk.as_mut().filter(|_| must_store) {
-            undurable_until = self.state.log().end();
-            disk.flush(undurable_until);
-        }
+        let undurable_until = self.disk.as_ref().map_or(0, Disk::undurable_until);
         let Some(peer) = self.peers.get_mut(&id) else { return };
         peer.transfers.last_request = transfer;
         peer.transfers.catching_up = None;

@@ -26,6 +26,7 @@ impl Machine {
             ("pinned_bytes", pinned, config.pinned_bytes),
             ("held_bytes", self.state.waiting().1, config.held_bytes),
             ("max_members", self.roster.names(), config.max_members),
+            ("max_pending_bytes", self.state.doc().pending_bytes(), config.max_pending_bytes),
         ];
         uses.map(|(limit, used, allowed)| LimitUse { limit, used, allowed }).into()
     }

@@ -57,6 +57,8 @@ pub(crate) struct Usage {
     pub(crate) is_stored: bool,
     /// Whether this process has the only copy of an update, because there is no lasting store.
     pub(crate) is_only_copy: bool,
+    /// Whether chunks of a state transfer wait for the rest.
+    pub(crate) has_pending_chunks: bool,
     /// Whether the loaded documents take all memory that they may.
     pub(crate) is_full: bool,
 }
@@ -83,7 +85,12 @@ impl Usage {
     pub(crate) fn evicts(&self) -> bool {
         // A document that no program has used was only compared.
         let is_recent = self.was_visited && self.idle < self.patience();
-        !self.has_handles && !self.has_peers && !is_recent && !self.is_only_copy
+        !self.has_handles && !self.has_peers && !is_recent && !self.is_only_copy && !self.awaits_donor()
+    }
+
+    /// Returns whether the document stays for its pending chunks. Otherwise it would never pass a link that breaks often.
+    pub(crate) fn awaits_donor(&self) -> bool {
+        self.has_pending_chunks && !self.is_full
     }
 
     fn patience(&self) -> Duration {

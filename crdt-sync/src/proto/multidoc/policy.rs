@@ -221,7 +221,7 @@ pub(crate) fn connect<'a, H: LinkContext>(
 ) -> impl FnOnce(&mut Machine, Now) + use<'a, H> {
     let key = port.key_of(document);
     let (activity, keeps_all) = port.mux(|mux| (mux.activity.clone(), mux.peer_keeps_all() == Some(true)));
-    // If the only donor of a transfer dies, the receiver keeps parts of updates. A log leaves whole ones.
+    // Without another donor, the log saves a round trip. It also leaves no fragment on a peer of version 0.1.4.
     let has_copy = |mux: &Mux<_>, backlog: &Backlog| {
         mux.peer_keeps_all() == Some(true) && backlog.is_compared() && !backlog.lacks(&key)
     };

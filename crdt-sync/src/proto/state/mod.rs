@@ -25,6 +25,7 @@ use super::persist::Head;
 use super::persist::snapshot::{Saved, Saving};
 use super::state::compaction::Compaction;
 use super::time::{Now, Steps};
+use super::transfer::receiver::DonorState;
 use super::transfer::sender::{OutgoingTransfer, Start};
 use super::wire::vector::{self, Packing};
 
@@ -52,9 +53,9 @@ pub(super) struct State<D: ?Sized = dyn Document> {
     /// Applied updates that the log has dropped or never had. Some may still be in the log, merged into a
     /// group.
     lost: CausalContext,
-    /// How often a state transfer has brought data that the store needs and the log lacks.
+    /// Grows when a state transfer brings data that the store needs and the log lacks.
     claims: u64,
-    /// Updates of which the document may have only parts.
+    /// Updates of which the document may have only parts. Only stores and peers up to version 0.1.4 create such fragments.
     parts: CausalContext,
     /// The state transfers to peers. There are only a few, in the order of their start.
     outgoing_transfers: Vec<(PeerId, OutgoingTransfer)>,
@@ -267,20 +268,24 @@ impl State {
         self.grown();
     }
 
-    /// Merges a staged part of a state transfer. It has no update id, so no update is marked as applied.
-    pub(super) fn merge_part(&mut self, is_from_member: bool) -> bool {
+    /// Merges a staged delta of a checked guest. It has no update id, so no update is marked as applied.
+    pub(super) fn merge_change(&mut self) {
         self.take_only_update();
-        let brought = self.doc.merge();
-        // Entries that repair applied updates need a snapshot. Parts of other updates get none: if their rest is lost, an
-        // eviction or a restart can then make the document whole again.
-        self.claims += u64::from(brought && is_from_member && !self.is_partial());
-        brought
+        self.doc.merge();
     }
 
-    /// Notes that a state transfer may bring parts of these updates.
-    pub(super) fn expect_parts(&mut self, updates: &CausalContext) {
-        self.parts.union_with(updates);
+    /// Merges the pending chunks of a complete state transfer, together with the donor's version vector (I14). Returns whether
+    /// the document has changed.
+    pub(super) fn merge_transfer(&mut self, donor: &DonorState) -> bool {
+        self.take_only_update();
+        let brought = self.doc.merge_pending();
+        self.parts.union_with(&donor.parts);
         self.grown();
+        self.claim(&donor.updates);
+        // Entries that repair applied updates need a snapshot too. A mere fragment gets none: if its rest is lost, an eviction
+        // or a restart can then make the document whole again.
+        self.claims += u64::from(brought && !self.is_partial());
+        brought
     }
 
     /// Marks these updates as applied after a complete state transfer.

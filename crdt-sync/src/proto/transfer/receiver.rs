@@ -13,19 +13,38 @@ use crate::proto::peer_id::PeerId;
 /// The receiving side of state transfers.
 ///
 /// A transfer belongs to one donor and has an id of its own. It is complete when all chunks have arrived in
-/// order. Only then does the receiver mark the updates as applied that the donor had at the start of the
-/// transfer. If the transfer is cut, its progress is forgotten. The received entries stay in the document as
-/// parts of incomplete updates.
+/// order. Until then they are *pending*: readers, writers, peers and the store have the previous state. Pending
+/// entries outlast a cut. The next request names them, so any donor continues.
 #[derive(Debug, Default)]
 pub(in crate::proto) struct Receiver {
     last_id: u64,
     not_before: Duration,
     /// Boxed, because most engines receive nothing at most times.
     transfer: Option<Box<Incoming>>,
+    /// Set while the document has a place for pending chunks.
+    pub(in crate::proto) unfinished: Option<Box<Unfinished>>,
     /// The donor of the last transfer that was cut. Another one gets the next request.
     pub(in crate::proto) stalled_donor: Option<PeerId>,
     /// The guests that want to receive from this node.
     pub(in crate::proto) guest_places: GuestPlaces,
+}
+
+/// The origin of the pending chunks.
+#[derive(Debug, Default)]
+pub(in crate::proto) struct Unfinished {
+    /// The updates of their donors. If these arrive in another way, the chunks are useless.
+    pub(in crate::proto) updates: CausalContext,
+    /// The time at which they are dropped, unless a transfer is under way.
+    pub(in crate::proto) until: Duration,
+    pub(in crate::proto) has_member_donor: bool,
+}
+
+/// The updates of a donor at the start of its transfer.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(in crate::proto) struct DonorState {
+    pub(in crate::proto) updates: CausalContext,
+    /// Those of which it may have only a fragment.
+    pub(in crate::proto) parts: CausalContext,
 }
 
 /// A state transfer that was requested or is running.
@@ -36,7 +55,7 @@ struct Incoming {
     /// The time when the transfer counts as stalled.
     deadline: Duration,
     begun: bool,
-    /// The causal context of the document, as sent to the donor.
+    /// The dots of the document and of the pending entries, as sent to the donor.
     context: CausalContext,
     progress: Option<Progress>,
 }
@@ -44,7 +63,7 @@ struct Incoming {
 /// The progress of a transfer that has started.
 #[derive(Debug)]
 struct Progress {
-    updates: CausalContext,
+    donor: DonorState,
     past: Past,
     next_index: u64,
     questions: u32,
@@ -69,8 +88,8 @@ pub(in crate::proto) enum Step {
     Part,
     /// The chunk is complete.
     Chunk(Vec<u8>),
-    /// The transfer is complete. These updates can be marked as applied.
-    Complete(CausalContext),
+    /// The transfer is complete.
+    Complete(DonorState),
     /// A piece is missing. The transfer is over.
     Cut,
 }
@@ -112,7 +131,8 @@ impl Receiver {
 
     /// Returns the time of the next action that needs no input.
     pub(in crate::proto) fn due(&self, wanted: impl FnOnce() -> bool) -> Option<Duration> {
-        self.deadline().or_else(|| wanted().then_some(self.not_before))
+        let expiry = self.unfinished.as_ref().map(|unfinished| unfinished.until);
+        self.deadline().or_else(|| wanted().then_some(self.not_before).or(expiry))
     }
 
     /// Prepares the request of a transfer from `peer`. Returns the id of the transfer.
@@ -137,21 +157,22 @@ impl Receiver {
         }
     }
 
-    /// Handles the start of the transfer. `updates` is the donor's vector, and `unseen` is the part of the
-    /// context that the donor lacks. Returns whether this was new.
+    /// Handles the start of the transfer. `unseen` are the dots of the request that the donor lacks. Returns its other dots,
+    /// unless the frame is old.
     pub(in crate::proto) fn begin(
         &mut self,
         from: (PeerId, u64),
-        (updates, unseen): (CausalContext, &CausalContext),
+        (donor, unseen): (DonorState, &CausalContext),
         now: Duration,
         config: &Config,
-    ) -> bool {
-        let Some(transfer) = self.current(from).filter(|transfer| !transfer.begun) else { return false };
-        let past = Past::new(transfer.context.difference(unseen), transfer.id);
-        transfer.progress = Some(Progress { updates, past, next_index: 0, questions: 0, bytes: Vec::new() });
+    ) -> Option<CausalContext> {
+        let transfer = self.current(from).filter(|transfer| !transfer.begun)?;
+        let common = std::mem::take(&mut transfer.context).difference(unseen);
+        let past = Past::new(common.clone(), transfer.id);
+        transfer.progress = Some(Progress { donor, past, next_index: 0, questions: 0, bytes: Vec::new() });
         transfer.begun = true;
         transfer.deadline = now + config.walk_timeout;
-        true
+        Some(common)
     }
 
     /// Handles a piece of a chunk.
@@ -214,7 +235,7 @@ impl Receiver {
         let Some(transfer) = self.current(from) else { return Step::Nothing };
         match transfer.progress.take() {
             Some(progress) if progress.next_index == chunks && progress.bytes.is_empty() => {
-                Step::Complete(progress.updates)
+                Step::Complete(progress.donor)
             }
             _ => Step::Cut,
         }
@@ -244,13 +265,14 @@ mod tests {
 
     const DONOR: PeerId = PeerId(1);
 
-    fn vector() -> CausalContext {
-        CausalContext::from_iter([Dot::new(ReplicaId::from_u128(1), 1)])
+    fn vector() -> DonorState {
+        let updates = CausalContext::from_iter([Dot::new(ReplicaId::from_u128(1), 1)]);
+        DonorState { updates, ..DonorState::default() }
     }
 
     fn begin(receiver: &mut Receiver, id: u64) -> bool {
         let start = (vector(), &CausalContext::default());
-        receiver.begin((DONOR, id), start, Duration::ZERO, &Config::new("c"))
+        receiver.begin((DONOR, id), start, Duration::ZERO, &Config::new("c")).is_some()
     }
 
     fn begun() -> (Receiver, Config, u64) {

@@ -11,7 +11,7 @@ use super::effects::run;
 use super::host::{EPOCH_MS, Host, Settings};
 use crate::proto::duties::{deletions, expiry};
 use crate::proto::keepers::view::ClusterView;
-use crate::proto::{Placement, TryUpdateError, key_of};
+use crate::proto::{Config, Placement, TryUpdateError, key_of};
 use crate::sim::error::SimError;
 
 /// The settings of [`Hosts::cluster`]. The hosts are named `host-0`, `host-1` and so on.
@@ -26,6 +26,10 @@ pub struct HostsConfig {
     pub keep_tombstones: Duration,
     /// The idle time after which a document leaves memory. Default five seconds.
     pub rest_after: Duration,
+    /// See [`Config::batch_bytes`]. With a low value, a state transfer has many chunks.
+    pub batch_bytes: usize,
+    /// See [`Config::store_log_bytes`]. With a low value, a returning host needs state transfers.
+    pub store_log_bytes: usize,
 }
 
 /// Something that a whole host has done by itself, from [`Hosts::next_event`].
@@ -81,7 +85,15 @@ impl HostsConfig {
     #[must_use]
     pub fn new(hosts: usize) -> Self {
         let (keep_tombstones, rest_after) = (Duration::from_secs(60), Duration::from_secs(5));
-        Self { hosts, placement: Placement::default(), keep_tombstones, rest_after }
+        let Config { batch_bytes, store_log_bytes, .. } = Config::new("");
+        Self {
+            hosts,
+            placement: Placement::default(),
+            keep_tombstones,
+            rest_after,
+            batch_bytes,
+            store_log_bytes,
+        }
     }
 }
 
@@ -203,7 +215,7 @@ impl<T: Wire> Hosts<T> {
         self.is_up(host) && self.act(host, |host| host.is_sure(name))
     }
 
-    /// Returns whether a loaded document may have entries of an unfinished state transfer.
+    /// Returns whether a loaded document is [partial](crate::proto::Engine::is_partial).
     #[doc(hidden)]
     #[must_use]
     pub fn is_partial(&self, host: usize, name: &str) -> bool {

@@ -48,6 +48,8 @@ pub(super) struct Settings {
     pub(super) placement: Placement,
     pub(super) keep_tombstones: Duration,
     rest_after: Duration,
+    batch_bytes: usize,
+    store_log_bytes: usize,
     pub(super) ahead_ms: i64,
     /// Whether the host has got another disk, and so knows that it has a cluster.
     pub(super) is_replaced: bool,
@@ -166,6 +168,8 @@ impl Settings {
             placement: config.placement.clone(),
             keep_tombstones: config.keep_tombstones,
             rest_after: config.rest_after,
+            batch_bytes: config.batch_bytes,
+            store_log_bytes: config.store_log_bytes,
             ahead_ms: 0,
             is_replaced: false,
             retired: Vec::new(),
@@ -185,7 +189,8 @@ impl<T: Wire> Host<T> {
         seed: u64,
     ) -> Result<Self, SimError> {
         let (name, mut rng) = (name_of_host(settings.at), ChaCha12Rng::seed_from_u64(seed));
-        let config = Config { name: name.clone(), ..Config::new(CLUSTER) };
+        let Settings { batch_bytes, store_log_bytes, .. } = settings;
+        let config = Config { name: name.clone(), batch_bytes, store_log_bytes, ..Config::new(CLUSTER) };
         let mut root = Root(Machine::without_document(config.clone(), rng.random(), Now::default())?);
         root.recall_roster(&disk.store.clone().members().expect(FAULTLESS))?;
         let mut host = Self {
@@ -523,6 +528,7 @@ impl<T: Wire> Host<T> {
             is_settled: peers > 0 && engine.is_settled(),
             is_stored: engine.is_stored_everywhere(),
             is_only_copy: false,
+            has_pending_chunks: engine.has_pending_chunks(),
             is_full,
         }
     }

@@ -234,7 +234,7 @@ impl History {
         for (index, host) in self.cluster.hosts.iter().enumerate() {
             if host.engine.fingerprint() != first.fingerprint() || host.engine.vector() != first.vector() {
                 return Some(format!("host {index} differs"));
-            } else if host.disk.is_unsure || host.engine.is_partial() {
+            } else if host.disk.is_unsure {
                 return Some(format!("host {index} waits for data"));
             }
         }

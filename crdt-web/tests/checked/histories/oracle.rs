@@ -177,7 +177,8 @@ impl Oracle {
         let latest = Stamp::from_millis(cluster.now.wall_ms + MAX_DRIFT_MS + 1);
         assert!(news.stamps().all(|stamp| stamp <= latest), "a guest has written a stamp from the future");
         check_later_increments(cluster, engine.doc());
-        if !engine.is_partial() && news.entries().iter().any(|(dot, _)| is_mallorys(*dot)) {
+        assert!(!engine.is_partial(), "a state transfer is atomic");
+        if news.entries().iter().any(|(dot, _)| is_mallorys(*dot)) {
             check_quota(engine.doc());
         }
     }
