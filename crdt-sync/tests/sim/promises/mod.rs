@@ -3,6 +3,7 @@
 //! - `plan`: the steps of a history, and their choice by a seed
 //! - `oracle`: the record of all requests, and the checks
 //! - `world`: the clients and the operator, which perform the steps
+//! - `whole`: the check for half updates, and the slow links of each fifth history
 //! - `judge`: the checks after all faults have ended
 //! - `client`, `outage`: the calls while one host is away, at the end of each history
 //! - `life`: a cluster that grows and shrinks, for each tenth seed
@@ -16,6 +17,7 @@ mod life;
 mod oracle;
 mod outage;
 mod plan;
+mod whole;
 mod world;
 mod written;
 
@@ -165,6 +167,8 @@ fn histories_with_rare_races_keep_all_promises() {
         (8972, "reclaim runs before a former holder has handed over"),
         (15784, "a lost start looks like a clone"),
         (19122, "a replaced host has a newer line of the roster than its peers"),
+        (3757, "both holders lose their disks during a state transfer"),
+        (4137, "a donor crashes during a state transfer"),
         (7002, "peers close their substreams between two looks of an agreement"),
     ] {
         assert_eq!(report(&Plan::random(seed)), None, "{race}");

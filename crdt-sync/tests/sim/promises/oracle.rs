@@ -74,8 +74,6 @@ pub(super) struct Oracle {
     deadlines: Vec<Deadline>,
     /// Runs whose last copy was lost at some time. A backup can bring them back.
     lost: Runs,
-    /// Those of them that a host showed during an unfinished transfer. They count again when an old disk has them.
-    in_transfer: Runs,
     /// The longest deadline that a request has shortened. Extensions up to it can lose.
     shortened: BTreeMap<Name, u64>,
     /// Runs of which the operator has accepted the return, with `restore --as-new`.
@@ -206,19 +204,10 @@ impl Oracle {
     /// Records a crash or the loss of a disk. The host had these shares just before.
     pub(super) fn failed(&mut self, hosts: &Hosts<Json>, all: usize, shares: Vec<Share>) {
         for Share { name, mut runs, deadline, .. } in shares {
-            let mut in_transfer = Runs::new();
             for host in 0..all {
-                // Half a transfer is no copy: its host has confirmed nothing, and can have half an update.
-                if hosts.is_partial(host, name) {
-                    in_transfer.extend(runs_at(hosts, host, name));
-                } else if !runs.is_empty() {
+                if !runs.is_empty() {
                     runs = &runs - &runs_at(hosts, host, name);
                 }
-            }
-            self.in_transfer.retain(|run| !runs.contains(run) || in_transfer.contains(run));
-            for run in &(&runs & &in_transfer) - &self.lost {
-                self.count("last copies in an unfinished transfer");
-                self.in_transfer.insert(run);
             }
             self.lost.extend(runs);
             let copies = (0..all).filter(|host| hosts.names(*host).contains(&name));
@@ -234,13 +223,6 @@ impl Oracle {
     /// Notes which disks have which deletions. `new` is a host that has just got another disk.
     pub(super) fn look_at_disks(&mut self, hosts: &Hosts<Json>, all: usize, new: Option<usize>) {
         self.replaced.extend(new);
-        for run in self.in_transfer.clone() {
-            let has = |host| runs_on(hosts.disk(host), self.runs[run].name).contains(&run);
-            if (0..all).filter(|host| !self.replaced.contains(host)).any(has) {
-                self.in_transfer.remove(&run);
-                self.lost.remove(&run);
-            }
-        }
         for deletion in &mut self.deletions {
             deletion.witnesses.retain(|host| Some(*host) != new);
             let has =

@@ -44,6 +44,10 @@ pub(super) enum Step {
     Cut(usize, usize),
     Isolate(usize),
     Heal,
+    /// Makes all links slow until the next judgement. A history with this step has small chunks.
+    SlowLinks,
+    /// Ends the links of a host, which dials again at once.
+    BreakLinks(usize),
     Crash(usize),
     Stop(usize),
     Start(usize),
@@ -165,7 +169,8 @@ impl Plan {
             }
             author.steps.push(Step::Judge);
         }
-        Self { seed, hosts, holders, steps: author.steps }
+        let plan = Self { seed, hosts, holders, steps: author.steps };
+        if seed % 10 >= 8 { plan.on_slow_links() } else { plan }
     }
 }
 

@@ -12,6 +12,7 @@ use super::oracle::{
     Broken, Oracle, Run, Runs, Share, Verdict, has_stock, read, require, runs_at, runs_in, runs_on,
 };
 use super::plan::{Body, DELIVERY, Holders, KEEP, NEVER, Name, Plan, Request, Step};
+use super::whole;
 
 /// The pause between two attempts to dial.
 const REDIAL: u64 = 2_000;
@@ -42,6 +43,9 @@ pub(super) struct World {
     owed: BTreeMap<usize, Vec<(Name, Runs)>>,
     /// For a host with a backup, the runs in it.
     restored: BTreeMap<usize, Runs>,
+    pub(super) has_small_chunks: bool,
+    /// The fingerprints of the states that have passed the check for half updates.
+    pub(super) whole_states: BTreeSet<u128>,
     pub(super) story: Vec<String>,
 }
 
@@ -74,6 +78,10 @@ impl World {
         config.placement = placement.clone();
         config.keep_tombstones = Duration::from_millis(KEEP);
         config.rest_after = Duration::from_secs([2, 2, 12][plan.seed as usize % 3]);
+        let has_small_chunks = plan.steps.contains(&Step::SlowLinks);
+        if has_small_chunks {
+            whole::use_small_chunks(&mut config);
+        }
         let named = |step: &Step| match *step {
             Step::Send(_, Request { name, .. }) | Step::Write(_, name, _) | Step::Shorten(_, name, _) => {
                 Some(name)
@@ -97,6 +105,8 @@ impl World {
             drained: BTreeSet::new(),
             owed: BTreeMap::new(),
             restored: BTreeMap::new(),
+            has_small_chunks,
+            whole_states: BTreeSet::new(),
             story: Vec::new(),
         }
     }
@@ -119,6 +129,8 @@ impl World {
             Step::Cut(a, b) => self.cut(a, b),
             Step::Isolate(host) => (0..self.all).for_each(|other| self.cut(host, other)),
             Step::Heal => self.cuts.clear(),
+            Step::SlowLinks => self.set_speed(whole::SLOW),
+            Step::BreakLinks(host) => (0..self.all).for_each(|other| self.hosts.cut(host, other)),
             Step::Crash(host) => self.crash(host),
             Step::Stop(host) => self.stop(host),
             Step::Start(host) => self.start(host),
@@ -135,6 +147,9 @@ impl World {
             Step::Reclaim(host) => self.hosts.reclaim(host),
             Step::Judge => self.judge()?,
         }
+        if let Step::Crash(host) | Step::Restore(host, _) | Step::RestoreAsNew(host) = step {
+            self.check_stored(host)?;
+        }
         self.check_readiness()
     }
 
@@ -143,14 +158,23 @@ impl World {
         while time > 0 {
             let pairs: Vec<_> = (0..self.all).flat_map(|b| (0..b).map(move |a| (a, b))).collect();
             pairs.iter().filter(|pair| !self.cuts.contains(pair)).for_each(|(a, b)| self.hosts.link(*a, *b));
-            let (part, start) = (time.min(REDIAL), self.hosts.elapsed());
-            while let Some(event) = self.hosts.next_event(start + Duration::from_millis(part)) {
-                self.handle(event)?;
-            }
+            let part = time.min(REDIAL);
+            self.run_until(self.hosts.elapsed() + Duration::from_millis(part))?;
             if part >= GREETING {
                 self.alone.retain(|host| !(0..self.all).any(|other| self.hosts.is_linked(*host, other)));
             }
             time -= part;
+        }
+        Ok(())
+    }
+
+    fn run_until(&mut self, end: Duration) -> Verdict {
+        while self.hosts.elapsed() < end {
+            let next_read = end.min(self.hosts.elapsed() + whole::READ_EVERY);
+            while let Some(event) = self.hosts.next_event(next_read) {
+                self.handle(event)?;
+            }
+            self.check_loaded()?;
         }
         Ok(())
     }
@@ -227,7 +251,15 @@ impl World {
     ) -> Result<Result<bool, Error>, Broken> {
         let before = read(&self.hosts, host, name, |json| (runs_in(json), has_stock(json)));
         let ((basis, had_stock), number) = (before.unwrap_or_default(), self.oracle.next_run());
-        let mark = |json: JsonEditor<'_>| json.entry(&number.to_string())?.set(true).map(|()| true);
+        let tokens = |json: &Json| whole::runs_with(json, "token");
+        let tokens = self.has_small_chunks.then(|| read(&self.hosts, host, name, tokens).unwrap_or_default());
+        let mark = |json: JsonEditor<'_>| {
+            json.entry(&number.to_string())?.set(true)?;
+            if let Some(tokens) = &tokens {
+                whole::fill(json, number, tokens)?;
+            }
+            Ok::<_, Error>(true)
+        };
         let written = self.hosts.try_write(host, name, |json| Ok(change(json)? && mark(json)?));
         let result = written.expect("a small update");
         if number % 3 == 2 {
@@ -499,6 +531,9 @@ impl World {
     /// Ends all faults. A refused store makes way for an empty one.
     pub(super) fn mend(&mut self) {
         (self.cuts, self.behind) = Default::default();
+        if self.has_small_chunks {
+            self.set_speed(whole::FAST);
+        }
         for host in 0..self.all {
             self.hosts.set_clock(host, 0);
             self.start(host);

@@ -1,0 +1,126 @@
+//! The check that each read shows whole updates, and the slow links that put it to the test.
+//!
+//! On slow links, each run also writes several chunks of filling, takes the *tokens* of earlier runs away, and leaves a token of
+//! its own. Its last field lists the tokens that it took. So the value alone tells whether an entry or a removal is missing.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use crdt_core::json::{Error, Value};
+use crdt_core::{Json, JsonEditor};
+use crdt_sync::sim::rand::{RngExt, SeedableRng};
+use crdt_sync::sim::{HostsConfig, LinkSpeed, SimRng};
+
+use super::oracle::{Runs, Verdict, read, require, runs_in};
+use super::plan::{Name, Plan, Step};
+use super::world::World;
+
+/// Bits per second. A document of ten runs takes about half a second on the slow link.
+pub(super) const SLOW: u64 = 100_000;
+pub(super) const FAST: u64 = 100_000_000;
+/// The pause between two reads of all loaded documents.
+pub(super) const READ_EVERY: Duration = Duration::from_millis(20);
+const CHUNK_BYTES: usize = 100;
+const FILLINGS: [&str; 3] = ["first", "second", "third"];
+
+impl Plan {
+    /// Makes the links slow between the judgements, and breaks them during some pauses.
+    pub(super) fn on_slow_links(self) -> Self {
+        let mut rng = SimRng::seed_from_u64(!self.seed);
+        let mut steps = Vec::new();
+        for step in self.steps {
+            if steps.last().is_none_or(|last| *last == Step::Judge) {
+                steps.push(Step::SlowLinks);
+            }
+            if matches!(step, Step::Wait(300..)) && rng.random_bool(0.5) {
+                steps.push(Step::Wait(rng.random_range(200..900)));
+                steps.push(Step::BreakLinks(rng.random_range(0..self.hosts)));
+            }
+            steps.push(step);
+        }
+        Self { steps, ..self }
+    }
+}
+
+/// Lets most absences end with a state transfer of many chunks.
+pub(super) fn use_small_chunks(config: &mut HostsConfig) {
+    config.batch_bytes = CHUNK_BYTES;
+    config.store_log_bytes = CHUNK_BYTES;
+}
+
+/// Returns the runs that have a field of this kind.
+pub(super) fn runs_with(json: &Json, kind: &str) -> Runs {
+    json.keys().filter_map(|key| key.strip_prefix(kind)?.parse().ok()).collect()
+}
+
+pub(super) fn fill(json: JsonEditor<'_>, run: usize, tokens: &Runs) -> Result<(), Error> {
+    for kind in FILLINGS {
+        json.entry(&format!("{kind}{run}"))?.set("x".repeat(CHUNK_BYTES))?;
+    }
+    for token in tokens {
+        json.remove_at(&format!("/token{token}"))?;
+    }
+    json.entry(&format!("token{run}"))?.set(true)?;
+    let taken: Vec<String> = tokens.iter().map(usize::to_string).collect();
+    json.entry(&format!("took{run}"))?.set(taken.join(" "))
+}
+
+fn check_value(json: &Json, host: usize, name: Name) -> Verdict {
+    let runs = runs_in(json);
+    for kind in FILLINGS.into_iter().chain(["took"]) {
+        let halves = &runs ^ &runs_with(json, kind);
+        require!(
+            halves.is_empty(),
+            "a read lacks entries of an update",
+            "{halves:?} of {name} on host {host}"
+        );
+    }
+    let mut taken = BTreeSet::new();
+    for run in &runs {
+        if let Some(Value::String(list)) = json.value_at(&format!("/took{run}")) {
+            taken.extend(list.split_whitespace().map(|token| token.parse::<usize>().expect("a run")));
+        }
+    }
+    let wrong = &(&runs - &taken) ^ &runs_with(json, "token");
+    require!(wrong.is_empty(), "a read has wrong removals", "the tokens {wrong:?} of {name} on host {host}");
+    Ok(())
+}
+
+impl World {
+    pub(super) fn set_speed(&mut self, bits_per_second: u64) {
+        for b in 0..self.all {
+            for a in 0..b {
+                self.hosts.set_speed(a, b, LinkSpeed::new(bits_per_second, Duration::from_millis(40)));
+            }
+        }
+    }
+
+    /// Checks the documents in memory.
+    pub(super) fn check_loaded(&mut self) -> Verdict {
+        for host in 0..self.all {
+            for name in &self.names {
+                let Some(doc) = self.hosts.doc(host, name) else { continue };
+                if !self.has_small_chunks {
+                    require!(
+                        !self.hosts.is_partial(host, name),
+                        "a document is partial",
+                        "{name} on host {host}"
+                    );
+                } else if self.whole_states.insert(doc.fingerprint()) {
+                    check_value(doc, host, name)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks the documents with which a host starts.
+    pub(super) fn check_stored(&self, host: usize) -> Verdict {
+        if self.has_small_chunks {
+            for name in &self.names {
+                read(&self.hosts, host, name, |json| check_value(json, host, name)).transpose()?;
+            }
+        }
+        Ok(())
+    }
+}
