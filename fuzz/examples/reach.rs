@@ -24,7 +24,6 @@ fn main() {
     share("restarted a node", &|it| it.restarts > 0);
     share("lost updates with a node", &|it| it.lost > 0);
     share("added and removed concurrently", &|it| it.concurrent > 0);
-    share("kept parts of lost updates", &|it| it.parts_left);
     let frames = reached.iter().map(|it| it.frames_to_settle).max().unwrap_or(0);
     let time = reached.iter().map(|it| it.time_to_settle).max().unwrap_or(Duration::ZERO);
     println!("at most {frames} frames and {time:?} to agree in the end");

@@ -51,8 +51,6 @@ pub struct Reached {
     pub lost: usize,
     /// Concurrent additions and removals at one key.
     pub concurrent: usize,
-    /// Whether parts of a lost update stayed.
-    pub parts_left: bool,
     /// The number of frames after all connections were restored.
     pub frames_to_settle: usize,
     /// The time until all nodes agreed.
@@ -351,11 +349,8 @@ impl Cluster {
         assert!(now.is_superset(covered), "a vector only grows");
         *covered = now;
         let shown = marks(engine.doc());
-        if engine.is_partial() {
-            self.oracle.check_partial(covered, &shown);
-        } else {
-            self.oracle.check_whole(covered, (&shown, engine.doc().score.value()));
-        }
+        assert!(!engine.is_partial(), "a state transfer is atomic");
+        self.oracle.check_whole(covered, (&shown, engine.doc().score.value()));
     }
 
     /// Checks that no node overestimates the data of another one, unless that one is gone without notice.

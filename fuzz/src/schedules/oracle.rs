@@ -30,21 +30,11 @@ impl Oracle {
         assert!(again.is_none(), "{number:?} was given twice");
     }
 
-    /// Checks a node that has these updates and no parts of others. It must show exactly their result.
+    /// Checks a node that has these updates. It must show exactly their result.
     pub(super) fn check_whole(&self, covered: &Numbers, (marks, score): (&BTreeSet<Mark>, i128)) {
         let (added, taken) = (self.added(covered), self.taken(covered));
         assert_eq!(*marks, &added - &taken, "what was added and not taken away");
         assert_eq!(score, self.sum(covered), "the sum");
-    }
-
-    /// Checks a node that has these updates and parts of others. It must show nothing that they removed. It
-    /// must show everything that they added and no update removed.
-    pub(super) fn check_partial(&self, covered: &Numbers, marks: &BTreeSet<Mark>) {
-        assert!(marks.is_disjoint(&self.taken(covered)), "what was taken away stays away");
-        let everything = self.updates.keys().copied().collect();
-        let kept = &self.added(covered) - &self.taken(&everything);
-        assert!(marks.is_superset(&kept), "what nobody took away is there");
-        assert!(marks.is_subset(&self.added(&everything)), "what is there was added");
     }
 
     /// Records that a node stopped. Only the updates in these vectors are left.

@@ -68,19 +68,15 @@ impl Cluster {
         })
     }
 
-    /// Checks that all nodes show the same, including every update that could be saved. Parts of lost updates
-    /// may remain.
+    /// Checks that all nodes show the same, including every update that could be saved.
     fn check_end(&mut self) {
         let first = &self.nodes[0].engine;
         let (covered, shown) = (numbers(first.vector()), marks(first.doc()));
         self.oracle.check_saved(&covered);
-        self.reached.parts_left = first.is_partial();
-        let lost = self.oracle.missing(&covered).next().is_some();
         for at in 0..self.nodes.len() {
             let engine = &self.nodes[at].engine;
             assert_eq!(marks(engine.doc()), shown, "all show the same");
             assert_eq!(engine.doc().score.value(), self.nodes[0].engine.doc().score.value());
-            assert!(lost || !engine.is_partial(), "whoever has everything holds no parts");
             self.check(at);
         }
     }

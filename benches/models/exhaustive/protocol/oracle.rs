@@ -98,8 +98,6 @@ pub(super) fn check(nodes: [&Observed; 3]) -> Result<(), String> {
 /// Checks that all nodes and all stores have the same updates and the same state.
 pub(super) fn check_agreement(nodes: [&Observed; 3]) -> Result<(), String> {
     let first = &nodes[0].memory;
-    // A part of an update stays a part if all nodes with the whole update are lost.
-    let is_complete = writes(nodes).all(|write| write.update.is_none_or(|it| first.applied.contains(&it)));
     for (name, node) in NAMES.iter().zip(nodes) {
         let view = &node.memory;
         if (view.shown, &view.applied, view.fingerprint) != (first.shown, &first.applied, first.fingerprint) {
@@ -109,8 +107,8 @@ pub(super) fn check_agreement(nodes: [&Observed; 3]) -> Result<(), String> {
                 one.0, one.1, other.0, other.1
             ));
         }
-        if node.kept().applied != view.applied || view.is_partial && is_complete {
-            return Err(format!("the store or the state transfer of {name} stays incomplete"));
+        if node.kept().applied != view.applied {
+            return Err(format!("the store of {name} stays incomplete"));
         }
     }
     Ok(())
@@ -121,22 +119,19 @@ fn check_value(view: &View, nodes: [&Observed; 3]) -> Result<(), String> {
     let applied = applied(view, nodes);
     let mut puts = 0;
     let mut replaced = 0;
-    let mut replaced_anywhere = 0;
     for write in writes(nodes) {
         puts |= Writes::from(write.is_put) << write.index;
-        replaced_anywhere |= write.replaces;
         if applied >> write.index & 1 == 1 {
             replaced |= write.replaces;
         }
     }
     let expected = puts & applied & !replaced;
-    // An incomplete transfer can bring a part of any other write.
-    let (least, most) =
-        if view.is_partial { (expected & !replaced_anywhere, puts) } else { (expected, expected) };
     let property = if view.shown & replaced != 0 {
         "removed data returns"
-    } else if view.shown & least != least || view.shown & !most != 0 {
+    } else if view.shown != expected {
         "wrong value"
+    } else if view.is_partial {
+        "the document is partial"
     } else if applied.count_ones() as usize != view.applied.len() {
         "an update has no writer"
     } else {
