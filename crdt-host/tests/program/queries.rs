@@ -13,12 +13,12 @@ use crate::{Dir, Host, header, sign_in, token, until};
 const FAST: [&str; 4] = ["--max-rate", "1000000", "--max-documents", "100000"];
 
 impl Host {
-    /// Returns the answer to a query, which must succeed. On a busy machine, the copy, an index or the search can be late.
+    /// Returns the answer to a query, which must succeed. On a busy machine, the copy or an index can be late.
     pub(crate) fn query_with(&self, headers: &str, query: &Value) -> Value {
         let mut answer = (0, Value::Null);
         until("an answer", || {
             answer = self.ask_with("POST /query", headers, &query.to_string());
-            answer.0 != 503 && !answer.1["error"].to_string().contains("needs more than 2 s")
+            answer.0 != 503
         });
         assert_eq!(answer.0, 200, "{query}: {}", answer.1);
         answer.1
@@ -51,18 +51,22 @@ impl Host {
         }
     }
 
-    /// Returns the names on all pages.
-    fn all_pages(&self, headers: &str, mut query: Value) -> Vec<String> {
-        let mut all = Vec::new();
-        loop {
-            let page = self.query_with(headers, &query);
-            all.extend(names(&page));
-            if page["bookmark"].is_null() {
-                return all;
-            }
-            assert_ne!(query["bookmark"], page["bookmark"]);
-            query["bookmark"] = page["bookmark"].clone();
+    fn all_pages(&self, headers: &str, query: Value) -> Vec<String> {
+        all_pages(query, |query| self.query_with(headers, query))
+    }
+}
+
+/// Returns the names on all pages.
+fn all_pages(mut query: Value, ask: impl Fn(&Value) -> Value) -> Vec<String> {
+    let mut all = Vec::new();
+    loop {
+        let page = ask(&query);
+        all.extend(names(&page));
+        if page["bookmark"].is_null() {
+            return all;
         }
+        assert_ne!(query["bookmark"], page["bookmark"]);
+        query["bookmark"] = page["bookmark"].clone();
     }
 }
 
@@ -210,10 +214,20 @@ fn pages_end_at_four_mebibytes_and_continue_behind_long_keys() {
         host.change(&format!("PUT /documents/{number}"), &json!({ "text": text }).to_string());
     }
     let query = json!({ "sort": ["text"], "fields": [], "limit": 2 });
-    assert_eq!(host.all_pages("", query), ["4", "3", "2", "1", "0"]);
-    let first = host.query(&json!({}));
+    // With megabytes, a busy machine can exceed the time limit of a query.
+    let ask = |query: &Value| {
+        let mut answer = (0, Value::Null);
+        until("an answer", || {
+            answer = host.ask_with("POST /query", "", &query.to_string());
+            answer.0 != 503 && !answer.1["error"].to_string().contains("needs more than 2 s")
+        });
+        assert_eq!(answer.0, 200, "{}", answer.1);
+        answer.1
+    };
+    assert_eq!(all_pages(query, ask), ["4", "3", "2", "1", "0"]);
+    let first = ask(&json!({}));
     assert_eq!(names(&first), ["0", "1", "2", "3"]);
-    assert_eq!(names(&host.query(&json!({ "bookmark": first["bookmark"] }))), ["4"]);
+    assert_eq!(names(&ask(&json!({ "bookmark": first["bookmark"] }))), ["4"]);
     let other_sort = json!({ "bookmark": first["bookmark"], "sort": ["text"] });
     host.check("", "POST /query", &other_sort.to_string(), (400, "same `sort`"));
 }
