@@ -70,3 +70,13 @@ fn the_chunks_of_a_lost_donor_leave_memory_after_ten_minutes_or_if_it_is_full() 
         assert!(read(&mut hosts, 1).is_empty());
     }
 }
+
+#[test]
+fn a_deletion_at_the_receiver_covers_the_document_that_is_arriving() {
+    let mut hosts = donor_and_receiver();
+    link_briefly(&mut hosts);
+    assert!(hosts.delete(1, NAME).expect("a disk without faults"));
+    hosts.link(0, 1);
+    hosts.run_for(MINUTE);
+    assert!(hosts.names(0).is_empty() && hosts.names(1).is_empty());
+}

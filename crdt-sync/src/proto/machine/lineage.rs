@@ -37,6 +37,10 @@ impl Machine {
     pub(crate) fn lineage(&self) -> Lineage {
         let mut lineage = Lineage::default();
         lineage.add(self.state.held(), self.state.is_partial());
+        // A deletion during a first transfer would otherwise name no writer, and the donor would send the document again.
+        if let Some(unfinished) = &self.receiver.unfinished {
+            lineage.add(&unfinished.updates, false);
+        }
         lineage
     }
 
