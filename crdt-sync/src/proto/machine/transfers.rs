@@ -72,7 +72,9 @@ impl Machine {
         if self.receiver.donor().is_some() {
             return;
         }
-        let is_covered = self.state.applied().is_superset(&unfinished.updates);
+        // The repair of a divergence brings no update, and must outlast a cut too.
+        let is_covered =
+            !unfinished.updates.is_empty() && self.state.applied().is_superset(&unfinished.updates);
         if is_covered || !self.has_pending_chunks() || unfinished.until <= now.mono {
             self.drop_chunks();
         }
@@ -109,7 +111,8 @@ impl Machine {
         let Some(common) = self.receiver.begin(transfer, (donor, unseen), now.mono, &self.config) else {
             return;
         };
-        self.receiver.unfinished.get_or_insert_default().updates.union_with(&expected);
+        let news = expected.difference(self.state.applied());
+        self.receiver.unfinished.get_or_insert_default().updates.union_with(&news);
         self.state.doc_mut().begin_pending(&common);
         self.counters.walks_in += 1;
         self.tell(Event::WalkStarted { peer: transfer.0, role: WalkRole::Receiver });

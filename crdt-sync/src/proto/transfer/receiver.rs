@@ -32,7 +32,7 @@ pub(in crate::proto) struct Receiver {
 /// The origin of the pending chunks.
 #[derive(Debug, Default)]
 pub(in crate::proto) struct Unfinished {
-    /// The updates of their donors. If these arrive in another way, the chunks are useless.
+    /// The new updates of their donors. If these arrive in another way, the chunks are useless.
     pub(in crate::proto) updates: CausalContext,
     /// The time at which they are dropped, unless a transfer is under way.
     pub(in crate::proto) until: Duration,
