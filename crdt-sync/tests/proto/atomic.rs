@@ -232,6 +232,25 @@ fn the_store_gets_no_later_update_before_the_state_of_a_transfer() {
 }
 
 #[test]
+fn a_store_without_room_for_the_state_of_a_transfer_still_gets_own_writes() {
+    let mut config = short_log();
+    config.store_batch_bytes = 60;
+    let mut lab = SetLab::new(&["donor"], &config);
+    lab.recover("new", &config, &Stored::default());
+    let now = lab.now;
+    while lab.engine("new").poll_persist().is_some() {
+        lab.engine("new").persisted(now);
+    }
+    lab.fill("donor");
+    sync(&mut lab, "donor", "new");
+    let own = lab.insert("new", 1);
+    let now = lab.now;
+    assert!(lab.engine("new").poll_persist().unwrap().records.is_empty());
+    lab.engine("new").persist_failed(now);
+    assert_eq!(lab.engine("new").poll_persist().unwrap().records[0].number, own);
+}
+
+#[test]
 fn a_fragment_of_an_old_store_passes_to_a_peer_and_completes_on_both() {
     let mut lab = SetLab::new(&["new"], &short_log());
     lab.start_with_fragment("old", "donor");

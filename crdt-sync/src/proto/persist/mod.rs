@@ -190,6 +190,8 @@ pub(super) struct Disk {
     /// The value of `logged` when the current snapshot began.
     logged_before: usize,
     next_snapshot: NextSnapshot,
+    /// Whether a batch has failed while the store lacks a state transfer. It may have room for records only.
+    has_failed_transfer: bool,
     flight: Option<Flight>,
 }
 
@@ -237,6 +239,7 @@ impl Disk {
             is_compact,
             logged_before: 0,
             next_snapshot: NextSnapshot::InPieces,
+            has_failed_transfer: false,
             flight: None,
         }
     }
@@ -402,8 +405,8 @@ impl Disk {
     /// Records also wait for the snapshot with the last state transfer. Otherwise a crash would leave later updates without the
     /// state on which they build, such as a booking without its ledger. If no snapshot can be written, they are better than nothing.
     pub(super) fn begin(&mut self, log: &Log, claims: u64, config: &Config) -> Vec<Record> {
-        let awaits_transfer =
-            self.lacks_transfer(claims) && !matches!(self.next_snapshot, NextSnapshot::Later(_));
+        let is_hindered = self.has_failed_transfer || matches!(self.next_snapshot, NextSnapshot::Later(_));
+        let awaits_transfer = self.lacks_transfer(claims) && !is_hindered;
         let goes_on = self.claims.is_some() && !awaits_transfer && self.cursor >= log.start_as_came();
         let mut updates = CausalContext::default();
         let (records, bytes) = match goes_on {
@@ -464,12 +467,14 @@ impl Disk {
             self.logged -= self.logged_before;
             (self.snapshot_bytes, self.claims, self.is_compact) = (bytes, Some(claims), is_compact);
             self.next_snapshot = NextSnapshot::InPieces;
+            self.has_failed_transfer = false;
         }
         true
     }
 
     /// Handles a failed write. The result of the batch is unknown, so its content is written again.
-    pub(super) fn failed(&mut self) {
+    pub(super) fn failed(&mut self, claims: u64) {
+        self.has_failed_transfer = self.lacks_transfer(claims);
         if self.flight.take().is_some_and(|flight| flight.skips_records) {
             // The store may have the new state. Records from the cursor on would leave a gap before its records.
             self.claims = None;
