@@ -20,9 +20,9 @@ process.setMaxListeners(0);
 
 /**
  * Starts a client. `ends` collects its close codes and refusals, as text that begins with the code. A client of
- * Hocuspocus can use the socket of the client `beside`.
+ * Hocuspocus can use the socket of the client `beside`. `params` go into the address of a new socket.
  */
-export function connect(t, kind, host, { name = NAME, token = host.token, doc = new Y.Doc(), beside, ...settings } = {}) {
+export function connect(t, kind, host, { name = NAME, token = host.token, doc = new Y.Doc(), beside, params = {}, ...settings } = {}) {
   const { WebsocketProvider, HocuspocusProvider, HocuspocusProviderWebsocket } = LIBRARIES[kind];
   const sockets = [];
   const ends = [];
@@ -38,9 +38,11 @@ export function connect(t, kind, host, { name = NAME, token = host.token, doc = 
   let link;
   if (WebsocketProvider) {
     // With a broadcast channel, clients of one process would exchange updates without the host.
-    provider = new WebsocketProvider(`ws://${host.address}/yjs`, name, doc, { WebSocketPolyfill, disableBc: true, params: token ? { token } : {} });
+    provider = new WebsocketProvider(`ws://${host.address}/yjs`, name, doc, { WebSocketPolyfill, disableBc: true, params: token ? { token, ...params } : params });
   } else {
-    link = beside?.link ?? new HocuspocusProviderWebsocket({ url: `ws://${host.address}/hocuspocus`, WebSocketPolyfill, maxDelay: 2000, quiet: true });
+    const url = new URL(`ws://${host.address}/hocuspocus`);
+    url.search = new URLSearchParams(params);
+    link = beside?.link ?? new HocuspocusProviderWebsocket({ url: url.href, WebSocketPolyfill, maxDelay: 2000, quiet: true });
     const onAuthenticationFailed = ({ reason }) => ends.push(reason);
     provider = new HocuspocusProvider({ websocketProvider: link, name, token, document: doc, broadcast: false, quiet: true, onAuthenticationFailed, ...settings });
     provider.attach?.();

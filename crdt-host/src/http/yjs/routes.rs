@@ -15,6 +15,7 @@ use super::admission::wait_for_document;
 use super::parts::too_large;
 use super::room::Update;
 use super::rooms::Rooms;
+use super::session::Download;
 use super::socket::{self, Target};
 use super::update::ranges::Vector;
 use crate::access::Right;
@@ -48,13 +49,13 @@ async fn attach_many(Extension(rooms): Extension<Arc<Rooms>>, mut parts: Parts) 
     let upgrade = upgrade.map_err(|error| {
         Problem::new(error.status(), "this path needs a WebSocket, and a proxy must pass it on")
     })?;
-    Ok(socket::serve(upgrade, rooms, target(None, &parts)))
+    Ok(attach(upgrade, rooms, None, &parts))
 }
 
 async fn attach_or_read(Extension(rooms): Extension<Arc<Rooms>>, mut parts: Parts) -> Response {
     if let Ok(upgrade) = WebSocketUpgrade::from_request_parts(&mut parts, &()).await {
         return match Path::<String>::from_request_parts(&mut parts, &()).await {
-            Ok(Path(name)) => socket::serve(upgrade, rooms, target(Some(name), &parts)),
+            Ok(Path(name)) => attach(upgrade, rooms, Some(name), &parts),
             Err(error) => refuse(upgrade, Refusal::new(4400, error.body_text())),
         };
     }
@@ -65,12 +66,21 @@ async fn attach_or_read(Extension(rooms): Extension<Arc<Rooms>>, mut parts: Part
 }
 
 /// Editors add parameters of their own to the address, so those are no error.
-fn target(name: Option<String>, parts: &Parts) -> Target {
-    Target {
-        name,
-        token: token_of(parts).unwrap_or_default().to_owned(),
-        allowance: parts.extensions.get().cloned(),
-    }
+fn attach(upgrade: WebSocketUpgrade, rooms: Arc<Rooms>, name: Option<String>, parts: &Parts) -> Response {
+    let mut parameters = parts.uri.query().unwrap_or_default().split('&');
+    let download = match parameters.find(|pair| pair.split('=').next() == Some("pieces")) {
+        None | Some("pieces=false" | "pieces=0") => Download::Whole,
+        Some("pieces" | "pieces=" | "pieces=true" | "pieces=1") => Download::Pieces,
+        Some(_) => {
+            return refuse(upgrade, Refusal::new(4400, "the parameter `pieces` must be true or false"));
+        }
+    };
+    let token = token_of(parts).unwrap_or_default().to_owned();
+    socket::serve(
+        upgrade,
+        rooms,
+        Target { name, token, download, allowance: parts.extensions.get().cloned() },
+    )
 }
 
 /// Returns the document as one update.

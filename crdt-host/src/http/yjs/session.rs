@@ -26,11 +26,20 @@ use crate::http::message::problem::Problem;
 /// Clients close a socket after 30 seconds without a whole message. These bytes take 21 seconds at 100 kbit/s.
 const PIECE: usize = 256 << 10;
 
+/// The form in which a client gets a large document.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Download {
+    Whole,
+    /// For slow links. Only the application can choose it, because only it knows whether the condition of [`split`] holds.
+    Pieces,
+}
+
 pub(super) struct Session {
     pub(super) outbox: Outbox,
     pub(super) may_write: bool,
     room: Arc<Room>,
     seat: Seat,
+    download: Download,
     user: Arc<User>,
     handshake: Option<Handshake>,
     /// The task that waits for the end of the access. It holds the places, and ends with the session.
@@ -38,7 +47,7 @@ pub(super) struct Session {
 }
 
 impl Session {
-    pub(super) fn new(admission: Admission, outbox: Outbox) -> Result<Self, Refusal> {
+    pub(super) fn new(admission: Admission, outbox: Outbox, download: Download) -> Result<Self, Refusal> {
         let (room, user, may_write) = (admission.room.clone(), admission.user.clone(), admission.may_write);
         let mut audience = room.audience();
         if audience.len() >= room.app.options.config.max_guests {
@@ -53,6 +62,7 @@ impl Session {
             may_write,
             room,
             seat,
+            download,
             user,
             handshake: None,
         })
@@ -106,7 +116,7 @@ impl Session {
     }
 
     fn send_difference(&self, mut difference: Vec<u8>) -> Result<(), Problem> {
-        if difference.len() > PIECE {
+        if self.download == Download::Pieces && difference.len() > PIECE {
             let (pieces, last) = heavy::run(true, || split(&difference, PIECE))?;
             difference = last;
             for piece in pieces {

@@ -19,7 +19,7 @@ use super::lobby::{Lobby, Verdict};
 use super::messages::{self, Incoming};
 use super::outbox::{Event, Events, Outbox};
 use super::rooms::{Rooms, refusal};
-use super::session::Session;
+use super::session::{Download, Session};
 use super::update::bytes::{Error, Reader};
 use crate::http::limits::connection::Allowance;
 use crate::http::limits::followers::SocketPlaces;
@@ -55,6 +55,7 @@ pub(super) struct Target {
     /// The document of y-websocket. Hocuspocus names one in each message.
     pub(super) name: Option<String>,
     pub(super) token: String,
+    pub(super) download: Download,
     pub(super) allowance: Option<Allowance>,
 }
 
@@ -271,7 +272,8 @@ impl Socket {
             session.renew(admission);
             may_write && !could_write
         } else {
-            self.sessions.insert(address.clone(), Some(Session::new(admission, outbox)?)).is_some()
+            let session = Session::new(admission, outbox, self.target.download)?;
+            self.sessions.insert(address.clone(), Some(session)).is_some()
         };
         if has_more_rights {
             self.expect_vector(&address);

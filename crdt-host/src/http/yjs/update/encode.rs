@@ -113,6 +113,9 @@ impl Section {
 /// An editor must not see half a change, because y-prosemirror deletes a node that lacks required content. So the last
 /// update has the start of each client and all removals, and later clocks go first. Yjs keeps the pieces aside until then,
 /// and applies everything in one transaction.
+///
+/// That holds only if the client has no more than its vector said. If a local copy loads later, Yjs applies the pieces that
+/// follow it at once, without their removals.
 pub(crate) fn split(difference: &[u8], most: usize) -> Result<(Vec<Vec<u8>>, Vec<u8>)> {
     let mut from = Reader(difference);
     let mut starts = Vec::new();
