@@ -101,9 +101,6 @@ impl fmt::Display for Error {
             Self::Mismatch { at, cause } if at.is_empty() => write!(f, "cannot convert the value: {cause}"),
             Self::Mismatch { at, cause } => write!(f, "cannot convert the value at {at}: {cause}"),
             Self::Declared { kind: Kind::Stock } => f.write_str("a stock needs an integer from 0"),
-            Self::Declared { kind: Kind::Map } => f.write_str(
-                "the place is declared as a map, and the value is none; in kinds, a step into a list is `*` or an index",
-            ),
             Self::Declared { kind } => write!(f, "the place is declared as a {kind}, and the value is none"),
             Self::OtherItem { step } => write!(f, "an item at {step:?} must have this field with this value"),
             Self::Stock { units } => {

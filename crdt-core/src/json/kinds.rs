@@ -9,14 +9,14 @@ use core::cmp::Reverse;
 
 use serde::de::{Deserialize, Deserializer};
 
-use super::path;
+use super::path::{self, Selector};
 use super::{Error, Kind, Value};
 
 /// The kinds of new values, by their places. Pass them to [`JsonEditor::with_kinds`](super::JsonEditor::with_kinds).
 ///
 /// JSON does not say how a value should merge. `[17, 23]` can be a point or two product numbers, and a string can be a name or
-/// a shared text. A step `*` in a pointer stands for each key and each list item. The only other step into a list is an
-/// index, which applies to the item that has it during the edit.
+/// a shared text. A step `*` in a pointer stands for each key and each list item. In a list, an index stands for the item that
+/// has it during the edit, `-` for each item that the edit adds at the end, and `id=7` for each item with this field.
 ///
 /// | in JSON | a value there |
 /// |---|---|
@@ -45,6 +45,8 @@ pub struct Kinds {
     rules: Vec<Arc<Rule>>,
     /// The number of steps that lead to the place of these rules.
     depth: usize,
+    /// For a list item, the rules whose step to it is `FIELD=VALUE`. `rules` has those that [match](Self::select).
+    by_field: Vec<Arc<Rule>>,
 }
 
 #[derive(Clone, Debug)]
@@ -104,32 +106,46 @@ impl Kinds {
     /// Returns the declarations for the value of a key, or for a list item by its index. With `None`, only `*` applies.
     #[must_use]
     pub fn below(&self, key: Option<&str>) -> Self {
-        let applies = |step: &String| step == "*" || Some(step.as_str()) == key;
-        let rules = self.rules.iter().filter(|rule| rule.steps.get(self.depth).is_some_and(applies));
-        Self { rules: rules.cloned().collect(), depth: self.depth + 1 }
+        let rules = self.with_next_step(&|step| step == "*" || Some(step) == key);
+        Self { rules, depth: self.depth + 1, by_field: Vec::new() }
     }
 
-    pub(super) fn below_item(&self, index: usize) -> Self {
-        self.below(Some(&format!("{index}")))
+    /// Returns the declarations for a list item. Those that name it by a field apply after [`select`](Self::select).
+    pub(super) fn below_item(&self, index: usize, is_appended: bool) -> Self {
+        let applies =
+            |step: &str| step == "*" || is_appended && step == "-" || path::index(step) == Some(index);
+        Self {
+            rules: self.with_next_step(&applies),
+            depth: self.depth + 1,
+            by_field: self.with_next_step(&|step| step.contains('=')),
+        }
     }
 
-    /// Checks that no declaration names a key in the list here. After a `*`, it can be meant for the maps beside this list.
-    pub(super) fn check_list(&self) -> Result<(), Error> {
-        let names_key = |rule: &Arc<Rule>| match rule.steps.get(..=self.depth) {
-            Some([.., parent, _]) if parent == "*" => false,
-            Some([.., step]) => step != "*" && super::step_index(step).is_none(),
-            _ => false,
-        };
-        if self.rules.iter().any(names_key) { Err(Error::Declared { kind: Kind::Map }) } else { Ok(()) }
+    fn with_next_step(&self, applies: &dyn Fn(&str) -> bool) -> Vec<Arc<Rule>> {
+        let rules =
+            self.rules.iter().filter(|rule| rule.steps.get(self.depth).is_some_and(|step| applies(step)));
+        rules.cloned().collect()
     }
 
-    /// Returns the next step of each declaration below this place: a key or `*`.
+    /// Decides again which of the steps `FIELD=VALUE` lead to this list item.
+    pub(super) fn select(&mut self, matches: &dyn Fn(&Selector<'_>) -> bool) {
+        if self.by_field.is_empty() {
+            return;
+        }
+        let last = self.depth - 1;
+        let applies =
+            |rule: &&Arc<Rule>| Selector::of(&rule.steps[last]).is_some_and(|wanted| matches(&wanted));
+        self.rules.retain(|rule| !rule.steps[last].contains('='));
+        self.rules.extend(self.by_field.iter().filter(applies).cloned());
+    }
+
+    /// Returns the next step of each declaration below this place.
     pub fn next_steps(&self) -> impl Iterator<Item = &str> + '_ {
         self.rules.iter().filter_map(|rule| Some(rule.steps.get(self.depth)?.as_str()))
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.rules.is_empty()
+        self.rules.is_empty() && self.by_field.is_empty()
     }
 
     /// Returns the rule of this place with the fewest `*`.
@@ -145,12 +161,22 @@ impl Kinds {
         Some(self.here()?.kind)
     }
 
+    /// Returns how many of these keys lead to a place that is declared as whole.
+    pub(super) fn steps_to_whole(mut self, keys: &[String]) -> Option<usize> {
+        let mut depth = 0;
+        while self.kind() != Some(Kind::Value) {
+            self = self.below(Some(keys.get(depth)?));
+            depth += 1;
+        }
+        Some(depth)
+    }
+
     /// Returns the field that identifies the items of this list.
     pub(super) fn id(&self) -> &str {
         self.here().and_then(|rule| rule.id.as_deref()).unwrap_or("id")
     }
 
-    /// Checks that a value fits the kinds. `null` fits all.
+    /// Checks that a value fits the kinds. `null` fits all. A list does not show which items are new, so `-` is left out.
     pub(super) fn check(&self, value: &Value) -> Result<(), Error> {
         let integer = if let Value::Number(number) = value { number.as_integer() } else { None };
         match (self.kind(), value) {
@@ -159,8 +185,11 @@ impl Kinds {
             (Some(Kind::Counter), _) if integer.is_some() => Ok(()),
             (Some(Kind::Stock), _) if integer >= Some(0) => Ok(()),
             (None | Some(Kind::List), Value::List(items)) => {
-                self.check_list()?;
-                items.iter().enumerate().try_for_each(|(index, item)| self.below_item(index).check(item))
+                items.iter().enumerate().try_for_each(|(index, item)| {
+                    let mut kinds = self.below_item(index, false);
+                    kinds.select(&|wanted| wanted.matches_item(item));
+                    kinds.check(item)
+                })
             }
             (None | Some(Kind::Map), Value::Map(map)) => {
                 map.iter().try_for_each(|(key, value)| self.below(Some(key)).check(value))

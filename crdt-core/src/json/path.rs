@@ -72,6 +72,15 @@ impl<'a> Selector<'a> {
         is_written_as(value, self.text)
     }
 
+    pub(super) fn matches_item(&self, item: &Value) -> bool {
+        item.get(self.field).is_some_and(|field| self.matches(field))
+    }
+
+    /// Returns whether this entry is a matching item that is replaced as a whole.
+    pub(super) fn matches_whole(&self, atom: &Atom) -> bool {
+        matches!(atom, Atom::Whole(item) if self.matches_item(item))
+    }
+
     /// Returns whether a node with this entry in its register can match. It is exact for plain values.
     pub(super) fn admits(&self, atom: &Atom) -> bool {
         match (atom, atom.integer()) {
@@ -97,9 +106,7 @@ pub(super) fn is_written_as(value: &Value, text: &str) -> bool {
 pub(super) fn inside<'a>(value: &'a Value, steps: &[String]) -> Option<&'a Value> {
     steps.iter().try_fold(value, |value, step| match value {
         Value::List(items) => match Selector::of(step) {
-            Some(wanted) => {
-                items.iter().find(|item| item.get(wanted.field).is_some_and(|field| wanted.matches(field)))
-            }
+            Some(wanted) => items.iter().find(|item| wanted.matches_item(item)),
             None => items.get(index(step)?),
         },
         _ => value.get(step),

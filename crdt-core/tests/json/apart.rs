@@ -1,6 +1,6 @@
 //! The rules of hosts that have no link: creations, keys with two bodies, late repeats, and shares of deliveries.
 
-use crdt_core::json::{Content, Error, Kind, Kinds, Request, Taker};
+use crdt_core::json::{Content, Error, Kinds, Request, Taker};
 use serde_json::json;
 
 use super::requests::Changes;
@@ -206,19 +206,4 @@ fn one_of_two_bidders_gets_the_units_that_nobody_has_taken() {
     meet(&mut people);
     assert_eq!(Person { doc: people[0].doc.clone(), ..Person::new(3) }.take("c", "ac"), 0);
     assert_eq!(people[0].close("a", "ab") + people[1].close("b", "ab"), 12);
-}
-
-#[test]
-fn a_declaration_at_an_index_counts_and_a_key_in_a_list_is_refused() {
-    let event = || plain(json!({"days": [{"seats": 1}, {"seats": 2}], "hall": {"seats": 3}}));
-    let set = |pointer| {
-        let (mut ann, kinds) = (Person::new(1), Kinds::default().with(pointer, Kind::Stock).unwrap());
-        _ = ann.try_edit(|json| json.with_kinds(&kinds).set(event()))?;
-        Ok(["/days/0/seats", "/days/1/seats"].map(|at| ann.try_edit(|json| json.at(at)?.add(-5)).is_ok()))
-    };
-    assert_eq!(set("/days/1/seats"), Ok([true, false]));
-    assert_eq!(set("/*/seats"), Ok([true, true]));
-    for pointer in ["/days/seats", "/days/-/seats", "/days/01/seats", "/days/id=a/seats"] {
-        assert_eq!(set(pointer), Err(Error::Declared { kind: Kind::Map }), "{pointer}");
-    }
 }

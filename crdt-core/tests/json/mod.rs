@@ -4,6 +4,7 @@
 mod apart;
 mod editing;
 mod forms;
+mod item_kinds;
 mod items;
 mod journal;
 mod kinds;

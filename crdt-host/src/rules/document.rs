@@ -2,7 +2,9 @@
 //!
 //! Each added entry is checked by itself, whether it would show or not. So no merge can uncover a value that breaks a rule.
 
-use crdt_core::json::{Content, Growth, Kind, Kinds, PathPattern, Step, Value, Write};
+use std::collections::BTreeSet;
+
+use crdt_core::json::{Content, Growth, Kind, Kinds, PathPattern, Step, Value, Write, step_index};
 use crdt_core::{Doc, Json, Offered};
 
 use super::names::Names;
@@ -35,6 +37,30 @@ pub(super) struct Place {
     /// A value must fit all of them.
     schemas: Vec<Id>,
     pub(super) kinds: Kinds,
+    /// The kinds if the items on the way are those of a step such as `0`, `-` or `id=7`. Only the writer knows that, because
+    /// its list can differ from this host's. So these kinds are permitted, but not demanded.
+    alternatives: Vec<Kinds>,
+}
+
+impl Place {
+    fn below(&self, step: Step<'_>, schemas: Vec<Id>) -> Self {
+        let mut alternatives: Vec<Kinds> =
+            self.alternatives.iter().map(|kinds| kinds.below(key_of(step))).collect();
+        if let Step::Item(_) = step {
+            let names_item = |step: &&str| *step == "-" || step.contains('=') || step_index(step).is_some();
+            for kinds in self.alternatives.iter().chain([&self.kinds]) {
+                let steps: BTreeSet<&str> = kinds.next_steps().filter(names_item).collect();
+                alternatives.extend(steps.into_iter().map(|step| kinds.below(Some(step))));
+            }
+        }
+        Self { schemas, kinds: self.kinds.below(key_of(step)), alternatives }
+    }
+
+    /// Returns the declaration that a value of this kind must fit.
+    fn declared_for(&self, kind: Kind) -> Option<Kind> {
+        let is_permitted = self.alternatives.iter().any(|kinds| kinds.kind() == Some(kind));
+        if is_permitted { Some(kind) } else { self.kinds.kind() }
+    }
 }
 
 impl DocumentRules {
@@ -77,12 +103,12 @@ impl DocumentRules {
 
     /// Returns the rules at a path. An error has the number of steps to the place that permits no such path.
     pub(super) fn place(&self, steps: &[Step<'_>]) -> Result<Place, (usize, Fault)> {
-        let mut place = Place { schemas: vec![ROOT], kinds: self.kinds.clone() };
+        let mut place = Place { schemas: vec![ROOT], kinds: self.kinds.clone(), alternatives: Vec::new() };
         for (depth, step) in steps.iter().enumerate() {
             let containers = self.container(&place, step.container()).map_err(|fault| (depth, fault))?;
             let schemas =
                 self.schema.below(&containers, key_of(*step)).map_err(|fault| (depth + 1, fault))?;
-            place = Place { schemas, kinds: place.kinds.below(key_of(*step)) };
+            place = place.below(*step, schemas);
         }
         Ok(place)
     }
@@ -142,7 +168,7 @@ impl DocumentRules {
 
     /// Checks that a place may be a container of this kind, and returns the schemas that apply to it then.
     fn container(&self, place: &Place, kind: Kind) -> Result<Vec<Id>, Fault> {
-        let declared = place.kinds.kind();
+        let declared = place.declared_for(kind);
         if let Some(declared) = declared.filter(|declared| *declared != kind) {
             return Err(Fault::declared(declared));
         }
@@ -159,7 +185,7 @@ impl DocumentRules {
 
     fn check_value(&self, place: &Place, value: &Value) -> Result<(), Fault> {
         let is_whole = matches!(value, Value::List(_) | Value::Map(_));
-        match place.kinds.kind() {
+        match place.declared_for(Kind::Value) {
             Some(Kind::Value) => {}
             Some(declared) if *value != Value::Null => return Err(Fault::declared(declared)),
             None if is_whole && place.kinds.next_steps().next().is_some() => {

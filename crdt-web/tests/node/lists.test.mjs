@@ -52,3 +52,15 @@ test("a modified result of `get` has no effect, however often it was read before
     }
   }
 });
+
+test("a declaration can name an item by its index, by a field, or as the appended one", async () => {
+  for (const step of ["0", "id=7", "-"]) {
+    const doc = await create({ notes: [] }, { kinds: { [`/notes/${step}/body`]: "text" } });
+    doc.insert("/notes", { id: 7, body: "green tea" });
+    const peer = await load(doc.save());
+    doc.set("/notes/0/body", "black tea");
+    peer.set("/notes/0/body", "green tea, please");
+    doc.import(peer.save());
+    assert.equal(doc.get("/notes/id=7/body"), "black tea, please", step);
+  }
+});

@@ -108,7 +108,8 @@ impl JsonEditor<'_> {
             },
         };
         item.place.naming.set(below);
-        self.child(item, |kinds| kinds.below_item(at))
+        item.place.is_appended.set(at + 1 == list.len());
+        self.child_item(item, at)
     }
 
     /// Sets an item in place if the value is recognisably the same item. Otherwise the item is replaced, so that concurrent

@@ -20,6 +20,7 @@ use super::node::lazy::{Lazy, LazyEditor};
 use super::node::notes::Notes;
 use super::node::parts;
 use super::node::register::{Atom, Held, HeldEditor};
+use super::path::Selector;
 use super::stock::Pooled;
 use super::{Error, Json, Kind, Kinds, MAX_DEPTH, MAX_KEY_BYTES, Number, Value};
 use crate::clock::Stamp;
@@ -65,6 +66,8 @@ pub(super) struct Context {
     is_child: bool,
     /// Whether the node is a list item that exists only with content.
     pub(super) needs_content: Cell<bool>,
+    /// Whether the node is a list item that this edit has added at the end.
+    is_appended: Cell<bool>,
     pub(super) naming: Cell<Naming>,
     pub(super) pooled: Cell<Option<Pooled>>,
     kinds: RefCell<Option<Box<Kinds>>>,
@@ -163,6 +166,7 @@ impl<'a> JsonEditor<'a> {
             return Err(Error::LongKey);
         }
         self.check_depth()?;
+        self.select_kinds(&|wanted| self.matches(wanted));
         self.declare(Atom::Map)?;
         Ok(self.key(key))
     }
@@ -171,6 +175,7 @@ impl<'a> JsonEditor<'a> {
     #[must_use]
     pub fn get(&self, key: &str) -> Option<Self> {
         let is_in = self.kind() == Some(Kind::Map) && self.map.open().contains_key(key);
+        self.select_kinds(&|wanted| self.matches(wanted));
         is_in.then(|| self.key(key))
     }
 
@@ -203,8 +208,7 @@ impl<'a> JsonEditor<'a> {
     /// If this is no list, or the index is not below its length.
     pub fn item(&self, index: usize) -> Result<Self, Error> {
         self.check_index(index, 0)?;
-        self.kinds().check_list()?;
-        let item = self.child(self.list.open().entry(index), |kinds| kinds.below_item(index));
+        let item = self.child_item(self.list.open().entry(index), index);
         item.place.needs_content.set(self.list.open().needs_content(index));
         Ok(item)
     }
@@ -342,6 +346,20 @@ impl<'a> JsonEditor<'a> {
         }
     }
 
+    /// Gives the list item at an index its context.
+    fn child_item(&self, item: Self, index: usize) -> Self {
+        let item = self.child(item, |kinds| kinds.below_item(index, item.place.is_appended.get()));
+        item.select_kinds(&|wanted| item.matches(wanted));
+        item
+    }
+
+    /// Applies the declarations that name this list item by a field. Each access repeats that, because an edit can write the field.
+    fn select_kinds(&self, matches: &dyn Fn(&Selector<'_>) -> bool) {
+        if let Some(kinds) = &mut *self.place.kinds.borrow_mut() {
+            kinds.select(matches);
+        }
+    }
+
     pub(super) fn depth(&self) -> usize {
         self.place.depth.get().into()
     }
@@ -371,9 +389,6 @@ impl<'a> JsonEditor<'a> {
     /// Makes this place a container of the kind of `atom`, if it has no value.
     pub(super) fn declare(&self, atom: Atom) -> Result<(), Error> {
         let needed = atom.kind();
-        if needed == Kind::List {
-            self.kinds().check_list()?;
-        }
         match (self.kind(), self.declared_kind()) {
             (Some(found), _) if found != needed => return Err(Error::Kind { found, needed }),
             (None, Some(kind)) if kind != needed => return Err(Error::Declared { kind }),

@@ -54,15 +54,19 @@ impl Json {
     /// Returns the index that a step stands for in this list.
     pub(in crate::json) fn index(&self, step: &str) -> Option<usize> {
         let Some(wanted) = Selector::of(step) else { return path::index(step) };
-        let is_it = |item: &Self| item.get(wanted.field).is_some_and(|field| wanted.matches(&field.value()));
+        let is_it = |item: &Self| match item.get(wanted.field) {
+            Some(field) => wanted.matches(&field.value()),
+            None => item.kind() == Some(Kind::Value) && wanted.matches_item(&item.value()),
+        };
         self.iter().position(|item| item.may_match(&wanted) && is_it(item))
     }
 
     /// Returns false if this item lacks the wanted field, also for an edit that sees only a part of its entries.
     fn may_match(&self, wanted: &Selector<'_>) -> bool {
-        self.stored_field(wanted.field).is_some_and(|field| {
+        let in_map = self.stored_field(wanted.field).is_some_and(|field| {
             !field.is_plain() || field.held().inner.iter().any(|written| wanted.admits(&written.value))
-        })
+        });
+        in_map || self.held().inner.iter().any(|written| wanted.matches_whole(&written.value))
     }
 }
 
@@ -122,11 +126,25 @@ impl JsonEditor<'_> {
         if self.kind() != Some(Kind::List) {
             return None;
         }
-        let field = |at| Some(self.item(at).ok()?.get(wanted.field)?.value());
-        let is_it = |at| field(at).is_some_and(|field| wanted.matches(&field));
+        let is_it = |at| self.list.open().entry(at).matches(wanted);
         let index = self.list.open().position(&|item| item.json.may_match(wanted), &is_it);
         selected.replace(Some(Box::new(Selected { step: step.into(), version, index })));
         index
+    }
+
+    /// Returns whether this item has the wanted field. It reads no declarations, because they depend on the result.
+    pub(super) fn matches(&self, wanted: &Selector<'_>) -> bool {
+        if self.kind() != Some(Kind::Map) {
+            return self
+                .value
+                .inner
+                .read(|seen| seen.first().is_some_and(|first| wanted.matches_whole(&first.value)));
+        }
+        let map = self.map.open();
+        map.contains_key(wanted.field) && {
+            let field = map.entry(wanted.field);
+            !matches!(field.kind(), Some(Kind::Map | Kind::List)) && wanted.matches(&field.value())
+        }
     }
 
     /// [Sets](JsonEditor::set) the value at a [pointer](JsonEditor::at), also inside a value that is replaced as a whole.
@@ -210,30 +228,34 @@ impl JsonEditor<'_> {
         edit: impl FnOnce(JsonEditor<'_>, &str) -> Result<R, E>,
     ) -> Result<R, E> {
         let steps = path::steps(pointer)?;
-        let Some(depth) = self.find_whole(&steps) else { return edit(*self, pointer) };
-        let place = self.walk(&steps[..depth])?;
+        let Some((depth, whole)) = self.find_whole(&steps) else { return edit(*self, pointer) };
         let mut copy = Doc::<Json>::new();
         let (result, _) = copy.try_update(&mut Replica::new(ReplicaId::from_u128(1)), |copy| {
-            if place.kind().is_some() {
-                copy.set(place.value())?;
+            if let Some(whole) = whole {
+                copy.set(whole)?;
             }
             edit(copy, &path::pointer(&steps[depth..]))
         })?;
         match copy.kind() {
-            Some(_) => place.set(copy.value())?,
+            Some(_) => self.walk(&steps[..depth])?.set(copy.value())?,
             None => self.remove_below(&steps[..depth])?,
         }
         Ok(result)
     }
 
-    /// Returns the number of steps to an array or object that is replaced as a whole, or to a place declared for one.
-    fn find_whole(&self, steps: &[String]) -> Option<usize> {
+    /// Returns the number of steps to an array or object that is replaced as a whole, or to a place declared for one. The
+    /// present value follows, if there is one.
+    fn find_whole(&self, steps: &[String]) -> Option<(usize, Option<Value>)> {
         let mut place = *self;
         for depth in 0..=steps.len().min(crate::json::MAX_DEPTH - self.depth()) {
             if place.is_whole() || place.kind().is_none() && place.declared_kind() == Some(Kind::Value) {
-                return Some(depth);
+                return Some((depth, place.kind().map(|_| place.value())));
             }
             let step = steps.get(depth)?;
+            if step == "-" && place.is_list() {
+                let kinds = place.kinds().below_item(place.size(), true);
+                return Some((depth + 1 + kinds.steps_to_whole(&steps[depth + 1..])?, None));
+            }
             place = match place.kind() {
                 Some(Kind::List) => place.item(place.index(step).ok()?).ok()?,
                 Some(Kind::Map) | None => place.key(step),

@@ -56,13 +56,17 @@ impl JsonEditor<'_> {
     /// # Errors
     /// As [`set`](JsonEditor::set).
     pub fn merge_patch(&self, patch: &Value) -> Result<(), Error> {
-        self.check(patch)?;
+        // The patch can change the field by which its own path has selected this item.
+        self.select_kinds(&|wanted| wanted.matches_item(patch) || self.matches(wanted));
+        check(patch, self.depth())?;
+        self.kinds().check(patch)?;
         self.patch(patch)
     }
 
     /// Checks the limits and the declared kinds for a value here.
     pub(in crate::json) fn check(&self, value: &Value) -> Result<(), Error> {
         check(value, self.depth())?;
+        self.select_kinds(&|wanted| wanted.matches_item(value));
         self.kinds().check(value)
     }
 
@@ -87,6 +91,7 @@ impl JsonEditor<'_> {
     }
 
     pub(in crate::json) fn assign(&self, value: &Value) -> Result<(), Error> {
+        self.select_kinds(&|wanted| wanted.matches_item(value));
         let kind = self.kind();
         if kind.is_none() && self.base.is_some() {
             self.remove_content();

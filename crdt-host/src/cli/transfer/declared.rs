@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crdt_core::json::escape_key;
+use crdt_core::json::{Value, escape_key};
 use serde_json::value::RawValue;
 
 use super::record::{Fields, Kinds};
@@ -49,8 +49,18 @@ impl Declared {
 fn children<'a>(value: &'a RawValue, step: &str) -> Vec<&'a RawValue> {
     let fields: Fields<'_> = serde_json::from_str(value.get()).unwrap_or_default();
     let items: Vec<&RawValue> = serde_json::from_str(value.get()).unwrap_or_default();
-    let all = fields.into_iter().chain((0_usize..).map(|index| index.to_string()).zip(items));
-    all.filter(|(key, _)| step == "*" || escape_key(key) == step).map(|(_, child)| child).collect()
+    let fields = fields.into_iter().filter(|(key, _)| step == "*" || escape_key(key) == step);
+    // An import appends all items.
+    let items = items.into_iter().enumerate().filter(|(index, item)| {
+        step == "*" || step == "-" || index.to_string() == step || is_selected(item, step)
+    });
+    fields.map(|(_, field)| field).chain(items.map(|(_, item)| item)).collect()
+}
+
+/// Returns whether a step such as `id=7` selects this list item.
+fn is_selected(item: &RawValue, step: &str) -> bool {
+    let is_found = |item| Value::List(vec![item]).pointer(&format!("/{step}")).is_some();
+    step.contains('=') && serde_json::from_str(item.get()).is_ok_and(is_found)
 }
 
 /// Returns the end of a number such as `5.00`, from its point on.
