@@ -2,9 +2,9 @@
 # The steps of `.ci/full` that build an earlier release or other CRDT crates. They need a clone with history.
 
 # Programs, files and nodes of these commits keep working. Version 0.1.0 has no crdt-host and no npm package.
-# The clients for Python and TypeScript begin with 0.1.3.
-declare -rA COMMITS=([0.1.0]=367846c [0.1.1]=ea8c2d6 [0.1.2]=dc80eda2 [0.1.3]=518b137b)
-readonly VERSIONS=(0.1.0 0.1.1 0.1.2 0.1.3)
+# The clients for Python and TypeScript, and Yjs documents, begin with 0.1.3.
+declare -rA COMMITS=([0.1.0]=367846c [0.1.1]=ea8c2d6 [0.1.2]=dc80eda2 [0.1.3]=518b137b [0.1.4]=ca875d75)
+readonly VERSIONS=(0.1.0 0.1.1 0.1.2 0.1.3 0.1.4)
 readonly HOST_VERSIONS=("${VERSIONS[@]:1}") CLIENT_VERSIONS=("${VERSIONS[@]:3}")
 # A release never changes, so all clones share its programs and its npm package.
 readonly BUILT="$TOOLS/releases"
@@ -122,8 +122,10 @@ step_hosts() {
         NODE_PATH="$TOOLS/node/node_modules" timeout 300 node crdt-web/tests/browser/mixed.mjs \
             "$version" "$BUILT/$version/crdt-host" "$BUILT/$version/npm" target/debug/crdt-host crdt-web/npm
     done
-    RELEASED_HOST="$BUILT/0.1.2/crdt-host" RELEASED_YJS_HOST="$BUILT/${VERSIONS[-1]}/crdt-host" WORK="$ROOT/target" \
-        bash crdt-host/tests/yjs/run.sh target/debug/crdt-host released.mjs
+    for version in "${CLIENT_VERSIONS[@]}"; do
+        RELEASED_HOST="$BUILT/0.1.2/crdt-host" RELEASED_YJS_HOST="$BUILT/$version/crdt-host" WORK="$ROOT/target" \
+            bash crdt-host/tests/yjs/run.sh target/debug/crdt-host released.mjs
+    done
 }
 
 # The conformance test of each release, with its clients at this host, and with these clients at its host.

@@ -14,6 +14,7 @@ mod layering;
 mod migrations;
 mod named;
 mod plain_types;
+mod released;
 mod required;
 mod set_from;
 mod size;

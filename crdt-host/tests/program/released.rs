@@ -1,5 +1,7 @@
 //! The data that releases 0.1.2 and 0.1.3 stored keeps its values and its effects. `make.mjs` beside the files describes them.
 
+mod v0_1_4;
+
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
@@ -26,12 +28,18 @@ fn unpack(dir: &Dir) -> PathBuf {
 }
 
 fn unpack_with(dir: &Dir, folder: &str, second_file: &str) -> PathBuf {
-    let released = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/program/released").join(folder);
     for name in ["documents.redb", second_file] {
-        let mut packed = GzDecoder::new(File::open(released.join(format!("{name}.gz"))).unwrap());
-        std::io::copy(&mut packed, &mut File::create(dir.join(name)).unwrap()).unwrap();
+        unzip(&released(folder).join(format!("{name}.gz")), &dir.0.join(name));
     }
     dir.0.join("documents.redb")
+}
+
+fn released(path: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/program/released").join(path)
+}
+
+fn unzip(from: &Path, to: &Path) {
+    std::io::copy(&mut GzDecoder::new(File::open(from).unwrap()), &mut File::create(to).unwrap()).unwrap();
 }
 
 fn board() -> Value {

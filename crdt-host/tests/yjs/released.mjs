@@ -8,7 +8,7 @@ import { load } from "./edits.mjs";
 import { NAME, becomes, startCluster, until } from "./hosts.mjs";
 
 const program = process.env.RELEASED_HOST ?? assert.fail("set RELEASED_HOST to the program of release 0.1.2");
-const withYjs = process.env.RELEASED_YJS_HOST ?? assert.fail("set RELEASED_YJS_HOST to the program of the last release");
+const withYjs = process.env.RELEASED_YJS_HOST ?? assert.fail("set RELEASED_YJS_HOST to the program of release 0.1.3 or later");
 
 test("a released host stores a Yjs document, passes it on, and deletes it", async (t) => {
   const [oslo, old, lima] = await startCluster(t, ["oslo", "old", "lima"], (name) => (name === "old" ? { program, yjs: [] } : {}));
