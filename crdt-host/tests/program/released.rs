@@ -34,11 +34,11 @@ fn unpack_with(dir: &Dir, folder: &str, second_file: &str) -> PathBuf {
     dir.0.join("documents.redb")
 }
 
-fn released(path: &str) -> PathBuf {
+pub(crate) fn released(path: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/program/released").join(path)
 }
 
-fn unzip(from: &Path, to: &Path) {
+pub(crate) fn unzip(from: &Path, to: &Path) {
     std::io::copy(&mut GzDecoder::new(File::open(from).unwrap()), &mut File::create(to).unwrap()).unwrap();
 }
 

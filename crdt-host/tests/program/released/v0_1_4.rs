@@ -81,6 +81,8 @@ fn a_fragment_opens_as_partial_and_its_donor_completes_it() {
     let records: Value = (0..400).map(|number| (format!("r{number}"), format!("{number:.>1000}"))).collect();
     let dir = cluster(["fragment", "donor"]);
     let fragment = start(&dir, "fragment", &[]);
+    let is_named = || fragment.get("/status")["reasons"].to_string().contains("records");
+    until("the name of the resting document", is_named);
     let read = fragment.get(READ);
     assert_eq!(read["partial"], true);
     let part = read["value"].as_object().unwrap();
@@ -91,6 +93,7 @@ fn a_fragment_opens_as_partial_and_its_donor_completes_it() {
     let whole = json!({"value": records, "kinds": {}});
     until("the rest of the document", || fragment.get(READ) == whole);
     assert!(donor.get(READ) == whole);
+    until("the end of the warning", || !is_named());
     assert!(fragment.stop());
     drop(donor);
     assert!(start(&dir, "fragment", &[]).get(READ) == whole, "the store has the rest");

@@ -1,48 +1,34 @@
-//! The export of a document whose state transfer was cut.
+//! The export of a document with a fragment of version 0.1.4.
 
 use std::io::{BufRead, BufReader};
 use std::process::Stdio;
 
-use crdt_core::Json;
-use crdt_sync::proto::{Batch, Config, Engine, Now, PeerId, Stored};
+use crdt_sync::proto::{Batch, Snapshot};
 use crdt_sync::store::{DocumentInfo, NamedBatch, RedbStore, Store};
 use serde_json::json;
 
 use super::Site;
+use crate::released::{released, unzip};
 use crate::{Dir, Host, program};
 
-/// Returns the snapshot of a node that has received the first chunk of a state.
-fn first_chunk() -> Batch {
-    let (mut config, now, peer) = (Config::new("crdt-host"), Now::default(), PeerId(0));
-    config.walk_entries = 1;
-    let mut donor = Engine::<Json>::new(config.clone(), [1; 32], now).unwrap();
-    let mut receiver = Engine::<Json>::recover(config, [2; 32], now, &Stored::default()).unwrap();
-    for key in 0..1_000 {
-        donor
-            .update(now, |json| json.entry(&key.to_string()).unwrap().set("x".repeat(200)).unwrap())
-            .unwrap();
-    }
-    donor.connected(peer, "receiver", now);
-    receiver.connected(peer, "donor", now);
-    let has_chunk = (0..100).any(|_| {
-        if let Some(frame) = receiver.poll_transmit(peer, 16_384, now) {
-            donor.handle_frame(peer, &frame, now).unwrap();
-        }
-        if let Some(frame) = donor.poll_transmit(peer, 16_384, now) {
-            receiver.handle_frame(peer, &frame, now).unwrap();
-        }
-        receiver.doc().size() > 0
-    });
-    assert!(has_chunk && receiver.is_partial());
-    let mut batch = receiver.poll_persist().unwrap();
-    while receiver.extend_persist(&mut batch) {}
+/// Returns the snapshot that version 0.1.4 has written in the middle of a state transfer.
+fn fragment(dir: &Dir) -> Batch {
+    let file = dir.0.join("fragment");
+    unzip(&released("0.1.4/fragment.redb.gz"), &file);
+    let stored = RedbStore::open(file).unwrap().load_document("records").unwrap();
+    let mut snapshot = Snapshot::default();
+    snapshot.first = true;
+    snapshot.pieces = stored.state;
+    snapshot.keep_from = Some(0);
+    let mut batch = Batch::default();
+    batch.snapshot = Some(snapshot);
     batch
 }
 
 #[test]
 fn an_export_waits_while_a_document_is_partial() {
     let dir = Dir::new();
-    let half = NamedBatch::new("half", DocumentInfo::default(), first_chunk());
+    let half = NamedBatch::new("half", DocumentInfo::default(), fragment(&dir));
     RedbStore::open(dir.0.join("documents.redb")).unwrap().commit_documents(&[half]).unwrap();
     let site = Site { host: Host::start(&dir.0, &[]), dir };
     ["a", "z"].into_iter().for_each(|name| site.put(name, &json!(1), &json!({})));
