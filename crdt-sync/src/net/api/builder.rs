@@ -38,6 +38,7 @@ use crate::net::tls::certs::{Identity, check_name};
 use crate::net::transport::allowlist::Network;
 use crate::net::transport::socket;
 use crate::net::transport::trust::{Trust, explain};
+use crate::proto::keepers::bootstrap::Origin;
 use crate::proto::keepers::completeness::{Completeness, Start};
 use crate::proto::{Config, Machine, Now, Placement, PlacementError, Typed};
 use crate::store::Store;
@@ -329,8 +330,8 @@ impl Settings {
         };
         let hub = Arc::new(Hub::new(parts));
         let is_empty = documents.is_empty() && hub.read(|engine| engine.vector().is_empty());
-        let start =
-            Start { must_join: self.must_join, placement: self.placement, is_empty, ..Start::default() };
+        let origin = Origin { must_join: self.must_join, is_empty, ..Origin::default() };
+        let start = Start { placement: self.placement, origin, ..Start::default() };
         recover_certainty(&hub, start, &history).await;
         hub.documents.found(&hub.cluster, documents, self.assumed_type.is_some());
         hub.documents.assume(self.kept_type, self.value_check);
@@ -385,7 +386,7 @@ fn start_tasks(hub: &Arc<Hub>, peers: Vec<DialTarget>, history: Vec<u8>) {
 /// Finds out how far the host can rely on its store. `start` has the facts that the hub lacks.
 async fn recover_certainty(hub: &Hub, start: Start<'_>, history: &[u8]) {
     let is_confirmed =
-        !start.is_empty && hub.store_handle.with(|store| store.is_confirmed()).await == Some(true);
+        !start.origin.is_empty && hub.store_handle.with(|store| store.is_confirmed()).await == Some(true);
     let (is_enabled, was_sure) = hub.edit_tombstones(|known| {
         if is_confirmed {
             known.note_sure();
@@ -398,8 +399,7 @@ async fn recover_certainty(hub: &Hub, start: Start<'_>, history: &[u8]) {
         few_links: hub.few_links,
         has_fixed_peers: !hub.net.dial_members,
         history: is_enabled.then_some(history),
-        is_confirmed,
-        was_sure,
+        origin: Origin { is_confirmed, was_sure, ..start.origin },
         ..start
     });
     hub.input(|engine, _| engine.set_sure(is_confirmed));

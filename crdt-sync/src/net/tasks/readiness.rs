@@ -14,7 +14,7 @@ use crate::net::link::peer_table::{Failure, Phase};
 use crate::net::link::table::Links;
 use crate::net::status::readiness::{Readiness, Reason};
 use crate::net::status::store_health::Health;
-use crate::proto::keepers::join::NotReady;
+use crate::proto::keepers::bootstrap::HostState;
 use crate::proto::review::Review;
 use crate::proto::{Machine, PeerState, Status};
 
@@ -58,11 +58,11 @@ pub(in crate::net) fn readiness(hub: &Hub) -> Readiness {
     reasons.extend((blocked >= NAMED_BUSY).then_some(Reason::Busy));
     let review = hub.review();
     reasons.extend(keepers(hub, &review));
-    let named = review.lack.map(|lack| match lack {
-        NotReady::Joining => Reason::Joining,
-        NotReady::Behind(documents) => Reason::Behind { documents },
-        NotReady::CatchingUp => Reason::CatchingUp,
-    });
+    let named = match review.state {
+        HostState::Joining if hub.placed.certainty.read().bootstrap.started_empty() => Some(Reason::Joining),
+        HostState::Joining => Some(Reason::Behind { documents: review.missing }),
+        _ => (review.missing > 0).then_some(Reason::CatchingUp),
+    };
     reasons.extend(
         is_joining.then_some(Reason::Joining).or(named).or(status.partial.then_some(Reason::CatchingUp)),
     );
@@ -146,7 +146,7 @@ fn keepers(hub: &Hub, review: &Review) -> Vec<Reason> {
         let prefixes = review.unsure.iter().cloned().collect();
         reasons.push(Reason::AwaitsKeepers { prefixes, silent: review.silent.clone() });
     }
-    let peers = if hub.keeps_all { review.survey.differing() } else { Vec::new() };
+    let peers = if hub.keeps_all { review.view.differing() } else { Vec::new() };
     if !peers.is_empty() {
         reasons.push(Reason::PlacementDiffers { peers });
     }

@@ -29,9 +29,7 @@ impl ReviewTask {
     pub(crate) async fn poll(&mut self, host: &mut impl HostEffects) -> Review {
         let (review, now) = (review(host), host.now().mono);
         // In a large cluster, each tick sends all news at once.
-        if now >= self.published + TICK
-            || review.survey.links().count() < FEW_PEERS && !review.survey.few_links
-        {
+        if now >= self.published + TICK || review.view.links().count() < FEW_PEERS && !review.view.few_links {
             publish_members(host);
             self.published = now;
         }

@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use super::barrier::SyncBarrier;
 use super::context::HostContext;
-use super::join::NotReady;
 use super::review::review;
 use super::shares;
 use super::view::{ClusterView, Member, Silent};
@@ -205,7 +204,10 @@ pub(crate) fn check_copies(
 /// Returns whether the host may take a document that it lacks for missing. Until then a request for such a document waits,
 /// with [`Need::Certainty`].
 pub(crate) fn may_report_missing(site: &mut impl HostContext) -> bool {
-    site.certainty(|ours| ours.join.is_over) || !review(site).lack.is_some_and(NotReady::blocks)
+    if !site.certainty(|ours| ours.bootstrap.is_settled()) {
+        review(site);
+    }
+    site.certainty(|ours| ours.bootstrap.may_report_missing())
 }
 
 /// Returns the members that block some calls now, and the configured peers that count as members.

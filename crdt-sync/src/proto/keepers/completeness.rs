@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::join::Join;
+use super::bootstrap::{Bootstrap, Certainty, Event, HostState, Origin};
 use crate::proto::digest::Key;
 use crate::proto::multidoc::mux::notes::{Notes, Trust, line_hash};
 use crate::proto::placement::Placement;
@@ -25,15 +25,10 @@ pub(crate) struct Start<'a> {
     pub(crate) few_links: bool,
     /// Whether the host dials its configured peers only.
     pub(crate) has_fixed_peers: bool,
-    pub(crate) must_join: bool,
     pub(crate) placement: Placement,
     /// The row [`HISTORY`]. `None` if the store cannot keep it.
     pub(crate) history: Option<&'a [u8]>,
-    pub(crate) is_empty: bool,
-    /// Whether the store says that it is no copy, and has lost nothing.
-    pub(crate) is_confirmed: bool,
-    /// Whether the store, or its original, was ever confirmed.
-    pub(crate) was_sure: bool,
+    pub(crate) origin: Origin,
 }
 
 /// The placement of a host, and its certainty.
@@ -50,16 +45,9 @@ pub(crate) struct Completeness {
     earlier: Vec<Placement>,
     /// The prefixes of the lines that the host holds, and whose documents it may lack.
     pub(super) unsure: BTreeSet<String>,
-    /// Whether the host was sure of all its lines at some time since its start.
-    pub(super) has_joined: bool,
-    /// Whether the host also has the data of members that keep only some documents.
-    pub(super) is_sure: bool,
-    /// Whether configured peers can be members that the roster lacks, because the store was empty.
-    pub(super) doubts_peers: bool,
     /// The members that had another setting on their last link. They can have written any name since.
     pub(super) differing: BTreeSet<String>,
-    pub(super) is_refused: bool,
-    pub(super) join: Join,
+    pub(crate) bootstrap: Bootstrap,
     pub(super) admission: Admission,
     /// For each member and each unreached peer, the last review at which it had a link, or else the first one that knew it.
     pub(super) contacts: BTreeMap<String, Duration>,
@@ -79,35 +67,27 @@ pub(super) struct Admission {
 
 impl Completeness {
     pub(crate) fn new(start: Start<'_>) -> Self {
-        let is_sure = start.is_confirmed && !start.is_empty;
-        let is_new = start.is_empty || !start.is_confirmed && !start.was_sure;
         // A store with documents and without a history had no placement, if it can keep one.
-        let is_unknown = start.history.is_none_or(|history| history.is_empty() && start.is_empty);
+        let is_unknown = start.history.is_none_or(|history| history.is_empty() && start.origin.is_empty);
         let mut earlier: Vec<_> = match start.history.unwrap_or_default() {
             _ if is_unknown && !start.placement.is_empty() => vec![Placement::nobody()],
             history => history.split(|byte| *byte == 0).map(Placement::from_bytes).collect(),
         };
-        let must_join = start.must_join && is_new;
         let mut this = Self {
             name: start.name.to_owned(),
             keeps_all: start.keeps_all,
             few_links: start.few_links,
             has_fixed_peers: start.has_fixed_peers,
-            must_join,
+            must_join: start.origin.must_join && start.origin.is_new(),
             current: Arc::new(earlier.pop().unwrap_or_default()),
             earlier,
             unsure: BTreeSet::new(),
-            has_joined: is_sure,
-            is_sure,
-            // A store without documents can still have the whole roster.
-            doubts_peers: is_new && !start.was_sure,
             differing: BTreeSet::new(),
-            is_refused: false,
-            admission: Admission { is_stored: start.is_confirmed, ..Admission::default() },
+            admission: Admission { is_stored: start.origin.is_confirmed, ..Admission::default() },
             contacts: BTreeMap::new(),
-            join: Join::new(start.is_empty, must_join || !is_sure && !is_new),
+            bootstrap: Bootstrap::new(start.origin, start.keeps_all),
         };
-        let has_had = |name: &str| is_sure && this.has_always_held(name);
+        let has_had = |name: &str| this.is_sure() && this.has_always_held(name);
         this.unsure = this.current.gains(&this.name, &this.earlier, has_had);
         this.place(start.placement);
         this
@@ -131,7 +111,7 @@ impl Completeness {
 
     /// Notes that a peer has found the store older than the tombstones of the cluster.
     pub(crate) fn refuse(&mut self) {
-        self.is_refused = true;
+        self.bootstrap.advance(Event::Refused);
     }
 
     /// Forgets the earlier settings, because each document is on its holders only.
@@ -162,7 +142,7 @@ impl Completeness {
 
     /// Returns whether the host knows that it has lost no data.
     pub(crate) fn is_sure(&self) -> bool {
-        self.is_sure
+        self.bootstrap.certainty() == Certainty::Sure
     }
 
     /// Returns whether the host has had all data of a name that the cluster still has.
@@ -180,7 +160,7 @@ impl Completeness {
     }
 
     pub(crate) fn is_refused(&self) -> bool {
-        self.is_refused
+        self.bootstrap.state() == HostState::Refused
     }
 
     /// Returns whether documents can be on members that do not hold them.
@@ -217,9 +197,9 @@ impl Completeness {
 
     pub(super) fn trust(&self) -> Trust {
         Trust {
-            is_sure: self.is_sure,
+            is_sure: self.is_sure(),
             is_in_doubt: self.is_in_doubt(),
-            doubts_peers: self.doubts_peers,
+            doubts_peers: self.bootstrap.doubts_peers(),
             has_fixed_peers: self.has_fixed_peers,
             retired: self.admission.retired,
             unsure: self.unsure.iter().map(|prefix| line_hash(prefix)).collect(),
@@ -234,7 +214,8 @@ mod tests {
     fn intact(rules: &str, history: &[u8]) -> Completeness {
         let placement = rules.parse().unwrap();
         let history = Some(history);
-        Completeness::new(Start { name: "a", placement, history, is_confirmed: true, ..Start::default() })
+        let origin = Origin { is_confirmed: true, ..Origin::default() };
+        Completeness::new(Start { name: "a", placement, history, origin, ..Start::default() })
     }
 
     #[test]

@@ -61,7 +61,7 @@ pub(crate) fn take(site: &mut impl HostContext, name: &str) {
     // An older view can lack a host that is admitted already.
     let view = ClusterView::of(site);
     let (epoch, _) = epoch(site, &view);
-    let is_admitted = site.certainty(|ours| ours.admission.epoch == Some(epoch) && !ours.is_refused);
+    let is_admitted = site.certainty(|ours| ours.admission.epoch == Some(epoch) && !ours.is_refused());
     // The access rule has no part in the list, because it can differ between hosts.
     let hosts = view.members.iter().filter(|(_, member)| !member.is_device()).map(|(other, _)| other);
     let keepers = hosts.chain([&view.own]).filter(|host| is_admitted && view.placement.holds(host, name));

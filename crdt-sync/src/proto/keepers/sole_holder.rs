@@ -13,10 +13,10 @@ impl Review {
     /// # Errors
     /// If it is, but these members may still have the document or take themselves for holders.
     pub(crate) fn is_sole_holder(&self, site: &mut impl HostContext, name: &str) -> Result<bool, Silent> {
-        let survey = &self.survey;
-        let is_sole = match survey.placement.holders(name) {
-            Some(holders) => holders == std::slice::from_ref(&survey.own),
-            None => survey.members.is_empty() && survey.unreached.is_empty(),
+        let view = &self.view;
+        let is_sole = match view.placement.holders(name) {
+            Some(holders) => holders == std::slice::from_ref(&view.own),
+            None => view.members.is_empty() && view.unreached.is_empty(),
         };
         if !is_sole {
             return Ok(false);
@@ -25,10 +25,10 @@ impl Review {
         let is_rival = |other: &str, link: &Linked| {
             link.is_compared && link.keeps_all == Some(true) && link.placement.holds(other, name)
         };
-        Silent::check(survey.links().filter(|(other, link)| is_rival(other, link)).map(|(other, _)| other))?;
+        Silent::check(view.links().filter(|(other, link)| is_rival(other, link)).map(|(other, _)| other))?;
         if !site.certainty(|ours| ours.has_always_held_alone(name)) {
-            Silent::check(&survey.unreached)?;
-            survey.check_handed_over(name)?;
+            Silent::check(&view.unreached)?;
+            view.check_handed_over(name)?;
         }
         Ok(true)
     }

@@ -121,7 +121,7 @@ impl ClusterView {
                 is_in_doubt: ours.is_in_doubt(),
                 differed: ours.differing.clone(),
             };
-            (survey, ours.doubts_peers && !ours.few_links)
+            (survey, ours.bootstrap.doubts_peers() && !ours.few_links)
         });
         if doubts_peers {
             survey.unreached.clone_from(&survey.dialling.unreached);

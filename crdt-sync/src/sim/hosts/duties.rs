@@ -20,7 +20,6 @@ use crate::proto::duties::stock::{Reclaim, StockReview};
 use crate::proto::expiry::{self, ANSWERS, ExpiredNameWait, ExpiryTask};
 use crate::proto::keepers::barrier::{POLL, SyncBarrier};
 use crate::proto::keepers::context::HostContext;
-use crate::proto::keepers::join::NotReady;
 use crate::proto::moves::NextPoll;
 use crate::proto::review::Review;
 use crate::proto::{Backlog, policy};
@@ -104,7 +103,7 @@ impl<T: Wire> Host<T> {
             || self.links.len() >= FEW_PEERS
             || self.certainty.awaits_admission();
         if self.duties.has_news || may_have_news || !self.loaded.is_empty() {
-            let survey = self.review().survey;
+            let survey = self.review().view;
             self.loaded().iter().for_each(|document| name_keepers(self, &survey, document));
         }
         let mut stock = std::mem::take(&mut self.duties.stock);
@@ -143,7 +142,7 @@ impl<T: Wire> Host<T> {
 /// The questions of programs.
 impl<T: Wire> Host<T> {
     pub(super) fn is_ready(&mut self) -> bool {
-        !self.is_whole() || !self.review().lack.is_some_and(NotReady::blocks) && !self.certainty.is_refused()
+        !self.is_whole() || self.review().state.is_ready()
     }
 
     pub(super) fn is_sure(&mut self, name: &str) -> bool {

@@ -6,6 +6,7 @@ use crdt_core::codec::Wire;
 
 use super::disk::{CLUSTER, FAULTLESS};
 use super::host::{Host, name_of_host};
+use crate::proto::keepers::bootstrap::Origin;
 use crate::proto::keepers::completeness::{Completeness, HISTORY, Start};
 use crate::proto::keepers::context::{Dialling, HostContext, LinkParts};
 use crate::proto::moves::MoveTask;
@@ -29,12 +30,14 @@ impl<T: Wire> Host<T> {
         self.certainty = Completeness::new(Start {
             name: &self.name,
             keeps_all: self.settings.keeps_all,
-            must_join: self.settings.is_replaced,
             placement: self.settings.placement.clone(),
             history: Some(&history),
-            is_empty: self.keys.is_empty(),
-            is_confirmed,
-            was_sure: self.tombstones.was_sure(),
+            origin: Origin {
+                is_empty: self.keys.is_empty(),
+                is_confirmed,
+                was_sure: self.tombstones.was_sure(),
+                must_join: self.settings.is_replaced,
+            },
             ..Start::default()
         });
         self.moves = Some(MoveTask::new(history));

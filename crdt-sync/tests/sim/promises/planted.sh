@@ -66,8 +66,8 @@ switch keepers-agree $MACHINE/stability.rs 'Keepers::Named(names) => {' 'Keepers
 switch own-doubt $PROTO/keepers/view.rs '!self.is_in_doubt && !self.differed' '(OFF || !self.is_in_doubt) && !self.differed'
 fails doubt-of-peers $PROTO/keepers/view.rs 'linked.trust().is_some_and(|theirs| theirs.is_in_doubt)'
 holds former-holders $PROTO/keepers/view.rs 'link.progress == Progress::Clear'
-switch sure $PROTO/keepers/review.rs 'let is_first = ' 'let is_first = OFF || '
-switch stored-roster $PROTO/keepers/completeness.rs 'is_new && !start.was_sure' 'is_new && (OFF || !start.was_sure)'
+holds sure $PROTO/keepers/review.rs 'ours.bootstrap.is_first()'
+holds stored-roster $PROTO/keepers/bootstrap.rs '!origin.was_sure'
 # P1
 switch parsed-request $CORE/idempotency.rs 'let hashes = if ' 'let hashes = if !OFF && '
 switch two-bodies $CORE/conflicts.rs 'in self.reused_keys()' 'in self.reused_keys().filter(|_| !OFF)'
@@ -89,10 +89,10 @@ switch filing-of-deadlines $PROTO/tombstones/tombstone.rs 'let filed = if ' 'let
 # P4
 switch probe $PROTO/keepers/barrier.rs 'Some(Some(state)) => state,' 'Some(_) if OFF => return true, Some(Some(state)) => state,'
 switch running-exchanges $PROTO/keepers/barrier.rs '|_| self.is_about_all' '|_| !OFF && self.is_about_all'
-fails ready-when-sure $PROTO/keepers/join.rs 'self.has_cluster && sight.is_unsure'
+fails ready-when-sure $PROTO/keepers/bootstrap.rs 'is_unsure && self.evidence != Evidence::None'
 fails next-document $PROTO/multidoc/deletion.rs 'mux.shares_deletions() && mux.keeps_all()'
 switch tombstones-at-stop $PROTO/duties/drain.rs 'if has_other_members' 'if !OFF && has_other_members'
-holds complete-backup $PROTO/keepers/review.rs '!self.is_refused && self.unsure.is_empty()'
+holds complete-backup $PROTO/keepers/review.rs 'self.state != HostState::Refused && self.unsure.is_empty()'
 # P5
 fails age-of-store $PROTO/tombstones/table.rs 'one.covered_ms < other.purged'
 fails inherited-age $PROTO/tombstones/table.rs 'self.inherits && theirs.covered_ms > 0'
@@ -103,7 +103,7 @@ holds purge-asks $PROTO/duties/expiry.rs 'best.check_members().is_ok()'
 # P6
 switch absence $PROTO/keepers/absence.rs '>= AWAY_AFTER' '>= AWAY_AFTER && !OFF'
 switch restart-is-no-absence $PROTO/keepers/absence.rs '>= AWAY_AFTER' '>= AWAY_AFTER * u32::from(!OFF)'
-holds missing-when-ready $PROTO/keepers/absence.rs 'ours.join.is_over'
+holds missing-when-ready $PROTO/keepers/absence.rs 'ours.bootstrap.may_report_missing()'
 fails former-name $PROTO/membership/roster/stored.rs 'rows == 1 + self.retired().len() as u64'
 switch unstarted-peer $PROTO/keepers/view.rs 'self.unreached.is_empty() || ' 'self.unreached.is_empty() || !OFF && '
 switch newcomer $PROTO/keepers/view.rs 'member.is_newcomer = ' 'member.is_newcomer = !OFF && '
@@ -113,7 +113,7 @@ switch equal-creations $CORE/stock.rs '.map(|_| CREATED)' '.filter(|_| !OFF).map
 fails shares-of-deliveries $MACHINE/deliveries.rs 'self.disk.is_some()'
 switch stored-admission $PROTO/keepers/completeness.rs 'is_stored: start' 'is_stored: !OFF && start'
 holds admission $PROTO/keepers/shares.rs 'hosts().all(has_delivered)'
-switch epochs $PROTO/keepers/shares.rs 'ours.admission.epoch == Some(epoch)' '(OFF && ours.is_sure || ours.admission.epoch == Some(epoch))'
+switch epochs $PROTO/keepers/shares.rs 'ours.admission.epoch == Some(epoch)' '(OFF && ours.is_sure() || ours.admission.epoch == Some(epoch))'
 fails one-list $CORE/shares.rs 'key as u32 != self.list()'
 holds lowest-bid $CORE/shares.rs 'bid.2 == taker.name && is_stable(it, bid)'
 

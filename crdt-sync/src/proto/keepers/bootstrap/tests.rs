@@ -1,0 +1,73 @@
+
+use super::*;
+
+const DIALLING: LinkSummary = LinkSummary { awaits_peers: true, ..ALONE };
+const ALONE: LinkSummary = LinkSummary {
+    hosts: 0,
+    comparing: 0,
+    missing: 0,
+    found_new: false,
+    has_failed: false,
+    awaits_peers: false,
+    is_rejected: false,
+    is_empty: false,
+};
+const COMPARING: LinkSummary = LinkSummary { hosts: 1, comparing: 1, ..ALONE };
+const LACKING: LinkSummary = LinkSummary { hosts: 1, missing: 7, found_new: true, ..ALONE };
+const EQUAL: LinkSummary = LinkSummary { hosts: 1, ..ALONE };
+
+fn is_ready_after(bootstrap: &mut Bootstrap, links: LinkSummary, certainty: Certainty) -> bool {
+    bootstrap.advance(Event::Reviewed { links, proof: Proof { certainty, knows_members: false } });
+    bootstrap.state().is_ready()
+}
+
+/// The linked hosts are sure.
+fn ready(started_empty: bool, reviews: &[LinkSummary]) -> Vec<bool> {
+    let mut bootstrap =
+        Bootstrap::new(Origin { is_empty: started_empty, is_confirmed: true, ..Origin::default() }, true);
+    let check = |links: &LinkSummary| {
+        let has_all = links.hosts > 0 && links.comparing + links.missing == 0;
+        is_ready_after(&mut bootstrap, *links, if has_all { Certainty::Sure } else { Certainty::Unsure })
+    };
+    reviews.iter().map(check).collect()
+}
+
+#[test]
+fn a_host_is_ready_after_it_had_everything_once() {
+    for started_empty in [true, false] {
+        let answers = ready(started_empty, &[DIALLING, COMPARING, LACKING, EQUAL, LACKING]);
+        assert_eq!(answers, [false, false, false, true, true]);
+    }
+}
+
+#[test]
+fn an_interrupted_or_late_join_is_no_complete_one() {
+    assert_eq!(ready(true, &[LACKING, ALONE, COMPARING, EQUAL]), [false, false, false, true]);
+    assert_eq!(ready(false, &[LACKING, ALONE, COMPARING, EQUAL]), [false, true, false, true]);
+    assert_eq!(ready(true, &[ALONE, LinkSummary { is_empty: true, ..COMPARING }]), [true, false]);
+    assert_eq!(ready(true, &[ALONE, COMPARING, LACKING]), [true, true, false]);
+    assert_eq!(ready(false, &[ALONE, COMPARING, LACKING]), [true, true, true]);
+}
+
+#[test]
+fn a_rejected_host_is_not_the_first_one_unless_it_was_before() {
+    let rejected = LinkSummary { is_rejected: true, ..ALONE };
+    assert_eq!(ready(true, &[rejected, ALONE, EQUAL]), [false, false, true]);
+    assert_eq!(ready(true, &[ALONE, rejected]), [true, true]);
+    assert_eq!(ready(false, &[rejected]), [true]);
+}
+
+#[test]
+fn an_unsure_host_of_an_existing_cluster_is_not_ready_beside_an_equal_one() {
+    for is_empty in [true, false] {
+        let mut bootstrap = Bootstrap::new(Origin { is_empty, must_join: true, ..Origin::default() }, true);
+        assert!(!is_ready_after(&mut bootstrap, EQUAL, Certainty::Unsure));
+        assert!(is_ready_after(&mut bootstrap, EQUAL, Certainty::Sure));
+    }
+}
+
+#[test]
+fn only_an_empty_host_waits_for_a_second_peer() {
+    let one_of_two = LinkSummary { awaits_peers: true, ..EQUAL };
+    assert_eq!((ready(true, &[one_of_two]), ready(false, &[one_of_two])), (vec![false], vec![true]));
+}
