@@ -11,7 +11,7 @@ import { Tree } from "./tree.js";
  * @typedef {{name: string, addresses: string[], missed: boolean}} Member
  * @typedef {{name?: string, linked: boolean, state: string, address?: string, configured?: string, lag_documents?: number,
  *   lag_seconds?: number, last_error?: string}} Peer
- * @typedef {{name: string, version: string, ready: boolean, documents: number, documents_missing: number,
+ * @typedef {{name: string, version: string, ready: boolean, state: string, documents: number, documents_missing: number,
  *   conflicts: {open: number}, members: Member[], peers: Peer[], revoked: string[], reasons: {blocks: boolean, text: string}[],
  *   blocking_members: {name: string, state: string, blocks: string[], help: string}[]}} Status
  */
@@ -167,6 +167,7 @@ export function clusterView(_parameters, content, signal) {
     const facts = {
       Host: status.name,
       State: status.ready ? element("span", "good", "ready") : element("span", "error", "not ready"),
+      Data: status.state.replace("_", " "),
       Documents: status.documents.toLocaleString("en"),
       "Open conflicts": status.conflicts.open.toLocaleString("en"),
       Version: status.version,

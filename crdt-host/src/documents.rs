@@ -164,7 +164,7 @@ impl Documents {
 
     /// Returns whether this host has a document, or may take it for missing.
     pub(crate) fn knows(&self, name: &str) -> bool {
-        self.host.is_listed(name) || self.host.may_report_missing()
+        self.host.is_listed(name) || self.host.may_report_missing_of(name)
     }
 
     /// Returns the maximum number of documents that requests can create.

@@ -36,6 +36,7 @@ pub fn status(status: &NodeStatus, readiness: &Readiness) -> Value {
         "name": status.name,
         "address": status.address.to_string(),
         "ready": readiness.is_ready(),
+        "state": status.state.map(|state| state.to_string()),
         "reasons": reasons,
         "store": status.health.to_string(),
         "certificate_ends": status.certificate_ends.and_then(unix),

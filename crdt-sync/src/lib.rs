@@ -137,8 +137,8 @@ pub use net::{
 // The types in the signatures of `Node`. Without them, applications would need the module `proto`.
 #[cfg(feature = "quic")]
 pub use proto::{
-    Blocker, Checks, Config, Event, GoneForGood, Member, MemberState, PeerState, PeerStatus, Placement,
-    PlacementError, RetireError, Silent, Status, StoreFormat, Token, UpdateError, Written,
+    Blocker, Checks, Config, Event, GoneForGood, HostState, Member, MemberState, PeerState, PeerStatus,
+    Placement, PlacementError, RetireError, Silent, Status, StoreFormat, Token, UpdateError, Written,
 };
 
 #[cfg(doctest)]

@@ -20,6 +20,7 @@ pub(crate) fn show(settings: &Settings) -> Result<(), String> {
             format!("{}, version {}, links on {}", field("name"), field("version"), field("address")),
         ],
         ["state".to_owned(), if is_ready { "ready" } else { "not ready" }.to_owned() + &progress(&status)],
+        ["data".to_owned(), field("state").replace('_', " ")],
         ["documents".to_owned(), format!("{}, in a file of {file}", field("documents"))],
         [
             "followers".to_owned(),

@@ -38,6 +38,7 @@ mod secret;
 mod sign_in;
 mod sizes;
 mod slow_links;
+mod states;
 mod status;
 mod stop;
 mod transfer;

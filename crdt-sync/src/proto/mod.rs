@@ -155,6 +155,7 @@ pub use error::{
 pub use event::{Event, WalkOutcome, WalkRole};
 #[doc(hidden)]
 pub use keepers::absence::{AbsenceCheck, Need, Obstacle};
+pub use keepers::bootstrap::HostState;
 #[cfg(any(feature = "quic", feature = "sim"))]
 pub(crate) use keepers::review;
 pub use keepers::view::Silent;

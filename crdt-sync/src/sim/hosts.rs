@@ -78,6 +78,8 @@ pub struct Hosts<T: Wire> {
     arrivals: BTreeMap<(usize, usize, bool), Duration>,
     /// The directions that have a speed, and the time at which the sender continues if the queue is full.
     queues: BTreeMap<(usize, usize), (Queue, Option<Duration>)>,
+    /// The frozen hosts, each with the frames that wait in its socket.
+    frozen: BTreeMap<usize, Vec<Flying>>,
     events: VecDeque<HostEvent<T>>,
     /// The number of the last wait for the keepers.
     last_wait: u64,
@@ -121,6 +123,7 @@ impl<T: Wire> Hosts<T> {
             flying: BTreeMap::new(),
             arrivals: BTreeMap::new(),
             queues: BTreeMap::new(),
+            frozen: BTreeMap::new(),
             events: VecDeque::new(),
             last_wait: 0,
             frames: 0,
@@ -130,9 +133,12 @@ impl<T: Wire> Hosts<T> {
 
     /// Links two hosts. The first one dials.
     pub fn link(&mut self, a: usize, b: usize) {
-        if a == b || self.is_linked(a, b) || !self.hosts[a].takes_links() || !self.hosts[b].takes_links() {
+        let takes_links = |at: usize| self.hosts[at].takes_links() && !self.frozen.contains_key(&at);
+        if a == b || self.is_linked(a, b) || !takes_links(a) || !takes_links(b) {
             return;
         }
+        // A thawed host can still have its side of the last link.
+        self.cut(a, b);
         self.last_link += 1;
         self.links.insert((a.min(b), a.max(b)), self.last_link);
         self.act(a, |host| host.linked(b, true));
@@ -148,9 +154,11 @@ impl<T: Wire> Hosts<T> {
 
     /// Cuts a link. Frames on their way are lost.
     pub fn cut(&mut self, a: usize, b: usize) {
-        if self.links.remove(&(a.min(b), a.max(b))).is_some() {
-            self.act(a, |host| host.unlinked(b));
-            self.act(b, |host| host.unlinked(a));
+        let was_linked = self.links.remove(&(a.min(b), a.max(b))).is_some();
+        for (at, to) in [(a, b), (b, a)] {
+            if (was_linked || self.hosts[at].links.contains_key(&to)) && !self.frozen.contains_key(&at) {
+                self.act(at, |host| host.unlinked(to));
+            }
         }
     }
 
@@ -288,7 +296,9 @@ impl<T: Wire> Hosts<T> {
         let arrival = self.flying.first_key_value().map(|((at, _), _)| (*at, None));
         let timers = self.hosts.iter().enumerate().filter_map(|(at, host)| Some((host.due?, Some(at))));
         let senders = self.queues.iter().filter_map(|((from, _), (_, due))| Some(((*due)?, Some(*from))));
-        let next = timers.chain(senders).chain(arrival).min().filter(|(at, _)| *at <= end);
+        let running =
+            timers.chain(senders).filter(|(_, host)| host.is_none_or(|at| !self.frozen.contains_key(&at)));
+        let next = running.chain(arrival).min().filter(|(at, _)| *at <= end);
         self.now = self.now.max(next.map_or(end, |(at, _)| at));
         match next {
             None => return false,
@@ -300,9 +310,14 @@ impl<T: Wire> Hosts<T> {
     }
 
     fn deliver(&mut self) {
-        let Some((_, Flying { from, to, link, stream, frame })) = self.flying.pop_first() else { return };
-        if self.links.get(&(from.min(to), from.max(to))) == Some(&link) {
-            self.act(to, |host| host.port(from).handle(stream, &frame));
+        let Some((_, flying)) = self.flying.pop_first() else { return };
+        let Flying { from, to, link, stream, .. } = flying;
+        if self.links.get(&(from.min(to), from.max(to))) != Some(&link) {
+            return;
+        }
+        match self.frozen.get_mut(&to) {
+            Some(waiting) => waiting.push(flying),
+            None => self.act(to, |host| host.port(from).handle(stream, &flying.frame)),
         }
     }
 

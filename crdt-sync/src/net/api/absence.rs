@@ -23,14 +23,21 @@ impl Host {
         absence::check_copies(&mut &**self.hub(), name, count)
     }
 
-    /// Returns whether the host may take a document that it lacks for missing.
+    /// Returns whether the host may take each document that it lacks for missing.
     #[doc(hidden)]
     #[must_use]
     pub fn may_report_missing(&self) -> bool {
         absence::may_report_missing(&mut &**self.hub())
     }
 
-    /// Returns whether this host reaches no other host that keeps a name, while one of them is away.
+    /// The same for one document, which need not wait for the others.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn may_report_missing_of(&self, name: &str) -> bool {
+        absence::may_report_missing_of(&mut &**self.hub(), name)
+    }
+
+    /// Returns whether the other keepers of a name should serve its calls, because this host is cut off from them or behind them.
     #[doc(hidden)]
     #[must_use]
     pub fn is_isolated(&self, name: &str) -> bool {

@@ -387,11 +387,11 @@ fn start_tasks(hub: &Arc<Hub>, peers: Vec<DialTarget>, history: Vec<u8>) {
 async fn recover_certainty(hub: &Hub, start: Start<'_>, history: &[u8]) {
     let is_confirmed =
         !start.origin.is_empty && hub.store_handle.with(|store| store.is_confirmed()).await == Some(true);
-    let (is_enabled, was_sure) = hub.edit_tombstones(|known| {
+    let (is_enabled, was_sure, is_joining) = hub.edit_tombstones(|known| {
         if is_confirmed {
             known.note_sure();
         }
-        (known.is_enabled(), known.was_sure())
+        (known.is_enabled(), known.was_sure(), known.is_joining())
     });
     *hub.placed.certainty.write() = Completeness::new(Start {
         name: &hub.name,
@@ -399,7 +399,7 @@ async fn recover_certainty(hub: &Hub, start: Start<'_>, history: &[u8]) {
         few_links: hub.few_links,
         has_fixed_peers: !hub.net.dial_members,
         history: is_enabled.then_some(history),
-        origin: Origin { is_confirmed, was_sure, ..start.origin },
+        origin: Origin { is_confirmed, was_sure, is_joining, ..start.origin },
         ..start
     });
     hub.input(|engine, _| engine.set_sure(is_confirmed));

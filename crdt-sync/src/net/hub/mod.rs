@@ -311,7 +311,7 @@ impl Hub {
             self.root.input(self, |engine, now| engine.refused_as_double(name, now));
         }
         if matches!(&error, LinkError::OutdatedStore { name } if *name == self.name) {
-            self.placed.certainty.write().refuse();
+            self.note_refused_store();
         }
         if error.is_refusal() {
             self.notify(&Notice::Refused { name: name.to_owned(), address, error });

@@ -118,6 +118,10 @@ impl LinkContext for LinkPort<'_> {
         self.hub.key_of(name)
     }
 
+    fn review_host(&mut self) {
+        self.hub.review();
+    }
+
     fn name_of(&self, key: &Key) -> Option<String> {
         self.hub.documents.name_of(key)
     }

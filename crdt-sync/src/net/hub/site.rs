@@ -37,6 +37,11 @@ impl Hub {
         }
     }
 
+    /// Notes that a peer has found the store older than the tombstones of the cluster.
+    pub(super) fn note_refused_store(&self) {
+        HostContext::certainty(&mut &*self, Completeness::refuse);
+    }
+
     /// Changes the tombstones, and lets the store write their head if necessary.
     pub(in crate::net) fn edit_tombstones<R>(&self, change: impl FnOnce(&mut Tombstones) -> R) -> R {
         let has_documents = self.keeps_all || self.documents.len() > 0;
@@ -57,7 +62,16 @@ impl<H: Deref<Target = Hub>> HostContext for H {
     }
 
     fn certainty<R>(&mut self, change: impl FnOnce(&mut Completeness) -> R) -> R {
-        change(&mut self.placed.certainty.write())
+        let mut ours = self.placed.certainty.write();
+        let from = ours.bootstrap.state();
+        let result = change(&mut ours);
+        let to = ours.bootstrap.state();
+        drop(ours);
+        if from != to && self.keeps_all {
+            tracing::info!(node = %self.name, %from, %to, "state changed");
+            self.placed.needs_review.notify_one();
+        }
+        result
     }
 
     fn tombstones<R>(&mut self, change: impl FnOnce(&mut Tombstones) -> R) -> R {

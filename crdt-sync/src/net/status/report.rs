@@ -8,7 +8,7 @@ use super::conflicts::ConflictCounts;
 use super::inbound::InboundStatus;
 use super::store_health::Health;
 use crate::net::transport::link_error::LinkError;
-use crate::proto::{Member, MemberState, Status};
+use crate::proto::{HostState, Member, MemberState, Status};
 
 /// The state of one node, from [`Node::status`](crate::Node::status).
 #[derive(Clone, Debug)]
@@ -18,6 +18,8 @@ pub struct NodeStatus {
     pub name: String,
     /// The address that the node listens on.
     pub address: SocketAddr,
+    /// Whether the host may answer from its own data. `None` unless it [keeps all documents](crate::HostBuilder::keep_all).
+    pub state: Option<HostState>,
     /// Whether the store works.
     pub health: Health,
     /// The protocol: updates, log, state transfers, and the lag of each peer. From

@@ -21,6 +21,7 @@ const LOCK_WAIT: Duration = Duration::from_millis(10);
 pub(in crate::net) fn collect_status(hub: &Hub, engine: Status, conflicts: ConflictCounts) -> NodeStatus {
     let (revoked, members) = (hub.trust.revoked(), hub.read(Machine::members));
     let (lags, documents) = (hub.lags(), count_documents(hub));
+    let state = hub.keeps_all.then(|| hub.placed.certainty.read().bootstrap.state());
     let links = hub.links();
     let mut peers = links.peers(&revoked, &engine);
     for member in members.iter().filter(|member| lags.contains_key(&member.name)) {
@@ -33,6 +34,7 @@ pub(in crate::net) fn collect_status(hub: &Hub, engine: Status, conflicts: Confl
     links.live.values().for_each(|link| traffic += link.traffic());
     NodeStatus {
         name: hub.name.clone(),
+        state,
         health: hub.store.health(),
         address: hub.address(),
         links: links.live.values().map(|link| link.status()).collect(),
@@ -168,6 +170,10 @@ fn lag(
 
 /// Returns the status of a node or host, with the sums over all its documents. It loads none of them.
 pub(in crate::net) fn status(hub: &Hub) -> NodeStatus {
+    if hub.keeps_all {
+        // The state would otherwise be up to a second old.
+        hub.review();
+    }
     let mut engine = hub.read(|engine| engine.status_at(hub.now().mono));
     // A host without this document keeps its engine frozen. Operators must not see this as a freeze.
     engine.frozen &= hub.has_root;

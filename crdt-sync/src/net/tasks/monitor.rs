@@ -13,7 +13,7 @@ use crate::net::env;
 use crate::net::hub::Hub;
 use crate::net::status::readiness::{Readiness, Reason};
 use crate::net::transport::socket::Replacement;
-use crate::proto::policy;
+use crate::proto::{policy, review};
 
 /// The interval between two comparisons of the clock. It is short, so that short steps are noticed.
 const TICK: Duration = Duration::from_secs(1);
@@ -54,11 +54,11 @@ async fn look_after(hub: &Hub) {
         told.tell(hub, &readiness::readiness(hub));
         for _ in 0..LOOK {
             sleep(TICK).await;
-            // This call notices steps of the clock.
-            hub.now();
+            // This call also notices steps of the clock.
+            let thawed = review::tick(&mut &*hub);
             hub.each_link(|link| {
                 policy::tick(&mut hub.port(link));
-                policy::compare_with_donor(&mut hub.port(link));
+                policy::renew_comparison(&mut hub.port(link), thawed);
             });
             hub.store_lags();
         }

@@ -61,6 +61,7 @@ pub(in crate::net) fn readiness(hub: &Hub) -> Readiness {
     let named = match review.state {
         HostState::Joining if hub.placed.certainty.read().bootstrap.started_empty() => Some(Reason::Joining),
         HostState::Joining => Some(Reason::Behind { documents: review.missing }),
+        HostState::CatchingUp => Some(Reason::CatchingUp),
         _ => (review.missing > 0).then_some(Reason::CatchingUp),
     };
     reasons.extend(
@@ -134,13 +135,10 @@ fn clocks(hub: &Hub) -> Vec<Reason> {
 
 fn keepers(hub: &Hub, review: &Review) -> Vec<Reason> {
     let mut reasons = Vec::new();
-    let (is_sure, is_refused) = {
-        let ours = hub.placed.certainty.read();
-        (ours.is_sure(), ours.is_refused())
-    };
+    let is_sure = hub.placed.certainty.read().is_sure();
     reasons
         .extend((hub.had_checked_guests.load(Ordering::Relaxed) && !is_sure).then_some(Reason::GuestsWait));
-    if is_refused {
+    if review.state == HostState::Refused {
         reasons.push(Reason::StoreRefused);
     } else if hub.keeps_all && !review.unsure.is_empty() && !review.silent.names.is_empty() {
         let prefixes = review.unsure.iter().cloned().collect();

@@ -18,6 +18,7 @@ use crate::net::status::report::DrainReport;
 use crate::net::status::store_health::BLOCKED;
 use crate::proto::drain::{CopyStatus, Drain, is_elsewhere, is_received, is_stored};
 use crate::proto::duties::effects::HostEffects;
+use crate::proto::duties::links::record_end_of_join;
 use crate::proto::{Key, Machine};
 
 /// The minimum time for a shutdown if peers or the store do not answer.
@@ -63,6 +64,9 @@ pub(in crate::net) fn drain(hub: &Arc<Hub>) -> Boxed<'_, DrainReport> {
         {
             within(limit.saturating_sub(begun.elapsed()).min(MAX_DEPARTURE_TIME), depart(hub)).await;
         }
+        // The regular review can come too late for a join that has just ended.
+        hub.review();
+        within(MIN_SHUTDOWN_TIME, record_end_of_join(host)).await;
         hub.store_lags();
         within(MIN_SHUTDOWN_TIME, roster_stored(hub)).await;
         hub.end("shut down");

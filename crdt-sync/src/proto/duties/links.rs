@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::deletions;
 use super::effects::HostEffects;
 use crate::proto::error::PeerError;
+use crate::proto::keepers::bootstrap::Certainty;
 use crate::proto::keepers::context::HostContext;
 use crate::proto::keepers::review::{Review, note_horizon, review};
 use crate::proto::machine::Machine;
@@ -33,6 +34,7 @@ impl ReviewTask {
             publish_members(host);
             self.published = now;
         }
+        record_end_of_join(host).await;
         if !self.is_confirmed && host.certainty(|ours| ours.is_sure()) && confirm(host).await {
             self.is_confirmed = true;
             host.tombstones(Tombstones::note_sure);
@@ -43,6 +45,14 @@ impl ReviewTask {
             host.tombstones(|known| known.set_admitted(admitted));
         }
         review
+    }
+}
+
+/// Removes the record of an unfinished join, when the store has all its documents.
+pub(crate) async fn record_end_of_join(host: &mut impl HostEffects) {
+    let has_joined = host.certainty(|ours| ours.bootstrap.certainty() >= Certainty::Joined);
+    if has_joined && host.tombstones(|known| known.is_joining()) && are_documents_stored(host).await {
+        host.tombstones(Tombstones::end_join);
     }
 }
 

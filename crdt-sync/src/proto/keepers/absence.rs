@@ -1,10 +1,9 @@
 //! The members that are away, and the waits that cannot end without them.
 //!
-//! A member is *away* if it has no link, is not relayed, and has sent nothing for [`AWAY_AFTER`]. So a request outlasts a
-//! restart. No safety depends on these decisions: they only end a wait before its limit.
+//! A member is *away* if it has no link, is not relayed, and has sent nothing for ten seconds.
+//! No safety depends on these decisions: they only end a wait before its limit.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use super::barrier::SyncBarrier;
 use super::context::HostContext;
@@ -12,8 +11,6 @@ use super::review::review;
 use super::shares;
 use super::view::{ClusterView, Member, Silent};
 use crate::proto::tombstones::MemberFlags;
-
-pub(crate) const AWAY_AFTER: Duration = Duration::from_secs(10);
 
 /// The thing that a request waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -81,7 +78,7 @@ impl AbsenceCheck {
     /// the condition of the wait once more.
     pub(crate) fn poll(&mut self, site: &mut impl HostContext) -> Result<(), Silent> {
         let view = ClusterView::of(site);
-        let away = away(site, &view);
+        let away = view.away(site);
         if away.is_empty() {
             return Ok(());
         }
@@ -120,7 +117,7 @@ impl AbsenceCheck {
                 let has_clock =
                     |member: &Member| member.traits.has(MemberFlags::PROMISES) && !member.is_device();
                 let clocks = view.members.iter().filter(|(_, member)| has_clock(member));
-                let away = away(site, view);
+                let away = view.away(site);
                 let has_none = clocks.clone().all(|(other, _)| away.contains(other));
                 let keepers = view.keepers(site, name, Some(&exchanged));
                 if has_none { keepers.chain(clocks).collect() } else { keepers.collect() }
@@ -143,42 +140,20 @@ impl AbsenceCheck {
     }
 }
 
-/// Returns the members and the configured peers that are away.
-fn away(site: &mut impl HostContext, view: &ClusterView) -> BTreeSet<String> {
-    let (now, mut away) = (site.now().mono, BTreeSet::new());
-    let unlinked = view
-        .members
-        .iter()
-        .filter(|(_, member)| member.link.is_none() && !member.is_relayed)
-        .map(|(name, _)| name);
-    for name in unlinked.chain(&view.dialling.unreached) {
-        let Some(contact) = site.certainty(|ours| ours.contacts.get(name).copied()) else { continue };
-        // A link outlasts the last packet of a crashed peer.
-        if site.silence(name).unwrap_or(now.saturating_sub(contact)) >= AWAY_AFTER {
-            away.insert(name.clone());
-        } else if view.is_sparse && view.links().next().is_none() {
-            // This member may return, and relay the others.
-            return BTreeSet::new();
-        }
-    }
-    away
-}
-
 /// Returns whether all these members are away.
 pub(crate) fn are_away(site: &mut impl HostContext, silent: &Silent) -> bool {
     let view = ClusterView::of(site);
-    let away = away(site, &view);
+    let away = view.away(site);
     silent.names.iter().all(|name| away.contains(name))
 }
 
-/// Returns whether this host reaches no other host that keeps a name, while one of them is away.
-pub(crate) fn is_isolated(site: &mut impl HostContext, name: &str) -> bool {
-    let view = ClusterView::of(site);
-    let away = away(site, &view);
-    let hosts = || view.keepers(site, name, Some(&[]));
-    !away.is_empty()
-        && hosts().all(|(_, member)| member.link.is_none() && !member.is_relayed)
-        && hosts().map(|(other, _)| other).chain(&view.unreached).any(|other| away.contains(other))
+/// Returns whether the other keepers of a name should serve its calls, because this host is cut off from them or behind them.
+pub(crate) fn is_isolated(host: &mut impl HostContext, name: &str) -> bool {
+    if is_settled(host) {
+        return false;
+    }
+    let keepers = review_keepers(host, name);
+    host.certainty(|ours| ours.bootstrap.is_isolated(|other| keepers.contains(other)))
 }
 
 /// Checks that this many other members can store a change of a name.
@@ -191,7 +166,7 @@ pub(crate) fn check_copies(
     count: usize,
 ) -> Result<(), (usize, Silent)> {
     let view = ClusterView::of(site);
-    let away = away(site, &view);
+    let away = view.away(site);
     let mut holders: BTreeSet<_> =
         view.members.keys().filter(|other| view.placement.holds(other, name)).collect();
     if holders.len() < count {
@@ -201,13 +176,42 @@ pub(crate) fn check_copies(
     if others.len() >= count { Ok(()) } else { Silent::check(absent).map_err(|away| (others.len(), away)) }
 }
 
-/// Returns whether the host may take a document that it lacks for missing. Until then a request for such a document waits,
-/// with [`Need::Certainty`].
-pub(crate) fn may_report_missing(site: &mut impl HostContext) -> bool {
-    if !site.certainty(|ours| ours.bootstrap.is_settled()) {
-        review(site);
+/// Returns whether the host may take each document that it lacks for missing. Until then a query waits, with
+/// [`Need::Certainty`].
+pub(crate) fn may_report_missing(host: &mut impl HostContext) -> bool {
+    if is_settled(host) {
+        return true;
     }
-    site.certainty(|ours| ours.bootstrap.may_report_missing())
+    review(host);
+    host.certainty(|ours| ours.bootstrap.has_all_names())
+}
+
+/// The same for one document, which need not wait for the others.
+pub(crate) fn may_report_missing_of(host: &mut impl HostContext, name: &str) -> bool {
+    if !is_settled(host) {
+        let keepers = review_keepers(host, name);
+        if !host.certainty(|ours| ours.bootstrap.knows_names(|other| keepers.contains(other))) {
+            return false;
+        }
+    }
+    // A document that a comparison has found exists, however long its transfer takes.
+    let key = host.key_of(name);
+    let mut is_expected = false;
+    host.each_link(|link| {
+        is_expected |= link.mux.peer_keeps_all() == Some(true) && link.backlog.is_missing(&key)
+    });
+    !is_expected
+}
+
+fn is_settled(host: &mut impl HostContext) -> bool {
+    let now = host.now().mono;
+    host.certainty(|ours| ours.bootstrap.is_settled(now, !ours.placement().is_empty()))
+}
+
+/// Updates the state of the host, and returns the other hosts that can keep a name.
+fn review_keepers(host: &mut impl HostContext, name: &str) -> BTreeSet<String> {
+    let view = review(host).view;
+    view.keepers(host, name, Some(&[])).map(|(other, _)| other).chain(&view.unreached).cloned().collect()
 }
 
 /// Returns the members that block some calls now, and the configured peers that count as members.

@@ -1,8 +1,29 @@
 //! The state of a host: may it answer from its own data? [`Bootstrap::advance`] makes all transitions.
 //!
 //! ```text
-//! start ─▶ Joining ◀─▶ Complete        any state ─▶ Refused
+//!  not ready          │ ready
+//!                     │                 all other hosts are away
+//! start ─▶ Joining ◀──┼──▶ Complete ───────────────────────────────▶ Isolated
+//!                     │     │    ▲                                    │    ▲
+//!                     │ new link,│ the documents               new link    │ the link
+//!                     │ or freeze│ have arrived                       │    │ ends
+//!                     │     ▼    │                                    │    │
+//! any ───▶ Refused    │   CatchingUp ◀────────────────────────────────┘    │
+//!                     │        └───────────────────────────────────────────┘
 //! ```
+//!
+//! The first row that applies is the state. The driver adds reasons that are not about peers, such as a failing store.
+//!
+//! | state | applies | ready | a call for a document that the host lacks |
+//! |---|---|---|---|
+//! | `Refused` | if a peer has found the store older than the tombstones; until the host ends | no | waits if the store is restored |
+//! | `Joining` | by the rules J1 to J8 | no | waits |
+//! | `CatchingUp` | by the rules C1 to C7 | yes | waits until the host knows whether a peer has it |
+//! | `Isolated` | if no other host is in reach, and one is away | yes | gets "missing"; other hosts should serve first |
+//! | `Complete` | otherwise | yes | gets "missing" |
+//!
+//! A question about one name applies the last three rows to the keepers of that name only. A device neither joins nor
+//! catches up.
 //!
 //! # Joining
 //!
@@ -19,16 +40,68 @@
 //! |---|---|---|
 //! | J5 | a host that has served documents alone stays ready until a peer shows a new one | an empty host takes the first host out of service |
 //! | J6 | the join ends when the host waits for nothing and is not unsure; if it started empty or lacked a document, it also needs a link | a new host starts during a cut, and stays ready when it finds its cluster |
+//! | J7 | a new store records its join before the first document of a peer, and a restart continues that join | a host with a third of the documents restarts, and takes itself for the first one |
+//! | J8 | while an empty host waits by J1, only a sure peer can make it sure | two new hosts meet just before their donor answers, and take themselves for the whole cluster |
 //!
 //! After the end of its join, a host is never `Joining` again. Otherwise a network fault could stop a whole cluster.
+//!
+//! # Catching up
+//!
+//! No host knows which side of a cut has taken writes, so both sides apply these rules. A host is *outnumbered* if it and
+//! its [current](Contact::Current) peers are at most half of the hosts.
+//!
+//! | | rule | history that the rule prevents |
+//! |---|---|---|
+//! | C1 | a host is behind a new link until the documents of its comparison have arrived | after a cut, a host denies the logins of its absence |
+//! | C2 | after a gap of [`FREEZE`] in its own timer, a host is behind all links, and only a later comparison counts | a thawed host takes old packets for live links, and a deletion finds nothing to delete |
+//! | C3 | if such a link ends, the peer is away; but a thawed host waits [`AWAY_AFTER`] for the next link | a thawed host denies documents between its dead links and the new ones |
+//! | C4 | a host that is not outnumbered waits only for [`GRACE`], and sends no calls away | one host returns on a slow link, and stops the healthy ones |
+//! | C5 | a host stops waiting for a comparison without progress for [`PATIENCE`] | a hung peer, or a document that never rests, keeps a host behind forever |
+//! | C6 | documents that only differ delay a query for at most [`GRACE`] | the survivor of an outage refuses queries until its peers have its changes |
+//! | C7 | a peer with an empty or restored store counts only while it has a document that the host lacks | a lone host waits for the join of its first peer |
+//!
+//! A shorter freeze, and a cut that the links survive, are ordinary lag.
 
-/// Whether a host may answer from its own data.
+use std::collections::BTreeMap;
+use std::fmt;
+use std::time::Duration;
+
+/// A member without a link is *away* after this time without a packet. So a request outlasts a restart.
+pub(super) const AWAY_AFTER: Duration = Duration::from_secs(10);
+/// With the default keep-alive and idle timeout, a peer can end its link after a pause of this length.
+const FREEZE: Duration = Duration::from_secs(5);
+/// It is below the time limits of requests, so such a wait ends with an answer.
+const GRACE: Duration = Duration::from_secs(3);
+/// It is above the default idle timeout, so a dead link ends first.
+const PATIENCE: Duration = Duration::from_secs(20);
+
+/// Whether a host that keeps all documents may answer from its own data. It prints as its name in `snake_case`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum HostState {
+#[non_exhaustive]
+pub enum HostState {
+    /// The host has started, and does not have the documents of its peers yet. **Not ready.**
     #[default]
     Joining,
+    /// The host waits for no peer.
     Complete,
+    /// The host reaches no other host. It reads and writes its own data.
+    Isolated,
+    /// The host gets the changes that it has missed, after a new link or a pause of its process.
+    CatchingUp,
+    /// The store is older than the tombstones of the cluster, so peers refuse it. **Not ready.**
     Refused,
+}
+
+impl fmt::Display for HostState {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Joining => "joining",
+            Self::Complete => "complete",
+            Self::Isolated => "isolated",
+            Self::CatchingUp => "catching_up",
+            Self::Refused => "refused",
+        })
+    }
 }
 
 impl HostState {
@@ -47,11 +120,16 @@ pub(crate) struct Bootstrap {
     join: Option<Join>,
     /// Whether configured peers can be members that the roster lacks, because the store was empty.
     doubts_peers: bool,
+    /// The other hosts, by name.
+    contacts: BTreeMap<String, Contact>,
+    /// The time of the last event, and the end of the last freeze.
+    now: Duration,
+    thawed: Option<Duration>,
 }
 
 /// How far a host knows that it has lost no data. It only rises.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Certainty {
+pub(crate) enum Certainty {
     /// The store was empty or restored.
     #[default]
     Unsure,
@@ -79,6 +157,25 @@ struct Join {
     was_alone: bool,
 }
 
+/// The relation of a host to another one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Contact {
+    /// The host has caught up on this link. Later writes do not change that.
+    Current {
+        link: u64,
+    },
+    Behind {
+        link: u64,
+        since: Duration,
+        progressed: Duration,
+        stage: Stage,
+    },
+    /// The peer is in reach, and the host expects no documents from it.
+    Passive,
+    Unlinked,
+    Away,
+}
+
 /// The store of a host at its start.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Origin {
@@ -87,6 +184,8 @@ pub(crate) struct Origin {
     pub(crate) is_confirmed: bool,
     /// Whether the store, or its original, was ever confirmed.
     pub(crate) was_sure: bool,
+    /// Whether the store has only a part of the documents of a join.
+    pub(crate) is_joining: bool,
     /// Whether the operator has said that a new store belongs to an existing cluster.
     pub(crate) must_join: bool,
 }
@@ -101,7 +200,9 @@ impl Origin {
 /// The inputs of the state machine.
 pub(super) enum Event {
     /// The host has [reviewed](super::review::review) its links.
-    Reviewed { links: LinkSummary, proof: Proof },
+    Reviewed { now: Duration, links: LinkSummary, proof: Proof, hosts: Vec<(String, Reach)> },
+    /// The timer of each second has run.
+    Tick { now: Duration },
     /// A peer has found the store older than the tombstones of the cluster.
     Refused,
 }
@@ -126,6 +227,39 @@ pub(super) struct LinkSummary {
     pub(super) is_empty: bool,
 }
 
+/// The way to another host at one moment.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Reach {
+    Linked {
+        comparison: Comparison,
+        is_unsure: bool,
+    },
+    /// Other members relay it, or one side of the link is not known to keep all documents.
+    Passive,
+    Unlinked,
+    Away,
+}
+
+/// The last comparison of all documents on a link.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Comparison {
+    pub(super) link: u64,
+    pub(super) begun: Option<Duration>,
+    /// The last time at which it found a difference, or a document arrived.
+    pub(super) progressed: Duration,
+    pub(super) stage: Stage,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Stage {
+    Comparing,
+    /// The peer has documents that this host does not have at all.
+    Lacking,
+    /// Documents differ. Their hashes do not tell which side has more.
+    Differing,
+    Arrived,
+}
+
 /// The conclusions from the data that the linked members have delivered.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Proof {
@@ -136,7 +270,9 @@ pub(super) struct Proof {
 
 impl Bootstrap {
     pub(super) fn new(origin: Origin, keeps_all: bool) -> Self {
+        let resumes_join = origin.is_new() && origin.is_joining; // J7
         let (certainty, evidence) = match origin.is_new() {
+            true if resumes_join => (Certainty::Unsure, Evidence::Documents),
             true if origin.must_join => (Certainty::Unsure, Evidence::Cluster),
             true => (Certainty::Unsure, Evidence::None),
             false if origin.is_confirmed => (Certainty::Sure, Evidence::None),
@@ -146,29 +282,55 @@ impl Bootstrap {
             state: if keeps_all { HostState::Joining } else { HostState::Complete },
             certainty,
             evidence,
-            join: keeps_all.then_some(Join { started_empty: origin.is_empty, was_alone: false }),
+            join: keeps_all
+                .then_some(Join { started_empty: origin.is_empty || resumes_join, was_alone: false }),
             // A store without documents can still have the whole roster.
             doubts_peers: origin.is_new() && !origin.was_sure,
+            ..Self::default()
         }
     }
 
     /// Makes the transition for an event.
     pub(super) fn advance(&mut self, event: Event) {
-        self.state = match (self.state, event) {
-            (HostState::Refused, _) | (_, Event::Refused) => HostState::Refused,
-            (_, Event::Reviewed { links, proof }) => {
+        let is_joining = match (self.state, event) {
+            (HostState::Refused, _) | (_, Event::Refused) => {
+                self.state = HostState::Refused;
+                return;
+            }
+            (state, Event::Tick { now }) => {
+                self.pass_time(now);
+                state == HostState::Joining
+            }
+            (_, Event::Reviewed { now, links, proof, hosts }) => {
+                self.pass_time(now);
                 self.certainty = self.certainty.max(proof.certainty);
                 self.doubts_peers &= !proof.knows_members;
-                if self.continue_join(links) { HostState::Joining } else { HostState::Complete }
+                let next = |(name, reach): (String, Reach)| {
+                    let contact = self.next_contact(self.contacts.get(&name).copied(), reach);
+                    (name, contact)
+                };
+                self.contacts = hosts.into_iter().map(next).collect();
+                self.continue_join(links)
             }
         };
+        let side = self.side(|_| true);
+        self.state = if is_joining {
+            HostState::Joining
+        } else if side.awaited.is_some() {
+            HostState::CatchingUp
+        } else if side.is_cut_off {
+            HostState::Isolated
+        } else {
+            HostState::Complete
+        };
+        debug_assert!(self.join.is_some() || !is_joining, "a join that has ended does not begin again");
     }
 
     pub(crate) fn state(&self) -> HostState {
         self.state
     }
 
-    pub(super) fn certainty(&self) -> Certainty {
+    pub(crate) fn certainty(&self) -> Certainty {
         self.certainty
     }
 
@@ -186,15 +348,53 @@ impl Bootstrap {
         self.state.is_ready() && self.certainty == Certainty::Unsure && self.evidence == Evidence::None
     }
 
-    pub(super) fn is_settled(&self) -> bool {
-        self.join.is_none()
+    /// Returns whether further members can answer soon, so that the data of all known ones proves nothing (J8).
+    pub(super) fn is_discovering(&self, links: LinkSummary) -> bool {
+        self.started_empty() && links.awaits_peers
     }
 
-    pub(super) fn may_report_missing(&self) -> bool {
+    /// Returns whether the documents of peers arrive, and are not all here. The store must record that (J7).
+    pub(super) fn is_half_joined(&self) -> bool {
+        self.certainty == Certainty::Unsure && self.evidence == Evidence::Documents
+    }
+
+    /// Returns the end of the last freeze. Earlier comparisons must be repeated (C2).
+    pub(super) fn thawed(&self) -> Option<Duration> {
+        self.thawed
+    }
+
+    /// Returns whether the host is complete for each name, so that a request needs no review.
+    pub(super) fn is_settled(&self, now: Duration, has_placement: bool) -> bool {
+        let is_current = |contact: &Contact| matches!(contact, Contact::Current { .. });
+        // Without a placement, one peer is a keeper of all names.
+        let has_keeper = !has_placement && self.contacts.values().any(is_current);
+        self.state == HostState::Complete
+            && !self.was_frozen(now)
+            && (has_keeper || self.contacts.values().all(is_current))
+    }
+
+    /// Returns whether the other keepers of a name should serve its calls.
+    pub(super) fn is_isolated(&self, is_keeper: impl Fn(&str) -> bool) -> bool {
+        let side = self.side(is_keeper);
+        side.is_cut_off || side.is_outnumbered && side.awaited.is_some()
+    }
+
+    /// Returns whether the host knows which documents it lacks, of those that these keepers have.
+    pub(super) fn knows_names(&self, is_keeper: impl Fn(&str) -> bool) -> bool {
+        self.has_data() && self.side(is_keeper).awaited != Some(Stage::Comparing)
+    }
+
+    /// Returns whether the host may answer a question about all documents.
+    pub(super) fn has_all_names(&self) -> bool {
+        let side = self.side(|_| true);
+        let awaits_changes = side.is_outnumbered && side.is_in_grace; // C6
+        self.has_data() && !awaits_changes && side.awaited.is_none_or(|stage| stage > Stage::Lacking)
+    }
+
+    fn has_data(&self) -> bool {
         match self.state {
-            HostState::Joining => false,
-            HostState::Complete => true,
             HostState::Refused => self.certainty != Certainty::Unsure,
+            state => state.is_ready(),
         }
     }
 
@@ -224,6 +424,91 @@ impl Bootstrap {
         }
         false
     }
+
+    fn was_frozen(&self, now: Duration) -> bool {
+        now >= self.now + FREEZE
+    }
+
+    /// Applies the rule C2.
+    fn pass_time(&mut self, now: Duration) {
+        if self.was_frozen(now) {
+            self.thawed = Some(now);
+            for contact in self.contacts.values_mut() {
+                if let Contact::Current { link } | Contact::Behind { link, .. } = *contact {
+                    *contact = Contact::Behind { link, since: now, progressed: now, stage: Stage::Comparing };
+                }
+            }
+        }
+        // The events of two threads can pass each other.
+        self.now = self.now.max(now);
+    }
+
+    fn next_contact(&self, last: Option<Contact>, reach: Reach) -> Contact {
+        let has_just_thawed = self.thawed.is_some_and(|at| self.now < at + AWAY_AFTER);
+        match (last, reach) {
+            (_, Reach::Linked { comparison, is_unsure }) => self.linked_contact(last, comparison, is_unsure),
+            (_, Reach::Passive) => Contact::Passive,
+            // C3. The next link begins another comparison.
+            (Some(Contact::Behind { link, since, progressed, .. }), _) if has_just_thawed => {
+                Contact::Behind { link, since, progressed, stage: Stage::Comparing }
+            }
+            (Some(Contact::Behind { .. } | Contact::Away), _) | (_, Reach::Away) => Contact::Away,
+            (_, Reach::Unlinked) => Contact::Unlinked,
+        }
+    }
+
+    fn linked_contact(&self, last: Option<Contact>, comparison: Comparison, is_unsure: bool) -> Contact {
+        let link = comparison.link;
+        let (since, progressed) = match last {
+            Some(Contact::Current { link: known }) if known == link => return Contact::Current { link },
+            Some(Contact::Behind { link: known, since, progressed, .. }) if known == link => {
+                (since, progressed.max(comparison.progressed))
+            }
+            _ => (self.now, self.now),
+        };
+        let is_outdated = comparison.begun < self.thawed; // C2
+        let stage = if is_outdated { Stage::Comparing } else { comparison.stage };
+        let is_stalled = self.now >= progressed + PATIENCE; // C5
+        if stage == Stage::Arrived || is_stalled {
+            Contact::Current { link }
+        } else if is_unsure && stage != Stage::Lacking {
+            Contact::Passive // C7
+        } else {
+            Contact::Behind { link, since, progressed, stage } // C1
+        }
+    }
+
+    fn side(&self, counts: impl Fn(&str) -> bool) -> Side {
+        let contacts = || self.contacts.iter().filter(|(name, _)| counts(name)).map(|(_, contact)| *contact);
+        let current = contacts().filter(|contact| matches!(contact, Contact::Current { .. })).count();
+        let others = contacts().filter(|contact| *contact != Contact::Passive).count() - current;
+        let mut side = Side {
+            is_cut_off: contacts().all(|contact| matches!(contact, Contact::Unlinked | Contact::Away))
+                && contacts().any(|contact| contact == Contact::Away),
+            is_outnumbered: current < others,
+            is_in_grace: false,
+            awaited: None,
+        };
+        for contact in contacts() {
+            let Contact::Behind { since, stage, .. } = contact else { continue };
+            let is_in_grace = self.now < since + GRACE; // C4
+            side.is_in_grace |= is_in_grace;
+            if is_in_grace || side.is_outnumbered {
+                side.awaited = Some(side.awaited.map_or(stage, |other| other.min(stage)));
+            }
+        }
+        side
+    }
+}
+
+/// The position of a host among all other hosts, or among the keepers of a name.
+struct Side {
+    is_cut_off: bool,
+    is_outnumbered: bool,
+    /// Whether the host has been behind a link for less than [`GRACE`].
+    is_in_grace: bool,
+    /// The earliest stage of the links that the host waits for.
+    awaited: Option<Stage>,
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::bootstrap::{Certainty, Event, HostState, LinkSummary, Proof};
+use super::bootstrap::{Certainty, Event, HostState, LinkSummary, Proof, Reach};
 use super::completeness::Completeness;
 use super::context::HostContext;
 use super::shares;
@@ -12,7 +12,7 @@ use crate::proto::error::PeerError;
 use crate::proto::machine::{Donor, Machine};
 use crate::proto::multidoc::mux::notes::{Standing, line_hash};
 use crate::proto::time::Now;
-use crate::proto::tombstones::{Horizon, Times};
+use crate::proto::tombstones::{Horizon, MemberFlags, Times, Tombstones};
 
 /// The result of a [`review`].
 #[derive(Debug)]
@@ -49,12 +49,13 @@ pub(crate) fn review(host: &mut impl HostContext) -> Review {
     let donors = host.root(Machine::donors);
     let has_retired = !host.root(Machine::retired).is_empty();
     let links = summarise(&view, host.document_count() == 0);
+    let hosts = reaches(&view, &view.away(host));
     let (review, has_become_sure) = host.certainty(|ours| {
         let was_sure = ours.is_sure();
         note_contacts(ours, &view, now.mono);
         ours.differing = view.last_differing();
-        let (proof, silent) = resolve(ours, &view, &donors, has_retired);
-        ours.bootstrap.advance(Event::Reviewed { links, proof });
+        let (proof, silent) = resolve(ours, &view, &donors, links, has_retired);
+        ours.bootstrap.advance(Event::Reviewed { now: now.mono, links, proof, hosts });
         let unsure = if ours.bootstrap.is_first() { BTreeSet::new() } else { ours.unsure.clone() };
         let review = Review { view, state: ours.bootstrap.state(), missing: links.missing, unsure, silent };
         (review, ours.is_sure() && !was_sure)
@@ -62,9 +63,21 @@ pub(crate) fn review(host: &mut impl HostContext) -> Review {
     if has_become_sure {
         host.root_input(|engine, _| engine.set_sure(true));
     }
+    if host.certainty(|ours| ours.bootstrap.is_half_joined()) {
+        host.tombstones(Tombstones::begin_join);
+    }
     shares::review(host, &review.view, &donors, review.is_complete());
     exchange_standings(host, &review.view, links.is_empty, now);
     review
+}
+
+/// Shows the state machine that the process runs. Call it each second. Returns the end of the last freeze.
+pub(crate) fn tick(host: &mut impl HostContext) -> Option<Duration> {
+    let now = host.now().mono;
+    host.certainty(|ours| {
+        ours.bootstrap.advance(Event::Tick { now });
+        ours.bootstrap.thawed()
+    })
 }
 
 /// Notes the flags and clocks of the linked members, and sends them the news of this host.
@@ -143,6 +156,7 @@ fn resolve(
     ours: &mut Completeness,
     view: &ClusterView,
     donors: &[Donor],
+    links: LinkSummary,
     has_retired: bool,
 ) -> (Proof, Silent) {
     let mut proof = Proof { certainty: ours.bootstrap.certainty(), knows_members: false };
@@ -172,7 +186,8 @@ fn resolve(
     let configured = view.unreached.iter().filter(|_| ours.must_join || is_outside);
     let silent = Silent::check(hosts.chain(configured)).err();
     let has_heard_all = !view.members.iter().any(|entry| is_missed(&entry));
-    if silent.is_none() && !is_outside && (view.keeps_all || has_heard_all) {
+    let knows_peers = !is_outside && !ours.bootstrap.is_discovering(links);
+    if silent.is_none() && knows_peers && (view.keeps_all || has_heard_all) {
         ours.unsure.clear();
         if has_heard_all {
             proof.certainty = Certainty::Sure;
@@ -218,6 +233,23 @@ fn has_delivered(view: &ClusterView, link: &Linked) -> bool {
     // A host with another placement can withhold documents.
     let may_withhold = view.keeps_all && link.keeps_all == Some(true) && !link.has_same_placement;
     !link.may_be_host || link.has_arrived() && !may_withhold
+}
+
+/// Returns the way to each other host, and to each configured peer that counts as one.
+fn reaches(view: &ClusterView, away: &BTreeSet<String>) -> Vec<(String, Reach)> {
+    let reach = |name: &String| match view.members.get(name) {
+        Some(Member { link: Some(link), traits, .. })
+            if view.keeps_all && link.keeps_all.unwrap_or(traits.has(MemberFlags::KEEPS_ALL)) =>
+        {
+            let is_unsure = link.trust().is_some_and(|theirs| !theirs.is_sure && !theirs.unsure.is_empty());
+            Reach::Linked { comparison: link.comparison, is_unsure }
+        }
+        Some(member) if member.link.is_some() || member.is_relayed => Reach::Passive,
+        _ if away.contains(name) => Reach::Away,
+        _ => Reach::Unlinked,
+    };
+    let hosts = view.members.iter().filter(|(_, member)| !member.is_device()).map(|(name, _)| name);
+    hosts.chain(&view.unreached).map(|name| (name.clone(), reach(name))).collect()
 }
 
 fn summarise(view: &ClusterView, is_empty: bool) -> LinkSummary {

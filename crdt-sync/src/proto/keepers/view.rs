@@ -20,6 +20,7 @@ use std::sync::Arc;
 
 use siphasher::sip::SipHasher24;
 
+use super::bootstrap::{AWAY_AFTER, Comparison, Stage};
 use super::context::{Dialling, HostContext, LinkParts};
 use crate::proto::machine::Machine;
 use crate::proto::machine::handover::Needs;
@@ -83,6 +84,7 @@ pub(crate) struct Linked {
     pub(crate) is_compared: bool,
     /// The number of documents of which the peer had more at the start of the comparison.
     pub(super) missing: usize,
+    pub(super) comparison: Comparison,
     pub(super) found_new: bool,
     pub(super) has_failed: bool,
     pub(crate) has_same_placement: bool,
@@ -269,6 +271,28 @@ impl ClusterView {
         Silent::check(self.members.iter().filter(is_pending).map(|(other, _)| other))
     }
 
+    /// Returns the members and the configured peers that are away.
+    pub(super) fn away(&self, host: &mut impl HostContext) -> BTreeSet<String> {
+        let now = host.now().mono;
+        let mut away = BTreeSet::new();
+        let unlinked = self
+            .members
+            .iter()
+            .filter(|(_, member)| member.link.is_none() && !member.is_relayed)
+            .map(|(name, _)| name);
+        for name in unlinked.chain(&self.dialling.unreached) {
+            let Some(contact) = host.certainty(|ours| ours.contacts.get(name).copied()) else { continue };
+            // A link outlasts the last packet of a crashed peer.
+            if host.silence(name).unwrap_or(now.saturating_sub(contact)) >= AWAY_AFTER {
+                away.insert(name.clone());
+            } else if self.is_sparse && self.links().next().is_none() {
+                // This member may return, and relay the others.
+                return BTreeSet::new();
+            }
+        }
+        away
+    }
+
     pub(crate) fn links(&self) -> impl Iterator<Item = (&String, &Linked)> {
         self.members.iter().filter_map(|(name, member)| Some((name, member.link.as_ref()?)))
     }
@@ -322,12 +346,27 @@ impl Member {
 impl Linked {
     fn of<P: Clone>(link: &LinkParts<'_, P>, placement: &Arc<Placement>, first_release: &[PeerId]) -> Self {
         let notes = &link.mux.notes;
+        let stage = if !link.backlog.is_compared() {
+            Stage::Comparing
+        } else if link.backlog.lacks_new() {
+            Stage::Lacking
+        } else if link.backlog.missing() > 0 {
+            Stage::Differing
+        } else {
+            Stage::Arrived
+        };
         Self {
             may_be_host: !first_release.contains(&PeerId(link.id)),
             keeps_all: link.mux.peer_keeps_all(),
             shares_deletions: link.mux.shares_deletions(),
             is_compared: link.backlog.is_compared(),
             missing: link.backlog.missing(),
+            comparison: Comparison {
+                link: link.id,
+                begun: link.backlog.begun(),
+                progressed: link.backlog.progressed(),
+                stage,
+            },
             found_new: link.backlog.found_new(),
             has_failed: link.backlog.has_failed(),
             has_same_placement: notes.share(placement),
@@ -348,7 +387,7 @@ impl Linked {
 
     /// Returns whether this host has all documents and tombstones that the peer had at the start of the comparison.
     pub(super) fn has_arrived(&self) -> bool {
-        self.is_compared && self.missing == 0
+        self.comparison.stage == Stage::Arrived
     }
 
     /// Returns the traits that the link shows, as soon as it has shown all of them.

@@ -35,7 +35,9 @@ pub(crate) struct Backlog {
     unstored: BTreeSet<Key>,
     /// Documents of which the comparison found that the peer may have more.
     missing: BTreeSet<Key>,
-    /// The number of such documents that have arrived.
+    /// Documents of the peer that this host did not have at all during the comparison, until they arrive.
+    new: BTreeSet<Key>,
+    /// The number of missing documents that have arrived.
     arrived: usize,
     /// Documents whose exchange waits for memory. Until the next attempt, no substream shows that the peer may have more.
     deferred: BTreeMap<Key, Arc<str>>,
@@ -50,6 +52,8 @@ pub(crate) struct Backlog {
     asked: BTreeSet<(u8, u32)>,
     /// The number of fences without an answer. `None` until the first one.
     fences: Option<usize>,
+    /// The time of the first fence.
+    begun: Option<Duration>,
     /// Whether later changes do not count, because the host stops.
     is_final: bool,
 }
@@ -128,7 +132,8 @@ impl Backlog {
         !self.is_compared() && range != FENCE && has_room && self.asked.insert((range.depth, range.prefix))
     }
 
-    pub(super) fn fence_sent(&mut self) {
+    pub(super) fn fence_sent(&mut self, now: Duration) {
+        self.begun.get_or_insert(now);
         *self.fences.get_or_insert(0) += 1;
     }
 
@@ -153,12 +158,22 @@ impl Backlog {
     }
 
     /// Notes that this host may lack data of a document, or all of it.
-    pub(super) fn host_lacks(&mut self, key: Key, is_new: bool, now: Duration) {
+    pub(super) fn host_lacks(&mut self, key: Key, now: Duration) {
         if !self.is_compared() {
             self.missing.insert(key);
-            self.found_new |= is_new;
             self.progressed = now;
         }
+    }
+
+    /// Notes documents that this host does not have at all. Returns whether they are the first such ones of the peer.
+    pub(super) fn note_new(&mut self, keys: &[Key]) -> bool {
+        if self.is_compared() || keys.is_empty() {
+            return false;
+        }
+        if self.new.len() < MAX_DEFERRED {
+            self.new.extend(keys);
+        }
+        !std::mem::replace(&mut self.found_new, true)
     }
 
     /// Notes that one of the hosts had no memory for a document.
@@ -342,6 +357,19 @@ impl Backlog {
         self.missing.len()
     }
 
+    /// Returns whether this host does not have one of them at all.
+    pub(crate) fn lacks_new(&self) -> bool {
+        !self.new.is_disjoint(&self.missing)
+    }
+
+    pub(crate) fn begun(&self) -> Option<Duration> {
+        self.begun
+    }
+
+    pub(crate) fn progressed(&self) -> Duration {
+        self.progressed
+    }
+
     pub(crate) fn missing_keys(&self) -> impl Iterator<Item = Key> {
         self.missing.iter().copied()
     }
@@ -435,6 +463,7 @@ impl Backlog {
     fn received(&mut self, key: &Key, now: Duration) {
         self.failed.remove(key);
         self.deferred.remove(key);
+        self.new.remove(key);
         if self.missing.remove(key) {
             self.arrived += 1;
             self.progressed = now;

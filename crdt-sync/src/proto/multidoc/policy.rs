@@ -62,6 +62,8 @@ pub(crate) trait LinkContext {
     fn detach(&mut self, peer: Self::Peer) -> bool;
     /// Calls [`Backlog::equal`] if the document still has this state hash.
     fn confirm(&mut self, name: &str, state: u64);
+    /// Lets the host review all its links now.
+    fn review_host(&mut self);
 }
 
 /// The work that remains for the host after a frame.
@@ -149,6 +151,13 @@ pub(crate) fn handle<'a, H: LinkContext>(
         }
         MuxEvent::Sync(number) => return Ok(Action::Sync(number)),
         MuxEvent::Asked(name, theirs) => {
+            // A document that is in use comes before its digest.
+            let key = port.key_of(&name);
+            if port.name_of(&key).is_none()
+                && port.mux(|mux| mux.keeps_all() && mux.peer_keeps_all() == Some(true))
+            {
+                note_new(port, &[key]);
+            }
             note_request(port, &name);
             return Ok(Action::Attach(name, theirs));
         }
@@ -324,7 +333,7 @@ pub(crate) fn tick(port: &mut impl LinkContext) {
     fence(port);
     for key in missing {
         if port.name_of(&key).is_some_and(|name| port.mux(|mux| mux.is_open(&name))) {
-            port.backlog(|backlog| backlog.host_lacks(key, false, now));
+            port.backlog(|backlog| backlog.host_lacks(key, now));
         }
     }
 }
@@ -336,10 +345,16 @@ fn is_receiving(port: &mut impl LinkContext, now: Duration) -> bool {
     overdue.iter().any(|key| port.name_of(key).is_some_and(|name| port.mux(|mux| mux.is_open(&name))))
 }
 
-/// Compares the documents again if this host is not sure, and the peer has become sure. Call it about once a second.
-pub(crate) fn compare_with_donor(port: &mut impl LinkContext) {
+/// Compares the documents again if this host is not sure and the peer has become sure, or if this host has `thawed` since the
+/// last comparison. Call it about once a second.
+pub(crate) fn renew_comparison(port: &mut impl LinkContext, thawed: Option<Duration>) {
+    let is_outdated = port.backlog(|backlog| backlog.begun() < thawed);
     if port.backlog(|backlog| backlog.is_compared())
-        && port.mux(|mux| mux.notes.take_new_trust() && mux.keeps_all() && mux.peer_keeps_all() == Some(true))
+        && port.mux(|mux| {
+            (mux.notes.take_new_trust() || is_outdated)
+                && mux.keeps_all()
+                && mux.peer_keeps_all() == Some(true)
+        })
     {
         port.backlog(Backlog::compare_again);
         compare_all(port);
@@ -410,6 +425,14 @@ fn greet_deleter(port: &mut impl LinkContext) {
     }
 }
 
+/// Notes documents of the peer that this host does not have at all.
+fn note_new(port: &mut impl LinkContext, keys: &[Key]) {
+    if port.backlog(|backlog| backlog.note_new(keys)) {
+        // The store must record a join before it gets the first document.
+        port.review_host();
+    }
+}
+
 /// A host that keeps only some documents gets no digests. It learns of a difference when the peer opens a substream.
 fn note_request(port: &mut impl LinkContext, name: &str) {
     if port.mux(|mux| mux.keeps_all())
@@ -421,7 +444,7 @@ fn note_request(port: &mut impl LinkContext, name: &str) {
     let (key, now) = (port.key_of(name), port.now());
     port.backlog(|backlog| {
         backlog.peer_lacks(key, now);
-        backlog.host_lacks(key, false, now);
+        backlog.host_lacks(key, now);
     });
 }
 

@@ -41,6 +41,7 @@ const TRAITS: &str = "\0m";
 const AGREED: &str = "\0t";
 const ADMITTED: &str = "\0s";
 const NEVER_SURE: &str = "\0n";
+const JOINING: &str = "\0j";
 
 /// Returns the key of a document's tombstone in a comparison, or the reverse.
 pub(crate) fn twin(mut key: Key) -> Key {
@@ -109,6 +110,8 @@ pub(crate) struct Tombstones {
     inherits: bool,
     /// Whether the host was ever sure with this store, or with its original.
     was_sure: bool,
+    /// Whether the store was never sure, and has only a part of the documents of a join.
+    is_joining: bool,
     /// The epoch in which the data of the store lets its host take shares of deliveries.
     admitted: Option<u64>,
     /// Whether the store has a head, and whether it lacks a change of it.
@@ -302,6 +305,16 @@ impl Tombstones {
         self.is_head_changed |= !std::mem::replace(&mut self.was_sure, true);
     }
 
+    pub(crate) fn begin_join(&mut self) {
+        if !self.was_sure {
+            self.is_head_changed |= !std::mem::replace(&mut self.is_joining, true);
+        }
+    }
+
+    pub(crate) fn end_join(&mut self) {
+        self.is_head_changed |= std::mem::take(&mut self.is_joining);
+    }
+
     pub(crate) fn set_admitted(&mut self, epoch: Option<u64>) {
         self.is_head_changed |= std::mem::replace(&mut self.admitted, epoch) != epoch;
     }
@@ -428,6 +441,10 @@ impl Tombstones {
         self.was_sure
     }
 
+    pub(crate) fn is_joining(&self) -> bool {
+        self.is_joining
+    }
+
     pub(crate) fn admitted(&self) -> Option<u64> {
         self.admitted
     }
@@ -472,6 +489,7 @@ impl Tombstones {
         to.number(self.times.covered_ms);
         let mut entries = vec![format!("{AGREED}{}", self.times.agreed_ms)];
         entries.extend((!self.was_sure).then(|| NEVER_SURE.to_owned()));
+        entries.extend(self.is_joining.then(|| JOINING.to_owned()));
         entries.extend(self.admitted.map(|epoch| format!("{ADMITTED}{epoch}")));
         entries.extend(self.members());
         entries.truncate(MAX_MEMBERS);
@@ -574,6 +592,7 @@ impl Tombstones {
         let agreed = entries.iter().filter_map(|entry| entry.strip_prefix(AGREED)?.parse().ok());
         self.times.agreed_ms = agreed.max().unwrap_or(0);
         self.was_sure = !entries.iter().any(|entry| entry == NEVER_SURE);
+        self.is_joining = entries.iter().any(|entry| entry == JOINING);
         self.admitted = entries.iter().find_map(|entry| entry.strip_prefix(ADMITTED)?.parse().ok());
         self.add_members(entries);
         (self.has_head, self.has_new_members) = (true, false);

@@ -25,6 +25,14 @@ impl<T: Wire> Hosts<T> {
         self.act(host, absence::may_report_missing)
     }
 
+    pub fn may_report_missing_of(&mut self, host: usize, name: &str) -> bool {
+        self.act(host, |host| absence::may_report_missing_of(host, name))
+    }
+
+    pub fn is_isolated(&mut self, host: usize, name: &str) -> bool {
+        self.act(host, |host| absence::is_isolated(host, name))
+    }
+
     pub fn obstacles(&mut self, host: usize) -> Vec<(String, Obstacle)> {
         self.act(host, |host| absence::obstacles(&ClusterView::of(host)))
     }

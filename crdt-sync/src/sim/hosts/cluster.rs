@@ -5,13 +5,13 @@ use std::time::Duration;
 use crdt_core::Doc;
 use crdt_core::codec::Wire;
 
-use super::Hosts;
 use super::disk::{HostDisk, NameRecord};
 use super::effects::run;
 use super::host::{EPOCH_MS, Host, Settings};
+use super::{Flying, Hosts};
 use crate::proto::duties::{deletions, expiry};
 use crate::proto::keepers::view::ClusterView;
-use crate::proto::{Config, Placement, TryUpdateError, key_of};
+use crate::proto::{Config, HostState, Placement, TryUpdateError, key_of};
 use crate::sim::error::SimError;
 
 /// The settings of [`Hosts::cluster`]. The hosts are named `host-0`, `host-1` and so on.
@@ -205,6 +205,11 @@ impl<T: Wire> Hosts<T> {
         self.hosts[host].is_up
     }
 
+    /// Returns the state of a host, or `None` if it is down.
+    pub fn state(&mut self, host: usize) -> Option<HostState> {
+        self.is_up(host).then(|| self.act(host, |host| host.review().state))
+    }
+
     /// Returns whether a host runs, and has the documents that it needs to serve.
     pub fn is_ready(&mut self, host: usize) -> bool {
         self.is_up(host) && self.act(host, Host::is_ready)
@@ -230,8 +235,26 @@ impl<T: Wire> Hosts<T> {
 
     /// Ends a host at once. It loses everything that its disk lacks, and is down until its [`restart`](Self::restart).
     pub fn crash(&mut self, host: usize) {
+        self.frozen.remove(&host);
         self.hosts[host].crash();
         (0..self.hosts.len()).for_each(|other| self.cut(host, other));
+    }
+
+    /// Pauses the process of a host, as `SIGSTOP` does. Make no calls on it until its [`thaw`](Self::thaw).
+    ///
+    /// A [`cut`](Self::cut) meanwhile ends only the peer's side of a link, like a timeout there. The thawed host keeps its side
+    /// until the next `cut` or [`link`](Self::link).
+    pub fn freeze(&mut self, host: usize) {
+        self.frozen.entry(host).or_default();
+    }
+
+    /// Lets a frozen host continue. It first reads the frames that have arrived meanwhile.
+    pub fn thaw(&mut self, host: usize) {
+        for Flying { from, stream, frame, .. } in self.frozen.remove(&host).unwrap_or_default() {
+            if self.hosts[host].links.contains_key(&from) {
+                self.act(host, |host| host.port(from).handle(stream, &frame));
+            }
+        }
     }
 
     /// Begins an orderly stop, which ends with [`HostEvent::Stopped`].

@@ -21,7 +21,7 @@ use crate::proto::expiry::{self, ANSWERS, ExpiredNameWait, ExpiryTask};
 use crate::proto::keepers::barrier::{POLL, SyncBarrier};
 use crate::proto::keepers::context::HostContext;
 use crate::proto::moves::NextPoll;
-use crate::proto::review::Review;
+use crate::proto::review::{self, Review};
 use crate::proto::{Backlog, policy};
 
 /// The interval of polls without news, while something is under way.
@@ -99,6 +99,7 @@ impl<T: Wire> Host<T> {
 
     /// Does the work of each second.
     pub(super) fn tick(&mut self) {
+        let thawed = review::tick(self);
         let may_have_news = self.now.mono < 2 * HANDSHAKE
             || self.links.len() >= FEW_PEERS
             || self.certainty.awaits_admission();
@@ -109,7 +110,7 @@ impl<T: Wire> Host<T> {
         let mut stock = std::mem::take(&mut self.duties.stock);
         run(stock.poll(self));
         self.duties.stock = stock;
-        self.each_link(|port| policy::compare_with_donor(port));
+        self.each_link(|port| policy::renew_comparison(port, thawed));
         self.keep_up();
         self.follow_placement();
         self.poll_soon();

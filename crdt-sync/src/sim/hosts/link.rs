@@ -343,6 +343,12 @@ impl<T: Wire> LinkContext for LinkPort<'_, T> {
         self.host.settings.readers.contains(&self.to) || self.link().is_read_only
     }
 
+    fn review_host(&mut self) {
+        if self.host.is_whole() {
+            self.host.review();
+        }
+    }
+
     fn confirm(&mut self, name: &str, state: u64) {
         self.host.track(name);
         if self.host.engine(name).is_none_or(|engine| engine.state_hash() == state) {

@@ -36,6 +36,7 @@ impl<T: Wire> Host<T> {
                 is_empty: self.keys.is_empty(),
                 is_confirmed,
                 was_sure: self.tombstones.was_sure(),
+                is_joining: self.tombstones.is_joining(),
                 must_join: self.settings.is_replaced,
             },
             ..Start::default()

@@ -7,6 +7,7 @@
 //! - `judge`: the checks after all faults have ended
 //! - `client`, `outage`: the calls while one host is away, at the end of each history
 //! - `life`: a cluster that grows and shrinks, for each tenth seed
+//! - `returns`: the calls directly after a cut, a freeze or a restart, for each seventh seed
 //! - `written`: histories for races that few seeds meet
 //!
 //! `PROMISE_SEEDS=20000` sets the number of histories, and `PROMISE_SEEDS=500..600` their seeds.
@@ -17,6 +18,7 @@ mod life;
 mod oracle;
 mod outage;
 mod plan;
+mod returns;
 mod whole;
 mod world;
 mod written;

@@ -96,7 +96,7 @@ pub(super) fn runs_in(json: &Json) -> Runs {
     json.keys().filter_map(|key| key.parse().ok()).collect()
 }
 
-pub(super) fn read<R>(hosts: &Hosts<Json>, host: usize, name: Name, look: impl Fn(&Json) -> R) -> Option<R> {
+pub(super) fn read<R>(hosts: &Hosts<Json>, host: usize, name: &str, look: impl Fn(&Json) -> R) -> Option<R> {
     match hosts.doc(host, name) {
         Some(doc) => Some(look(doc)),
         None if hosts.names(host).contains(&name) => hosts.disk(host).read(name, |doc| look(doc)),

@@ -10,6 +10,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/../../../.."
 
 readonly PLACE="${CARGO_TARGET_DIR:-target}/planted-rules" SEEDS=2000 STEP=50
 readonly CORE=crdt-core/src/json MACHINE=crdt-sync/src/proto/machine PROTO=crdt-sync/src/proto
+readonly BOOTSTRAP=$PROTO/keepers/bootstrap.rs
 copy="$(mktemp -d)"
 trap 'rm -rf "$copy"' EXIT
 rules=()
@@ -45,15 +46,18 @@ END
 
 # switch RULE FILE OLD NEW: replaces OLD by NEW, in which OFF tells whether the rule is switched off.
 switch() {
-    local rule="$1" file="$2" old="$3" new="$4" text owner=crdt_core
+    local rule="$1" file="$2" old="$3" new="$4" text before after owner=crdt_core
     text="$(<"$copy/$file")"
-    if [[ "$text" != *"$old"* || "${text#*"$old"}" == *"$old"* ]]; then
+    # A pattern that begins with `*` would take quadratic time here.
+    before="${text%%"$old"*}"
+    after="${text:${#before}+${#old}}"
+    if [[ "$text" != *"$old"* || "$after" == *"$old"* ]]; then
         echo "error: $file does not have \"$old\" exactly once; adapt this script" >&2
         exit 1
     fi
     [[ "$file" != crdt-core/* ]] || owner=crate
     new="${new//OFF/"$owner::is_off(\"$rule\")"}"
-    printf '%s\n' "${text%%"$old"*}$new${text#*"$old"}" >"$copy/$file"
+    printf '%s\n' "$before$new$after" >"$copy/$file"
     [[ " ${rules[*]} " == *" $rule "* ]] || rules+=("$rule")
 }
 
@@ -67,7 +71,7 @@ switch own-doubt $PROTO/keepers/view.rs '!self.is_in_doubt && !self.differed' '(
 fails doubt-of-peers $PROTO/keepers/view.rs 'linked.trust().is_some_and(|theirs| theirs.is_in_doubt)'
 holds former-holders $PROTO/keepers/view.rs 'link.progress == Progress::Clear'
 holds sure $PROTO/keepers/review.rs 'ours.bootstrap.is_first()'
-holds stored-roster $PROTO/keepers/bootstrap.rs '!origin.was_sure'
+holds stored-roster $BOOTSTRAP '!origin.was_sure'
 # P1
 switch parsed-request $CORE/idempotency.rs 'let hashes = if ' 'let hashes = if !OFF && '
 switch two-bodies $CORE/conflicts.rs 'in self.reused_keys()' 'in self.reused_keys().filter(|_| !OFF)'
@@ -89,7 +93,15 @@ switch filing-of-deadlines $PROTO/tombstones/tombstone.rs 'let filed = if ' 'let
 # P4
 switch probe $PROTO/keepers/barrier.rs 'Some(Some(state)) => state,' 'Some(_) if OFF => return true, Some(Some(state)) => state,'
 switch running-exchanges $PROTO/keepers/barrier.rs '|_| self.is_about_all' '|_| !OFF && self.is_about_all'
-fails ready-when-sure $PROTO/keepers/bootstrap.rs 'is_unsure && self.evidence != Evidence::None'
+fails ready-when-sure $BOOTSTRAP 'is_unsure && self.evidence != Evidence::None'
+fails stored-join $BOOTSTRAP 'origin.is_joining'
+fails discovery $BOOTSTRAP 'self.started_empty()'
+fails document-before-digest $PROTO/multidoc/policy.rs 'port.name_of(&key).is_none()'
+holds catch-up $BOOTSTRAP 'stage == Stage::Arrived'
+fails freeze $BOOTSTRAP 'now >= self.now + FREEZE'
+fails old-comparison $BOOTSTRAP 'comparison.begun < self.thawed'
+switch links-after-thaw $BOOTSTRAP 'let has_just_thawed = ' 'let has_just_thawed = !OFF && '
+fails expected-document $PROTO/keepers/absence.rs 'link.backlog.is_missing(&key)'
 fails next-document $PROTO/multidoc/deletion.rs 'mux.shares_deletions() && mux.keeps_all()'
 switch tombstones-at-stop $PROTO/duties/drain.rs 'if has_other_members' 'if !OFF && has_other_members'
 holds complete-backup $PROTO/keepers/review.rs 'self.state != HostState::Refused && self.unsure.is_empty()'
@@ -101,9 +113,14 @@ switch age-of-backup crdt-sync/src/sim/hosts/duties.rs 'known.cover_backup(now)'
 holds purge-asks $PROTO/duties/expiry.rs 'answers.check_members().is_ok()'
 holds purge-asks $PROTO/duties/expiry.rs 'best.check_members().is_ok()'
 # P6
-switch absence $PROTO/keepers/absence.rs '>= AWAY_AFTER' '>= AWAY_AFTER && !OFF'
-switch restart-is-no-absence $PROTO/keepers/absence.rs '>= AWAY_AFTER' '>= AWAY_AFTER * u32::from(!OFF)'
-holds missing-when-ready $PROTO/keepers/absence.rs 'ours.bootstrap.may_report_missing()'
+switch absence $PROTO/keepers/view.rs '>= AWAY_AFTER' '>= AWAY_AFTER && !OFF'
+switch restart-is-no-absence $PROTO/keepers/view.rs '>= AWAY_AFTER' '>= AWAY_AFTER * u32::from(!OFF)'
+switch missing-when-ready $BOOTSTRAP 'state => state.is_ready()' 'state => OFF || state.is_ready()'
+fails outnumbered $BOOTSTRAP 'current < others'
+holds grace $BOOTSTRAP 'self.now < since + GRACE'
+fails patience $BOOTSTRAP 'self.now >= progressed + PATIENCE'
+holds end-of-thaw $BOOTSTRAP 'self.now < at + AWAY_AFTER'
+fails comparison-after-freeze $PROTO/multidoc/policy.rs 'backlog.begun() < thawed'
 fails former-name $PROTO/membership/roster/stored.rs 'rows == 1 + self.retired().len() as u64'
 switch unstarted-peer $PROTO/keepers/view.rs 'self.unreached.is_empty() || ' 'self.unreached.is_empty() || !OFF && '
 switch newcomer $PROTO/keepers/view.rs 'member.is_newcomer = ' 'member.is_newcomer = !OFF && '

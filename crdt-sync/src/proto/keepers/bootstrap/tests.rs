@@ -1,4 +1,3 @@
-
 use super::*;
 
 const DIALLING: LinkSummary = LinkSummary { awaits_peers: true, ..ALONE };
@@ -17,7 +16,12 @@ const LACKING: LinkSummary = LinkSummary { hosts: 1, missing: 7, found_new: true
 const EQUAL: LinkSummary = LinkSummary { hosts: 1, ..ALONE };
 
 fn is_ready_after(bootstrap: &mut Bootstrap, links: LinkSummary, certainty: Certainty) -> bool {
-    bootstrap.advance(Event::Reviewed { links, proof: Proof { certainty, knows_members: false } });
+    bootstrap.advance(Event::Reviewed {
+        now: Duration::ZERO,
+        hosts: Vec::new(),
+        links,
+        proof: Proof { certainty, knows_members: false },
+    });
     bootstrap.state().is_ready()
 }
 
@@ -70,4 +74,37 @@ fn an_unsure_host_of_an_existing_cluster_is_not_ready_beside_an_equal_one() {
 fn only_an_empty_host_waits_for_a_second_peer() {
     let one_of_two = LinkSummary { awaits_peers: true, ..EQUAL };
     assert_eq!((ready(true, &[one_of_two]), ready(false, &[one_of_two])), (vec![false], vec![true]));
+}
+
+/// Returns an intact host whose only peer has linked, and has stayed at this stage for some seconds.
+fn beside_peer(stage: Stage, is_unsure: bool, seconds: u64) -> Bootstrap {
+    let mut bootstrap = Bootstrap::new(Origin { is_confirmed: true, ..Origin::default() }, true);
+    for now in (0..=seconds).map(Duration::from_secs) {
+        let comparison = Comparison { link: 1, begun: Some(Duration::ZERO), progressed: now, stage };
+        let hosts = vec![("peer".to_owned(), Reach::Linked { comparison, is_unsure })];
+        bootstrap.advance(Event::Reviewed { now, links: ALONE, proof: Proof::default(), hosts });
+    }
+    bootstrap
+}
+
+#[test]
+fn a_query_waits_briefly_for_changes_and_long_for_new_documents() {
+    assert!(!beside_peer(Stage::Differing, false, 2).has_all_names());
+    assert!(beside_peer(Stage::Differing, false, 3).has_all_names());
+    assert!(!beside_peer(Stage::Lacking, false, 60).has_all_names());
+}
+
+#[test]
+fn a_host_waits_for_a_new_peer_only_if_that_has_other_documents() {
+    assert_eq!(beside_peer(Stage::Comparing, true, 0).state(), HostState::Complete);
+    assert_eq!(beside_peer(Stage::Lacking, true, 0).state(), HostState::CatchingUp);
+}
+
+#[test]
+fn a_name_does_not_wait_for_a_host_that_does_not_keep_it() {
+    let bootstrap = beside_peer(Stage::Comparing, false, 0);
+    for is_keeper in [true, false] {
+        assert_eq!(bootstrap.is_isolated(|_| is_keeper), is_keeper);
+        assert_eq!(bootstrap.knows_names(|_| is_keeper), !is_keeper);
+    }
 }

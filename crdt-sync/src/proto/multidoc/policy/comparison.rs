@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
-use super::{LinkContext, flush_tombstones, tombstone_sent, watch_from};
+use super::{LinkContext, flush_tombstones, note_new, tombstone_sent, watch_from};
 use crate::proto::digest::{Answer, Digest, Key, Range, compare, plan};
 use crate::proto::multidoc::backlog::{Backlog, FENCE};
 use crate::proto::tombstones::{Tombstones, twin};
@@ -26,7 +26,8 @@ pub(super) fn compare_all(port: &mut impl LinkContext) {
 }
 
 pub(super) fn fence(port: &mut impl LinkContext) {
-    port.backlog(Backlog::fence_sent);
+    let now = port.now();
+    port.backlog(|backlog| backlog.fence_sent(now));
     port.mux(|mux| mux.answer(vec![Answer::Ranges(vec![(FENCE, 0)])]));
 }
 
@@ -112,10 +113,7 @@ pub(super) fn handle_digests(port: &mut impl LinkContext, range: Option<Range>, 
             backlog.ask(range);
             backlog.prune_deferred(range, theirs);
         }
-        plan.open
-            .iter()
-            .filter(|key| keys.contains(*key))
-            .for_each(|key| backlog.host_lacks(*key, false, now));
+        plan.open.iter().filter(|key| keys.contains(*key)).for_each(|key| backlog.host_lacks(*key, now));
     });
     // The equal documents have the order of the digests.
     let mut same = plan.same.iter().peekable();
@@ -133,7 +131,8 @@ pub(super) fn handle_digests(port: &mut impl LinkContext, range: Option<Range>, 
         open_differing(port, key);
     }
     if port.mux(|mux| mux.keeps_all()) {
-        port.backlog(|backlog| plan.missing.iter().for_each(|key| backlog.host_lacks(*key, true, now)));
+        port.backlog(|backlog| plan.missing.iter().for_each(|key| backlog.host_lacks(*key, now)));
+        note_new(port, &plan.missing);
         wanted.extend(plan.missing);
     } else {
         // These are the tombstones of documents that this host has.

@@ -80,6 +80,8 @@ impl LinkContext for Side {
         false
     }
 
+    fn review_host(&mut self) {}
+
     fn confirm(&mut self, _: &str, _: u64) {}
 }
 
