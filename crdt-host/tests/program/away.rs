@@ -6,6 +6,7 @@ use crate::regions::cluster;
 use crate::{Dir, Host, expect, until};
 
 const ALL: &str = "crdt-after: all\r\n";
+const LINKED: &str = "Prefer: host=linked\r\n";
 const NO_WAIT: &str = "Prefer: wait=0\r\n";
 const SESSION: (&str, &str) = ("crdt-session", "crdt-after");
 const STOCK: &str = "crdt-kinds: {\"/n\": \"stock\"}\r\n";
@@ -74,6 +75,33 @@ fn a_request_that_needs_an_absent_member_names_it() {
     lima.change("POST /admin/heal", "");
     until("lima is back", || tokyo.ask_with("GET /documents/refused", ALL, "").0 == 404);
     lima.wait_for("/documents/cart", &json!(5));
+}
+
+#[test]
+fn an_isolated_host_declines_only_requests_that_prefer_a_linked_one() {
+    let dir = Dir::new();
+    let [_oslo, lima, tokyo] = cluster(&dir);
+    lima.change("PUT /documents/d?copies=2", "1");
+    lima.change("POST /admin/cut", "");
+    let away = json!([503, "away", ["oslo", "tokyo"]]);
+    until("lima is isolated", || advice(lima.ask_with("GET /documents/d", LINKED, "")) == away);
+    for (line, body) in [
+        ("PUT /documents/d", "2"),
+        ("DELETE /documents/d", ""),
+        ("GET /documents", ""),
+        ("GET /changes", ""),
+        ("POST /query", r#"{"prefix": "", "selector": {}}"#),
+        ("POST /batch", r#"[{"method": "PUT", "name": "d", "body": 3}]"#),
+    ] {
+        let answer = lima.ask_with(line, LINKED, body);
+        assert_eq!(answer.1["isolated"], true, "{line}");
+        assert_eq!(advice(answer), away, "{line}");
+        assert_eq!(tokyo.ask_with(line, LINKED, body).0, 200, "{line}");
+    }
+    assert_eq!(lima.get("/documents/d"), 1);
+    // Clients of version 0.1.4 rely on this answer.
+    let (status, receipt) = lima.ask_with("PUT /documents/d?copies=1", "Idempotency-Key: k\r\n", "4");
+    assert_eq!((status, &receipt["retry"]), (202, &json!(true)));
 }
 
 #[test]
@@ -150,6 +178,8 @@ fn mistakes_in_the_headers_of_waits_and_keys_are_refused() {
     for (headers, status) in [
         ("Prefer: wait=soon", 400),
         ("Prefer: wait=-1", 400),
+        ("Prefer: host=near", 400),
+        ("Prefer: host=linked", 200),
         ("crdt-key: lasting", 400),
         ("crdt-repeat: none", 400),
         ("Idempotency-Key: k\r\ncrdt-key: forever", 400),

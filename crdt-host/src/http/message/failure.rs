@@ -14,7 +14,7 @@ pub(crate) struct Failure {
     pub(crate) problem: Problem,
     /// Only a 503 shows it.
     pub(crate) advice: Advice,
-    /// Whether the hosts that this one cannot reach may have the missing document or units.
+    /// Whether other hosts can know more. A 503 has declined the request, and another status lacks a document or units.
     pub(crate) isolated: bool,
 }
 
@@ -26,7 +26,7 @@ pub(crate) struct Advice {
     /// Whether the host lacks the state of a session token.
     #[serde(skip_serializing_if = "Not::not")]
     pub(crate) session: bool,
-    /// Whether a repeat of a written change, with its key, can still succeed.
+    /// Whether a repeat of a written change, with its key, can still succeed. Only clients of version 0.1.4 read it.
     #[serde(skip_serializing_if = "Not::not")]
     pub(crate) retry: bool,
 }
@@ -82,7 +82,10 @@ impl IntoResponse for Failure {
     fn into_response(self) -> Response {
         let status = self.problem.status;
         let challenge = (status == StatusCode::UNAUTHORIZED).then_some([("www-authenticate", "Bearer")]);
-        (challenge, json_response(status, &self.body())).into_response()
+        // A load balancer for TCP, such as a Service of Kubernetes, chooses a host only for a new connection.
+        let is_declined = self.isolated && status == StatusCode::SERVICE_UNAVAILABLE;
+        let close = is_declined.then_some([("connection", "close")]);
+        (challenge, close, json_response(status, &self.body())).into_response()
     }
 }
 

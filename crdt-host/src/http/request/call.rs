@@ -13,6 +13,7 @@ use crdt_sync::proto::Need;
 use crdt_sync::{OpenError, Silent};
 use serde::Deserialize;
 
+use super::isolation::HostPreference;
 use super::placement::{Detour, joining};
 use super::session::{After, LIMIT, REPEAT};
 use super::wait::{Deadline, for_arrival, unless_away};
@@ -36,6 +37,7 @@ pub(crate) struct Call {
     pub(crate) after: Vec<After>,
     /// The end of its waits.
     pub(crate) until: Deadline,
+    pub(crate) preference: HostPreference,
     /// Whether it is a `PUT` whose answer does not depend on the present document.
     is_blind: bool,
     /// Keeps a change in the usage of its user until the answer.
@@ -122,6 +124,7 @@ impl FromRequestParts<Arc<App>> for Call {
 
     async fn from_request_parts(parts: &mut Parts, app: &Arc<App>) -> Result<Self, Response> {
         let call = Self::read(parts, app).await.map_err(Problem::into_response)?;
+        call.check_preference().map_err(Failure::into_response)?;
         let detour = call.detour().await.map_err(Problem::into_response)?;
         match detour {
             Some(detour) => Err(detour.answer(&parts.uri, &parts.headers)),
@@ -173,7 +176,26 @@ impl Call {
             || [header::IF_MATCH, header::IF_NONE_MATCH].iter().any(|name| headers.contains_key(name));
         let is_blind = method == Method::PUT && parameters.at.is_empty() && !has_condition;
         let until = Deadline::from_headers(headers)?;
-        Ok(Self { app: app.clone(), caller, name, parameters, after, until, is_blind, hold: None })
+        let preference = HostPreference::from_headers(headers)?;
+        Ok(Self {
+            app: app.clone(),
+            caller,
+            name,
+            parameters,
+            after,
+            until,
+            preference,
+            is_blind,
+            hold: None,
+        })
+    }
+
+    /// Leaves the request to a linked host. A user without a right learns nothing about the holders.
+    pub(crate) fn check_preference(&self) -> Result<(), Failure> {
+        if self.caller.0.right(&self.name) < Right::Read {
+            return Ok(());
+        }
+        self.preference.check(&self.app, &self.name)
     }
 
     /// Returns why this host does not serve the document. A user without a right gets the same refusal from each host.

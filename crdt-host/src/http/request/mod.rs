@@ -6,12 +6,14 @@
 // - `overview`: the session of a request about many documents
 // - `seen`: the header `crdt-seen`
 // - `placement`: redirects to a host that holds the document
+// - `isolation`: the requests that an isolated host leaves to a linked one
 // - `call`: the name, the user and the parameters
 // - `reply`: the answer, also as a result in a batch
 // - `kinds`: the kinds of the places in a document
 // - `read`: the read of a value
 
 pub(super) mod call;
+pub(super) mod isolation;
 mod kinds;
 pub(super) mod overview;
 pub(super) mod placement;

@@ -168,7 +168,7 @@ pub(crate) async fn perform(
     State(app): State<Arc<App>>,
     caller: Caller,
     request: Request,
-) -> Result<Response, Problem> {
+) -> Result<Response, Failure> {
     let shared = Query::try_from_uri(request.uri());
     let Query(shared) = shared.map_err(|error| Problem::new(StatusCode::BAD_REQUEST, error.body_text()))?;
     let own = request.headers().iter().filter(|(name, _)| HEADERS.contains(&name.as_str()));
@@ -184,6 +184,7 @@ pub(crate) async fn perform(
     let key = key.map(|key| heavy::run(is_large, || key.of_batch(&bytes)));
     let batch = Batch { app, caller, shared, headers, key, until };
     let mut changes = heavy::run(is_large, || batch.read(&bytes))?;
+    changes.iter().try_for_each(|entry| entry.call.check_preference())?;
     share.shrink_to(2 * bytes.len() + changes.len() * ENTRY_BYTES);
     let further = changes.len().saturating_sub(1) as f64;
     batch.app.charge_requests(&batch.caller.0, further * SHARE);

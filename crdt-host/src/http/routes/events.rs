@@ -23,6 +23,7 @@ use crate::http::limits::followers::{Kind, NoPlace, Permit};
 use crate::http::message::failure::Failure;
 use crate::http::message::problem::Problem;
 use crate::http::request::call::Call;
+use crate::http::request::isolation::HostPreference;
 use crate::http::request::session::After;
 use crate::http::request::wait::{Deadline, poll};
 
@@ -51,7 +52,7 @@ pub(crate) async fn follow(call: Call, headers: HeaderMap) -> Result<Response, F
         call.wait_for_tokens().await?;
     }
     let is_known = call.app.documents.knows(&call.name);
-    let Call { app, caller, name, parameters, .. } = call;
+    let Call { app, caller, name, parameters, preference, .. } = call;
     pointer_steps(&parameters.at)?;
     let most = app.quotas.sockets(&caller.0, app.limits.followers);
     let permit =
@@ -71,7 +72,7 @@ pub(crate) async fn follow(call: Call, headers: HeaderMap) -> Result<Response, F
         name: name.clone(),
         cursor: app.feeds.follow(&name, parameters.at, parameters.changes, last_id),
         pause: Duration::ZERO,
-        end: Box::pin(end(app.clone(), caller, name)),
+        end: Box::pin(end(app.clone(), caller, name, preference)),
         app,
         _permit: permit,
     };
@@ -85,10 +86,11 @@ pub(crate) async fn follow(call: Call, headers: HeaderMap) -> Result<Response, F
     Ok((headers, events).into_response())
 }
 
-/// Returns when the host stops, the token ends, or the user may no longer read the document.
-async fn end(app: Arc<App>, caller: Caller, name: String) {
+/// Returns when the host stops or declines the stream, the token ends, or the user may no longer read the document.
+async fn end(app: Arc<App>, caller: Caller, name: String, preference: HostPreference) {
     tokio::select! {
         () = app.stopped() => {}
+        () = preference.declined(&app, &name) => {}
         _ = app.access_ends(&caller.0, &name, Right::Read) => {}
     }
 }

@@ -27,6 +27,7 @@ use crate::http::message::conditions::{digest, json_at, json_of};
 use crate::http::message::failure::Failure;
 use crate::http::message::problem::{Problem, json_bytes, json_response};
 use crate::http::message::{body, download, media};
+use crate::http::request::isolation::HostPreference;
 use crate::http::request::overview::wait_below;
 use crate::http::request::session::LIMIT;
 use crate::http::request::wait::Deadline;
@@ -71,6 +72,7 @@ pub(crate) async fn list(
         return Err(invalid(format!("`wait` is at most {MAX_WAIT} seconds")).into());
     }
     let until = Deadline::from_headers(&headers)?;
+    HostPreference::from_headers(&headers)?.check_below(&app, &caller, &asked.prefix)?;
     if let Some(detour) = app.route_list(&asked.prefix, &caller, until).await {
         return Ok(detour.answer(&uri, &headers));
     }
@@ -139,6 +141,7 @@ pub(crate) async fn absent(
         return Err(invalid(format!("ask for at most {MAX_NAMES} names")).into());
     }
     let until = Deadline::from_headers(&headers)?;
+    HostPreference::from_headers(&headers)?.check_below(&app, &caller, "")?;
     wait_below(&app, "", &headers, until).await?;
     let host = app.documents.host();
     let is_complete = is_complete(host);

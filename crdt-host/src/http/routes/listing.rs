@@ -17,6 +17,7 @@ use crate::http::limits::heavy;
 use crate::http::message::download;
 use crate::http::message::failure::Failure;
 use crate::http::message::problem::{Problem, json_response};
+use crate::http::request::isolation::HostPreference;
 use crate::http::request::overview::wait_below;
 use crate::http::request::wait::Deadline;
 
@@ -45,6 +46,7 @@ pub(crate) async fn list(
     let page = Query::<Page>::try_from_uri(&uri);
     let Query(page) = page.map_err(|error| Problem::new(StatusCode::BAD_REQUEST, error.body_text()))?;
     let until = Deadline::from_headers(&headers)?;
+    HostPreference::from_headers(&headers)?.check_below(&app, &caller, &page.prefix)?;
     if let Some(detour) = app.route_list(&page.prefix, &caller, until).await {
         return Ok(detour.answer(&uri, &headers));
     }

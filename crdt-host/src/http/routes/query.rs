@@ -29,6 +29,7 @@ use crate::http::message::conditions::{Digest, digest};
 use crate::http::message::failure::Failure;
 use crate::http::message::problem::{Problem, json_bytes, json_response};
 use crate::http::message::{body, download, numbers};
+use crate::http::request::isolation::HostPreference;
 use crate::http::request::overview::wait_below;
 use crate::http::request::placement::{Detour, joining, later};
 use crate::http::request::session::{AFTER, After, SESSION, tokens};
@@ -66,7 +67,7 @@ pub(crate) async fn ask(
     let (uri, headers) = (request.uri().clone(), request.headers().clone());
     let share = app.memory.share(&caller.0.name);
     let json = body::decoded(request, app.limits.request_bytes, &share).await?;
-    let asked = Asked::new(app, caller, &json)?;
+    let asked = Asked::new(app, caller, &json, &headers)?;
     let answer = match asked.first_answer(&headers).await {
         Ok(answer) => answer.json.into_bytes(),
         Err(refusal) => return Ok(refusal.answer(&uri, &headers)),
@@ -86,7 +87,7 @@ pub(crate) async fn follow(
     let parameters =
         extract::Query::<Parameters>::try_from_uri(&uri).map_err(|error| invalid(error.body_text()))?;
     let json = parameters.0.q.ok_or_else(|| invalid("the parameter `q` must have the query as JSON"))?;
-    let asked = Asked::new(app.clone(), caller.clone(), json.as_bytes())?;
+    let asked = Asked::new(app.clone(), caller.clone(), json.as_bytes(), &headers)?;
     let most = app.quotas.sockets(&caller.0, app.limits.followers);
     let permit =
         app.followers.admit(&caller.0.name, most, Kind::Stream).map_err(|refusal| match refusal {
@@ -118,6 +119,7 @@ struct Asked {
     app: Arc<App>,
     asker: Asker,
     query: Arc<Query>,
+    preference: HostPreference,
 }
 
 /// The reason why this host gives no answer.
@@ -132,7 +134,7 @@ enum Refusal {
 }
 
 impl Asked {
-    fn new(app: Arc<App>, Caller(user): Caller, json: &[u8]) -> Result<Self, Problem> {
+    fn new(app: Arc<App>, Caller(user): Caller, json: &[u8], headers: &HeaderMap) -> Result<Self, Problem> {
         let query = Arc::new(Query::parse(json).map_err(invalid)?);
         if let Some(number) = numbers::first_inexact(json) {
             return Err(invalid(format!("no document can have the number {number:.40}")));
@@ -143,7 +145,8 @@ impl Asked {
             host.charge_requests(&payer, time.div_duration_f64(REQUEST));
             host.admits_request(&payer, 0.0)
         });
-        Ok(Self { app, asker: Asker { user, is_limited, charge }, query })
+        let preference = HostPreference::from_headers(headers)?;
+        Ok(Self { app, asker: Asker { user, is_limited, charge }, query, preference })
     }
 
     fn queries(&self) -> Result<&Queries, Problem> {
@@ -167,11 +170,12 @@ impl Asked {
     }
 
     async fn answer(&self, states: &[(&str, After)], headers: &HeaderMap) -> Result<Answer, Refusal> {
-        let Self { app, asker, query } = self;
+        let Self { app, asker, query, preference } = self;
         // A user without a right gets the same answer from each host.
         if !asker.user.reads_below(&query.prefix) {
             return Ok(Answer::empty(query).map_err(problem)?);
         }
+        preference.check(app, &query.prefix)?;
         let queries = self.queries()?;
         let placement = app.placements.load(Ordering::SeqCst);
         let until = Deadline::from_headers(headers)?;
@@ -221,7 +225,7 @@ impl Asked {
 
     /// Divides the prefix at the lines of the placement. Returns the parts that the query covers, and the outermost others.
     fn parts(&self) -> (Vec<String>, Vec<String>) {
-        let Self { app, asker, query } = self;
+        let Self { app, asker, query, .. } = self;
         let mut parts = BTreeSet::from([query.prefix.clone()]);
         if let Some(file) = &app.placement {
             let file = file.read().unwrap_or_else(PoisonError::into_inner);
@@ -346,6 +350,7 @@ impl Follower {
         tokio::select! {
             () = change => {}
             () = expiry => {}
+            () = asked.preference.declined(&asked.app, &asked.query.prefix) => {}
             _ = reloads.changed() => {}
         }
     }

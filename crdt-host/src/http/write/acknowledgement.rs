@@ -179,7 +179,7 @@ async fn acknowledge(call: &Call, change: &Applied, has_key: bool, begun: Instan
             receipt.copies = count;
             receipt.waiting.get_or_insert(format!("{count} of {copies} copies are stored, and {away}"));
             advice.reason = Reason::Away { members: away.names };
-            // This host can be the one that is cut off.
+            // A client of version 0.1.4 has no other way from a cut-off host to a linked one.
             advice.retry = count == 0 && change.counts_once(host);
         }
         Err(error) => {

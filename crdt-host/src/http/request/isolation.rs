@@ -1,0 +1,71 @@
+//! Decides, before a request runs, whether this host leaves it to a linked one.
+//!
+//! A later decision is too late for a write. If it ran here and again on a linked host, a removal there would see only the
+//! second run, and the first one would return with this host.
+
+use std::future::pending;
+use std::time::Duration;
+
+use axum::http::{HeaderMap, StatusCode};
+use tokio::time::sleep;
+
+use super::placement::later;
+use crate::http::app::App;
+use crate::http::auth::caller::Caller;
+use crate::http::message::conditions::preference;
+use crate::http::message::failure::{Failure, Reason};
+use crate::http::message::problem::Problem;
+
+/// The interval between two checks of an open event stream.
+const STREAM_CHECK: Duration = Duration::from_secs(2);
+
+/// The hosts that may serve a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum HostPreference {
+    Any,
+    /// `Prefer: host=linked`. The client repeats the request without it if no other host serves it.
+    Linked,
+}
+
+impl HostPreference {
+    pub(crate) fn from_headers(headers: &HeaderMap) -> Result<Self, Problem> {
+        match preference(headers, "host") {
+            None => Ok(Self::Any),
+            Some("linked") => Ok(Self::Linked),
+            Some(_) => {
+                Err(Problem::new(StatusCode::BAD_REQUEST, "`host` in the header Prefer must be `linked`"))
+            }
+        }
+    }
+
+    /// Declines a request about a name or a prefix, if another host can know more.
+    pub(crate) fn check(self, app: &App, name: &str) -> Result<(), Failure> {
+        let host = app.documents.host();
+        if self == Self::Any || !host.is_isolated(name) || !host.holds(name) {
+            return Ok(());
+        }
+        let (cause, reason) = match host.check_copies(name, 1) {
+            Ok(()) => ("this host has not caught up with its peers", Reason::Busy),
+            // The only other holder is isolated too.
+            Err((_, away)) if away.names.len() == 1 => return Ok(()),
+            Err((_, away)) => ("this host reaches no other holder", Reason::Away { members: away.names }),
+        };
+        let problem = later(&format!("{cause}, and the request has `Prefer: host=linked`"));
+        Err(Failure { isolated: true, ..Failure::new(problem, reason) })
+    }
+
+    /// The same for a list. A user without a right learns nothing about the holders.
+    pub(crate) fn check_below(self, app: &App, caller: &Caller, prefix: &str) -> Result<(), Failure> {
+        if caller.0.reads_below(prefix) { self.check(app, prefix) } else { Ok(()) }
+    }
+
+    /// Returns when [`check`](Self::check) fails. An event stream ends then, because the writers have left this host.
+    pub(crate) async fn declined(self, app: &App, name: &str) {
+        if self == Self::Any {
+            return pending().await;
+        }
+        while self.check(app, name).is_ok() {
+            sleep(STREAM_CHECK).await;
+        }
+    }
+}
