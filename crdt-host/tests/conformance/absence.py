@@ -1,6 +1,7 @@
 """The rules for refusals with a reason, and for a host that is away."""
 
 import re
+import time
 
 from cases import ALONE, case, equal, failure, op
 from rig import Proxy, freeze, lose_answer, lose_request, status, until
@@ -14,6 +15,18 @@ UNREACHABLE = status(503, {"error": "the host does not run", "reason": "unreacha
 
 def away(*members, **more):
     return status(503, {"error": f"no answer from {members}", "reason": "away", "members": members, **more})
+
+
+def cut_off(passage):
+    """Declines a request like an isolated host."""
+    if "host=linked" in passage.headers.get("prefer", ""):
+        away("oslo", "tokyo", isolated=True)(passage)
+    else:
+        passage.relay()
+
+
+def preferences(proxy):
+    return ["host=linked" in request.headers["prefer"] for request in proxy.seen if request.path != "/ready"]
 
 
 def attempts(*proxies):
@@ -85,14 +98,57 @@ def a_redirect_to_an_absent_holder_is_followed_once(rig):
 
 
 @case()
-def a_written_change_is_unconfirmed_unless_its_repeat_succeeds(rig):
-    written = status(503, {"error": "no expiry", "reason": "written"})
-    equal(failure(rig.visitor(Proxy(rig.tokyo, PUT=[written])).put, "away/written", 1).error, "Unconfirmed")
+def no_write_follows_a_redirect_to_a_frozen_holder(rig):
+    holder = Proxy(rig.oslo, GET=[freeze], PUT=[freeze])
+    target = f"{holder.url}/documents/slugs%2Ffrozen?unique=true"
+    proxy = Proxy(rig.tokyo, PUT=[status(307, {"location": target, "reason": "away"}, location=target)])
+    equal([failure(rig.visitor(proxy).claim, "slugs/frozen", 1).unsure, attempts(holder)], [False, [0]])
+
+
+@case()
+def a_written_change_is_never_repeated(rig):
+    written = status(503, {"error": "no expiry", "reason": "written", "retry": True})
     alone = status(202, {"waiting": "no copy", "reason": "away", "members": ["oslo", "tokyo"], "retry": True})
-    assert rig.visitor(Proxy(rig.lima, PUT=[alone]), rig.tokyo).create("away/written", 1, copies=1)
-    for fault in (away("lima"), status(413, {"error": "too large"})):
-        db = rig.visitor(Proxy(rig.lima, PUT=[alone]), Proxy(rig.tokyo, PUT=[fault]))
-        equal(failure(db.put, "away/written", 2).error, "Unconfirmed")
+    slow = status(202, {"waiting": "no copy", "reason": "busy", "retry": True})
+    for fault in (written, alone, slow):
+        proxies = [Proxy(rig.lima, PUT=[fault]), Proxy(rig.tokyo)]
+        error = failure(rig.visitor(*proxies).put, "away/written", 1, copies=1, key="k")
+        equal([error.error, error.key, attempts(*proxies)], ["Unconfirmed", "k", [1, 0]])
+
+
+def an_isolated_host_is_the_last_resort(rig):
+    for faults, expected in [([], [True]), ([cut_off], [True, False]), ([away("lima", session=True)], [True, False])]:
+        near, far = Proxy(rig.lima, PUT=[cut_off] * 2), Proxy(rig.tokyo, GET=[READY], PUT=faults)
+        rig.visitor(near, far).put("away/resort", 1)
+        equal([preferences(near), preferences(far)], [expected, [True]])
+
+
+def an_isolated_host_does_not_overrule_a_linked_one(rig):
+    for operations, copies, expected in [([op("add", "n", 1)], 0, [True]), (SALE, 1, [True]), (SALE, 0, [True, False])]:
+        near, far = Proxy(rig.lima, POST=[cut_off, ISOLATED]), Proxy(rig.tokyo, GET=[READY], POST=[away("lima")])
+        error = failure(rig.visitor(near, far).change, "away/overruled", operations, copies=copies)
+        equal([error.error, error.unsure, preferences(near)], ["Unavailable", False, expected])
+
+
+@case()
+def a_cut_off_region_looks_for_other_hosts_once_in_five_seconds(rig):
+    for others, declines in [([Proxy(rig.tokyo, GET=[freeze] * 99)], 1), ([], 16)]:
+        near, begun = Proxy(rig.lima, PUT=[cut_off] * 999), time.monotonic()
+        db = rig.visitor(near, *others)
+        for number in range(10):
+            db.put("away/region", number)
+        searches = 1 + (time.monotonic() - begun) // 5
+        # A successful probe of the near host allows one more search.
+        assert declines <= sum(preferences(near)) <= declines * (2 * searches - 1), preferences(near)
+        assert not any(attempts(*others))
+
+
+@case()
+def a_load_balancer_gets_attempts_until_the_right_host_answers(rig):
+    for faults, expected in [([cut_off] * 15, [True] * 16), ([away("lima", session=True)] * 2, [True, False, False])]:
+        proxy = Proxy(rig.tokyo, PUT=faults)
+        rig.visitor(proxy).put("away/right", 1)
+        equal(preferences(proxy), expected)
 
 
 @case()
@@ -166,5 +222,7 @@ def a_long_cut_ends_impossible_calls_and_no_others(rig):
 ALONE[-1:-1] = [
     case([])(the_refusal_of_an_isolated_host_holds_if_no_other_answers),
     case([])(the_refusal_of_an_isolated_host_does_not_hide_a_lost_answer),
+    case([])(an_isolated_host_is_the_last_resort),
+    case([])(an_isolated_host_does_not_overrule_a_linked_one),
     case([])(a_long_cut_ends_impossible_calls_and_no_others),
 ]

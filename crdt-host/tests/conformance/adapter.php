@@ -5,11 +5,15 @@ require $argv[1];
 
 function operation(object $given): array
 {
-    [$verb, $path, $value] = $given->{'$operation'};
+    if (isset($given->op)) {
+        return (array) $given;
+    }
+    [$verb, $path, $value] = $given->{'$operation'} + [2 => null];
     $at = Crdt::pointer(...(array) $path);
     return match ($verb) {
         'add' => ['op' => 'add', 'at' => $at, 'amount' => $value],
         'assign' => ['op' => 'set', 'at' => $at, 'value' => $value],
+        'remove' => ['op' => 'remove', 'at' => $at],
         'append' => ['op' => 'insert', 'at' => "$at/-", 'value' => $value],
     };
 }

@@ -192,32 +192,17 @@ class Visitor:
         return send
 
 
-class Rig:
-    """`oslo` alone holds `slugs/`, and is reached through the proxy `holder`. All programs end with `cleanup`."""
+class Driver:
+    """Makes calls through the adapter of one language. All programs end with `cleanup`."""
 
-    def __init__(self, program, folder, language, adapter, cleanup):
-        self.folder, self.language, self.cleanup = folder, language, cleanup
+    def __init__(self, folder, language, cleanup, token=""):
+        self.folder, self.language, self.cleanup, self.token = folder, language, cleanup, token
         self.numbers, self.waiting, self.lock = itertools.count(), {}, threading.Lock()
-        self.run(program, "certs", "--dir", "certs", *NAMES)
-        self.token = self.run(program, "token", "--tokens", "tokens", "site", "*=write", "admin")
-        self.holder = Proxy()
-        (folder / "placement").write_text(f"slugs/ = oslo\nhost oslo {self.holder.url}\n")
-        self.hosts = []
-        for name in NAMES:
-            options = f"--name {name} --data {name} --certs certs --tokens tokens --placement placement --only-peers"
-            options += " --http 127.0.0.1:0 --listen 127.0.0.1:0 --max-rate 100000"
-            options += "".join(f" --peer {Relay(host.link_port).address}" for host in self.hosts)
-            self.hosts.append(Host(self.spawn(program, *options.split(), RUST_LOG="error"), self.token))
-        self.tokyo, self.oslo, self.lima = self.hosts
-        self.holder.hosts = [self.oslo]
-        key = "-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout key.pem -out cert.pem -subj /CN=proxy"
-        self.run("openssl", "req", "-x509", *key.split(), "-addext", "subjectAltName=IP:127.0.0.1")
-        self.tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-        self.tls.load_cert_chain(folder / "cert.pem", folder / "key.pem")
-        trust = dict.fromkeys(["SSL_CERT_FILE", "NODE_EXTRA_CA_CERTS"], str(folder / "cert.pem"))
-        self.adapter = self.spawn(*adapter, PYTHONPATH=str(ROOT / "crdt-host/clients/python"), no_proxy="*", **trust)
+
+    def start_adapter(self, command, **variables):
+        variables |= {"PYTHONPATH": str(ROOT / "crdt-host/clients/python"), "TMPDIR": str(self.folder), "no_proxy": "*"}
+        self.adapter = self.spawn(*command, **variables)
         threading.Thread(target=self.receive, daemon=True).start()
-        self.wait_for_links()
 
     def run(self, *command):
         return subprocess.run(command, cwd=self.folder, capture_output=True, text=True, check=True).stdout.strip()
@@ -229,9 +214,6 @@ class Rig:
         )
         self.cleanup.callback(process.kill)
         return process
-
-    def wait_for_links(self):
-        until(lambda: all(host.ask("GET", "/status")["connections"]["open"] == 2 for host in self.hosts))
 
     def closed_url(self):
         """Returns an address that refuses connections, and that no other program can take."""
@@ -256,3 +238,32 @@ class Rig:
         for text in self.adapter.stdout:
             reply = json.loads(text, object_hook=lambda value: int(value["$big"]) if "$big" in value else value)
             self.waiting.pop(reply["id"]).set_result(reply)
+
+
+class Rig(Driver):
+    """`oslo` alone holds `slugs/`, and is reached through the proxy `holder`."""
+
+    def __init__(self, program, folder, language, adapter, cleanup):
+        super().__init__(folder, language, cleanup)
+        self.run(program, "certs", "--dir", "certs", *NAMES)
+        self.token = self.run(program, "token", "--tokens", "tokens", "site", "*=write", "admin")
+        self.holder = Proxy()
+        (folder / "placement").write_text(f"slugs/ = oslo\nhost oslo {self.holder.url}\n")
+        self.hosts = []
+        for name in NAMES:
+            options = f"--name {name} --data {name} --certs certs --tokens tokens --placement placement --only-peers"
+            options += " --http 127.0.0.1:0 --listen 127.0.0.1:0 --max-rate 100000"
+            options += "".join(f" --peer {Relay(host.link_port).address}" for host in self.hosts)
+            self.hosts.append(Host(self.spawn(program, *options.split(), RUST_LOG="error"), self.token))
+        self.tokyo, self.oslo, self.lima = self.hosts
+        self.holder.hosts = [self.oslo]
+        key = "-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout key.pem -out cert.pem -subj /CN=proxy"
+        self.run("openssl", "req", "-x509", *key.split(), "-addext", "subjectAltName=IP:127.0.0.1")
+        self.tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        self.tls.load_cert_chain(folder / "cert.pem", folder / "key.pem")
+        trust = dict.fromkeys(["SSL_CERT_FILE", "NODE_EXTRA_CA_CERTS"], str(folder / "cert.pem"))
+        self.start_adapter(adapter, **trust)
+        self.wait_for_links()
+
+    def wait_for_links(self):
+        until(lambda: all(host.ask("GET", "/status")["connections"]["open"] == 2 for host in self.hosts))

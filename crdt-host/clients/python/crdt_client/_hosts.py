@@ -5,6 +5,7 @@ import json
 import math
 import os
 import random
+import re
 import selectors
 import ssl
 import threading
@@ -17,10 +18,12 @@ from urllib.parse import SplitResult, unquote, urlsplit
 
 CONNECT_SECONDS = 2
 CHECK_SECONDS = 0.7  # for a sign of life from a host that may be away
+BRIEF_SECONDS = 3  # for a read from such a host, which needs no probe because it changes nothing
 ATTEMPT_SECONDS = 12  # a host waits up to ten seconds for other hosts
 BYTE_SECONDS = 0.001  # a transfer below 1 kB/s counts as dead
 ANSWER_SECONDS = 1  # a host ends its waits this long before the client does
 BALANCED_ATTEMPTS = 8  # behind a load balancer, to get past a host that is cut off
+BALANCED_DECLINES = 16  # this many in a row show that a load balancer has no linked host
 FAILED_SECONDS = 5
 IDLE_SECONDS = 30
 IDLE_CONNECTIONS = 32
@@ -58,10 +61,10 @@ class Request:
     writes: bool = False
     needs_all: bool = False  # whether a repeat must wait for the changes of all hosts
     is_sale: bool = False  # the same, unless the host knows that a second run counts once
+    needs_copies: bool = False
     streams: bool = False
     unsure: bool = False  # whether an attempt may have written the change
-    written: "Answer | None" = None  # the last answer that has reported the change as written, but not confirmed
-    fallback: "Answer | None" = None  # the refusal of an isolated host, which holds unless another host knows more
+    prefers_linked: bool = False  # whether an isolated host must decline the present attempt
     is_given_up: bool = False  # whether the time is over, or no host can serve it
     keeps_session: bool = False  # whether a host has refused it for another reason than a session token
 
@@ -87,6 +90,10 @@ class Answer:
         return self.status == 202 or (self.status == 503 and self.field("reason") == "written")
 
     @property
+    def absent(self) -> int:
+        return len(self.field("members") or ())
+
+    @property
     def cause(self) -> str:
         return f"status {self.status}: {self.field('error') or 'the answer is not from a host; check the URL'}"
 
@@ -95,9 +102,22 @@ class Answer:
 class Miss:
     """An attempt without a final answer."""
 
-    reason: Literal["busy", "away", "silent"]
+    reason: Literal["busy", "away", "declined", "silent"]
     cause: str
     absent: int = 0  # the number of members that are away
+    lacks_session: bool = False
+    fallback: Answer | None = None  # "missing" or "sold out" from an isolated host
+    retry_after: int = 0  # in seconds
+
+
+class Round(list[Miss]):
+    """The failed attempts of one pass over the hosts."""
+
+    def having(self, *reasons: str) -> list[Miss]:
+        return [miss for miss in self if miss.reason in reasons]
+
+    def needs_absent_member(self) -> bool:
+        return any(miss.absent and not miss.lacks_session for miss in self.having("away"))
 
 
 @dataclass
@@ -120,6 +140,7 @@ class Hosts:
         self.margin = min(ANSWER_SECONDS, 0.1 * timeout)
         self.tls = tls
         self.failed: dict[str, Failure] = {}
+        self.alone_until = 0.0  # until then, no request looks for a linked host
         self.idle: dict[tuple[int, str, str], list[tuple[HTTPConnection, float]]] = {}
 
     def order(self) -> list[str]:
@@ -146,20 +167,23 @@ class Hosts:
                 status = self.exchange(url + "/ready", Request("GET", ""), begun + CONNECT_SECONDS).status
                 if status < 500:
                     self.note(url, None)
+                    self.alone_until = 0
                 if status not in (502, 504):
                     answered.set()
 
         def has_answered() -> bool:
             thread.join(begun + CHECK_SECONDS - time.monotonic())
+            if not answered.is_set():
+                self.note(url, "silent")
             return answered.is_set()
 
         thread = threading.Thread(target=ask, daemon=True)
         thread.start()
         return has_answered
 
-    def note(self, url: str, reason: str | None) -> None:
-        """A host that lacks a member keeps its place, because it refuses at once."""
-        if reason in ("busy", "silent"):
+    def note(self, url: str, reason: str | None, absent: int = 0) -> None:
+        """A host that lacks one member keeps its place. One that lacks several is probably cut off."""
+        if reason in ("busy", "silent") or absent > 1:
             since = min(self.silent_since(url), time.monotonic()) if reason == "silent" else math.inf
             self.failed[url] = Failure(time.monotonic() + FAILED_SECONDS, since)
         else:
@@ -167,53 +191,73 @@ class Hosts:
 
     def send(self, request: Request) -> Answer:
         """Repeats a request with the same bytes and key, until a host gives a final answer."""
-        try:
-            answer = self.repeat(request)
-        except (Refused, Unavailable):
-            if request.written:
-                return request.written
-            raise
-        return answer if answer.status in (200, 202, 412) else request.written or answer
-
-    def repeat(self, request: Request) -> Answer:
-        end = last_start = request.end = request.end or time.monotonic() + self.timeout
-        pause, miss, refusals = 0.05, Miss("busy", "the time is over"), 0
+        end = request.end = request.end or time.monotonic() + self.timeout
+        pause, cause, refusals, last_start = 0.05, "the time is over", 0, end
         while time.monotonic() < last_start:
-            wait, away, is_busy = pause * random.uniform(1, 2), None, False
-            urls, probes = self.order(), dict[str, Callable[[], bool]]()
-            for index, base in enumerate(urls):
-                if time.monotonic() >= last_start or (away and self.is_silent(base)):
-                    continue
-                # This host can be the one that is away, and a write to it would have an unknown result.
-                if away and (request.fallback or (request.writes and away.absent < 2)):
-                    probes = probes or {url: self.probe(url) for url in urls[index:]}
-                    if not probes[base]():
-                        self.note(base, "silent")
-                        continue
-                result, last_start = self.attempt(base, request, end), end - self.margin
-                if isinstance(result, Answer):
-                    if result.status != 429:
-                        return result
-                    seconds = result.headers.get("retry-after", "")
-                    wait += int(seconds) if seconds.isdecimal() else 1
-                    miss, is_busy = Miss("busy", result.cause), True
-                    break
-                if request.unsure and request.method == "DELETE":
-                    raise request.unavailable(result.cause)  # a repeat could delete the next document of the name
-                miss, away = result, result if result.reason == "away" else away
-                is_busy |= result.reason == "busy"
-            if request.fallback and not request.unsure:
-                return request.fallback
-            if away and not is_busy:
-                miss, refusals = away, refusals + 1
-                # A single URL can be a load balancer, and a host that lacks several members can be cut off.
-                if len(self.urls) > 1 or away.absent < 2 or refusals == BALANCED_ATTEMPTS:
+            misses, last_start = Round(), end - self.margin
+            request.prefers_linked = not refusals and time.monotonic() >= self.alone_until
+            if answer := self.ask_each(request, misses, end):
+                return answer
+            away = misses.having("away")
+            cause = (away or misses)[-1].cause
+            if away and not misses.having("busy"):
+                refusals += 1
+                # A single URL can be a load balancer. Its next host can have more links, or the visitor's write.
+                has_chance = len(self.urls) == 1 and (away[-1].absent > 1 or away[-1].lacks_session)
+                if not has_chance or refusals == BALANCED_ATTEMPTS:
                     break
             else:
+                wait = pause * random.uniform(1, 2) + misses[-1].retry_after
                 time.sleep(max(0, min(wait, last_start - time.monotonic())))
                 pause = min(2 * pause, 1)
         request.is_given_up = True
-        raise request.unavailable(miss.cause)
+        raise request.unavailable(cause)
+
+    def ask_each(self, request: Request, misses: Round, end: float) -> Answer | None:
+        """Makes one round. The refusal of an isolated host holds unless another host knows more."""
+        for base in self.candidates(request, misses):
+            if misses and time.monotonic() >= end - self.margin:
+                break
+            is_brief = not request.writes and request.prefers_linked and any(miss.absent == 1 for miss in misses)
+            result = self.attempt(base, request, min(end, time.monotonic() + BRIEF_SECONDS) if is_brief else end)
+            if isinstance(result, Answer):
+                if result.status != 429:
+                    return result
+                seconds = result.headers.get("retry-after", "")
+                misses.append(Miss("busy", result.cause, retry_after=int(seconds) if seconds.isdecimal() else 1))
+                break
+            if request.unsure and request.method == "DELETE":
+                raise request.unavailable(result.cause)  # a repeat could delete the next document of the name
+            misses.append(result)
+        if request.unsure or (misses.having("declined") and misses.needs_absent_member()):
+            return None
+        return next((miss.fallback for miss in misses if miss.fallback), None)
+
+    def candidates(self, request: Request, misses: Round) -> Iterator[str]:
+        """Yields the hosts of a round, and as the last resort those that have declined. Each one adds to `misses`."""
+        urls, probes, declined = self.order(), dict[str, Callable[[], bool]](), list[str]()
+        for index, base in enumerate(urls):
+            hints = misses.having("away", "declined")
+            if hints and self.is_silent(base):
+                continue
+            # This host can be out of reach. It would delay the call, and leave the result of a write unknown.
+            if declined or any(miss.fallback or (request.writes and miss.absent < 2) for miss in hints):
+                probes = probes or {url: self.probe(url) for url in urls[index:]}
+                if not probes[base]():
+                    continue
+            for _ in range(BALANCED_DECLINES if len(urls) == 1 else 1):
+                yield base
+                if misses[-1].reason != "declined":
+                    break
+            else:
+                declined.append(base)
+        # An isolated host must not overrule a linked one. It can only sell its own units, and gets no copy of that.
+        if request.writes and misses.needs_absent_member() and (request.needs_copies or not request.is_sale):
+            return
+        if declined and not misses.having("away", "busy"):
+            self.alone_until = time.monotonic() + FAILED_SECONDS
+        request.prefers_linked = False
+        yield from declined
 
     def attempt(self, base: str, request: Request, end: float) -> Answer | Miss:
         has_all = request.unsure and request.needs_all
@@ -228,8 +272,15 @@ class Hosts:
                 if not target.startswith(("https://", urlsplit(url).scheme + "://")):
                     raise Refused(f"{base} redirects to {target}, which is not safe for the token", answer.status)
                 url, is_holder_away = target, answer.field("reason") == "away"
+                holder = re.sub(r"/((documents|events)/[^/]*|query(/events[^/]*)?)$", "", target)
+                if is_holder_away and (self.is_silent(holder) or not self.probe(holder)()):
+                    raise ConnectionError("the holder of the name is away")
             else:
                 return Miss("busy", f"{base}: too many redirects")
+            if answer.is_unconfirmed:
+                # A second run on another host would outlast a removal that has seen only one of the two.
+                self.note(base, None, answer.absent)
+                return answer
             miss = miss_of(request, answer)
             if not miss:
                 self.note(base, None)
@@ -237,7 +288,7 @@ class Hosts:
         except (OSError, HTTPException) as error:
             miss = Miss("silent", repr(error))
         if url == base + request.path:
-            self.note(base, miss.reason)
+            self.note(base, miss.reason, miss.absent)
         elif miss.reason == "silent":
             miss.reason = "away" if is_holder_away else "busy"
             request.keeps_session |= is_holder_away
@@ -248,6 +299,8 @@ class Hosts:
         headers = {**self.headers, **request.headers}
         wait = f"wait={round(max(0, end - time.monotonic() - self.margin), 2):g}"
         headers["prefer"] = f"{headers['prefer']}, {wait}" if "prefer" in headers else wait
+        if request.prefers_linked:
+            headers["prefer"] += ", host=linked"
         if request.unsure and (request.needs_all or request.is_sale):
             if not request.needs_all:
                 headers["crdt-repeat"] = headers.get("crdt-after") or "none"
@@ -328,23 +381,21 @@ class Hosts:
 def miss_of(request: Request, answer: Answer) -> Miss | None:
     """Returns the reason for another attempt, if the answer has one."""
     reason, cause = answer.field("reason"), answer.cause
+    if answer.status == 503 and answer.field("isolated"):
+        return Miss("declined", cause, answer.absent)
     if answer.status >= 400 and answer.field("isolated"):
-        request.fallback, request.keeps_session = answer, True
-        return Miss("away", cause)
-    if answer.is_unconfirmed:
-        request.written, request.unsure = answer, True
-        if not answer.field("retry"):
-            return None
-    elif answer.status not in (502, 503, 504):
+        request.keeps_session = True
+        return Miss("away", cause, fallback=answer)
+    if answer.status not in (502, 503, 504):
         return None
-    elif answer.status != 503 or answer.field("error") is None:
+    if answer.status != 503 or answer.field("error") is None:
         # Only a 503 with JSON says that nothing was written.
         request.unsure |= request.writes
         return Miss("silent", cause)
     if reason == "unreachable":
         return Miss("silent", cause)
     request.keeps_session |= reason is not None and not answer.field("session")
-    return Miss("away", cause, len(answer.field("members") or ())) if reason == "away" else Miss("busy", cause)
+    return Miss("away" if reason == "away" else "busy", cause, answer.absent, bool(answer.field("session")))
 
 
 def is_plain(url: SplitResult) -> bool:

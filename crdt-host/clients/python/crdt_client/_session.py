@@ -356,7 +356,8 @@ def write(method: str, name: str, body: Any, headers: dict[str, str], options: O
     if kinds:
         headers["crdt-kinds"] = json.dumps(dict(kinds))
     parameters = {option: options.get(option) for option in ("expires", "copies", "commit")}
-    return Request(method, address(name, "documents", **parameters, **more), encode(body), headers, writes=True)
+    path = address(name, "documents", **parameters, **more)
+    return Request(method, path, encode(body), headers, writes=True, needs_copies=bool(options.get("copies")))
 
 
 def checked(answer: Answer, allow: Sequence[int]) -> Answer:

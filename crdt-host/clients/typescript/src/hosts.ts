@@ -4,10 +4,12 @@ import { type Json, decode, isObject } from "./values.js";
 
 const PROBE_MS = 2_000;
 const CHECK_MS = 700; // for a sign of life from a host that may be away
+const BRIEF_MS = 3_000; // for a read from such a host, which needs no probe because it changes nothing
 const ATTEMPT_MS = 12_000; // a host waits up to ten seconds for other hosts
 const BYTE_MS = 1; // a transfer below 1 kB/s counts as dead
 const ANSWER_MS = 1_000; // a host ends its waits this long before the client does
 const BALANCED_ATTEMPTS = 8; // behind a load balancer, to get past a host that is cut off
+const BALANCED_DECLINES = 16; // this many in a row show that a load balancer has no linked host
 const FAILED_MS = 5_000;
 const SILENCE_MS = 35_000; // a quiet event stream has a comment every 15 seconds
 /** The errors of Node.js, Deno and Bun for a request that was never sent. A browser does not tell. */
@@ -54,14 +56,13 @@ export interface Request {
   needsAll?: boolean;
   /** The same, unless the host knows that a second run counts once. */
   isSale?: boolean;
+  needsCopies?: boolean;
   /** Makes it a request for an event stream, which ends with this signal. */
   stream?: AbortSignal;
   /** Whether an attempt may have written the change. */
   unsure?: boolean;
-  /** The last answer that has reported the change as written, but not confirmed. */
-  written?: Answer;
-  /** The refusal of an isolated host, which holds unless another host knows more. */
-  fallback?: Answer;
+  /** Whether an isolated host must decline the present attempt. */
+  prefersLinked?: boolean;
   /** Whether the time is over, or no host can serve it. */
   isGivenUp?: boolean;
   /** Whether a host has refused it for another reason than a session token. */
@@ -70,10 +71,14 @@ export interface Request {
 
 /** An attempt without a final answer. */
 interface Miss {
-  reason: "busy" | "away" | "silent";
+  reason: "busy" | "away" | "declined" | "silent";
   cause: string;
   /** The number of members that are away. */
   absent?: number;
+  lacksSession?: boolean;
+  /** "Missing" or "sold out" from an isolated host. */
+  fallback?: Answer;
+  retryAfterMs?: number;
 }
 
 export interface Answer {
@@ -90,6 +95,9 @@ export const causeOf = (answer: Answer): string =>
 export const isUnconfirmed = (answer: Answer): boolean =>
   answer.status === 202 || (answer.status === 503 && field(answer, "reason") === "written");
 export const sleep = (ms: number): Promise<void> => new Promise((resolve) => setTimeout(resolve, Math.max(0, ms)));
+const absentOf = (answer: Answer): number => [field(answer, "members") ?? []].flat().length;
+const having = (misses: Miss[], ...reasons: Miss["reason"][]) => misses.filter((miss) => reasons.includes(miss.reason));
+const needsAbsentMember = (misses: Miss[]) => having(misses, "away").some((miss) => miss.absent && !miss.lacksSession);
 
 function unavailable({ method, path, unsure = false, key }: Request, cause: string): Unavailable {
   const result = unsure ? "the change may have been written" : "nothing was written";
@@ -106,6 +114,8 @@ export class Hosts {
   readonly #headers: Record<string, string> = { "content-type": "application/json" };
   readonly #failed = new Map<string, { probeAt: number; silentSince?: number }>();
   readonly #marginMs: number;
+  /** Until then, no request looks for a linked host. */
+  #aloneUntil = 0;
 
   constructor(
     urls: readonly string[],
@@ -125,47 +135,23 @@ export class Hosts {
 
   /** Repeats a request with the same bytes and key, until a host gives a final answer. */
   async send(request: Request): Promise<Answer> {
-    const answer = await this.#repeat(request).catch((error) => request.written ?? Promise.reject(error));
-    return [200, 202, 412].includes(answer.status) ? answer : (request.written ?? answer);
-  }
-
-  async #repeat(request: Request): Promise<Answer> {
     const end = (request.end ??= performance.now() + this.timeoutMs);
     let [lastStart, cause, pause, refusals] = [end, "the time is over", 50, 0];
     while (performance.now() < lastStart) {
-      let [wait, isBusy] = [pause * (1 + Math.random()), false];
-      let away: Miss | undefined;
-      let probes: Map<string, Promise<boolean>> | undefined;
-      const urls = this.#order();
-      for (const [index, base] of urls.entries()) {
-        request.stream?.throwIfAborted();
-        if (performance.now() >= lastStart || (away && this.#silentSince(base) < Infinity)) continue;
-        // This host can be the one that is away, and a write to it would have an unknown result.
-        if (away && (request.fallback || (request.writes && (away.absent ?? 0) < 2))) {
-          probes ??= new Map(urls.slice(index).map((url) => [url, this.#check(url)]));
-          if (!(await probes.get(base))) continue;
-        }
-        const result = await this.#attempt(base, request, end);
-        lastStart = end - this.#marginMs;
-        if ("status" in result) {
-          if (result.status !== 429) return result;
-          wait += 1000 * (Number(result.headers.get("retry-after") ?? 1) || 0);
-          [cause, isBusy] = [causeOf(result), true];
-          break;
-        }
-        cause = result.cause;
-        // A repeat could delete the next document of the name.
-        if (request.unsure && request.method === "DELETE") throw unavailable(request, cause);
-        if (result.reason === "away") away = result;
-        isBusy ||= result.reason === "busy";
-      }
-      if (request.fallback && !request.unsure) return request.fallback;
-      if (away && !isBusy) {
-        cause = away.cause;
-        // A single URL can be a load balancer, and a host that lacks several members can be cut off.
-        if (this.#urls.length > 1 || (away.absent ?? 0) < 2 || ++refusals === BALANCED_ATTEMPTS) break;
+      const misses: Miss[] = [];
+      request.prefersLinked = refusals === 0 && performance.now() >= this.#aloneUntil;
+      const answer = await this.#askEach(request, misses, end);
+      if (answer) return answer;
+      const away = having(misses, "away").at(-1);
+      cause = (away ?? misses.at(-1))?.cause ?? cause;
+      lastStart = end - this.#marginMs;
+      if (away && having(misses, "busy").length === 0) {
+        // A single URL can be a load balancer. Its next host can have more links, or the visitor's write.
+        const hasChance = this.#urls.length === 1 && ((away.absent ?? 0) > 1 || away.lacksSession);
+        if (!hasChance || ++refusals === BALANCED_ATTEMPTS) break;
         continue;
       }
+      const wait = pause * (1 + Math.random()) + (misses.at(-1)?.retryAfterMs ?? 0);
       const left = lastStart - performance.now();
       await sleep(Math.min(wait, left));
       // A timer can fire early. A further attempt would ignore `Retry-After`.
@@ -175,6 +161,54 @@ export class Hosts {
     }
     request.isGivenUp = true;
     throw unavailable(request, cause);
+  }
+
+  /** Makes one round. The refusal of an isolated host holds unless another host knows more. */
+  async #askEach(request: Request, misses: Miss[], end: number): Promise<Answer | undefined> {
+    for await (const base of this.#candidates(request, misses)) {
+      request.stream?.throwIfAborted();
+      if (misses.length > 0 && performance.now() >= end - this.#marginMs) break;
+      const isBrief = !request.writes && request.prefersLinked && misses.some((miss) => miss.absent === 1);
+      const result = await this.#attempt(base, request, isBrief ? Math.min(end, performance.now() + BRIEF_MS) : end);
+      if ("status" in result) {
+        if (result.status !== 429) return result;
+        const retryAfterMs = 1000 * (Number(result.headers.get("retry-after") ?? 1) || 0);
+        misses.push({ reason: "busy", cause: causeOf(result), retryAfterMs });
+        break;
+      }
+      // A repeat could delete the next document of the name.
+      if (request.unsure && request.method === "DELETE") throw unavailable(request, result.cause);
+      misses.push(result);
+    }
+    if (request.unsure || (having(misses, "declined").length > 0 && needsAbsentMember(misses))) return undefined;
+    return misses.find((miss) => miss.fallback)?.fallback;
+  }
+
+  /** Yields the hosts of a round, and as the last resort those that have declined. Each one adds to `misses`. */
+  async *#candidates(request: Request, misses: Miss[]): AsyncGenerator<string> {
+    const urls = this.#order();
+    const declined: string[] = [];
+    const hasDeclined = () => misses.at(-1)?.reason === "declined";
+    let probes: Map<string, Promise<boolean>> | undefined;
+    for (const [index, base] of urls.entries()) {
+      const hints = having(misses, "away", "declined");
+      if (hints.length > 0 && this.#silentSince(base) < Infinity) continue;
+      // This host can be out of reach. It would delay the call, and leave the result of a write unknown.
+      if (declined.length > 0 || hints.some((miss) => miss.fallback || (request.writes && (miss.absent ?? 0) < 2))) {
+        probes ??= new Map(urls.slice(index).map((url) => [url, this.#check(url)]));
+        if (!(await probes.get(base))) continue;
+      }
+      do yield base;
+      while (hasDeclined() && urls.length === 1 && misses.length < BALANCED_DECLINES);
+      if (hasDeclined()) declined.push(base);
+    }
+    // An isolated host must not overrule a linked one. It can only sell its own units, and gets no copy of that.
+    if (request.writes && needsAbsentMember(misses) && (request.needsCopies || !request.isSale)) return;
+    if (declined.length > 0 && having(misses, "away", "busy").length === 0) {
+      this.#aloneUntil = performance.now() + FAILED_MS;
+    }
+    request.prefersLinked = false;
+    yield* declined;
   }
 
   /** Returns busy hosts late, and the longest silent one last. A probe in the background brings one back. */
@@ -192,23 +226,31 @@ export class Hosts {
     return this.#failed.get(url)?.silentSince ?? Infinity;
   }
 
-  #noteFailure(url: string, isSilent: boolean): void {
-    const silentSince = isSilent ? Math.min(this.#silentSince(url), performance.now()) : undefined;
-    this.#failed.set(url, { probeAt: performance.now() + FAILED_MS, silentSince });
+  /** A host that lacks one member keeps its place. One that lacks several is probably cut off. */
+  #note(url: string, reason?: Miss["reason"], absent = 0): void {
+    if (reason === "busy" || reason === "silent" || absent > 1) {
+      const silentSince = reason === "silent" ? Math.min(this.#silentSince(url), performance.now()) : undefined;
+      this.#failed.set(url, { probeAt: performance.now() + FAILED_MS, silentSince });
+    } else {
+      this.#failed.delete(url);
+    }
   }
 
   /** Returns whether the host answers. */
   async #probe(url: string): Promise<boolean> {
     const end = performance.now() + PROBE_MS;
     const answer = await this.#exchange(`${url}/ready`, { method: "GET", path: "" }, end).catch(() => undefined);
-    if (answer && answer.status < 500) this.#failed.delete(url);
+    if (answer && answer.status < 500) {
+      this.#note(url);
+      this.#aloneUntil = 0;
+    }
     return answer !== undefined && ![502, 504].includes(answer.status);
   }
 
   /** Waits briefly for a probe. Without its answer, the host counts as silent. */
   async #check(url: string): Promise<boolean> {
     const hasAnswered = await Promise.race([this.#probe(url), sleep(CHECK_MS).then(() => false)]);
-    if (!hasAnswered) this.#noteFailure(url, true);
+    if (!hasAnswered) this.#note(url, "silent");
     return hasAnswered;
   }
 
@@ -219,9 +261,7 @@ export class Hosts {
     const missed = (miss: Miss): Miss => {
       request.stream?.throwIfAborted();
       if (url === base + request.path) {
-        // A host that lacks a member keeps its place, because it refuses at once.
-        if (miss.reason === "away") this.#failed.delete(base);
-        else this.#noteFailure(base, miss.reason === "silent");
+        this.#note(base, miss.reason, miss.absent);
       } else if (miss.reason === "silent") {
         miss.reason = isHolderAway ? "away" : "busy";
         request.keepsSession ||= isHolderAway;
@@ -234,10 +274,15 @@ export class Hosts {
         request.unsure ||= request.writes && !UNSENT.test(answer);
         return missed({ reason: "silent", cause: answer });
       }
+      if (isUnconfirmed(answer)) {
+        // A second run on another host would outlast a removal that has seen only one of the two.
+        this.#note(base, undefined, absentOf(answer));
+        return answer;
+      }
       const miss = missOf(request, answer);
       if (miss) return missed(miss);
       if (answer.status !== 307 && answer.status !== 421) {
-        this.#failed.delete(base);
+        this.#note(base);
         return judge(request, answer, hasAll);
       }
       const target = String(field(answer, "location") ?? answer.headers.get("location"));
@@ -245,6 +290,10 @@ export class Hosts {
         throw new Refused(`${base} redirects to ${target}, which is not safe for the token`, answer.status);
       }
       [url, isHolderAway] = [target, field(answer, "reason") === "away"];
+      const holder = target.replace(/\/((documents|events)\/[^/]*|query(\/events[^/]*)?)$/, "");
+      if (isHolderAway && (this.#silentSince(holder) < Infinity || !(await this.#check(holder)))) {
+        return missed({ reason: "silent", cause: "the holder of the name is away" });
+      }
     }
     return { reason: "busy", cause: `${base}: too many redirects` };
   }
@@ -253,6 +302,7 @@ export class Hosts {
     const headers = { ...this.#headers, ...request.headers };
     const wait = `wait=${Math.round(Math.max(0, end - performance.now() - this.#marginMs) / 10) / 100}`;
     headers.prefer = headers.prefer ? `${headers.prefer}, ${wait}` : wait;
+    if (request.prefersLinked) headers.prefer += ", host=linked";
     if (request.unsure && (request.needsAll || request.isSale)) {
       if (!request.needsAll) headers["crdt-repeat"] = headers["crdt-after"] || "none";
       headers["crdt-after"] = "all";
@@ -311,24 +361,22 @@ async function readText(response: Response, onPart: (bytes: number) => void): Pr
 
 /** Returns the reason for another attempt, if the answer has one. */
 function missOf(request: Request, answer: Answer): Miss | undefined {
-  const [reason, members, cause] = [field(answer, "reason"), field(answer, "members"), causeOf(answer)];
+  const [reason, cause] = [field(answer, "reason"), causeOf(answer)];
   if (answer.status >= 400 && field(answer, "isolated")) {
-    [request.fallback, request.keepsSession] = [answer, true];
-    return { reason: "away", cause };
+    if (answer.status === 503) return { reason: "declined", cause, absent: absentOf(answer) };
+    request.keepsSession = true;
+    return { reason: "away", cause, fallback: answer };
   }
-  if (isUnconfirmed(answer)) {
-    [request.written, request.unsure] = [answer, true];
-    if (!field(answer, "retry")) return undefined;
-  } else if (![502, 503, 504].includes(answer.status)) {
-    return undefined;
-  } else if (answer.status !== 503 || !field(answer, "error")) {
+  if (![502, 503, 504].includes(answer.status)) return undefined;
+  if (answer.status !== 503 || !field(answer, "error")) {
     // Only a 503 with JSON says that nothing was written.
     request.unsure ||= request.writes;
     return { reason: "silent", cause };
   }
   if (reason === "unreachable") return { reason: "silent", cause };
-  request.keepsSession ||= reason !== undefined && !field(answer, "session");
-  return { reason: reason === "away" ? "away" : "busy", cause, absent: Array.isArray(members) ? members.length : 0 };
+  const lacksSession = Boolean(field(answer, "session"));
+  request.keepsSession ||= reason !== undefined && !lacksSession;
+  return { reason: reason === "away" ? "away" : "busy", cause, absent: absentOf(answer), lacksSession };
 }
 
 /** A refusal of a repeat does not prove that the first attempt has failed. */

@@ -387,7 +387,8 @@ function write(
   headers["prefer"] = "return=minimal"; // the host then need not hash the document
   const escape = (unit: string) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, "0")}`;
   if (kinds) headers["crdt-kinds"] = encode(kinds, true).replace(/[^ -~]/g, escape);
-  return { method, path: address(name, { ...parameters, ...more }), body: encode(body), headers, key, writes: true };
+  const path = address(name, { ...parameters, ...more });
+  return { method, path, body: encode(body), headers, key, writes: true, needsCopies: Boolean(options.copies) };
 }
 
 /** Conditions that are `undefined` give an error, and only omitted ones match all documents. */
