@@ -4,6 +4,7 @@ import contextlib
 import json
 import queue
 import re
+import selectors
 import shutil
 import socket
 import subprocess
@@ -20,32 +21,42 @@ LOOPBACK = "127.0.0.1"
 
 
 class Relay:
-    """Delays the UDP packets between two hosts. One host dials `address` instead of the other."""
+    """Delays the UDP packets to and from one host. The other hosts dial `address` instead."""
 
-    def __init__(self, target_port: int) -> None:
-        self.target = (LOOPBACK, target_port)
-        self.socket = socket.socket(type=socket.SOCK_DGRAM)
-        self.socket.bind((LOOPBACK, 0))
-        self.address = f"{LOOPBACK}:{self.socket.getsockname()[1]}"
-        self.waiting: queue.Queue[tuple[float, bytes, tuple[str, int]]] = queue.Queue()
+    def __init__(self, target_port: int = 0) -> None:
+        self.target_port = target_port
+        self.selector = selectors.DefaultSelector()
+        self.front = self.open_socket(None)
+        self.address = f"{LOOPBACK}:{self.front.getsockname()[1]}"
+        self.waiting: queue.Queue[tuple[float, socket.socket, bytes, int]] = queue.Queue()
         for work in (self.receive, self.deliver):
             threading.Thread(target=work, daemon=True).start()
 
+    def open_socket(self, dialler_port: int | None) -> socket.socket:
+        opened = socket.socket(type=socket.SOCK_DGRAM)
+        opened.bind((LOOPBACK, 0))
+        self.selector.register(opened, selectors.EVENT_READ, (opened, dialler_port))
+        return opened
+
     def receive(self) -> None:
-        dialler = None
+        """Each dialler gets a socket of its own, on which the answers for it arrive."""
+        sockets: dict[int, socket.socket] = {}
         while True:
-            packet, sender = self.socket.recvfrom(65536)
-            if sender != self.target:
-                dialler = sender
-            if dialler:
-                receiver = dialler if sender == self.target else self.target
-                self.waiting.put((time.monotonic() + DELAY_SECONDS, packet, receiver))
+            for key, _ in self.selector.select():
+                source, dialler_port = key.data
+                packet, (_, port) = source.recvfrom(65536)
+                due = time.monotonic() + DELAY_SECONDS
+                if dialler_port:
+                    self.waiting.put((due, self.front, packet, dialler_port))
+                elif self.target_port:
+                    sockets[port] = sockets.get(port) or self.open_socket(port)
+                    self.waiting.put((due, sockets[port], packet, self.target_port))
 
     def deliver(self) -> None:
         while True:
-            due, packet, receiver = self.waiting.get()
+            due, sender, packet, port = self.waiting.get()
             time.sleep(max(0, due - time.monotonic()))
-            self.socket.sendto(packet, receiver)
+            sender.sendto(packet, (LOOPBACK, port))
 
 
 class Regions:
@@ -56,7 +67,7 @@ class Regions:
         self.folder = folder
         self.cleanup = cleanup
         self.hosts: dict[str, str] = {}
-        self.link_ports: dict[str, int] = {}
+        self.relays = {name: Relay() for name in NAMES}
         self.command("certs", "--dir", "certs", *NAMES)
         self.token = self.command("token", "--tokens", "tokens", "shop", "*=write", "admin")
         self.headers = {"Authorization": f"Bearer {self.token}"}
@@ -79,15 +90,15 @@ class Regions:
     def start_host(self, name: str) -> None:
         options = ["--name", name, "--data", name, "--certs", "certs", "--tokens", "tokens", "--http", f"{LOOPBACK}:0"]
         # Without this option, the hosts would find the short way around the relays.
-        options.append("--only-peers")
-        for port in self.link_ports.values():
-            options += ["--peer", Relay(port).address]
+        options += ["--advertise", self.relays[name].address]
+        for other in self.hosts:
+            options += ["--peer", self.relays[other].address]
         output = self.spawn(name, self.program, *options).stdout
         found = re.search(r"(http://\S+) and links on \S+:(\d+)", output.readline() if output else "")
         if not found:
             raise RuntimeError(f"{name} did not start")
         self.hosts[name] = found[1]
-        self.link_ports[name] = int(found[2])
+        self.relays[name].target_port = int(found[2])
 
     def start_nginx(self) -> str:
         with socket.create_server((LOOPBACK, 0)) as probe:

@@ -76,15 +76,36 @@ def views(regions: Regions) -> None:
 
 def stock(regions: Regions) -> None:
     manager = visitor(regions)
-    manager.change_stock("tea", 5)
+    for _ in range(2):
+        manager.deliver("tea", "delivery-1", 5)
 
-    def buy(_: int) -> bool:
+    def buy(number: int) -> bool:
         # The buyer has seen the offer.
-        return visitor(regions, cookie=manager.db.token).change_stock("tea", -1)
+        return visitor(regions, cookie=manager.db.token).sell("tea", f"order-{number}", 1)
 
     with ThreadPoolExecutor(24) as pool:
         check("units sold of 5, to 24 buyers at once", sum(pool.map(buy, range(24))), 5)
-    check_everywhere("units left", regions, "stock/tea", {"units": 0})
+    check_everywhere("units left", regions, "stock/tea", 0, lambda stock: stock["units"])
+
+
+def cancellation(regions: Regions) -> None:
+    """A buyer orders twice. Both sides of a partition then cancel the order."""
+    ann = visitor(regions)
+    ann.deliver("pot", "delivery-2", 9)
+    check("answers to a repeated order", [ann.sell("pot", "order-a", 2) for _ in range(2)], [True, True])
+    order = {"id": "order-a", "units": 2}
+    check_everywhere("stock after that order", regions, "stock/pot", {"units": 7, "orders": [order]})
+    regions.ask("lima", "POST", "/admin/cut")
+    visitor(regions, "tokyo").cancel("pot", "order-a")
+    with ThreadPoolExecutor(1) as pool:
+        cancelled = pool.submit(visitor(regions, "lima").cancel, "pot", "order-a")
+        until(lambda: regions.ask("lima", "GET", "/documents/stock/pot")["units"] == 9)
+        regions.ask("lima", "POST", "/admin/heal")
+        cancelled.result()
+    regions.wait_for_links()
+    check("a third cancellation", ann.cancel("pot", "order-a"), True)
+    check("the cancellation of an unknown order", ann.cancel("pot", "order-b"), False)
+    check_everywhere("stock afterwards", regions, "stock/pot", {"units": 9, "orders": [{**order, "cancelled": True}]})
 
 
 def payment(regions: Regions) -> None:
@@ -139,7 +160,7 @@ def main() -> None:
     with tempfile.TemporaryDirectory() as folder, contextlib.ExitStack() as cleanup:
         try:
             regions = Regions(Path(sys.argv[1]).resolve(), Path(folder), cleanup)
-            for story in (distance, cart, views, stock, payment, partition):
+            for story in (distance, cart, views, stock, payment, partition, cancellation):
                 story(regions)
         except Exception:
             for log in Path(folder).glob("*.log"):

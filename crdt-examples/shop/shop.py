@@ -5,6 +5,8 @@ from typing import Any
 
 from crdt_client import Refused, Session, add, append, assign
 
+STOCK = {"/units": "stock"}
+
 
 class Shop:
     """The shop as one visitor sees it. A web application keeps `db.token` and `cart_id` in the visitor's cookie."""
@@ -40,14 +42,32 @@ class Shop:
     def count_view(self, sku: str, view_id: str) -> None:
         self.db.change(f"views/{sku}", add("views"), upsert=True, key=view_id, commit="gathered")
 
-    def change_stock(self, sku: str, units: int) -> bool:
-        """Adds units, or sells them if the number is negative. Returns False if too few are left."""
+    def deliver(self, sku: str, delivery_id: str, units: int) -> None:
+        delivery = add("units", units)
+        self.db.change(f"stock/{sku}", delivery, upsert=True, kinds=STOCK, key=f"deliver-{delivery_id}", copies=1)
+
+    def sell(self, sku: str, order_id: str, units: int) -> bool:
+        """Returns False if too few units are left. After `Unavailable`, repeat the call with the same order."""
+        if units < 1:
+            raise ValueError("an order needs at least one unit")
+        sale = add("units", -units), append("orders", {"id": order_id, "units": units})
         try:
-            return self.db.change(f"stock/{sku}", add("units", units), upsert=True, kinds={"/units": "stock"})
+            return self.db.change(f"stock/{sku}", *sale, kinds=STOCK, key=f"sell-{order_id}", copies=1)
         except Refused as refusal:
             if refusal.status != 409:
                 raise
             return False
+
+    def cancel(self, sku: str, order_id: str) -> bool:
+        """Returns the units of an order to the stock, once. Returns False for an unknown order."""
+        orders = (self.db.get(f"stock/{sku}") or {}).get("orders", [])
+        order = next((order for order in orders if order["id"] == order_id), None)
+        if order is None:
+            return False
+        mark = assign(["orders", f"id={order_id}", "cancelled"], True)
+        if order.get("cancelled"):
+            return self.db.change(f"stock/{sku}", mark, copies=1)  # the first call may lack its copy
+        return self.db.change(f"stock/{sku}", mark, add("units", order["units"]), key=f"cancel-{order_id}", copies=1)
 
     def book_payment(self, payment_id: str, cents: int) -> None:
         booking = append("payments", {"payment": payment_id, "cents": cents}), add("paid", cents)

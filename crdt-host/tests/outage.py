@@ -85,7 +85,7 @@ def visit(cluster, paid):
     yield lambda: shop.count_view("tea", name)
     yield lambda: shop.cart() == {"tea": 1}
     yield lambda: shop.change_profile({"name": "Ann"})
-    yield lambda: shop.change_stock("tea", -1)
+    yield lambda: shop.sell("tea", name, 1)
     yield lambda: shop.book_payment(name, 100) or paid.append(name)
     yield shop.delete_cart
 
@@ -121,7 +121,7 @@ def main():
     with tempfile.TemporaryDirectory() as folder, contextlib.ExitStack() as cleanup:
         cluster, paid = Cluster(Path(sys.argv[1]).resolve(), folder, cleanup), []
         cluster.near.session().create("stock/tea", {"units": 3000}, kinds={"/units": "stock"}, copies=2)
-        Shop(cluster.near.session(), "manager").change_stock("tea", -1)
+        Shop(cluster.near.session(), "manager").sell("tea", "first", 1)
         usual, _ = serve("all linked", cluster, paid, lambda: time.sleep(PHASE_SECONDS))
         cluster.ask(NAMES[0], "POST", "/admin/cut")
         time.sleep(DETECTION_SECONDS)
