@@ -34,7 +34,7 @@ GARDEN = {"title": "Garden"}
 # Paths in a remote command or target already have the folder of their machine.
 STAND_INS = """
 ssh() { shift; (cd "$machine"; "$@"); }
-sh() { if test "$1" = install.sh; then test -f "$1"; source "$machine/installer" "$2"; else command sh "$@"; fi; }
+sh() { if test "$1" = install.sh; then test -f "$1"; source "$machine/installer" "${@:2}"; else command sh "$@"; fi; }
 scp() { local target=${*: -1}; target=${target#*:}; cp "${@:1:$#-1}" "${target:-$machine}"; }
 useradd() { grep -qx "User=${*: -1}" "$machine/unit"; }
 chown() { grep -qx "User=$2" "$machine/unit" && test -e "$3"; }
@@ -144,10 +144,8 @@ class Cluster:
         """Runs all shell blocks of a section."""
         print(f"== {title}", flush=True)
         for script in blocks(title, "sh"):
-            place = script.splitlines()[0]
-            names = self.running if "each host" in place else [name for name in HOSTS if name in place]
-            for name in names or ["tokyo"]:
-                assert self.shell(script, name, "your machine" in place).wait() == 0, script
+            for name in machines(script, self.running):
+                assert self.shell(script, name, "your machine" in script.splitlines()[0]).wait() == 0, script
 
     def start_nginx(self):
         key, cert = self.root / "site.key", self.root / "site.pem"
@@ -205,8 +203,14 @@ def blocks(title, language):
 blocks.used = set()
 
 
+def machines(script, running):
+    place = script.splitlines()[0]
+    return running if "each host" in place else [name for name in HOSTS if name in place] or ["tokyo"]
+
+
 def count_commands(title):
-    return len(re.findall(r"^[a-z]", "".join(blocks(title, "sh")), re.MULTILINE))
+    scripts = blocks(title, "sh")
+    return sum(len(re.findall(r"^[a-z]", script, re.MULTILINE)) * len(machines(script, HOSTS)) for script in scripts)
 
 
 def run_single_host(cluster):
@@ -272,12 +276,28 @@ def check_files(cluster):
         print("systemd-analyze is missing, so the unit is not verified")
 
 
+def check_new_cluster(cluster):
+    """Three empty hosts become ready. Afterwards, not even the first one takes itself for a new cluster."""
+    cluster.follow("Prepare")
+    cluster.follow("Start")
+    for name in HOSTS:
+        assert cluster.shell("systemctl stop crdt-host; rm -r /var/lib/crdt-host", name, False).wait() == 0
+    # Without --must-join, an empty host is ready after five seconds.
+    script = """
+        systemctl start crdt-host
+        until crdt-host status 2>/dev/null | grep -q ready; do sleep 1; done
+        sleep 7
+        ! crdt-host status
+    """
+    assert cluster.shell(script, "tokyo", False).wait() == 0, "an empty host is ready without a peer"
+
+
 def check(cluster):
     cluster.follow("Prepare")
     run_single_host(cluster)
     cluster.follow("From one host to three")
     cluster.follow("Start")
-    assert count_commands("Prepare") + len(HOSTS) * count_commands("Start") <= 12
+    assert count_commands("Prepare") + count_commands("Start") <= 12
     cluster.follow("Commands on a host")
     cluster.start_nginx()
     until(lambda: all(cluster.status(name)["connections"]["open"] == 2 for name in HOSTS))
@@ -314,13 +334,14 @@ def main():
     signal.signal(signal.SIGALRM, lambda *_: sys.exit("the guide did not finish in five minutes"))
     signal.signal(signal.SIGTERM, lambda *_: sys.exit("stopped"))
     signal.alarm(300)
-    with tempfile.TemporaryDirectory() as root, contextlib.ExitStack() as cleanup:
-        try:
-            check(Cluster(Path(root), Path(sys.argv[1]).resolve(), cleanup))
-        except BaseException:
-            for log in Path(root).glob("*/log"):
-                print(f"== {log}\n{log.read_text()}", file=sys.stderr)
-            raise
+    for story in (check_new_cluster, check):
+        with tempfile.TemporaryDirectory() as root, contextlib.ExitStack() as cleanup:
+            try:
+                story(Cluster(Path(root), Path(sys.argv[1]).resolve(), cleanup))
+            except BaseException:
+                for log in Path(root).glob("*/log"):
+                    print(f"== {log}\n{log.read_text()}", file=sys.stderr)
+                raise
     print("three hosts behind nginx followed the guide")
 
 
