@@ -42,9 +42,9 @@ class Story:
                 script += line + "\n"
         assert not script
 
-    def request(self, pod, method, path, value=None):
+    def request(self, pod, method, path, value=None, more=None):
         token = (self.own / "secrets/app.token").read_text().strip()
-        headers = {"Authorization": f"Bearer {token}", "Content-Type": "application/json"}
+        headers = {"Authorization": f"Bearer {token}", "Content-Type": "application/json", **(more or {})}
         status, body = pod.request(method, path, value and json.dumps(value), headers)
         return status, json.loads(body)
 
@@ -55,7 +55,7 @@ class Story:
         self.documents[name] = value
 
     def has_all(self, pod):
-        return self.request(pod, "GET", "/documents") == (200, list(self.documents)) and all(
+        return self.request(pod, "GET", "/documents?prefix=notes/") == (200, list(self.documents)) and all(
             self.request(pod, "GET", f"/documents/{name}") == (200, value) for name, value in self.documents.items()
         )
 
@@ -109,6 +109,8 @@ class Story:
         for name, days in ages.items():
             (backups / name).touch()
             os.utime(backups / name, (time.time() - days * 86400,) * 2)
+        first, stock = self.cluster.pods["crdt-host-0"], {"crdt-kinds": '{"/seats": "stock"}'}
+        assert self.request(first, "PUT", "/documents/event?copies=2", {"seats": 9}, stock)[0] == 200
         self.cluster.stop(["crdt-host-2"])
         self.follow("backup")
         *old, lacking = sorted(backups.iterdir())
@@ -120,9 +122,12 @@ class Story:
         kept, new = sorted(backups.iterdir())
         assert kept.name == "crdt-20000103T000000Z.redb" and new.stat().st_size > 0
         # The restore must lose this document.
-        assert self.request(self.cluster.pods["crdt-host-0"], "PUT", "/documents/late?copies=1", {"a": 1})[0] == 200
+        assert self.request(first, "PUT", "/documents/notes/late?copies=1", {"a": 1})[0] == 200
         self.follow("restore")
         assert all(map(self.has_all, self.cluster.pods.values())), "each ready host has the backup"
+        sale = [{"op": "add", "at": "/seats", "amount": -9}]
+        status, answer = self.request(self.cluster.pods["crdt-host-1"], "POST", "/documents/event", sale)
+        assert status == 200, answer
         self.write_and_read_everywhere()
 
 

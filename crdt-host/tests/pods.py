@@ -57,11 +57,13 @@ class Pod:
         user = "{runAsUser}:{runAsGroup} --groups={fsGroup}".format(**self.spec["securityContext"])
         command = self.container.get("command", ENTRYPOINT) + self.container.get("args", [])
         variables = [f"{key}={value}" for key, value in self.variables().items()]
-        script += f"exec chroot --userspec={user} {shlex.join([str(root), 'env', '-i', *variables, *command])}"
+        self.entry = f"{script}exec chroot --userspec={user} {shlex.join([str(root), 'env', '-i', *variables])}"
         with (cluster.folder / f"{self.network}-{name}.log").open("w") as log:
-            # `ip netns exec` also makes a mount namespace, so only the pod has these mounts.
-            command = ["ip", "netns", "exec", self.network, "sh", "-ec", script]
-            self.process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+            self.process = subprocess.Popen(self.inside(command), stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+
+    def inside(self, command):
+        """`ip netns exec` also makes a mount namespace, so only the pod has its mounts."""
+        return ["ip", "netns", "exec", self.network, "sh", "-ec", f"{self.entry} {shlex.join(command)}"]
 
     def mounts(self, cluster, root, claims):
         """Makes the files of the root, and returns the commands that mount the system and the volumes."""
@@ -271,6 +273,8 @@ class Cluster:
                 assert pod.removeprefix("pod/") in self.pods
             case ["wait", "--for=condition=complete", _, job]:
                 self.jobs[job.removeprefix("job/")].wait()
+            case ["exec", "-i", name, "--", *command, "<", file]:
+                subprocess.run(self.pods[name].inside(command), input=(folder / file).read_bytes(), check=True)
             case ["delete", "job", name]:
                 del self.jobs[name]
             case _:
