@@ -23,15 +23,19 @@ fn read(hosts: &mut Cluster, host: usize) -> BTreeSet<String> {
     shown
 }
 
-/// Host 0 has one update of about 500 kB.
 fn donor_and_receiver() -> Cluster {
     let mut hosts = Cluster::cluster(&HostsConfig::new(2), 0).expect("valid settings");
+    write_and_slow_down(&mut hosts);
+    hosts
+}
+
+/// Gives host 0 one update of about 500 kB, and its link 500 kbit/s.
+fn write_and_slow_down(hosts: &mut Cluster) {
     hosts.write(0, NAME, |set| elements().for_each(|element| set.insert(element))).expect("a valid update");
     hosts.close(0, NAME);
     // The document leaves memory, and its log with it.
     hosts.run_for(MINUTE);
     hosts.set_speed(0, 1, LinkSpeed::new(500_000, Duration::from_millis(100)));
-    hosts
 }
 
 /// Links the hosts for about 240 kB. No half update may show meanwhile.
@@ -79,4 +83,32 @@ fn a_deletion_at_the_receiver_covers_the_document_that_is_arriving() {
     hosts.link(0, 1);
     hosts.run_for(MINUTE);
     assert!(hosts.names(0).is_empty() && hosts.names(1).is_empty());
+}
+
+/// The second link needs over 20 seconds, after which a host would give up a comparison without progress.
+#[test]
+fn a_returning_host_is_behind_until_a_long_and_once_cut_transfer_ends() {
+    let mut hosts = Cluster::cluster(&HostsConfig::new(2), 0).expect("valid settings");
+    hosts.link(0, 1);
+    hosts.run_for(MINUTE);
+    hosts.cut(0, 1);
+    write_and_slow_down(&mut hosts);
+    link_briefly(&mut hosts);
+    hosts.set_speed(0, 1, LinkSpeed::new(50_000, Duration::from_millis(100)));
+    hosts.link(0, 1);
+    let linked_at = hosts.elapsed();
+    hosts.run_for(Duration::from_secs(1));
+    while hosts.doc(1, NAME).is_some_and(|set| set.is_empty()) {
+        assert!(
+            !hosts.may_report_missing(1) && !hosts.may_report_missing_of(1, NAME),
+            "at {:?}",
+            hosts.elapsed()
+        );
+        assert!(hosts.elapsed() < linked_at + 5 * MINUTE);
+        hosts.run_for(Duration::from_secs(1));
+    }
+    assert!(hosts.elapsed() > linked_at + MINUTE / 2);
+    hosts.run_for(Duration::from_secs(5));
+    assert!(hosts.may_report_missing(1));
+    assert!(read(&mut hosts, 1) == elements().collect());
 }

@@ -198,7 +198,7 @@ pub(crate) fn may_report_missing_of(host: &mut impl HostContext, name: &str) -> 
     let key = host.key_of(name);
     let mut is_expected = false;
     host.each_link(|link| {
-        is_expected |= link.mux.peer_keeps_all() == Some(true) && link.backlog.is_missing(&key)
+        is_expected |= link.mux.peer_keeps_all() == Some(true) && link.backlog.is_expected(&key)
     });
     !is_expected
 }

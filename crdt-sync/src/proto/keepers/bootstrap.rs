@@ -245,7 +245,7 @@ pub(super) enum Reach {
 pub(super) struct Comparison {
     pub(super) link: u64,
     pub(super) begun: Option<Duration>,
-    /// The last time at which it found a difference, or a document arrived.
+    /// The last time at which it found a difference, or a document or a chunk of a new one arrived.
     pub(super) progressed: Duration,
     pub(super) stage: Stage,
 }

@@ -25,8 +25,6 @@ use crate::proto::transfer::receiver::{DonorState, Step};
 /// The pause before the next state transfer if the last one had data that is larger than the peer accepts.
 const STUCK_PAUSE: Duration = Duration::from_secs(30);
 
-/// Pending chunks wait this long for the next one.
-const PENDING_PATIENCE: Duration = Duration::from_secs(600);
 /// A guest may fill `max_pending_bytes` divided by this, which leaves room for members.
 const GUEST_SHARE: u64 = 4;
 
@@ -75,7 +73,7 @@ impl Machine {
         // The repair of a divergence brings no update, and must outlast a cut too.
         let is_covered =
             !unfinished.updates.is_empty() && self.state.applied().is_superset(&unfinished.updates);
-        if is_covered || !self.has_pending_chunks() || unfinished.until <= now.mono {
+        if is_covered || !self.has_pending_chunks() || unfinished.expiry() <= now.mono {
             self.drop_chunks();
         }
     }
@@ -84,6 +82,10 @@ impl Machine {
         debug_assert!(self.receiver.donor().is_none(), "a transfer builds on the pending chunks");
         self.receiver.unfinished = None;
         self.state.doc_mut().drop_pending();
+    }
+
+    pub(crate) fn last_chunk_at(&self) -> Option<Duration> {
+        self.receiver.unfinished.as_ref().map(|unfinished| unfinished.last_chunk_at)
     }
 
     pub(crate) fn has_pending_chunks(&self) -> bool {
@@ -148,7 +150,7 @@ impl Machine {
         let limit = self.config.max_pending_bytes as u64;
         let allowed = if is_member { limit } else { limit / GUEST_SHARE };
         if found <= allowed {
-            unfinished.until = now.mono.saturating_add(PENDING_PATIENCE);
+            unfinished.last_chunk_at = now.mono;
             return Ok(true);
         }
         // This makes room for other donors. But a guest must not undo the progress of a member.

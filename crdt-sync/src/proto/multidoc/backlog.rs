@@ -46,7 +46,7 @@ pub(crate) struct Backlog {
     tombstones: TombstoneLag,
     /// Whether the comparison found a document that this host did not have at all.
     found_new: bool,
-    /// The time at which `missing` last changed.
+    /// The time at which `missing` last changed, or a chunk of a new document arrived.
     progressed: Duration,
     /// The ranges whose digests this host has or has asked for.
     asked: BTreeSet<(u8, u32)>,
@@ -174,6 +174,10 @@ impl Backlog {
             self.new.extend(keys);
         }
         !std::mem::replace(&mut self.found_new, true)
+    }
+
+    pub(super) fn chunk_arrived(&mut self, at: Duration) {
+        self.progressed = self.progressed.max(at);
     }
 
     /// Notes that one of the hosts had no memory for a document.
@@ -362,6 +366,10 @@ impl Backlog {
         !self.new.is_disjoint(&self.missing)
     }
 
+    pub(super) fn is_new(&self, key: &Key) -> bool {
+        self.new.contains(key)
+    }
+
     pub(crate) fn begun(&self) -> Option<Duration> {
         self.begun
     }
@@ -382,6 +390,11 @@ impl Backlog {
     /// Returns whether this is one of the [missing](Self::missing) documents.
     pub(crate) fn is_missing(&self, key: &Key) -> bool {
         self.missing.contains(key)
+    }
+
+    /// Returns whether a document is missing, or was when its exchange failed.
+    pub(crate) fn is_expected(&self, key: &Key) -> bool {
+        self.is_missing(key) || self.failed.get(key) == Some(&true)
     }
 
     /// Returns whether a document is missing because of a fault.

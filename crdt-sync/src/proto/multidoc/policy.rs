@@ -25,6 +25,9 @@ pub(crate) const RETRY_AFTER: Duration = Duration::from_secs(60);
 /// The same if one of them had no memory for the document, and no other substream has ended.
 pub(crate) const RESUME_AFTER: Duration = Duration::from_secs(1);
 
+/// If no document arrives for this long, a host looks for the chunks of a large one.
+const LONG_TRANSFER: Duration = Duration::from_secs(5);
+
 /// The text with which version 0.1.1 ends a substream whose hello is late.
 const OLD_HELLO_TIMEOUT: &str = "timed out waiting for the peer's hello";
 
@@ -320,6 +323,7 @@ pub(crate) fn tick(port: &mut impl LinkContext) {
     pursue(port);
     forget_purged(port);
     probe_deleted(port);
+    follow_transfers(port);
     let now = port.now();
     if port.mux(|mux| now < mux.activity.received.progressed() + STALLED) && is_receiving(port, now) {
         return;
@@ -334,6 +338,23 @@ pub(crate) fn tick(port: &mut impl LinkContext) {
     for key in missing {
         if port.name_of(&key).is_some_and(|name| port.mux(|mux| mux.is_open(&name))) {
             port.backlog(|backlog| backlog.host_lacks(key, now));
+        }
+    }
+}
+
+/// Counts the chunks of new documents as progress. Otherwise a host would stop waiting for a large one on a slow link.
+fn follow_transfers(port: &mut impl LinkContext) {
+    let now = port.now();
+    if port.backlog(|backlog| now < backlog.progressed() + LONG_TRANSFER || !backlog.lacks_new()) {
+        return;
+    }
+    for name in port.loaded() {
+        let key = port.key_of(&name);
+        if port.backlog(|backlog| backlog.is_new(&key))
+            && let Some(peer) = port.mux(|mux| mux.engine(&name).cloned())
+            && let Some(at) = port.output(&peer, |engine, _, _| engine.last_chunk_at())
+        {
+            port.backlog(|backlog| backlog.chunk_arrived(at));
         }
     }
 }

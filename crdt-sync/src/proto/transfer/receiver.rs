@@ -34,9 +34,15 @@ pub(in crate::proto) struct Receiver {
 pub(in crate::proto) struct Unfinished {
     /// The new updates of their donors. If these arrive in another way, the chunks are useless.
     pub(in crate::proto) updates: CausalContext,
-    /// The time at which they are dropped, unless a transfer is under way.
-    pub(in crate::proto) until: Duration,
+    pub(in crate::proto) last_chunk_at: Duration,
     pub(in crate::proto) has_member_donor: bool,
+}
+
+impl Unfinished {
+    /// Returns the time at which the chunks are dropped, unless a transfer is under way.
+    pub(in crate::proto) fn expiry(&self) -> Duration {
+        self.last_chunk_at.saturating_add(PENDING_PATIENCE)
+    }
 }
 
 /// The updates of a donor at the start of its transfer.
@@ -76,6 +82,8 @@ struct Progress {
 const MAX_QUESTIONS: u32 = 64;
 /// After this many frames, a transfer that is cut counts as progress.
 pub(in crate::proto) const PROGRESS: u64 = 16;
+/// Pending chunks wait this long for the next one.
+const PENDING_PATIENCE: Duration = Duration::from_secs(600);
 /// Shorter pieces count as redundant traffic. All pieces fill a frame, except for the last one of a chunk.
 const MIN_PART: usize = 256;
 
@@ -131,7 +139,7 @@ impl Receiver {
 
     /// Returns the time of the next action that needs no input.
     pub(in crate::proto) fn due(&self, wanted: impl FnOnce() -> bool) -> Option<Duration> {
-        let expiry = self.unfinished.as_ref().map(|unfinished| unfinished.until);
+        let expiry = self.unfinished.as_deref().map(Unfinished::expiry);
         self.deadline().or_else(|| wanted().then_some(self.not_before).or(expiry))
     }
 

@@ -5,6 +5,7 @@ use std::ops::RangeInclusive;
 
 use super::{LinkContext, flush_tombstones, note_new, tombstone_sent, watch_from};
 use crate::proto::digest::{Answer, Digest, Key, Range, compare, plan};
+use crate::proto::machine::Machine;
 use crate::proto::multidoc::backlog::{Backlog, FENCE};
 use crate::proto::tombstones::{Tombstones, twin};
 
@@ -133,6 +134,12 @@ pub(super) fn handle_digests(port: &mut impl LinkContext, range: Option<Range>, 
     if port.mux(|mux| mux.keeps_all()) {
         port.backlog(|backlog| plan.missing.iter().for_each(|key| backlog.host_lacks(*key, now)));
         note_new(port, &plan.missing);
+        // A first transfer that was cut leaves an empty document.
+        let empty = Machine::empty_state_hash();
+        let is_unfilled =
+            |(key, state): &&Digest| *state == empty && keys.contains(key) && !plan.same.contains(key);
+        let unfilled: Vec<Key> = own.iter().filter(is_unfilled).map(|(key, _)| *key).collect();
+        note_new(port, &unfilled);
         wanted.extend(plan.missing);
     } else {
         // These are the tombstones of documents that this host has.
