@@ -19,9 +19,15 @@ fn a_thawed_host_catches_up_before_it_reports_a_document_as_missing() {
     // A shorter pause is no freeze.
     std::thread::sleep(Duration::from_secs(5));
     lima.signal("-CONT");
-    for login in logins.iter().rev() {
-        assert_eq!(lima.ask(&format!("GET {login}"), ""), (200, json!(1)));
-    }
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            let (head, names) = lima.exchange("GET /documents", "", "");
+            assert!(names.matches("logins/").count() == 20 || head.contains("crdt-incomplete"), "{names}");
+        });
+        for login in logins.iter().rev() {
+            assert_eq!(lima.ask(&format!("GET {login}"), ""), (200, json!(1)));
+        }
+    });
     until("lima has caught up", || lima.get("/status")["state"] == "complete");
     until("the log has it", || lima.log().contains("from=catching_up to=complete"));
 }

@@ -167,6 +167,19 @@ impl Client {
         }
     }
 
+    /// Asks for a list of names. Without `--force`, it waits while the host lacks documents of its peers.
+    pub(super) async fn list(&mut self, path: &str) -> Result<Answer, String> {
+        let mut outage = Outage::default();
+        loop {
+            let answer = self.request(path, &[], None).await?;
+            if self.settings.is_forced || !answer.headers.contains_key("crdt-incomplete") {
+                return Ok(answer);
+            }
+            let body = "the host is still receiving documents; --force exports the others".into();
+            outage.pause(&Answer { status: NO_ANSWER, body, ..Answer::default() }).await?;
+        }
+    }
+
     /// Sends a GET, or a POST if there is a body.
     pub(super) async fn request(
         &mut self,

@@ -66,7 +66,7 @@ async fn page(client: &mut Client, settings: &Settings, after: &str) -> Result<V
         encoded(&settings.prefix),
         encoded(after)
     );
-    let answer = client.request(&path, &[], None).await?;
+    let answer = client.list(&path).await?;
     if !settings.is_forced
         && let Some(others) = answer.headers.get("crdt-elsewhere")
     {

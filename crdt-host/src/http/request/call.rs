@@ -252,7 +252,7 @@ impl Call {
     pub(crate) fn mark_if_missing(&self, mut failure: Failure) -> Failure {
         let host = self.app.documents.host();
         failure.isolated |= matches!(failure.problem.status.as_u16(), 404 | 409 | 412)
-            && !host.contains(&self.name)
+            && !host.is_listed(&self.name)
             && host.is_isolated(&self.name);
         failure
     }

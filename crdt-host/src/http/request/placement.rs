@@ -17,7 +17,7 @@ use crate::http::message::failure::{Failure, Reason};
 use crate::http::message::problem::{Problem, json_response};
 
 /// The time that a request waits for a document from its former holders.
-const ARRIVAL: Duration = Duration::from_secs(5);
+pub(crate) const ARRIVAL: Duration = Duration::from_secs(5);
 
 /// The reason why this host does not serve a name.
 pub(crate) enum Detour {

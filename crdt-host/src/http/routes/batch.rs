@@ -348,10 +348,10 @@ fn parse_header(name: &str, value: &str) -> Result<(HeaderName, HeaderValue), Pr
 
 /// Waits for all changes at once, so that their round trips to other hosts overlap. Most batches wait for nothing.
 async fn prepare_all(changes: &mut [Entry<'_>]) -> Vec<Result<(), Reply>> {
-    let is_ready = changes.first().is_none_or(|first| first.call.app.documents.host().may_report_missing());
-    if is_ready
-        && changes.iter().all(|Entry { call, .. }| call.after.is_empty() && call.app.placement.is_none())
-    {
+    let is_ready = |Entry { call, .. }: &Entry<'_>| {
+        call.after.is_empty() && call.app.placement.is_none() && call.app.documents.knows(&call.name)
+    };
+    if changes.iter().all(is_ready) {
         return changes.iter().map(|_| Ok(())).collect();
     }
     join_all(changes.iter_mut().map(prepare)).await

@@ -19,7 +19,8 @@ use crate::http::message::failure::Failure;
 use crate::http::message::problem::{Problem, json_response};
 use crate::http::request::isolation::HostPreference;
 use crate::http::request::overview::wait_below;
-use crate::http::request::wait::Deadline;
+use crate::http::request::placement::ARRIVAL;
+use crate::http::request::wait::{Deadline, for_arrival};
 
 /// The number of names that one look at the documents copies. Other requests wait meanwhile.
 const CHUNK: usize = 256;
@@ -52,7 +53,16 @@ pub(crate) async fn list(
     }
     wait_below(&app, &page.prefix, &headers, until).await?;
     let host = app.documents.host();
+    // Operators also list the documents of a host that is not ready, so a list is never refused.
+    let is_complete = host.may_report_missing()
+        || host.readiness().is_ready()
+            && for_arrival(host, &page.prefix, until.limit(ARRIVAL), || host.may_report_missing())
+                .await
+                .is_ok();
     let mut answer = heavy::run(host.document_count() > heavy::ENTRIES / 4, || page.of(host, &caller));
+    if !is_complete {
+        answer.headers_mut().insert("crdt-incomplete", HeaderValue::from_static("true"));
+    }
     let others = app.parts_elsewhere(&page.prefix, &caller);
     if !others.is_empty() {
         let pairs = others.iter().map(|part| ("prefix", part));
