@@ -182,6 +182,28 @@ async fn a_way_that_is_cut_in_one_direction_is_given_up_and_others_pass_everythi
     assert!(has(&a, "from b") && has(&b, "from a"));
 }
 
+#[tokio::test(start_paused = true)]
+async fn both_ends_give_up_a_silent_link_after_the_idle_timeout() {
+    pace();
+    let ca = Ca::generate("test").unwrap();
+    let mut net = crdt_sync::NetConfig::default();
+    net.dial_members = false;
+    let node = |name| builder(&ca, name).listen(loopback()).net(net.clone());
+    let a = node("a").start().await.unwrap();
+    let proxy = Proxy::before(a.local_addr(), 4).await;
+    let b = node("b").peers([proxy.address]).start().await.unwrap();
+    until("they are linked", || peers(&a) == 1 && peers(&b) == 1).await;
+    // From now on, the nodes seldom send a packet.
+    tokio::time::sleep(2 * net.idle_timeout).await;
+    proxy.weather(Weather { cut_there: true, cut_back: true, ..FAIR });
+    until("both have given up the link", || {
+        let links = [&a, &b].map(|node| node.status().unwrap().links).concat();
+        assert!(links.iter().all(|link| link.since_heard < Duration::from_millis(11_500)), "{links:?}");
+        links.is_empty()
+    })
+    .await;
+}
+
 /// The threads of a node are blocked for longer than its connections live.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_stood_still_goes_on_and_nobody_else_does_suffer() {

@@ -26,6 +26,8 @@ pub(in crate::net) const PROBE: Duration = Duration::from_millis(1_000);
 const PROBES: u32 = 4;
 /// The interval between checks for received packets.
 const LISTEN: Duration = Duration::from_secs(1);
+/// A link may be silent for this many round trips, even beyond its idle timeout. QUIC allows about as many for its repeats.
+const SILENT_ROUND_TRIPS: u32 = 9;
 /// The first byte of the driver's datagrams. The engine's datagrams begin with its protocol version, which
 /// differs.
 const OURS: u8 = 0;
@@ -136,12 +138,17 @@ impl Link {
         heard.at
     }
 
-    /// Checks regularly for received packets, and measures the link. QUIC itself closes a silent connection.
-    pub(in crate::net) async fn listen(self: Arc<Self>, started: Instant) {
+    /// Checks regularly for received packets, and measures the link. Returns when the peer has been silent for too long.
+    ///
+    /// QUIC begins its idle timeout again with the first unanswered packet. A dead link could so last 17 seconds instead of ten,
+    /// and a host would count itself as linked while its peers count it as away.
+    pub(in crate::net) async fn listen(self: Arc<Self>, started: Instant, idle_timeout: Duration) {
         let mut before = self.connection.stats();
         loop {
-            self.heard();
             let stats = self.connection.stats();
+            if self.heard().elapsed() >= idle_timeout.max(stats.path.rtt * SILENT_ROUND_TRIPS) {
+                return;
+            }
             self.activity.set_round_trip(stats.path.rtt);
             // Data behind a lost packet reaches no reader until the repeat has passed the queues of the network.
             if stats.frame_rx.stream > before.frame_rx.stream

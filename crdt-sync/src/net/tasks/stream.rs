@@ -45,7 +45,7 @@ pub(in crate::net) async fn run(hub: &Arc<Hub>, link: &Arc<Link>, send: SendStre
     tasks.spawn(read_datagrams(hub.clone(), link.clone()).instrument(span.clone()));
     tasks.spawn(presence::exchange(hub.clone(), link.clone()).instrument(span.clone()));
     tasks.spawn(named_stream::exchange(hub.clone(), link.clone()).instrument(span));
-    tasks.spawn(link.clone().listen(hub.started));
+    tasks.spawn(link.clone().listen(hub.started, hub.net.idle_timeout));
     tasks.join_next().await;
     let Some(reason) = link.connection.close_reason() else { return };
     let error = match Close::of(&reason) {
