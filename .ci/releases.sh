@@ -144,7 +144,9 @@ step_crossed() {
         python3 -B "$folder/crdt-host/tests/conformance/run.py" target/debug/crdt-host python typescript
         rm -r "$folder/crdt-host/clients"
         cp -R crdt-host/clients "$folder/crdt-host"
-        python3 -B "$folder/crdt-host/tests/conformance/run.py" "$BUILT/$version/crdt-host" python typescript
+        # One case of 0.1.4 demands a second run of a written change. The changelog of 0.1.5 lists that as a corrected fault.
+        CASES='^(?!a_written_change_is_unconfirmed_unless)' \
+            python3 -B "$folder/crdt-host/tests/conformance/run.py" "$BUILT/$version/crdt-host" python typescript
     done
 }
 
