@@ -251,7 +251,9 @@ async fn reports_do_not_wait_behind_a_walk_on_a_slow_link() {
     let proxy = Proxy::before(a.local_addr(), 5).await;
     proxy.weather(Weather { bytes_per_second: 1e6, ..FAIR });
     let b = node("b").peers([proxy.address]).start().await.unwrap();
-    until("the walk is under way", || b.read(|set| set.len() > 20).unwrap()).await;
+    let limits = || b.status().unwrap().engine.limits;
+    let has_chunks = || limits().iter().any(|line| line.limit == "max_pending_bytes" && line.used > 200_000);
+    until("the walk is under way", has_chunks).await;
     let mut waited = Vec::new();
     for n in 0..5 {
         let (begun, token) = (Instant::now(), add(&b, &format!("from b {n}")));
