@@ -22,6 +22,9 @@
 //! | `Isolated` | if no other host is in reach, and one is away | yes | gets "missing"; other hosts should serve first |
 //! | `Complete` | otherwise | yes | gets "missing" |
 //!
+//! A peer is *away* after [`AWAY_AFTER`] without a packet, and from the start of the host until its first link. Otherwise a
+//! host that restarts during a cut would take itself for complete, and deny the documents of its peers.
+//!
 //! A question about one name applies the last three rows to the keepers of that name only. A device neither joins nor
 //! catches up.
 //!
@@ -58,7 +61,7 @@
 //! | C4 | a host that is not outnumbered waits only for [`GRACE`], and sends no calls away | one host returns on a slow link, and stops the healthy ones |
 //! | C5 | a host stops waiting for a comparison without progress for [`PATIENCE`] | a hung peer, or a document that never rests, keeps a host behind forever |
 //! | C6 | documents that only differ delay a query for at most [`GRACE`] | the survivor of an outage refuses queries until its peers have its changes |
-//! | C7 | a peer with an empty or restored store counts only while it has a document that the host lacks | a lone host waits for the join of its first peer |
+//! | C7 | a peer with an empty or restored store counts only while it has a document that the host lacks, or after a freeze | a lone host waits for the join of its first peer |
 //!
 //! A shorter freeze, and a cut that the links survive, are ordinary lag.
 
@@ -169,6 +172,10 @@ enum Contact {
         since: Duration,
         progressed: Duration,
         stage: Stage,
+    },
+    /// The peer has an empty or restored store, and no document that the host lacks (C7).
+    Unsure {
+        link: u64,
     },
     /// The peer is in reach, and the host expects no documents from it.
     Passive,
@@ -434,7 +441,9 @@ impl Bootstrap {
         if self.was_frozen(now) {
             self.thawed = Some(now);
             for contact in self.contacts.values_mut() {
-                if let Contact::Current { link } | Contact::Behind { link, .. } = *contact {
+                if let Contact::Current { link } | Contact::Unsure { link } | Contact::Behind { link, .. } =
+                    *contact
+                {
                     *contact = Contact::Behind { link, since: now, progressed: now, stage: Stage::Comparing };
                 }
             }
@@ -446,13 +455,16 @@ impl Bootstrap {
     fn next_contact(&self, last: Option<Contact>, reach: Reach) -> Contact {
         let has_just_thawed = self.thawed.is_some_and(|at| self.now < at + AWAY_AFTER);
         match (last, reach) {
-            (_, Reach::Linked { comparison, is_unsure }) => self.linked_contact(last, comparison, is_unsure),
+            // The peer can have become sure during the freeze.
+            (_, Reach::Linked { comparison, is_unsure }) => {
+                self.linked_contact(last, comparison, is_unsure && !has_just_thawed)
+            }
             (_, Reach::Passive) => Contact::Passive,
             // C3. The next link begins another comparison.
             (Some(Contact::Behind { link, since, progressed, .. }), _) if has_just_thawed => {
                 Contact::Behind { link, since, progressed, stage: Stage::Comparing }
             }
-            (Some(Contact::Behind { .. } | Contact::Away), _) | (_, Reach::Away) => Contact::Away,
+            (None | Some(Contact::Behind { .. } | Contact::Away), _) | (_, Reach::Away) => Contact::Away,
             (_, Reach::Unlinked) => Contact::Unlinked,
         }
     }
@@ -472,7 +484,7 @@ impl Bootstrap {
         if stage == Stage::Arrived || is_stalled {
             Contact::Current { link }
         } else if is_unsure && stage != Stage::Lacking {
-            Contact::Passive // C7
+            Contact::Unsure { link } // C7
         } else {
             Contact::Behind { link, since, progressed, stage } // C1
         }
@@ -481,7 +493,8 @@ impl Bootstrap {
     fn side(&self, counts: impl Fn(&str) -> bool) -> Side {
         let contacts = || self.contacts.iter().filter(|(name, _)| counts(name)).map(|(_, contact)| *contact);
         let current = contacts().filter(|contact| matches!(contact, Contact::Current { .. })).count();
-        let others = contacts().filter(|contact| *contact != Contact::Passive).count() - current;
+        let is_donor = |contact: &Contact| !matches!(contact, Contact::Passive | Contact::Unsure { .. });
+        let others = contacts().filter(is_donor).count() - current;
         let mut side = Side {
             is_cut_off: contacts().all(|contact| matches!(contact, Contact::Unlinked | Contact::Away))
                 && contacts().any(|contact| contact == Contact::Away),

@@ -68,6 +68,11 @@ fn crash(client: &mut Client<'_>) -> Verdict {
     // The host may give up on its peers before they link.
     let pause = client.rng.random_range(0..10_000);
     client.pass(pause);
+    require!(
+        client.hosts.is_isolated(0, BUSY),
+        "P6: a host without a first link serves first",
+        "after {pause} ms"
+    );
     client.wait(0);
     client.judge_return(&logins)
 }

@@ -108,3 +108,19 @@ fn a_name_does_not_wait_for_a_host_that_does_not_keep_it() {
         assert_eq!(bootstrap.knows_names(|_| is_keeper), !is_keeper);
     }
 }
+
+#[test]
+fn a_thawed_host_also_waits_for_a_peer_that_was_new_before_the_freeze() {
+    let comparison = Comparison {
+        link: 1,
+        begun: Some(Duration::ZERO),
+        progressed: Duration::ZERO,
+        stage: Stage::Arrived,
+    };
+    for reach in [Reach::Linked { comparison, is_unsure: true }, Reach::Away] {
+        let mut bootstrap = beside_peer(Stage::Comparing, true, 0);
+        let hosts = vec![("peer".to_owned(), reach)];
+        bootstrap.advance(Event::Reviewed { now: FREEZE, links: ALONE, proof: Proof::default(), hosts });
+        assert_eq!(bootstrap.state(), HostState::CatchingUp);
+    }
+}
