@@ -99,6 +99,18 @@ fn a_fragment_opens_as_partial_and_its_donor_completes_it() {
     assert!(start(&dir, "fragment", &[]).get(READ) == whole, "the store has the rest");
 }
 
+#[test]
+fn the_status_names_a_document_whose_rest_exceeds_the_limit_for_pending_chunks() {
+    let dir = cluster(["fragment", "donor"]);
+    let fragment = start(&dir, "fragment", &["--max-pending-bytes", "10000"]);
+    let _donor = start(&dir, "donor", &["--peer", &fragment.links]);
+    let is_warning =
+        |reason: &Value| reason["name"] == "not_received" && reason["text"].to_string().contains("records");
+    until("the warning", || fragment.get("/status")["reasons"].as_array().unwrap().iter().any(is_warning));
+    until("its cause", || fragment.log().contains("exceeded max_pending_bytes"));
+    assert_eq!(fragment.get("/documents/records").as_object().unwrap().len(), 195);
+}
+
 #[cfg(feature = "yjs")]
 #[test]
 fn an_export_keeps_its_values_its_kinds_and_its_deadline() {

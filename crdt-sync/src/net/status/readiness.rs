@@ -203,6 +203,12 @@ pub enum Reason {
         /// Their names, sorted. A resting document counts once it was loaded, or once the host has counted its conflicts.
         documents: Vec<String>,
     },
+    /// The host lacks data of a linked peer, because their exchange has failed, for example at
+    /// [`Config::max_pending_bytes`](crate::Config::max_pending_bytes). It tries again each minute.
+    NotReceived {
+        /// The names of the documents, sorted.
+        documents: Vec<String>,
+    },
 }
 
 impl Reason {
@@ -258,6 +264,7 @@ impl Reason {
             Self::AwaitsKeepers { .. } => "awaits_keepers",
             Self::StoreRefused => "store_refused",
             Self::Partial { .. } => "partial",
+            Self::NotReceived { .. } => "not_received",
         }
     }
 
@@ -328,14 +335,21 @@ fn awaits_keepers(f: &mut fmt::Formatter<'_>, prefixes: &[String], silent: &Sile
     write!(f, ", and {silent}; start them, or retire those that are gone for good")
 }
 
-fn partial(f: &mut fmt::Formatter<'_>, documents: &[String]) -> fmt::Result {
+/// Writes a text, and the first names.
+fn with_names(f: &mut fmt::Formatter<'_>, text: &str, documents: &[String]) -> fmt::Result {
     let (shown, others) = documents.split_at(documents.len().min(20));
-    write!(f, "an earlier version has left half a state transfer in the documents {shown:?}")?;
-    if !others.is_empty() {
-        write!(f, " and {} more", others.len())?;
-    }
-    f.write_str("; start the member that has the rest, or delete them and write them again")
+    write!(f, "{text}: {shown:?}")?;
+    if others.is_empty() { Ok(()) } else { write!(f, " and {} more", others.len()) }
 }
+
+const PARTIAL: &str = "an earlier version has left half a state transfer; start the member that has the rest, or delete these \
+                       documents and write them again";
+
+const NOT_RECEIVED: &str = "the exchange of these documents has failed; the log names the cause at `document refused`, such as \
+                            the limit max_pending_bytes";
+
+const GUESTS_WAIT: &str =
+    "the store was empty or a copy, so the changes of checked pages wait for the data of the other members";
 
 const REFUSED: &str = "peers refuse the store of this host, because it is older than their tombstones; start this host with an \
                        empty store, or restore it with `--as-new`";
@@ -396,15 +410,14 @@ impl fmt::Display for Reason {
             Self::StoreCloned => {
                 f.write_str("another process runs, or ran, from a copy of this node's store")
             }
-            Self::GuestsWait => f.write_str(
-                "the store was empty or a copy, so the changes of checked pages wait for the data of the other members",
-            ),
+            Self::GuestsWait => f.write_str(GUESTS_WAIT),
             Self::RightsStranded { rights } => write!(f, "{rights} {STRANDED}"),
             Self::PlacementDiffers { peers } => write!(f, "the placement differs on {}", peers.join(", ")),
             Self::HandingOver { documents, awaited } => handing_over(f, *documents, awaited),
             Self::AwaitsKeepers { prefixes, silent } => awaits_keepers(f, prefixes, silent),
             Self::StoreRefused => f.write_str(REFUSED),
-            Self::Partial { documents } => partial(f, documents),
+            Self::Partial { documents } => with_names(f, PARTIAL, documents),
+            Self::NotReceived { documents } => with_names(f, NOT_RECEIVED, documents),
             Self::LimitNear { limit, used, allowed } => {
                 write!(f, "the limit {limit} is almost reached: {used} of {allowed}")
             }

@@ -1,5 +1,6 @@
 //! Finds the problems of a running node.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, SystemTime};
@@ -69,6 +70,7 @@ pub(in crate::net) fn readiness(hub: &Hub) -> Readiness {
     );
     reasons.extend(document_problems(&status));
     reasons.extend(fragments(hub, is_root_partial));
+    reasons.extend(not_received(hub));
     Readiness::new(reasons)
 }
 
@@ -160,6 +162,14 @@ fn fragments(hub: &Hub, is_root_partial: bool) -> Option<Reason> {
     documents.extend(is_root_partial.then(String::new));
     documents.sort_unstable();
     (!documents.is_empty()).then_some(Reason::Partial { documents })
+}
+
+fn not_received(hub: &Hub) -> Option<Reason> {
+    let mut keys = BTreeSet::new();
+    hub.each_link(|link| keys.extend(link.substreams.backlog.lock().failed_keys()));
+    let mut documents: Vec<String> = keys.iter().filter_map(|key| hub.documents.name_of(key)).collect();
+    documents.sort_unstable();
+    (!documents.is_empty()).then_some(Reason::NotReceived { documents })
 }
 
 fn document_problems(status: &Status) -> Vec<Reason> {

@@ -399,7 +399,11 @@ impl Backlog {
 
     /// Returns whether a document is missing because of a fault.
     pub(crate) fn has_failed(&self) -> bool {
-        self.failed.values().any(|was_missing| *was_missing)
+        self.failed_keys().next().is_some()
+    }
+
+    pub(crate) fn failed_keys(&self) -> impl Iterator<Item = Key> {
+        self.failed.iter().filter(|(_, was_missing)| **was_missing).map(|(key, _)| *key)
     }
 
     /// Returns whether the peer had a document that this host did not have at all.
