@@ -112,7 +112,9 @@ async fn a_new_host_is_not_ready_while_it_refuses_a_document() {
     let refusal = async { while !matches!(notices.next().await, Some(Notice::Refused { .. })) {} };
     timeout(LIMIT, refusal).await.unwrap();
     until("the exchange has ended", || new.status().documents.missing == 0).await;
-    assert_eq!(problems(&new), ["joining"]);
+    // The warning needs the comparison, which can end after the refusal.
+    let problems = problems(&new);
+    assert!(matches!(problems[..], ["joining"] | ["joining", "not_received"]), "{problems:?}");
 }
 
 #[tokio::test(start_paused = true)]
