@@ -108,9 +108,11 @@ impl History {
     /// Makes a random write that inserts or removes one or two elements.
     fn write(&mut self, node: usize) {
         let Some(engine) = self.cluster.engine(node) else { return };
-        if engine.status().frozen {
+        let status = engine.status();
+        if status.frozen {
             return;
         }
+        let has_chunks = status.limits.iter().any(|line| line.limit == "max_pending_bytes" && line.used > 0);
         let before = engine.vector().clone();
         let shown: Vec<u64> = engine.doc().sorted().into_iter().copied().collect();
         let live = self.oracle.live(&before);
@@ -129,7 +131,7 @@ impl History {
         let Some(number) = written.update else { return };
         effect.seen = written.token.updates().clone();
         self.tally.count("writes", 1);
-        self.tally.count("writes within a walk", u64::from(self.receivers.contains(&node)));
+        self.tally.count("writes within a walk", u64::from(has_chunks || self.receivers.contains(&node)));
         self.tally.count("removals", u64::from(!effect.removed.is_empty()));
         self.oracle.record(number, effect);
     }

@@ -132,7 +132,7 @@ fn hostile_histories_converge_keep_every_covered_write_and_bring_nothing_back() 
 
 #[test]
 fn slow_histories_take_writes_and_cuts_in_the_middle_of_walks() {
-    let plan = Plan { writes: 60, cuts: 4, ..Plan::default() };
+    let plan = Plan { writes: 70, cuts: 4, ..Plan::default() };
     let tally = run_many(1_000, &slow(), &plan);
     let floors = [
         ("writes", 40_000),
