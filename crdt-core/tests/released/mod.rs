@@ -1,4 +1,4 @@
-//! The files that release 0.1.4 wrote keep their values and their effects. `make.rs` beside them describes them.
+//! The files that release 0.1.4 wrote keep their values and their effects. `make.rs` in the same folder describes the files.
 #![expect(clippy::unwrap_used, reason = "helpers of tests fail their test")]
 
 use crdt_core::codec::{DecodeError, InitialError, Limits};
