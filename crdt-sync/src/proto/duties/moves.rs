@@ -9,7 +9,7 @@ use crate::proto::keepers::completeness::Completeness;
 use crate::proto::keepers::context::HostContext;
 use crate::proto::keepers::view::ClusterView;
 use crate::proto::machine::Machine;
-use crate::proto::machine::handover::Handover;
+use crate::proto::machine::escrow::handover::Handover;
 use crate::proto::multidoc::mux::CloseReason;
 use crate::proto::multidoc::policy::LinkContext;
 use crate::proto::placement::{Placement, Progress};

@@ -8,7 +8,7 @@ use super::effects::HostEffects;
 use super::idle::name_keepers;
 use crate::proto::keepers::view::ClusterView;
 use crate::proto::machine::Machine;
-use crate::proto::machine::handover::Handover;
+use crate::proto::machine::escrow::handover::Handover;
 use crate::proto::multidoc::mux::CloseReason;
 use crate::proto::placement::Placement;
 

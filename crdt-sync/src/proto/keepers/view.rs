@@ -23,7 +23,7 @@ use siphasher::sip::SipHasher24;
 use super::bootstrap::{AWAY_AFTER, Comparison, Stage};
 use super::context::{Dialling, HostContext, LinkParts};
 use crate::proto::machine::Machine;
-use crate::proto::machine::handover::Needs;
+use crate::proto::machine::escrow::handover::Needs;
 use crate::proto::membership::list::MemberState;
 use crate::proto::multidoc::mux::notes::{Standing, Trust};
 use crate::proto::peer_id::PeerId;

@@ -40,7 +40,7 @@ impl Machine {
         for peer in self.peers.values_mut().filter(|peer| peer.is_live()) {
             peer.waiting.digest.get_or_insert(false);
         }
-        self.hand_on_rights(now);
+        self.escrow_after_input(now);
         self.seek_transfer(now);
         false
     }

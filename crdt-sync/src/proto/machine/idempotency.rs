@@ -27,7 +27,7 @@ impl Machine {
             return;
         }
         // The units of a repeated sale return to its writer, which can be an earlier start.
-        self.rights.inherited.iter_mut().for_each(|inherited| inherited.expect_late(now.mono));
+        self.escrow.expect_late(now);
         let most = self.config.max_update_bytes / MAX_RUN_BYTES;
         // A document without a repair must not get a replica id.
         while self.state.doc_mut().stage_json(&|json| json.repair_repeats(&CausalContext::default(), most))

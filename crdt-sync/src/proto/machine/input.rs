@@ -38,7 +38,7 @@ impl Machine {
         if taken.is_err() {
             self.fail(peer, now);
         }
-        self.hand_on_rights(now);
+        self.escrow_after_input(now);
         if CAN_BE_MEMBER {
             self.void_forks(now);
             self.repair_repeats(now);

@@ -68,7 +68,7 @@ impl Machine {
         self.cut_transfers(peer, now);
         self.forget_answers(peer);
         if CAN_BE_MEMBER {
-            self.rights.forget(peer);
+            self.escrow.forget(peer);
             self.members.disconnected(peer, now.mono, &self.config);
             self.roster.disconnected(peer);
         }
@@ -93,7 +93,7 @@ impl Machine {
     pub(super) fn fail(&mut self, peer: PeerId, now: Now) {
         self.cut_transfers(peer, now);
         if CAN_BE_MEMBER {
-            self.rights.forget(peer);
+            self.escrow.forget(peer);
         }
         if let Some(peer) = self.peers.get_mut(&peer) {
             peer.phase = Phase::Failed;
@@ -179,8 +179,7 @@ impl Machine {
         if CAN_BE_MEMBER && is_member {
             self.greet_member(id, &name, hello.features, now);
             self.greet_on_roster(id, &name, hello.features, now);
-            self.accepted_by(id, now);
-            self.agree_on_rights(id, hello.features, now);
+            self.escrow_after_hello(id, hello.features, now);
         } else if self.peers.get(&id).is_some_and(|peer| peer.role == Role::Guest) {
             self.roster.admit_guests();
         } else if CAN_BE_MEMBER {

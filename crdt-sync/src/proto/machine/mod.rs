@@ -2,13 +2,11 @@
 //!
 //! `Engine` documents the methods. It adds the type of the document.
 
-mod clones;
-mod deliveries;
 mod early;
+pub(super) mod escrow;
 mod freeze;
 mod guest_changes;
 mod guests;
-pub(super) mod handover;
 mod idempotency;
 mod imports;
 mod input;
@@ -19,14 +17,10 @@ mod offering;
 mod output;
 mod persist;
 mod query;
-mod rights;
 mod roster;
 mod saved;
 mod shapes;
-mod shortage;
 mod stability;
-mod stock;
-mod stranded;
 pub(super) mod substreams;
 mod timers;
 mod transfers;
@@ -41,6 +35,7 @@ use crdt_core::{Delta, Doc, Dot};
 use rand::rngs::ChaCha12Rng;
 use rand::{Rng, SeedableRng};
 
+use self::escrow::Escrow;
 use self::guest_changes::CheckedGuests;
 pub(crate) use self::guest_changes::Donor;
 use self::imports::MigrationRepair;
@@ -63,7 +58,6 @@ use super::peer::disconnected::Absent;
 use super::peer_id::ByPeer;
 use super::peer_id::PeerId;
 use super::persist::Disk;
-use super::rights::Rights;
 use super::state::State;
 use super::status::Counters;
 use super::time::Now;
@@ -96,7 +90,7 @@ pub(crate) struct Machine<D: ?Sized = dyn Document> {
     /// The number of records that a new required field hid when the document was loaded.
     hidden_records: usize,
     exchange: Exchange,
-    rights: Rights,
+    escrow: Escrow,
     members: Members,
     roster: Roster,
     content: Content,
@@ -234,7 +228,7 @@ impl<D> Machine<D> {
             awaits_listing: false,
             has_edited: false,
             hidden_records: 0,
-            rights: Rights::default(),
+            escrow: Escrow::default(),
             members,
             roster,
             content: Content::Readable,
@@ -267,8 +261,7 @@ impl Machine {
     fn grown(&mut self, now: Now) {
         self.exchange.changed(&self.config, now.mono, &mut self.rng);
         self.report_at.get_or_insert(now.mono.saturating_add(self.config.ack_delay));
-        self.rights.grown = true;
-        self.gain_rights(now);
+        self.escrow_after_change(now);
         if self.state.pack() {
             self.share_vector();
             self.watch_limits();

@@ -12,8 +12,8 @@ use crate::proto::document::{Document, is_tree};
 use crate::proto::event::Event;
 use crate::proto::frame::{
     ASKS_TO_SAVE, CHECKS_CHANGES, CHECKS_GROUPS, Digest, Frame, Hello, IS_FROZEN, IS_UNSURE,
-    LIMITS_EACH_LINK, OFFERS_CHANGES, READ_ONLY, TAKES_BUCKETS, UpdatesWriter, VECTOR_FOLLOWS, group,
-    is_told_by_short,
+    LIMITS_EACH_LINK, OFFERS_CHANGES, READ_ONLY, TAKES_BUCKETS, TAKES_GROUPS, UpdatesWriter, VECTOR_FOLLOWS,
+    group, is_told_by_short,
 };
 use crate::proto::log::Update;
 use crate::proto::peer::{Next, Peer, Phase, Role};
@@ -100,7 +100,8 @@ impl Machine {
         let frozen = if peer.is_substream && self.state.is_frozen() { IS_FROZEN } else { 0 };
         let hello = Hello {
             features: peer.shape_features
-                | self.features()
+                | self.escrow_features()
+                | TAKES_GROUPS
                 | self.format_features()
                 | self.member_features(id)
                 | self.roster_features()
@@ -149,7 +150,7 @@ impl Machine {
         } else if std::mem::take(&mut waiting.writer)
             && let Some(id) = self.state.replica()
         {
-            Frame::Writer { id, leaving: self.rights.is_leaving() }
+            Frame::Writer { id, leaving: self.escrow.is_leaving() }
         } else if !waiting.save.is_empty() {
             Frame::Save(std::mem::take(&mut waiting.save))
         } else if !waiting.wants.is_empty() {

@@ -48,19 +48,10 @@ impl Machine {
     /// Returns whether the machine can leave memory: the store has everything, and nothing depends on this machine.
     /// Rights of bounded counters do, if the store does not list the starts that have them.
     pub(crate) fn can_evict(&self) -> bool {
-        let holds_rights = self.moves_rights() && self.rights.inherited.is_none();
-        let is_busy = self.state.is_frozen()
-            || self.state.is_saving()
-            || !self.rights.retirements.is_empty()
-            || self.rights.stranded.is_moving();
+        let is_busy = self.state.is_frozen() || self.state.is_saving() || self.escrow_needs_memory();
         let has_state = self.disk.as_ref().is_some_and(|disk| !disk.lacks_transfer(self.state.claims()));
         let is_stored = has_state && self.is_stored() && self.roster.is_saved();
-        !holds_rights && !is_busy && self.peers.is_empty() && is_stored
-    }
-
-    /// Returns whether the store lists the starts of this document, for the sake of its rights.
-    pub(crate) fn lists_starts(&self) -> bool {
-        self.moves_rights()
+        !is_busy && self.peers.is_empty() && is_stored
     }
 
     /// Returns whether the document has bounded counters, even if their rights move only by hand.
@@ -122,7 +113,7 @@ impl Machine {
         let is_busy = self.state.is_frozen()
             || self.state.is_partial()
             || self.receiver.running().is_some()
-            || self.rights.may_be_uneven && !self.peers.is_empty()
+            || self.escrow.may_be_uneven() && !self.peers.is_empty()
             || self.stability.is_running();
         !is_busy && self.state.outgoing_transfers().is_empty() && self.peers.values().all(is_equal)
     }
@@ -204,8 +195,8 @@ impl Machine {
             unreadable: self.state.doc().unreadable_len(),
             hidden_records: self.hidden_records,
             partial: self.state.is_partial() || self.is_receiving(),
-            store_cloned: self.is_cloned() || self.rights.is_double,
-            stranded_rights: self.rights.stranded.rights,
+            store_cloned: self.is_store_cloned(),
+            stranded_rights: self.escrow.stranded_rights(),
             frozen: self.state.is_frozen(),
             held,
             held_bytes,

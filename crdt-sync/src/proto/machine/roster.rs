@@ -164,8 +164,7 @@ impl Machine {
 
     pub(super) fn handle_roster(&mut self, peer: PeerId, body: &[u8], now: Now) -> Result<bool, PeerError> {
         let brought = self.roster.handle(peer, body, &self.config);
-        self.notice_clones();
-        self.accepted_by(peer, now);
+        self.escrow_after_roster(peer, now);
         self.refuse_retired(now);
         brought
     }

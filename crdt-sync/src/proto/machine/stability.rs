@@ -69,8 +69,7 @@ impl Machine {
             return PAUSE;
         }
         if self.content == Content::Readable {
-            self.close_retirements();
-            self.count_stranded(now);
+            self.escrow_before_agreement(now);
             self.void_forks(now);
             self.repaired = None;
             self.repair_repeats(now);
@@ -82,7 +81,7 @@ impl Machine {
         if let Some(stable) = self.stability.stable.take() {
             if !self.collect(&stable, now) {
                 // The rights of a retired member need two agreements. Stranded rights may have waited for the store.
-                let moves_rights = !self.roster.retirements().is_empty() || self.rights.stranded.is_moving();
+                let moves_rights = !self.roster.retirements().is_empty() || self.escrow.is_reclaiming();
                 let has_more = moves_rights || self.requests_need_stability();
                 return if has_more { RETRY } else { self.stability_pause() };
             }
@@ -138,8 +137,7 @@ impl Machine {
             return RETRY;
         }
         let round = self.stability.round.take();
-        self.take_over_all_retired(now);
-        self.take_over_stranded(now);
+        self.escrow_after_agreement(now);
         self.end_guests_round();
         let collects = self.is_collector() || self.collects_receipts() || self.requests_need_stability();
         self.stability.stable = round.map(|round| Box::new(round.context)).filter(|_| collects);
@@ -177,7 +175,7 @@ impl Machine {
 
     fn needs_stability(&self) -> bool {
         let is_heir = self.content == Content::Readable && !self.roster.retirements().is_empty();
-        let reclaims = self.rights.stranded.is_moving();
+        let reclaims = self.escrow.is_reclaiming();
         is_heir
             || reclaims
             || self.requests_need_stability()

@@ -24,7 +24,7 @@ impl Machine {
     pub(crate) fn poll_timeout(&self) -> Option<Duration> {
         let peers = self.peers.iter().filter_map(|(id, peer)| self.peer_due(*id, peer));
         let live = self.peers.values().any(Peer::is_live);
-        let rights = self.rights.due().filter(|_| live);
+        let rights = self.escrow.due().filter(|_| live);
         let has_store = self.durable().is_some();
         let awaits_report = |peer: &Peer| peer.is_live() && !(has_store && peer.is_patient_guest());
         let report = self.report_at.filter(|_| self.peers.values().any(awaits_report));
@@ -97,12 +97,7 @@ impl Machine {
         let ids = self.peers.ids().to_vec();
         ids.into_iter().for_each(|id| self.offer(id));
         if CAN_BE_MEMBER {
-            self.hand_on_rights(now);
-            self.ask_for_rights(now);
-            self.give_rights(now);
-            self.check_stability(now);
-            // An agreement can release units.
-            self.share_stock(now);
+            self.escrow_around_timeout(Self::check_stability, now);
         }
         self.seek_transfer(now);
     }

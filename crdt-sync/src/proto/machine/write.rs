@@ -7,14 +7,13 @@ use crdt_core::{Delta, Doc, Dot, Journal, Observed, Offered, ReplicaId, UndoLog,
 use rand::Rng;
 
 use super::Machine;
-use super::rights::TRANSFER;
+use super::escrow::InheritedRights;
 use crate::proto::checked::GuestKey;
 use crate::proto::config::CAN_BE_MEMBER;
 use crate::proto::document::{Drawn, Typed};
 use crate::proto::error::{TryUpdateError, UpdateError};
 use crate::proto::event::Event;
 use crate::proto::peer::{Peer, Role};
-use crate::proto::rights::InheritedRights;
 use crate::proto::state::Writer;
 use crate::proto::time::Now;
 use crate::proto::token::Written;
@@ -122,13 +121,13 @@ impl<T: Wire> Machine<Typed<T>> {
         self.any_mut().begin_write(now)?;
         let (doc, writer) = self.state.writing();
         let drawn = doc.edit(writer, observed, edit, accepts);
-        if restores && T::GAINS_RIGHTS && self.any().moves_rights() {
-            // The units of a `Json` stock spread by themselves, so an undo would take back only the share of this node.
-            let lacking = drawn.iter().map(|(_, lacking)| *lacking).filter(|lacking| *lacking != TRANSFER);
-            if let Some(units) = lacking.max().filter(|units| *units > 0) {
-                self.any_mut().drew(drawn, now);
-                return Err(UpdateError::UnitsElsewhere { units });
-            }
+        // The units of a `Json` stock spread by themselves, so an undo would take back only the share of this node.
+        if restores
+            && T::GAINS_RIGHTS
+            && let Some(units) = self.any().units_elsewhere(&drawn)
+        {
+            self.any_mut().escrow_after_write(drawn, false, now);
+            return Err(UpdateError::UnitsElsewhere { units });
         }
         self.any_mut().finish_edit(drawn, restores, now)
     }
@@ -144,7 +143,7 @@ pub(crate) struct ParkedWriter {
 impl Machine {
     /// Takes the right to write out of a machine that leaves memory.
     pub(crate) fn park_writer(&mut self) -> Option<ParkedWriter> {
-        let inherited = self.rights.inherited.take();
+        let inherited = self.escrow.park();
         Some(ParkedWriter { writer: self.state.take_writer()?, inherited })
     }
 
@@ -153,8 +152,7 @@ impl Machine {
     pub(crate) fn resume(&mut self, parked: ParkedWriter) -> bool {
         let resumes = self.state.resume(parked.writer);
         if resumes {
-            self.rights.lists_later = parked.inherited.is_none() && self.state.doc().gains_rights();
-            self.rights.inherited = parked.inherited;
+            self.escrow_after_rest(parked.inherited);
         }
         resumes
     }
@@ -220,11 +218,8 @@ impl Machine {
             self.note_size(self.state.log().last_size());
             self.tell(Event::Applied { update, from: None });
             self.grown(now);
-            if self.needs_listing() {
-                self.await_durable();
-            }
         }
-        self.drew(drawn, now);
+        self.escrow_after_write(drawn, matches!(written, Ok(Some(_))), now);
         written
     }
 

@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use crdt_core::ReplicaId;
 
-use super::Machine;
 use super::rights::held;
+use crate::proto::machine::Machine;
 use crate::proto::membership::roster::clones::Clones;
 use crate::proto::peer_id::PeerId;
 use crate::proto::time::Now;
@@ -29,13 +29,13 @@ impl Machine {
 
     /// Returns whether another process may use the rights of this node.
     pub(super) fn is_contested(&self) -> bool {
-        self.is_cloned() || self.rights.is_double || self.roster.is_disowned()
+        self.is_cloned() || self.escrow.is_double || self.roster.is_disowned()
     }
 
     /// Returns whether another start has ever done so.
     pub(super) fn has_clones(&self) -> bool {
         !self.roster.clones.is_empty()
-            && self.rights.inherited.as_ref().is_some_and(|inherited| inherited.has_earlier())
+            && self.escrow.inherited.as_ref().is_some_and(|inherited| inherited.has_earlier())
     }
 
     /// Forgets clones of the store if this start took over nothing. It then has no rights that they have, too.
@@ -52,7 +52,7 @@ impl Machine {
 
     /// Gives back the rights that another start has, too. If no other copy of the store runs, takes over the rest.
     pub(super) fn share_with_clones(&mut self, now: Now) {
-        let (Some(own), Some(inherited)) = (self.state.replica(), &mut self.rights.inherited) else { return };
+        let (Some(own), Some(inherited)) = (self.state.replica(), &mut self.escrow.inherited) else { return };
         if inherited.is_sole {
             self.roster.end_clones();
         }
@@ -79,21 +79,21 @@ impl Machine {
     pub(crate) fn refused_as_double(&mut self, by: &str, now: Now) {
         self.now = now.mono;
         let is_linked = self.peers.values().any(|peer| peer.is_live() && peer.is_member() && peer.name != by);
-        let (Some(own), Some(inherited)) = (self.state.replica(), &self.rights.inherited) else { return };
-        if is_linked || self.rights.is_double || !inherited.has_earlier() {
+        let (Some(own), Some(inherited)) = (self.state.replica(), &self.escrow.inherited) else { return };
+        if is_linked || self.escrow.is_double || !inherited.has_earlier() {
             return;
         }
-        self.rights.is_double = true;
+        self.escrow.is_double = true;
         let transfer_id = inherited.transfer_id.id();
         self.give_each(own, now, &mut |rights| _ = rights.give(transfer_id, u128::MAX));
     }
 
     /// Handles that a member accepts this node again. It takes its rights back when it knows of all other starts.
     pub(super) fn accepted_by(&mut self, peer: PeerId, now: Now) {
-        if self.rights.is_double && (!self.roster.is_supported(peer) || self.roster.agrees(peer)) {
-            self.rights.is_double = false;
-            self.rights.grown = true;
-            self.rights.inherited.iter_mut().for_each(|inherited| inherited.expect_late(now.mono));
+        if self.escrow.is_double && (!self.roster.is_supported(peer) || self.roster.agrees(peer)) {
+            self.escrow.is_double = false;
+            self.escrow.grown = true;
+            self.escrow.expect_late(now);
         }
     }
 }

@@ -10,13 +10,14 @@ use std::time::Duration;
 
 use crdt_core::ReplicaId;
 
-use super::Machine;
 use super::handover::Handover;
 use super::rights::held;
+use super::state::Leaving;
 use crate::proto::config::CAN_BE_MEMBER;
+use crate::proto::machine::Machine;
 use crate::proto::peer::Peer;
 use crate::proto::peer_id::PeerId;
-use crate::proto::rights::{CounterPath, Leaving, clamped, shares};
+use crate::proto::rights::{CounterPath, clamped, shares};
 use crate::proto::time::Now;
 
 /// The pause after a look at the shares, for each live entry. A look then takes a small part of the time.
@@ -50,12 +51,12 @@ impl Machine {
 
     /// Gives away the units above an even share, if the document or its peers have changed since the last look.
     pub(super) fn share_stock(&mut self, now: Now) {
-        if !self.rights.may_be_uneven || now.mono < self.rights.share_at {
+        if !self.escrow.may_be_uneven || now.mono < self.escrow.share_at {
             return;
         }
         let entries = u32::try_from(self.state.doc().live_len()).unwrap_or(u32::MAX);
         let pause = self.config.rights_pause.max(PAUSE_EACH.saturating_mul(entries));
-        self.rights.share_at = now.mono.saturating_add(pause);
+        self.escrow.share_at = now.mono.saturating_add(pause);
         let takers: Vec<&Peer> = self.peers.values().filter(|peer| self.takes_share(peer)).collect();
         let ids: BTreeMap<ReplicaId, &Peer> =
             takers.into_iter().filter_map(|peer| Some((peer.share.writer?, peer))).collect();
@@ -65,8 +66,8 @@ impl Machine {
             |peer: &&Peer| peer.holdings.beyond(self.state.held()) > 0 || self.awaits_share_of(&peer.name);
         let is_behind = self.state.is_partial() || ids.values().any(has_more);
         let ids: Vec<ReplicaId> = ids.into_keys().collect();
-        self.rights.may_be_uneven = has_no_vector;
-        if has_no_vector || is_behind || ids.is_empty() || self.rights.is_leaving() || self.is_contested() {
+        self.escrow.may_be_uneven = has_no_vector;
+        if has_no_vector || is_behind || ids.is_empty() || self.escrow.is_leaving() || self.is_contested() {
             return;
         }
         let (places, gifts) = self.gifts(&ids, now);
@@ -89,7 +90,7 @@ impl Machine {
             found.push((&places[at], held(&holders, own), theirs));
         });
         let gifts = found.into_iter().flat_map(|(place, mine, theirs)| {
-            let amounts = shares(mine, self.rights.reserved(place, mine, now.mono), &theirs);
+            let amounts = shares(mine, self.escrow.reserved(place, mine, now.mono), &theirs);
             let gifts = takers.iter().copied().zip(amounts).filter(|(_, amount)| *amount > 0);
             gifts.map(|gift| (place.clone(), gift))
         });
@@ -99,9 +100,9 @@ impl Machine {
     /// Takes no more units, and gives all to a peer that stays, because the host stops. Its store may never start again.
     pub(crate) fn leave_stock(&mut self, now: Now) {
         self.now = now.mono;
-        if self.may_have_stock() && !self.rights.is_leaving() && !self.is_contested() {
+        if self.may_have_stock() && !self.escrow.is_leaving() && !self.is_contested() {
             self.inherit_all(now);
-            let has_next_start = self.rights.inherited.is_some();
+            let has_next_start = self.escrow.inherited.is_some();
             self.begin_to_leave(if has_next_start { Leaving::ToTakers } else { Leaving::ToAnybody }, now);
         }
     }
@@ -110,7 +111,7 @@ impl Machine {
     /// takes the units. The document needs substreams with these hosts.
     pub(crate) fn hand_over_stock(&mut self, handover: &mut Handover, linked: &[String], now: Now) -> bool {
         self.leave_stock(now);
-        if !self.may_have_stock() || !self.moves_rights() || !self.rights.is_leaving() {
+        if !self.may_have_stock() || !self.moves_rights() || !self.escrow.is_leaving() {
             return true;
         }
         if self.holds_rights() {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use crdt_core::clock::CausalContext;
 
-use super::Machine;
+use crate::proto::machine::Machine;
 use crate::proto::peer::Peer;
 use crate::proto::peer_id::PeerId;
 use crate::proto::time::Now;

@@ -4,10 +4,11 @@ use std::collections::BTreeSet;
 
 use crdt_core::ReplicaId;
 
-use super::Machine;
 use super::rights::held;
+use super::state::Shortage;
 use crate::proto::document::Drawn;
-use crate::proto::rights::{Shortage, clamped};
+use crate::proto::machine::Machine;
+use crate::proto::rights::clamped;
 use crate::proto::time::Now;
 
 impl Machine {
@@ -31,18 +32,18 @@ impl Machine {
             }
         }
         let (number, mark) = (self.refusals() + 1, self.progress_mark());
-        self.rights.shortage = Some(Box::new(Shortage { number, mark, places, lacking }));
+        self.escrow.shortage = Some(Box::new(Shortage { number, mark, places, lacking }));
     }
 
     /// Returns the number of edits that have lacked rights.
     pub(crate) fn refusals(&self) -> u64 {
-        self.rights.shortage.as_ref().map_or(0, |shortage| shortage.number)
+        self.escrow.shortage.as_ref().map_or(0, |shortage| shortage.number)
     }
 
     /// Returns whether these members and earlier starts cannot cover the last shortage. Returns `false` if the document has
     /// changed since, or if the shortage is not the first one after this many [`refusals`](Self::refusals).
     pub(crate) fn lacks_supply(&mut self, members: &[String], refusals: Option<u64>, now: Now) -> bool {
-        let Some(Shortage { number, mark, places, lacking }) = self.rights.shortage.as_deref().cloned()
+        let Some(Shortage { number, mark, places, lacking }) = self.escrow.shortage.as_deref().cloned()
         else {
             return false;
         };
@@ -59,7 +60,7 @@ impl Machine {
                 peers.filter_map(|peer| peer.share.writer).chain(self.roster.ids_of(name)).collect();
             Vec::from_iter(ids)
         };
-        let earlier = self.rights.inherited.iter().map(|inherited| inherited.of.clone());
+        let earlier = self.escrow.inherited.iter().map(|inherited| inherited.of.clone());
         let owners: Vec<Vec<ReplicaId>> = members.iter().map(ids_of).chain(earlier).collect();
         let mut theirs = 0;
         self.read_rights(&places, now, &mut |_, rights| {

@@ -4,7 +4,7 @@ use crdt_core::clock::CausalContext;
 use crdt_core::json::Taker;
 use crdt_core::{Delta, Doc, Json};
 
-use super::Machine;
+use crate::proto::machine::Machine;
 use crate::proto::time::Now;
 
 /// About the bytes of a share in an update.
@@ -23,7 +23,7 @@ impl Machine {
     /// Answers each new delivery of the document with this name. The share is empty unless this node is one of the `keepers`.
     /// A device has none.
     pub(crate) fn take_shares(&mut self, name: &str, keepers: Option<&[String]>, now: Now) {
-        self.rights.is_device = keepers.is_none();
+        self.escrow.is_device = keepers.is_none();
         // A clone, or the next start without a store, would take the share again.
         let may_take = self.disk.is_some() && !self.is_contested();
         let Some(taker) = self.taker(keepers.filter(|_| may_take).unwrap_or_default(), now) else { return };
@@ -34,12 +34,12 @@ impl Machine {
     }
 
     /// Closes some of the deliveries that all members have, or bids for their rest. Returns whether there were any.
-    pub(super) fn close_deliveries(&mut self, stable: &CausalContext, now: Now) -> bool {
+    pub(in crate::proto::machine) fn close_deliveries(&mut self, stable: &CausalContext, now: Now) -> bool {
         if !self.has_open_deliveries() || self.is_contested() {
             return false;
         }
         let mut members = self.others();
-        members.extend((!self.rights.is_device).then(|| self.roster.own().to_owned()));
+        members.extend((!self.escrow.is_device).then(|| self.roster.own().to_owned()));
         let Some(taker) = self.taker(&members, now) else { return false };
         self.draw(now, &|json, most| json.close_deliveries(&taker, stable, most))
     }

@@ -12,7 +12,7 @@ use std::time::Duration;
 use crdt_core::{Replica, ReplicaId};
 use rand::Rng;
 
-use super::{Content, Machine};
+use crate::proto::machine::{Content, Machine};
 use crate::proto::membership::stability::{NEXT, RETRY};
 use crate::proto::rights::clamped;
 use crate::proto::status::Blocker;
@@ -25,27 +25,27 @@ impl Machine {
     /// Takes over the stranded rights of this node's earlier starts from now on.
     pub(crate) fn reclaim_rights(&mut self, now: Now) {
         self.now = now.mono;
-        self.rights.stranded.is_reclaimed = true;
-        self.rights.stranded.count_at = Duration::ZERO;
+        self.escrow.stranded.is_reclaimed = true;
+        self.escrow.stranded.count_at = Duration::ZERO;
         self.check_stability_soon(now);
     }
 
     /// Takes over all rights that are stranded now. Call it until it returns their number. The store has the takeover then.
     pub(crate) fn reclaim_stock(&mut self, now: Now) -> Option<u64> {
         self.now = now.mono;
-        if !self.rights.stranded.is_moving() {
+        if !self.escrow.stranded.is_moving() {
             self.count_now(true, now);
             // A lost start looks like a clone if this store has learned of it only after a restart.
-            self.rights.stranded.ends_clones = self.is_cloned();
+            self.escrow.stranded.ends_clones = self.is_cloned();
         }
         // A peer closes a silent substream after a second, so slower looks can miss one peer each time.
-        self.check_stability_within(if self.rights.stranded.is_moving() { NEXT } else { RETRY }, now);
+        self.check_stability_within(if self.escrow.stranded.is_moving() { NEXT } else { RETRY }, now);
         // Held units can be stranded after their release.
-        let has_ended = !self.rights.stranded.is_moving()
+        let has_ended = !self.escrow.stranded.is_moving()
             && !self.state.doc().json().is_some_and(|json| json.has_held_units())
             && !self.state.is_partial()
-            && (self.rights.stranded.moved == 0 || self.is_stored());
-        has_ended.then(|| std::mem::take(&mut self.rights.stranded.moved))
+            && (self.escrow.stranded.moved == 0 || self.is_stored());
+        has_ended.then(|| std::mem::take(&mut self.escrow.stranded.moved))
     }
 
     /// Returns the members that a takeover waits for.
@@ -63,7 +63,7 @@ impl Machine {
 
     /// Counts the stranded rights, unless the last count is recent.
     pub(crate) fn count_stranded(&mut self, now: Now) {
-        if now.mono >= self.rights.stranded.count_at {
+        if now.mono >= self.escrow.stranded.count_at {
             self.count_now(false, now);
         }
     }
@@ -73,7 +73,7 @@ impl Machine {
         if self.state.is_frozen() || self.state.is_partial() {
             return;
         }
-        let mut earlier = std::mem::take(&mut self.rights.stranded.transfer_ids);
+        let mut earlier = std::mem::take(&mut self.escrow.stranded.transfer_ids);
         let (mut sum, mut work) = (0u128, 0usize);
         for (name, ids) in self.stranded_ids() {
             let rights = self.rights_together(&ids, now);
@@ -82,13 +82,13 @@ impl Machine {
             if rights == 0 {
                 continue;
             }
-            let is_asked = is_asked || self.rights.stranded.is_reclaimed && name == self.roster.own();
+            let is_asked = is_asked || self.escrow.stranded.is_reclaimed && name == self.roster.own();
             let transfer_id =
                 earlier.remove(&name).or_else(|| is_asked.then(|| self.list_transfer_id(&name))?);
-            self.rights.stranded.transfer_ids.extend(transfer_id.map(|id| (name, id)));
+            self.escrow.stranded.transfer_ids.extend(transfer_id.map(|id| (name, id)));
         }
         let pause = PAUSE_EACH.saturating_mul(u32::try_from(work).unwrap_or(u32::MAX));
-        (self.rights.stranded.rights, self.rights.stranded.count_at) =
+        (self.escrow.stranded.rights, self.escrow.stranded.count_at) =
             (clamped(sum), now.mono.saturating_add(pause));
     }
 
@@ -103,25 +103,25 @@ impl Machine {
     /// Moves the stranded rights to this start. Call it after an agreement: this node then has all their sales that any
     /// member has.
     pub(super) fn take_over_stranded(&mut self, now: Now) {
-        if !self.rights.stranded.is_moving() || self.disk.is_some() && !self.roster.is_saved() {
+        if !self.escrow.stranded.is_moving() || self.disk.is_some() && !self.roster.is_saved() {
             return;
         }
-        if std::mem::take(&mut self.rights.stranded.ends_clones) {
+        if std::mem::take(&mut self.escrow.stranded.ends_clones) {
             let before = self.own_units(now);
             self.roster.end_clones();
             self.share_with_clones(now);
             let gained = self.own_units(now).saturating_sub(before);
-            self.rights.stranded.moved = self.rights.stranded.moved.saturating_add(gained);
-            self.rights.may_be_uneven = self.may_have_stock();
+            self.escrow.stranded.moved = self.escrow.stranded.moved.saturating_add(gained);
+            self.escrow.may_be_uneven = self.may_have_stock();
         }
-        let mut transfer_ids = std::mem::take(&mut self.rights.stranded.transfer_ids);
+        let mut transfer_ids = std::mem::take(&mut self.escrow.stranded.transfer_ids);
         for (name, ids) in self.stranded_ids() {
             let Some(transfer_id) = transfer_ids.get_mut(&name).filter(|id| ids.contains(&id.id())) else {
                 continue;
             };
             let rights = clamped(self.rights_together(&ids, now));
             if self.take_over_retired(&ids, transfer_id, now).is_some() {
-                self.rights.stranded.moved = self.rights.stranded.moved.saturating_add(rights);
+                self.escrow.stranded.moved = self.escrow.stranded.moved.saturating_add(rights);
             }
         }
         self.count_now(false, now);
@@ -132,7 +132,7 @@ impl Machine {
         if self.content != Content::Readable || !self.state.doc().has_rights() || self.is_contested() {
             return Vec::new();
         }
-        let listed = self.rights.inherited.as_ref().map_or(&[][..], |inherited| &inherited.of);
+        let listed = self.escrow.inherited.as_ref().map_or(&[][..], |inherited| &inherited.of);
         let is_listed = |id: &ReplicaId| {
             Some(*id) == self.state.replica()
                 || listed.binary_search(id).is_ok()

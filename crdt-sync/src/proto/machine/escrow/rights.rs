@@ -7,30 +7,28 @@ use crdt_core::view::Rights;
 use crdt_core::{Dot, Replica, ReplicaId};
 use rand::Rng;
 
-use super::Machine;
+use super::state::{InheritedRights, LATE_PAUSE, Leaving, RetiredRights};
 use crate::proto::config::CAN_BE_MEMBER;
 use crate::proto::document::Drawn;
 use crate::proto::error::{PeerError, UpdateError};
-use crate::proto::frame::{MOVES_RIGHTS, TAKES_GROUPS};
+use crate::proto::frame::MOVES_RIGHTS;
+use crate::proto::machine::Machine;
 use crate::proto::peer::Peer;
 use crate::proto::peer_id::PeerId;
-use crate::proto::rights::{
-    CounterPath, InheritedRights, LATE_PAUSE, Leaving, Levels, MAX_WANTS, RetiredRights, Want, gift, plan,
-    transfer_bytes,
-};
+use crate::proto::rights::{CounterPath, Levels, MAX_WANTS, Want, gift, plan, transfer_bytes};
 use crate::proto::time::Now;
 
 impl Machine {
     pub(crate) fn leave(&mut self, now: Now) {
         self.now = now.mono;
         // With a store, the next start takes over the rights.
-        if self.moves_rights() && self.rights.inherited.is_none() {
+        if self.moves_rights() && self.escrow.inherited.is_none() {
             self.begin_to_leave(Leaving::ToAnybody, now);
         }
     }
 
     pub(super) fn begin_to_leave(&mut self, leaving: Leaving, now: Now) {
-        self.rights.leaving = Some(leaving);
+        self.escrow.leaving = Some(leaving);
         self.announce();
         self.hand_over_rights(now);
     }
@@ -38,14 +36,14 @@ impl Machine {
     /// Takes back [`leave`](Self::leave). Rights that were handed over stay with their new holders.
     pub(crate) fn stay(&mut self, now: Now) {
         self.now = now.mono;
-        if self.rights.leaving.take().is_some() {
+        if self.escrow.leaving.take().is_some() {
             self.announce();
         }
     }
 
     pub(crate) fn has_left(&self) -> bool {
         let unnamed = |peer: &Peer| peer.is_live() && peer.share.agreed && peer.share.writer.is_none();
-        self.rights.leaving != Some(Leaving::ToAnybody)
+        self.escrow.leaving != Some(Leaving::ToAnybody)
             || !self.peers.values().any(unnamed)
             || !self.holds_rights()
     }
@@ -68,7 +66,7 @@ impl Machine {
     /// Returns whether this start has rights that the next one from its store cannot take over.
     pub(crate) fn would_lose_rights(&self) -> bool {
         self.durable().is_some()
-            && self.rights.inherited.is_none()
+            && self.escrow.inherited.is_none()
             && self.state.doc().has_rights()
             && self.holds_rights()
     }
@@ -78,14 +76,14 @@ impl Machine {
     }
 
     /// Returns the feature flags for the hello.
-    pub(super) fn features(&self) -> u64 {
-        TAKES_GROUPS | if self.moves_rights() || self.may_have_stock() { MOVES_RIGHTS } else { 0 }
+    pub(in crate::proto::machine) fn escrow_features(&self) -> u64 {
+        if self.moves_rights() || self.may_have_stock() { MOVES_RIGHTS } else { 0 }
     }
 
     /// Enables the exchange of rights if the peer's hello has the feature. A node needs a replica id to
     /// receive rights, so this creates one if it has not written yet.
     pub(super) fn agree_on_rights(&mut self, id: PeerId, theirs: u64, now: Now) {
-        if self.features() & theirs & MOVES_RIGHTS == 0 {
+        if self.escrow_features() & theirs & MOVES_RIGHTS == 0 {
             return;
         }
         let takes_rights = self.takes_rights();
@@ -99,14 +97,14 @@ impl Machine {
     }
 
     /// Tells peers the replica id of this start, and whether the node is leaving.
-    pub(super) fn announce(&mut self) {
+    pub(in crate::proto::machine) fn announce(&mut self) {
         let takes_rights = self.takes_rights();
         let agreed = self.peers.values_mut().filter(|peer| peer.share.agreed && takes_rights);
         agreed.for_each(|peer| peer.waiting.writer = true);
     }
 
     /// Records the replica id under which a peer writes.
-    pub(super) fn handle_writer(
+    pub(in crate::proto::machine) fn handle_writer(
         &mut self,
         id: PeerId,
         (writer, leaving): (ReplicaId, bool),
@@ -117,13 +115,13 @@ impl Machine {
         // A handover can take several attempts. The peer would hand back a share in each.
         peer.share.is_withheld |= leaving;
         peer.share.brings_earlier = true;
-        self.rights.may_be_uneven |= self.may_have_stock();
-        self.rights.share_at = self.rights.share_at.min(self.now.saturating_add(self.config.rights_pause));
-        self.rights.grown = true;
-        if let Some(inherited) = &mut self.rights.inherited {
+        self.escrow.may_be_uneven |= self.may_have_stock();
+        self.escrow.share_at = self.escrow.share_at.min(self.now.saturating_add(self.config.rights_pause));
+        self.escrow.grown = true;
+        if let Some(inherited) = &mut self.escrow.inherited {
             inherited.expect_late(self.now);
         }
-        self.rights.look_again();
+        self.escrow.look_again();
         Ok(())
     }
 
@@ -146,7 +144,7 @@ impl Machine {
     /// the rights of earlier starts. The store lists both before they are used. Returns `None` if the
     /// document has no rights.
     pub(crate) fn starting_ids(&mut self, now: Now) -> Option<[ReplicaId; 2]> {
-        self.rights.lists_later = !self.state.doc().has_rights() && self.state.doc().gains_rights();
+        self.escrow.lists_later = !self.state.doc().has_rights() && self.state.doc().gains_rights();
         if !self.state.doc().has_rights() {
             return None;
         }
@@ -175,7 +173,7 @@ impl Machine {
         } else if !earlier.is_empty() {
             self.roster.succeed(&self.config);
         }
-        self.rights.inherited = Some(Box::new(InheritedRights::new(earlier, transfer_id, is_sole)));
+        self.escrow.inherited = Some(Box::new(InheritedRights::new(earlier, transfer_id, is_sole)));
         self.list_ids();
         self.inherit_all(now);
         if self.has_clones() {
@@ -184,7 +182,7 @@ impl Machine {
     }
 
     pub(super) fn inherit_all(&mut self, now: Now) {
-        let Some(inherited) = &mut self.rights.inherited else { return };
+        let Some(inherited) = &mut self.escrow.inherited else { return };
         inherited.awaits_release = false;
         let ids = inherited.of.clone();
         let places = self.places_of(&ids);
@@ -195,11 +193,11 @@ impl Machine {
 
     /// Takes over the rights of these counters. Writes nothing if the list is empty.
     fn inherit_at(&mut self, places: Vec<&[u8]>, now: Now) {
-        let has_none = places.is_empty() || self.rights.inherited.is_none() || self.rights.is_double;
+        let has_none = places.is_empty() || self.escrow.inherited.is_none() || self.escrow.is_double;
         if has_none || self.begin_write(now).is_err() {
             return;
         }
-        let (Some(own), Some(inherited)) = (self.state.replica(), &mut self.rights.inherited) else { return };
+        let (Some(own), Some(inherited)) = (self.state.replica(), &mut self.escrow.inherited) else { return };
         let (doc, _) = self.state.writing();
         let InheritedRights { of, transfer_id, awaits_release, .. } = &mut **inherited;
         // A store from a backup can list starts whose rights a start that it does not list has taken over.
@@ -215,9 +213,9 @@ impl Machine {
         if let Ok(Some(_)) = self.finish_write(drawn, now) {
             self.await_durable();
         }
-        if let Some(mut inherited) = self.rights.inherited.take() {
+        if let Some(mut inherited) = self.escrow.inherited.take() {
             self.mark_inherited(&inherited.of, &mut inherited.transfer_id, &places, now);
-            self.rights.inherited = Some(inherited);
+            self.escrow.inherited = Some(inherited);
         }
     }
 
@@ -235,9 +233,9 @@ impl Machine {
     }
 
     /// Puts the ids that have rights of this node on the roster. When it is retired, its heir takes them over.
-    pub(super) fn list_ids(&mut self) {
+    pub(in crate::proto::machine) fn list_ids(&mut self) {
         if self.state.doc().has_rights() && self.roster.is_kept() {
-            let earlier = self.rights.inherited.iter().flat_map(|inherited| &inherited.of).copied();
+            let earlier = self.escrow.inherited.iter().flat_map(|inherited| &inherited.of).copied();
             let ids: Vec<ReplicaId> = earlier.chain(self.state.replica()).collect();
             self.roster.list(&ids, &self.config);
         }
@@ -247,7 +245,7 @@ impl Machine {
     pub(super) fn await_durable(&mut self) {
         let end = self.state.log().end();
         let may_return =
-            self.rights.inherited.is_some() || self.rights.lists_later || !self.rights.retirements.is_empty();
+            self.escrow.inherited.is_some() || self.escrow.lists_later || !self.escrow.retirements.is_empty();
         if let Some(disk) = self.disk.as_mut().filter(|_| may_return) {
             disk.await_durable(end);
         }
@@ -282,17 +280,17 @@ impl Machine {
             return;
         }
         for (name, ids) in self.roster.retirements() {
-            if let Some(mut retired_rights) = self.rights.retirements.remove(&name) {
+            if let Some(mut retired_rights) = self.escrow.retirements.remove(&name) {
                 if retired_rights.moved.is_none() {
                     retired_rights.moved = self.take_over_retired(&ids, &mut retired_rights.transfer_id, now);
                 }
-                self.rights.retirements.insert(name, retired_rights);
+                self.escrow.retirements.insert(name, retired_rights);
             } else {
                 let mut transfer_id = [0; 16];
                 self.rng.fill_bytes(&mut transfer_id);
                 let transfer_id = ReplicaId::from_bytes(transfer_id);
                 self.roster.add_transfer_id(&name, transfer_id, &self.config);
-                self.rights
+                self.escrow
                     .retirements
                     .insert(name, RetiredRights { transfer_id: Replica::new(transfer_id), moved: None });
             }
@@ -334,10 +332,10 @@ impl Machine {
         let has_rights = self.state.doc().has_rights();
         for (name, _) in self.roster.retirements() {
             let moved =
-                self.rights.retirements.get(&name).and_then(|retired_rights| retired_rights.moved.as_ref());
+                self.escrow.retirements.get(&name).and_then(|retired_rights| retired_rights.moved.as_ref());
             let is_stored = |moved| self.disk.as_ref().is_none_or(|disk| disk.holds(moved));
             if !has_rights || moved.is_some_and(is_stored) {
-                self.rights.retirements.remove(&name);
+                self.escrow.retirements.remove(&name);
                 self.roster.settle(&name, &self.config);
             }
         }
@@ -360,7 +358,7 @@ impl Machine {
             self.await_durable();
             drawn.retain(|(_, lacking)| *lacking != TRANSFER);
         }
-        if drawn.is_empty() || !self.moves_rights() || self.rights.is_leaving() {
+        if drawn.is_empty() || !self.moves_rights() || self.escrow.is_leaving() {
             return;
         }
         // The order of the scratches is random.
@@ -368,13 +366,13 @@ impl Machine {
         self.note_shortage(&mut drawn, now);
         let longest = self.longest_place();
         let drawn = drawn.into_iter().filter(|(place, _)| place.len() <= longest);
-        drawn.for_each(|(place, lacking)| self.rights.drew(place, lacking));
+        drawn.for_each(|(place, lacking)| self.escrow.drew(place, lacking));
         self.ask_for_rights(now);
     }
 
     /// Returns whether a write lacked more rights than the peers could give, since the last call.
     pub(crate) fn take_lack_of_peers(&mut self) -> bool {
-        std::mem::take(&mut self.rights.lacks_peers)
+        std::mem::take(&mut self.escrow.lacks_peers)
     }
 
     /// Returns the maximum length of a counter's path. With a longer one, a transfer might not fit into an
@@ -386,7 +384,7 @@ impl Machine {
     /// Checks the counters whose turn it is, and requests rights if they run low.
     pub(super) fn ask_for_rights(&mut self, now: Now) {
         let (batch, pause) = (self.config.rights_batch, self.config.rights_pause);
-        let looked = self.rights.look(batch, now.mono, pause);
+        let looked = self.escrow.look(batch, now.mono, pause);
         let short = looked.iter().filter(|looked| looked.lacking(u128::MAX) > 0);
         if !self.is_cloned() {
             self.inherit_at(short.map(|looked| &looked.place[..]).collect(), now);
@@ -408,20 +406,20 @@ impl Machine {
         if let Some(is_awaited) = awaits_release {
             self.hasten_release(is_awaited, now);
         }
-        self.rights.lacks_peers |= lacks_peers;
+        self.escrow.lacks_peers |= lacks_peers;
         for (at, (held, lacking), asked, far) in asked {
             let place = &looked[at].place;
             for name in far {
                 self.members.seek(name, now.mono);
             }
             if lacking == 0 {
-                self.rights.suffices(place);
+                self.escrow.suffices(place);
             } else {
-                self.rights.lacks(place, held.saturating_add(lacking.into()), now.mono);
+                self.escrow.lacks(place, held.saturating_add(lacking.into()), now.mono);
             }
             let allowances = asked.iter().filter_map(|(id, _)| Some(self.peers.get(id)?.allowance()));
             if let Some(allowance) = allowances.max() {
-                self.rights.asked(place, now.mono + allowance, pause);
+                self.escrow.asked(place, now.mono + allowance, pause);
             }
             for (peer, levels) in asked {
                 self.want(peer, Want { levels, place: place.clone() });
@@ -458,7 +456,7 @@ impl Machine {
 /// Grants of rights.
 impl Machine {
     /// Processes a peer's request for rights.
-    pub(super) fn handle_wants(
+    pub(in crate::proto::machine) fn handle_wants(
         &mut self,
         id: PeerId,
         wants: Vec<(Levels, &[u8])>,
@@ -477,7 +475,7 @@ impl Machine {
             checked.map_err(|error| PeerError::undecodable(None, &error))?;
         }
         let wants = wants.into_iter().map(|(levels, place)| (levels, place.to_vec())).collect();
-        self.rights.requested(id, wants, self.config.max_frame);
+        self.escrow.requested(id, wants, self.config.max_frame);
         self.give_rights(now);
         Ok(())
     }
@@ -488,11 +486,11 @@ impl Machine {
     /// they would swap them forever.
     pub(super) fn give_rights(&mut self, now: Now) {
         let (most, room) = (self.config.rights_batch, self.transfer_room());
-        let served = self.rights.serve((most, room), now.mono, self.config.rights_pause);
+        let served = self.escrow.serve((most, room), now.mono, self.config.rights_pause);
         let Some(own) = self.state.replica().filter(|_| !served.is_empty()) else { return };
         let named = served.into_iter().filter_map(|(peer, levels, place)| {
             let to = self.peers.get(&peer).filter(|peer| peer.is_live())?.share.writer?;
-            let keeps = own < to && self.rights.is_lacking(&place, now.mono);
+            let keeps = own < to && self.escrow.is_lacking(&place, now.mono);
             if keeps { None } else { Some((to, levels, place)) }
         });
         let named: Vec<(ReplicaId, Levels, CounterPath)> = named.collect();
@@ -505,9 +503,9 @@ impl Machine {
 
     /// Hands over all rights to the peer with the oldest connection that is not leaving.
     fn hand_over_rights(&mut self, now: Now) {
-        self.rights.grown = false;
+        self.escrow.grown = false;
         let may_take = |id: &PeerId| {
-            self.rights.leaving == Some(Leaving::ToAnybody)
+            self.escrow.leaving == Some(Leaving::ToAnybody)
                 || self.peers.get(id).is_some_and(|peer| self.takes_share(peer))
         };
         let heir = self.holders().into_iter().filter(|(_, id)| may_take(id)).min_by_key(|(_, peer)| *peer);
@@ -550,16 +548,16 @@ impl Machine {
 
     /// Repeats the handover or takeover of rights if the document may have new ones.
     pub(super) fn hand_on_rights(&mut self, now: Now) {
-        if !CAN_BE_MEMBER || !self.rights.grown {
+        if !CAN_BE_MEMBER || !self.escrow.grown {
             return;
         }
-        if self.rights.is_leaving() {
+        if self.escrow.is_leaving() {
             self.hand_over_rights(now);
             return;
         }
         let has_clones = self.has_clones();
         let pause = if has_clones { self.pause_beside_clones() } else { LATE_PAUSE };
-        let Some(inherited) = &mut self.rights.inherited else { return };
+        let Some(inherited) = &mut self.escrow.inherited else { return };
         // On a slow link, the updates that a peer had at its hello take any time.
         let is_catching_up = |peer: &Peer| peer.is_member() && peer.share.brings_earlier;
         if has_clones || inherited.awaits_release || self.peers.values().any(is_catching_up) {
@@ -569,7 +567,7 @@ impl Machine {
             inherited.expect_late(now.mono);
         }
         if inherited.looks_for_late(now.mono, pause) {
-            self.rights.grown = false;
+            self.escrow.grown = false;
             if has_clones {
                 self.share_with_clones(now);
             } else {
@@ -652,19 +650,19 @@ pub(super) fn held(holders: &[(ReplicaId, u128)], of: ReplicaId) -> u128 {
 impl Machine {
     /// Returns whether the store must list this start before it writes the next batch.
     pub(crate) fn needs_listing(&self) -> bool {
-        self.rights.lists_later && self.state.doc().has_rights()
+        self.escrow.lists_later && self.state.doc().has_rights()
     }
 
     /// Returns whether peers may transfer rights to this start.
     pub(super) fn takes_rights(&self) -> bool {
-        self.moves_rights() && !self.rights.lists_later
+        self.moves_rights() && !self.escrow.lists_later
     }
 
     /// Handles a change of a document that can get rights. Tells the peers an id for the first ones.
     pub(super) fn gain_rights(&mut self, now: Now) {
         let has_rights = self.state.doc().gains_rights() && self.takes_rights();
-        self.rights.may_be_uneven = has_rights;
-        if !std::mem::replace(&mut self.rights.has_gained, has_rights) && has_rights {
+        self.escrow.may_be_uneven = has_rights;
+        if !std::mem::replace(&mut self.escrow.has_gained, has_rights) && has_rights {
             self.ready_writer(now);
             self.list_ids();
             self.announce();
