@@ -209,7 +209,7 @@ impl Machine {
     /// Returns whether this node is a member whose updates reach the others.
     pub(super) fn may_repair(&self) -> bool {
         let mut members = self.peers.values().filter(|peer| peer.is_live() && peer.is_member()).peekable();
-        let is_heard = members.peek().is_none() || members.any(|peer| peer.takes_updates);
+        let is_heard = members.peek().is_none() || members.any(|peer| peer.capabilities.takes_updates);
         self.content == Content::Readable && self.offering.is_none() && !self.state.is_frozen() && is_heard
     }
 
@@ -293,8 +293,8 @@ impl Machine {
         };
         let donor = |(id, peer): (&PeerId, &Peer)| Donor {
             name: peer.name.clone(),
-            is_sure: !peer.is_unsure,
-            has_root: has_none || !peer.has_no_document,
+            is_sure: !peer.capabilities.is_unsure,
+            has_root: has_none || !peer.capabilities.has_no_document,
             has_same_roster: self.roster.is_shared_with(*id),
         };
         self.peers.iter().filter(|(_, peer)| has_all(peer)).map(donor).collect()

@@ -34,6 +34,6 @@ impl Machine {
     }
 
     pub(crate) fn may_write_at(&self, peer: PeerId) -> Option<bool> {
-        self.peers.get(&peer).filter(|peer| peer.is_live()).map(|peer| peer.takes_updates)
+        self.peers.get(&peer).filter(|peer| peer.is_live()).map(|peer| peer.capabilities.takes_updates)
     }
 }

@@ -99,7 +99,7 @@ impl Machine {
 
     /// Restores a frame of updates, and processes it.
     fn handle_stem(&mut self, id: PeerId, body: Reader<'_>, now: Now) -> Result<bool, PeerError> {
-        let peer = self.peers.get_mut(&id).filter(|peer| peer.takes_trees);
+        let peer = self.peers.get_mut(&id).filter(|peer| peer.capabilities.takes_trees);
         let peer = peer.ok_or(PeerError::Unexpected { frame: Kind::Stem.name() })?;
         let Some(frame) = peer.received_stems.restore(body)? else {
             self.miss(id);

@@ -9,12 +9,10 @@ use crate::proto::activity::Activity;
 use crate::proto::config::{CAN_BE_MEMBER, PeerLimits};
 use crate::proto::error::PeerError;
 use crate::proto::event::Event;
-use crate::proto::frame::Frame;
 use crate::proto::frame::{
-    ASKS_TO_SAVE, CHECKS_CHANGES, CHECKS_GROUPS, HAS_NO_DOCUMENT, Hello, IS_FROZEN, IS_UNSURE, IS_UNTYPED,
-    KEEPS_ROSTER, LIMITS_EACH_LINK, OFFERS_CHANGES, READ_ONLY, TAKES_BUCKETS, TAKES_GROUPS, VECTOR_FOLLOWS,
-    compares_types, needs_shapes,
+    Frame, Hello, IS_FROZEN, OFFERS_CHANGES, VECTOR_FOLLOWS, compares_types, needs_shapes,
 };
+use crate::proto::peer::capabilities::Capabilities;
 use crate::proto::peer::relay::Relay;
 use crate::proto::peer::{Peer, Phase, Role};
 use crate::proto::peer_id::PeerId;
@@ -58,7 +56,7 @@ impl Machine {
     pub(crate) fn first_release_peers(&self) -> Vec<PeerId> {
         self.peers
             .iter()
-            .filter(|(_, peer)| peer.greeted && !peer.limits_each_link)
+            .filter(|(_, peer)| peer.greeted && !peer.capabilities.limits_each_link)
             .map(|(id, _)| *id)
             .collect()
     }
@@ -135,11 +133,12 @@ impl Machine {
     /// Makes a peer live.
     pub(super) fn accept_hello(&mut self, id: PeerId, hello: &Hello, now: Now) {
         let Some(peer) = self.peers.get_mut(&id) else { return };
-        peer.limits_each_link = hello.features & LIMITS_EACH_LINK != 0;
+        peer.checked.take_if(|_| hello.features & OFFERS_CHANGES == 0);
+        let compact = self.state.doc().is_compact().then(|| self.state.doc().shape());
+        peer.capabilities = Capabilities::of(hello, peer, compact.as_ref(), self.offering.is_some());
         peer.vector_follows = hello.features & VECTOR_FOLLOWS != 0;
-        peer.takes_buckets = hello.features & TAKES_BUCKETS != 0;
-        peer.waiting.buckets = peer.takes_buckets && peer.vector_follows;
-        if peer.limits_each_link {
+        peer.waiting.buckets = peer.capabilities.takes_buckets && peer.vector_follows;
+        if peer.capabilities.limits_each_link {
             peer.waiting.limits = peer.told_limits != self.config.accepts();
             if CAN_BE_MEMBER {
                 self.strict.remove(&peer.name);
@@ -150,20 +149,8 @@ impl Machine {
         if CAN_BE_MEMBER {
             peer.confirms_type = compares_types(peer.shape_features, hello.features);
         }
-        peer.takes_updates = hello.features & READ_ONLY == 0;
-        peer.checks_changes = hello.features & CHECKS_CHANGES != 0 && self.offering.is_some();
-        peer.checks_groups = hello.features & CHECKS_GROUPS != 0;
-        peer.checked.take_if(|_| hello.features & OFFERS_CHANGES == 0);
-        peer.is_unsure = hello.features & IS_UNSURE != 0;
         peer.transfers.has_other_donors &= hello.features & IS_FROZEN == 0;
-        peer.is_attached_node = CAN_BE_MEMBER && !peer.is_member() && hello.features & KEEPS_ROSTER != 0;
         peer.partial = hello.partial;
-        peer.takes_groups = hello.features & TAKES_GROUPS != 0;
-        peer.takes_trees = self.state.doc().is_compact() && hello.takes_trees(&self.state.doc().shape());
-        // A checked guest waits for each answer, and an answer waits for the store.
-        peer.asks_to_save = hello.features & ASKS_TO_SAVE != 0 && peer.checked.is_none();
-        peer.is_untyped = hello.features & IS_UNTYPED != 0;
-        peer.has_no_document = hello.features & HAS_NO_DOCUMENT != 0;
         peer.holdings.set_volatile(hello.volatile);
         peer.holdings.reported(&hello.updates);
         peer.holdings.limit(self.state.held(), self.config.max_runs);

@@ -81,11 +81,11 @@ impl Machine {
     }
 
     pub(crate) fn is_checked_at(&self, peer: PeerId) -> bool {
-        self.peers.get(&peer).is_some_and(|peer| peer.is_live() && peer.checks_changes)
+        self.peers.get(&peer).is_some_and(|peer| peer.is_live() && peer.capabilities.checks_changes)
     }
 
     pub(crate) fn group_room(&self, peer: PeerId) -> Option<GroupRoom> {
-        let peer = self.peers.get(&peer).filter(|peer| peer.checks_groups)?;
+        let peer = self.peers.get(&peer).filter(|peer| peer.capabilities.checks_groups)?;
         Some(GroupRoom::new(peer.accepts.update_bytes))
     }
 
@@ -97,7 +97,7 @@ impl Machine {
     }
 
     pub(crate) fn offer_group(&mut self, peer: PeerId, keys: &[GuestKey], deltas: &[&[u8]]) {
-        if let Some(peer) = self.peers.get_mut(&peer).filter(|peer| peer.checks_changes) {
+        if let Some(peer) = self.peers.get_mut(&peer).filter(|peer| peer.capabilities.checks_changes) {
             changes::put_offer(&mut peer.waiting.changes, keys, deltas);
         }
     }
@@ -125,7 +125,7 @@ impl Machine {
 
     /// Drops the answers of a link that ends.
     pub(super) fn forget_answers(&mut self, id: PeerId) {
-        if self.peers.get(&id).is_some_and(|peer| peer.checks_changes) {
+        if self.peers.get(&id).is_some_and(|peer| peer.capabilities.checks_changes) {
             self.offering.iter_mut().for_each(|offering| offering.answers.clear());
         }
     }

@@ -61,7 +61,8 @@ impl Machine {
             Phase::Live if self.awaits_listing => return None,
             Phase::Live => {}
         }
-        let (room, in_parts) = (peer.accepts.frame_bytes().min(self.config.max_frame), peer.limits_each_link);
+        let (room, in_parts) =
+            (peer.accepts.frame_bytes().min(self.config.max_frame), peer.capabilities.limits_each_link);
         let room = if in_parts { room.min(WHOLE_FRAME) } else { room };
         if let Some(part) = peer.parts.next(budget, room) {
             return Some(part);
@@ -133,7 +134,10 @@ impl Machine {
             // The answer names all updates, even if the request for the vector was lost.
             (peer.owes_vector, waiting.durable) = (false, true);
         }
-        let all = waiting.answer_all.take().or_else(|| waiting.answer.take_if(|_| !peer.limits_each_link));
+        let all = waiting
+            .answer_all
+            .take()
+            .or_else(|| waiting.answer.take_if(|_| !peer.capabilities.limits_each_link));
         let frame = if let Some(id) = all {
             peer.told = self.state.held().as_ref().clone();
             (waiting.answer, waiting.applied) = (None, false);
@@ -158,7 +162,7 @@ impl Machine {
         } else if let Some(id) = waiting.request.take() {
             let mut context = self.state.doc().context();
             context.union_with(&self.state.doc().pending_dots());
-            if !peer.limits_each_link {
+            if !peer.capabilities.limits_each_link {
                 context = vector::shortened(context, peer.accepts.replicas, peer.accepts.runs);
             }
             self.receiver.requested(id, &context);
@@ -185,7 +189,7 @@ impl Machine {
     /// Reports the updates that this node has received since its last report to the peer.
     fn report(&mut self, id: PeerId) -> Option<Vec<u8>> {
         let peer = self.peers.get_mut(&id)?;
-        if peer.owes_vector && peer.takes_buckets {
+        if peer.owes_vector && peer.capabilities.takes_buckets {
             // The peer is about to ask for the vector, and the answer includes both reports.
             (peer.waiting.applied, peer.waiting.durable) = (false, false);
         }
@@ -223,7 +227,7 @@ impl Machine {
     fn updates(&mut self, id: PeerId, budget: usize) -> Option<Vec<u8>> {
         let undurable_from = self.undurable_from();
         let peer = self.peers.get_mut(&id)?;
-        if peer.vector_follows || !peer.takes_updates {
+        if peer.vector_follows || !peer.capabilities.takes_updates {
             return None;
         }
         let (log, ids) = (self.state.log(), self.state.held());
@@ -298,7 +302,7 @@ impl Machine {
 /// Returns the bytes of an update in a format that the peer reads, or `None` if these exceed its limit.
 fn bytes_for<'a>(peer: &Peer, update: &Update<'a>, doc: &dyn Document) -> Option<Cow<'a, [u8]>> {
     let most = usize::try_from(peer.accepts.update_bytes).unwrap_or(usize::MAX);
-    if peer.takes_trees || !is_tree(update.bytes) {
+    if peer.capabilities.takes_trees || !is_tree(update.bytes) {
         return (update.bytes.len() <= most).then_some(update.bytes.into());
     }
     let ids = if update.group.is_some() { update.cost() - update.bytes.len() } else { 0 };

@@ -119,7 +119,7 @@ impl Machine {
         self.now = now.mono;
         for peer in self.peers.values_mut().filter(|peer| peer.is_member()) {
             peer.hurry(now.mono);
-            if !peer.is_live() || !peer.asks_to_save {
+            if !peer.is_live() || !peer.capabilities.asks_to_save {
                 continue;
             }
             let lacking = token.updates().difference(peer.holdings.kept());
@@ -137,7 +137,7 @@ impl Machine {
     /// Returns whether updates of other nodes must be stored at once, because a peer could wait for that without a
     /// request.
     fn may_peers_wait(&self) -> bool {
-        self.peers.values().any(|peer| peer.is_live() && !peer.asks_to_save)
+        self.peers.values().any(|peer| peer.is_live() && !peer.capabilities.asks_to_save)
     }
 
     /// Returns whether the store is to have the old format, and does not have it yet. Nothing counts as stored until then.

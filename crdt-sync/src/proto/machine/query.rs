@@ -92,7 +92,8 @@ impl Machine {
     /// or is no copy.
     pub(crate) fn has_stored(&self, id: PeerId, updates: &CausalContext) -> Option<bool> {
         let peer = self.peers.get(&id)?;
-        let is_copy = peer.is_live() && !peer.vector_follows && peer.is_member() && peer.takes_updates;
+        let is_copy =
+            peer.is_live() && !peer.vector_follows && peer.is_member() && peer.capabilities.takes_updates;
         is_copy.then(|| peer.holdings.kept().is_superset(updates))
     }
 
@@ -106,7 +107,8 @@ impl Machine {
     pub(crate) fn is_settled(&self) -> bool {
         let held = self.state.held();
         let is_equal = |peer: &Peer| {
-            let sent = !peer.takes_updates || self.state.missing(peer.holdings.applied()).is_empty();
+            let sent =
+                !peer.capabilities.takes_updates || self.state.missing(peer.holdings.applied()).is_empty();
             let received = peer.role == Role::Reader || peer.holdings.beyond(held) == 0;
             peer.is_live() && !peer.vector_follows && sent && received && !peer.transfers.diverged
         };

@@ -226,7 +226,7 @@ impl Machine {
             return self.roster.others().all(|name| name > self.config.name.as_str());
         }
         let reads = |(id, peer): &(&PeerId, &Peer)| {
-            peer.is_live() && !peer.is_untyped && self.roster.is_supported(**id)
+            peer.is_live() && !peer.capabilities.is_untyped && self.roster.is_supported(**id)
         };
         let mut others = self.peers.iter().filter(reads);
         self.content == Content::Readable && others.all(|(_, peer)| *peer.name > *self.roster.own())
@@ -255,7 +255,7 @@ impl Machine {
             return false;
         }
         let Some(peer) = self.peers.get_mut(&id) else { return false };
-        if peer.has_no_document {
+        if peer.capabilities.has_no_document {
             return true;
         }
         if !peer.holdings.kept().is_superset(&round.updates) {

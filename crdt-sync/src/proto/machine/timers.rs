@@ -59,7 +59,7 @@ impl Machine {
     /// Returns whether the peer needs a state transfer and has not started one.
     fn may_offer(&self, id: PeerId, peer: &Peer) -> bool {
         let is_offered = peer.waiting.offer || peer.owes_answer;
-        peer.gap && peer.takes_updates && !is_offered && self.state.outgoing(id).is_none()
+        peer.gap && peer.capabilities.takes_updates && !is_offered && self.state.outgoing(id).is_none()
     }
 
     pub(crate) fn handle_timeout(&mut self, now: Now) {
@@ -166,7 +166,7 @@ impl Machine {
             |peer: &Peer| peer.is_substream && now < peer.relay.since + FIRST_EXCHANGE && is_busy(peer);
         let is_partner = |peer: &Peer| {
             peer.is_live()
-                && (peer.is_member() || peer.is_attached_node)
+                && (peer.is_member() || peer.capabilities.is_attached_node)
                 && !peer.owes_answer
                 && !is_put_off(peer)
         };

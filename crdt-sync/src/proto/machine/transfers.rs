@@ -235,13 +235,15 @@ impl Machine {
     ///
     /// The log has each removed value, and in texts and lists each path again. A new replica must not see removed values.
     pub(super) fn prefer_state(&mut self, id: PeerId) {
-        let Some(peer) = self.peers.get_mut(&id).filter(|peer| !peer.has_no_document) else { return };
+        let Some(peer) = self.peers.get_mut(&id).filter(|peer| !peer.capabilities.has_no_document) else {
+            return;
+        };
         let (doc, known) = (self.state.doc(), peer.holdings.known());
         let has_other_donors = peer.transfers.has_other_donors;
-        if !known.is_empty() && !peer.takes_trees && !has_other_donors {
+        if !known.is_empty() && !peer.capabilities.takes_trees && !has_other_donors {
             return;
         }
-        let is_new = known.is_empty() && (peer.takes_trees || !peer.is_member());
+        let is_new = known.is_empty() && (peer.capabilities.takes_trees || !peer.is_member());
         let mut room = match has_other_donors {
             // A transfer scans the whole document.
             true => (doc.live_len() / 2).max(SHORT_DUPLICATE),
@@ -281,11 +283,12 @@ impl Machine {
         peer.transfers.next_start = now.mono.saturating_add(self.config.walk_retry / 2);
         peer.transfers.undurable_until = undurable_until;
         let of = |limit| usize::try_from(limit).unwrap_or(usize::MAX);
-        let entries = if peer.limits_each_link { usize::MAX } else { of(peer.accepts.update_bytes) };
+        let entries =
+            if peer.capabilities.limits_each_link { usize::MAX } else { of(peer.accepts.update_bytes) };
         let most = MaxChunk {
             bytes: of(peer.accepts.chunk_bytes),
             entries,
-            is_compact: peer.takes_trees,
+            is_compact: peer.capabilities.takes_trees,
             is_for_guest: !peer.is_member(),
         };
         self.state.give(id, transfer, (context, most), now, &self.config);
@@ -431,7 +434,11 @@ impl Machine {
     /// Updates that are not in the store yet stay separate, because the store needs each one with its own
     /// position.
     fn compact(&mut self) {
-        if self.peers.values().any(|peer| peer.is_live() && peer.is_member() && !peer.takes_groups) {
+        if self
+            .peers
+            .values()
+            .any(|peer| peer.is_live() && peer.is_member() && !peer.capabilities.takes_groups)
+        {
             return;
         }
         let before = self.disk.as_ref().map_or(Position::MAX, Disk::cursor);

@@ -1,6 +1,7 @@
 //! The state of one connection.
 
 pub(in crate::proto) mod anti_entropy;
+pub(in crate::proto) mod capabilities;
 pub(in crate::proto) mod checked;
 pub(in crate::proto) mod disconnected;
 pub(in crate::proto) mod known_updates;
@@ -20,6 +21,7 @@ use super::config::CAN_BE_MEMBER;
 use super::config::PeerLimits;
 use super::frame::{AbortReason, Hello, Parts, Stems};
 use super::log::{Log, Position, Update};
+use super::peer::capabilities::Capabilities;
 use super::peer::checked::CheckedLink;
 use super::peer::known_updates::Holdings;
 use super::peer::rate_limit::Meter;
@@ -36,18 +38,9 @@ const URGENT: Duration = Duration::from_secs(2);
 pub(super) struct Peer {
     pub(super) name: String,
     pub(super) role: Role,
-    /// Whether the peer accepts updates from this node. A node tells a guest with read access that it does not.
-    pub(super) takes_updates: bool,
-    /// Whether it is a host that accepts changes from this guest.
-    pub(super) checks_changes: bool,
-    /// Whether it also accepts groups of changes. A host of 0.1.2 does not.
-    pub(super) checks_groups: bool,
+    pub(super) capabilities: Capabilities,
     /// Set if it is a guest whose changes this host accepts.
     pub(super) checked: Option<Box<CheckedLink>>,
-    /// Whether it is a guest here and a member elsewhere. It may treat this node as a guest too.
-    pub(super) is_attached_node: bool,
-    /// Whether its hello said that it may have lost data.
-    pub(super) is_unsure: bool,
     pub(super) phase: Phase,
     /// The features with which this node offers to compare the types, or 0.
     pub(super) shape_features: u64,
@@ -57,23 +50,10 @@ pub(super) struct Peer {
     pub(super) unchecked_hello: Option<Box<Hello>>,
     /// Whether its hello was valid.
     pub(super) greeted: bool,
-    /// Whether it asks before it waits for this node's store, and accepts such requests.
-    pub(super) asks_to_save: bool,
-    /// Whether it accepts updates merged into one.
-    pub(super) takes_groups: bool,
-    /// Whether both nodes use version 6 of the document format.
-    pub(super) takes_trees: bool,
     /// Updates in the log that it gets by a state transfer: that is cheaper, or they are too large in its format.
     pub(super) skipped: CausalContext,
     pub(super) sent_stems: Stems,
     pub(super) received_stems: Stems,
-    /// Whether it keeps the document without its type.
-    pub(super) is_untyped: bool,
-    /// Whether it only keeps the member list, and has no document.
-    pub(super) has_no_document: bool,
-    /// Whether it supports separate limits for each link. Nodes of the first release refuse a peer with
-    /// different limits.
-    pub(super) limits_each_link: bool,
     /// The limits that this node has announced to the peer.
     pub(super) told_limits: PeerLimits,
     /// The limits that the peer has announced.
@@ -86,8 +66,6 @@ pub(super) struct Peer {
     pub(super) stuck: Option<TooLarge>,
     /// Whether its vector did not fit into its hello and has not arrived yet.
     pub(super) vector_follows: bool,
-    /// Whether it exchanges long vectors by their differences.
-    pub(super) takes_buckets: bool,
     /// Whether the vector of this node did not fit into its hello and has not been sent as an answer yet.
     pub(super) owes_vector: bool,
     /// The vector whose buckets this node has sent, until the peer answers.
@@ -280,33 +258,22 @@ impl Peer {
         Self {
             name: name.to_owned(),
             role,
-            takes_updates: true,
-            checks_changes: false,
-            checks_groups: false,
+            capabilities: Capabilities::before_hello(),
             checked: None,
-            is_attached_node: false,
-            is_unsure: false,
             phase: Phase::Greeting { deadline },
             shape_features: 0,
             confirms_type: false,
             unchecked_hello: None,
             greeted: false,
-            asks_to_save: false,
-            takes_groups: false,
-            takes_trees: false,
             skipped: CausalContext::default(),
             sent_stems: Stems::default(),
             received_stems: Stems::default(),
-            is_untyped: false,
-            has_no_document: false,
-            limits_each_link: false,
             told_limits: limits,
             accepts: limits,
             max_update: None,
             too_large: None,
             stuck: None,
             vector_follows: false,
-            takes_buckets: false,
             owes_vector: false,
             hashed: None,
             parts: Parts::default(),
@@ -360,7 +327,7 @@ impl Peer {
 
     /// Returns whether this is a guest that lets the store gather its updates. It needs no report before their commit.
     pub(super) fn is_patient_guest(&self) -> bool {
-        self.asks_to_save && !self.is_member()
+        self.capabilities.asks_to_save && !self.is_member()
     }
 
     /// Notes that the peer has sent updates or has asked for the store. The store may have these updates already.
@@ -387,7 +354,7 @@ impl Peer {
 
     /// Returns whether the log may contain updates that the peer does not accept.
     pub(super) fn is_limited(&self) -> bool {
-        !self.takes_groups || self.max_update.is_some() || !self.skipped.is_empty()
+        !self.capabilities.takes_groups || self.max_update.is_some() || !self.skipped.is_empty()
     }
 
     /// Returns whether the peer accepts the update as it is in the log. Other updates reach it by a state
@@ -395,7 +362,7 @@ impl Peer {
     pub(super) fn takes_update(&self, update: &Update<'_>) -> bool {
         let size = if update.group.is_some() { update.cost() } else { update.bytes.len() };
         let is_skipped = !self.skipped.is_empty() && update.is_in(&self.skipped);
-        (update.group.is_none() || self.takes_groups)
+        (update.group.is_none() || self.capabilities.takes_groups)
             && self.max_update.is_none_or(|most| size <= most)
             && !is_skipped
     }

@@ -47,7 +47,8 @@ impl Machine {
         else {
             return false;
         };
-        let is_typed = |name: &&str| !self.peers.values().any(|peer| peer.name == *name && peer.is_untyped);
+        let is_typed =
+            |name: &&str| !self.peers.values().any(|peer| peer.name == *name && peer.capabilities.is_untyped);
         let takers: Vec<_> =
             members.iter().map(String::as_str).filter(is_typed).chain([self.roster.own()]).collect();
         let is_outdated = mark != self.progress_mark() || refusals.is_some_and(|before| number != before + 1);

@@ -46,7 +46,11 @@ impl Machine {
     /// Returns whether a peer gets units without a request. They never go from a store to a node without one.
     pub(super) fn takes_share(&self, peer: &Peer) -> bool {
         let is_as_safe = !peer.holdings.is_volatile() || self.durable().is_none();
-        peer.is_live() && peer.is_member() && peer.takes_updates && !peer.share.is_withheld && is_as_safe
+        peer.is_live()
+            && peer.is_member()
+            && peer.capabilities.takes_updates
+            && !peer.share.is_withheld
+            && is_as_safe
     }
 
     /// Gives away the units above an even share, if the document or its peers have changed since the last look.

@@ -1,0 +1,73 @@
+//! The facts about a peer that its hello fixes for the whole connection.
+
+use crdt_core::codec::Shape;
+
+use super::Peer;
+use crate::proto::config::CAN_BE_MEMBER;
+use crate::proto::frame::{
+    ASKS_TO_SAVE, CHECKS_CHANGES, CHECKS_GROUPS, HAS_NO_DOCUMENT, Hello, IS_UNSURE, IS_UNTYPED, KEEPS_ROSTER,
+    LIMITS_EACH_LINK, READ_ONLY, TAKES_BUCKETS, TAKES_GROUPS,
+};
+
+/// The features of a peer, as far as this node can use them.
+#[derive(Clone, Copy, Debug, Default)]
+pub(in crate::proto) struct Capabilities {
+    /// Whether the peer accepts updates from this node. A node tells a guest with read access that it does not.
+    pub(in crate::proto) takes_updates: bool,
+    /// Whether it is a host that accepts changes from this guest.
+    pub(in crate::proto) checks_changes: bool,
+    /// Whether it also accepts groups of changes. A host of 0.1.2 does not.
+    pub(in crate::proto) checks_groups: bool,
+    /// Whether it is a guest here and a member elsewhere. It may treat this node as a guest too.
+    pub(in crate::proto) is_attached_node: bool,
+    /// Whether its hello said that it may have lost data.
+    pub(in crate::proto) is_unsure: bool,
+    /// Whether it asks before it waits for this node's store, and accepts such requests.
+    pub(in crate::proto) asks_to_save: bool,
+    /// Whether it accepts updates merged into one.
+    pub(in crate::proto) takes_groups: bool,
+    /// Whether both nodes use version 6 of the document format.
+    pub(in crate::proto) takes_trees: bool,
+    /// Whether it keeps the document without its type.
+    pub(in crate::proto) is_untyped: bool,
+    /// Whether it only keeps the member list, and has no document.
+    pub(in crate::proto) has_no_document: bool,
+    /// Whether it supports separate limits for each link. Nodes of the first release refuse a peer with
+    /// different limits.
+    pub(in crate::proto) limits_each_link: bool,
+    /// Whether it exchanges long vectors by their differences.
+    pub(in crate::proto) takes_buckets: bool,
+}
+
+impl Capabilities {
+    /// A peer counts as a receiver until it says otherwise, so that a document does not look delivered too early.
+    pub(super) fn before_hello() -> Self {
+        Self { takes_updates: true, ..Self::default() }
+    }
+
+    /// Parses a hello. `compact` is the type of this node's document, if that uses version 6 of the format.
+    pub(in crate::proto) fn of(
+        hello: &Hello,
+        peer: &Peer,
+        compact: Option<&Shape>,
+        offers_changes: bool,
+    ) -> Self {
+        debug_assert!(!peer.greeted, "a connection has one hello");
+        let has = |feature: u64| hello.features & feature != 0;
+        Self {
+            takes_updates: !has(READ_ONLY),
+            checks_changes: has(CHECKS_CHANGES) && offers_changes,
+            checks_groups: has(CHECKS_GROUPS),
+            is_attached_node: CAN_BE_MEMBER && !peer.is_member() && has(KEEPS_ROSTER),
+            is_unsure: has(IS_UNSURE),
+            // A checked guest waits for each answer, and an answer waits for the store.
+            asks_to_save: has(ASKS_TO_SAVE) && peer.checked.is_none(),
+            takes_groups: has(TAKES_GROUPS),
+            takes_trees: compact.is_some_and(|shape| hello.takes_trees(shape)),
+            is_untyped: has(IS_UNTYPED),
+            has_no_document: has(HAS_NO_DOCUMENT),
+            limits_each_link: has(LIMITS_EACH_LINK),
+            takes_buckets: has(TAKES_BUCKETS),
+        }
+    }
+}
