@@ -12,6 +12,7 @@ use crate::net::error::{DeleteError, NodeError};
 use crate::net::hub::{Hub, spawn};
 use crate::net::link::connection::Link;
 use crate::proto::duties::deletions;
+use crate::proto::duties::effects::HostEffects;
 use crate::proto::tombstones::MemberFlags;
 use crate::proto::{Machine, expiry};
 
@@ -27,8 +28,9 @@ pub(in crate::net) fn delete<'a>(
 ) -> Boxed<'a, Result<bool, DeleteError>> {
     hub.boxed(async move {
         check_allowed(hub, name)?;
-        let _loading = hub.documents.loading.lock().await;
-        Ok(deletions::delete(&mut Driver(hub.clone()), name, |_, document| verdict(document)).await?)
+        let mut host = Driver(hub.clone());
+        let lock = host.lock().await;
+        Ok(deletions::delete(&mut host, &lock, name, |_, document| verdict(document)).await?)
     })
 }
 

@@ -130,7 +130,7 @@ impl HostEffects for Driver {
         documents::find_or_load(&self.0, name, Terms::default(), is_held).await
     }
 
-    async fn load_locked(&mut self, name: &str) -> Result<DocumentGuard, OpenError> {
+    async fn load_locked(&mut self, _: &Self::Lock, name: &str) -> Result<DocumentGuard, OpenError> {
         match self.0.find(name) {
             Some(document) => Ok(document),
             None => documents::load_any(&self.0, name, false).await,

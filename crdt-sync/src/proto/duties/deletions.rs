@@ -15,17 +15,17 @@ use crate::proto::multidoc::policy::LinkContext;
 use crate::proto::tombstones::tombstone::Tombstone;
 use crate::proto::tombstones::{HEAD, Purge};
 
-/// Deletes a document if the host has it and the verdict [buries](HostEffects::bury) it. Returns whether it was deleted. The
-/// caller has the lock.
+/// Deletes a document if the host has it and the verdict [buries](HostEffects::bury) it. Returns whether it was deleted.
 pub(crate) async fn delete<H: HostEffects>(
     host: &mut H,
+    lock: &H::Lock,
     name: &str,
     verdict: impl FnOnce(&H, &H::Document) -> bool,
 ) -> Result<bool, H::Error> {
     if !host.has(name) {
         return Ok(false);
     }
-    let document = host.load_locked(name).await?;
+    let document = host.load_locked(lock, name).await?;
     if !verdict(host, &document) {
         return Ok(false);
     }
@@ -42,16 +42,17 @@ pub(super) async fn delete_if_due<H: HostEffects>(
     name: &str,
     time_ms: u64,
 ) -> Result<(), H::Error> {
-    let (key, _lock) = (host.key_of(name), host.lock().await);
+    let key = host.key_of(name);
+    let lock = host.lock().await;
     if host.is_stopping() || !host.tombstones(|known| known.is_due(&key, time_ms)) {
         return Ok(());
     }
-    let had_document = delete(host, name, |host, document| host.bury(document, |_, _| true)).await?;
+    let had_document = delete(host, &lock, name, |host, document| host.bury(document, |_, _| true)).await?;
     if !had_document {
         // The document has not arrived here. Its deadline must not end the next one.
         let now = host.now();
         let stamp = host.tombstones(|known| known.stamp(now));
-        apply(host, key, Some(name), |record| record.delete_unseen(stamp)).await;
+        apply(host, &lock, key, Some(name), |record| record.delete_unseen(stamp)).await;
     }
     host.report(Outcome::Expired((name, had_document)));
     Ok(())
@@ -63,7 +64,7 @@ pub(crate) async fn expire(host: &mut impl HostEffects, name: &str, after: Optio
     let (key, now) = (host.key_of(name), host.now());
     let is_set = host.has(name) && host.tombstones(|known| known.expire(key, after, now)).is_some();
     if is_set {
-        publish(host, key, Some(name), false, false);
+        publish(host, key, Some(name), TombstoneChange::Deadline);
     }
     is_set
 }
@@ -75,7 +76,7 @@ pub(super) async fn merge<H: HostEffects>(host: &mut H, link: &H::Link, theirs: 
     let is_allowed = key != HEAD && host.may_delete(host.peer(link), name.as_deref());
     if is_allowed {
         let purged_ms = host.tombstones(|known| known.purged_ms());
-        apply(host, key, name.as_deref(), |ours| ours.absorb(&theirs.record, purged_ms)).await;
+        apply(host, &lock, key, name.as_deref(), |ours| ours.absorb(&theirs.record, purged_ms)).await;
     }
     drop(lock);
     deletion::received(&mut host.port(link), theirs, is_allowed);
@@ -99,7 +100,13 @@ pub(super) async fn purge(host: &mut impl HostEffects, from: Bound<Key>, right: 
 }
 
 /// Edits a tombstone. A copy that cannot be loaded counts as buried, because it could otherwise return after the deletion.
-async fn apply<H: HostEffects>(host: &mut H, key: Key, name: Option<&str>, edit: impl Fn(&mut Tombstone)) {
+async fn apply<H: HostEffects>(
+    host: &mut H,
+    lock: &H::Lock,
+    key: Key,
+    name: Option<&str>,
+    edit: impl Fn(&mut Tombstone),
+) {
     let mut document = None;
     if let Some(name) = name.filter(|name| host.find(name).is_some() || host.has(name)) {
         let mut record = host.tombstones(|known| known.record(&key));
@@ -107,7 +114,7 @@ async fn apply<H: HostEffects>(host: &mut H, key: Key, name: Option<&str>, edit:
         edit(&mut record);
         // The copy is loaded before the edit. So a cancelled call leaves no deletion half done.
         if record.deletions_hash() != before {
-            document = host.load_locked(name).await.ok().inspect(|document| host.suspend(document));
+            document = host.load_locked(lock, name).await.ok().inspect(|document| host.suspend(document));
         }
     }
     let Some(change) = host.tombstones(|known| known.update(key, edit)) else { return };
@@ -116,7 +123,8 @@ async fn apply<H: HostEffects>(host: &mut H, key: Key, name: Option<&str>, edit:
             let buries = |engine: &Machine, is_open| change.buries(&engine.lineage_with_peers(), is_open);
             settle(host, key, name, |host| document.as_ref().is_none_or(|it| host.bury(it, buries))).await;
         }
-        _ => publish(host, key, name, change.has_deletion, false),
+        None if change.has_deletion => publish(host, key, None, TombstoneChange::Deletion),
+        _ => publish(host, key, name, TombstoneChange::Deadline),
     }
 }
 
@@ -126,20 +134,29 @@ async fn settle<H: HostEffects>(host: &mut H, key: Key, name: &str, is_buried: i
     let (is_dropped, now) = (is_buried(host) && host.remove(name), host.now().mono);
     if is_dropped {
         host.each_absent(|_, _, backlog| backlog.forget(&key, now));
-    }
-    publish(host, key, Some(name), true, is_dropped);
-    if is_dropped {
+        publish(host, key, Some(name), TombstoneChange::DroppedCopy);
         host.forget_volatile(name).await;
+    } else {
+        publish(host, key, Some(name), TombstoneChange::Deletion);
     }
 }
 
-fn publish(host: &mut impl HostEffects, key: Key, name: Option<&str>, has_deletion: bool, is_dropped: bool) {
-    host.save_tombstone(key, name, is_dropped);
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum TombstoneChange {
+    Deadline,
+    /// A deletion that buries no copy on this host.
+    Deletion,
+    /// A deletion whose commit also removes the document.
+    DroppedCopy,
+}
+
+fn publish(host: &mut impl HostEffects, key: Key, name: Option<&str>, change: TombstoneChange) {
+    host.save_tombstone(key, name, change == TombstoneChange::DroppedCopy);
     let (placement, now) = (host.certainty(|ours| ours.placement().clone()), host.now().mono);
     for link in host.links() {
         // A former holder can still have a copy. It gets the tombstone without the name.
         let name = name.filter(|name| placement.holds(host.peer(&link), name));
-        deletion::spread(&mut host.port(&link), key, name, has_deletion);
+        deletion::spread(&mut host.port(&link), key, name, change != TombstoneChange::Deadline);
     }
     host.each_absent(|_, _, backlog| backlog.tombstone_changed(key, None, now));
 }

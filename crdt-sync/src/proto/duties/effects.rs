@@ -61,7 +61,7 @@ pub(crate) trait HostEffects: HostContext {
     /// Returns a document that the host has, and loads it unless the memory is full.
     async fn find_or_load(&mut self, name: &str) -> Result<Self::Document, CloseReason<'static>>;
     /// The same for a caller with the lock, also if the memory is full.
-    async fn load_locked(&mut self, name: &str) -> Result<Self::Document, Self::Error>;
+    async fn load_locked(&mut self, lock: &Self::Lock, name: &str) -> Result<Self::Document, Self::Error>;
     /// Returns `false` if a test is known to fail for the type of a resting document.
     fn may_fit(&self, _name: &str, _fits: fn(&Machine) -> bool) -> bool {
         true

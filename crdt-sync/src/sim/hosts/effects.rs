@@ -115,7 +115,7 @@ impl<T: Wire> HostEffects for Host<T> {
         Ok(self.load(name).expect(FAULTLESS))
     }
 
-    async fn load_locked(&mut self, name: &str) -> Result<Arc<str>, SimError> {
+    async fn load_locked(&mut self, _: &Self::Lock, name: &str) -> Result<Arc<str>, SimError> {
         self.load(name)
     }
 

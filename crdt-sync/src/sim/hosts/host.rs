@@ -535,7 +535,7 @@ impl<T: Wire> Host<T> {
 
     /// Deletes a document. Returns whether this host had it.
     pub(super) fn delete(&mut self, name: &str) -> Result<bool, SimError> {
-        Ok(self.is_up && run(deletions::delete(self, name, |_, _| true))?)
+        Ok(self.is_up && run(deletions::delete(self, &(), name, |_, _| true))?)
     }
 }
 
