@@ -9,6 +9,7 @@ mod documents;
 mod duties;
 mod few;
 mod history;
+mod mesh;
 mod month;
 mod oracle;
 mod own;

@@ -27,6 +27,7 @@
 //! - 524288: accepts groups of changes from the receiver
 //! - 1048576: has frozen this named document, and requests no state transfer
 //! - 2097152: has the hash of its type in the bits 32 to 63, and exchanges the frame *shape* if the peer has another hash
+//! - 4194304: accepts the frames *mesh* and *confirm*
 //!
 //! Unknown bits are not an error. The nodes use a feature only if both have announced it.
 
@@ -75,6 +76,9 @@ pub(crate) const CHECKS_GROUPS: u64 = 524_288;
 /// The node has frozen this named document.
 pub(crate) const IS_FROZEN: u64 = 1_048_576;
 
+/// The node can confirm its updates for a whole mesh, and accepts such confirmations.
+pub(crate) const CONFIRMS: u64 = 4_194_304;
+
 /// The node accepts version 6 of the document format from peers with the same [`TYPE_HASH`].
 const TAKES_TREES: u64 = 32768;
 /// The node compares its type with that of a peer with another [`TYPE_HASH`].
@@ -99,6 +103,7 @@ const KNOWN: u64 = MOVES_RIGHTS
     | IS_UNSURE
     | CHECKS_GROUPS
     | IS_FROZEN
+    | CONFIRMS
     | TAKES_TREES
     | CHECKS_SHAPE
     | TYPE_HASH;

@@ -39,6 +39,8 @@
 //! | 30 | changes | changes of a checked guest, see [`changes`] |
 //! | 31 | answers | the verdicts of its host |
 //! | 32 | shape | the [`Shape`] of the sender's type, to the end of the frame; only directly after the hello |
+//! | 33 | mesh | whether the sender is in a mesh, whether it needs all holders of the last *confirm* |
+//! | 34 | confirm | updates, and the members that have them, see [`confirmation`] |
 //!
 //! Nodes send *writer* and *want* only if both have announced in their hellos that they move rights. They
 //! send *group* only to peers that accept groups, and *members* and *roster* only to peers that keep these. *Save*
@@ -47,6 +49,7 @@
 //! *Buckets* and *rest* go once to a peer that has announced them, if a version vector is too long for a hello.
 
 pub(super) mod changes;
+mod confirmation;
 mod digest;
 mod fragments;
 pub(super) mod group;
@@ -63,13 +66,14 @@ use crdt_core::clock::CausalContext;
 use crdt_core::codec::Shape;
 use crdt_core::{ReplicaId, Span};
 
+pub(super) use self::confirmation::{Confirmation, Holders, Level, Tag, checksum};
 pub(super) use self::digest::Digest;
 pub(super) use self::fragments::Parts;
 pub(super) use self::hello::{
-    ASKS_TO_SAVE, CHECKS_CHANGES, CHECKS_GROUPS, FEW_LINKS, HAS_NO_DOCUMENT, Hello, IS_FROZEN, IS_UNSURE,
-    IS_UNTYPED, KEEPS_MEMBERS, KEEPS_ROSTER, LIMITS_EACH_LINK, MOVES_RIGHTS, OFFERS_CHANGES, READ_ONLY,
-    TAKES_BUCKETS, TAKES_GROUPS, VECTOR_FOLLOWS, compares_types, needs_shapes, reads_format, shape_features,
-    tree_features,
+    ASKS_TO_SAVE, CHECKS_CHANGES, CHECKS_GROUPS, CONFIRMS, FEW_LINKS, HAS_NO_DOCUMENT, Hello, IS_FROZEN,
+    IS_UNSURE, IS_UNTYPED, KEEPS_MEMBERS, KEEPS_ROSTER, LIMITS_EACH_LINK, MOVES_RIGHTS, OFFERS_CHANGES,
+    READ_ONLY, TAKES_BUCKETS, TAKES_GROUPS, VECTOR_FOLLOWS, compares_types, needs_shapes, reads_format,
+    shape_features, tree_features,
 };
 pub(super) use self::packed::Packed;
 pub(super) use self::short_ids::is_told_by_short;
@@ -123,6 +127,8 @@ pub(super) enum Kind {
     Changes = 30,
     Answers = 31,
     Shape = 32,
+    Mesh = 33,
+    Confirm = 34,
 }
 
 impl Kind {
@@ -160,6 +166,8 @@ impl Kind {
             Self::Changes => "changes",
             Self::Answers => "answers",
             Self::Shape => "shape",
+            Self::Mesh => "mesh",
+            Self::Confirm => "confirm",
         }
     }
 
@@ -196,6 +204,8 @@ impl Kind {
             30 => Self::Changes,
             31 => Self::Answers,
             32 => Self::Shape,
+            33 => Self::Mesh,
+            34 => Self::Confirm,
             other => return Err(FrameError::Kind(other)),
         })
     }
@@ -208,44 +218,88 @@ pub(super) enum Frame<'a> {
     Applied(CausalContext),
     /// A request for the updates that the receiver has applied. The answer includes all updates that were
     /// sent before this frame.
-    Ask { id: u64 },
+    Ask {
+        id: u64,
+    },
     /// The answer to `Ask` or `All`: all updates that the sender has.
-    Vector { id: u64, updates: CausalContext },
+    Vector {
+        id: u64,
+        updates: CausalContext,
+    },
     /// The receiver seems to lack these updates and can get them only by a state transfer. It should request
     /// one.
     Offer(CausalContext),
     /// A request for a state transfer. The document of the sender has this causal context.
-    Request { id: u64, context: CausalContext },
+    Request {
+        id: u64,
+        context: CausalContext,
+    },
     /// The start of a state transfer. The donor's state has this version vector, and may have parts of the
     /// updates in `parts`. The donor has not seen the dots in `unseen`, which are in the context of the
     /// request.
-    Begin { id: u64, updates: CausalContext, parts: CausalContext, unseen: CausalContext },
+    Begin {
+        id: u64,
+        updates: CausalContext,
+        parts: CausalContext,
+        unseen: CausalContext,
+    },
     /// A piece of an encoded delta. `last` marks its end.
-    Chunk { id: u64, index: u64, last: bool, bytes: &'a [u8] },
+    Chunk {
+        id: u64,
+        index: u64,
+        last: bool,
+        bytes: &'a [u8],
+    },
     /// The end of the state transfer, with the number of `Chunk` and `Compare` frames.
-    End { id: u64, chunks: u64 },
+    End {
+        id: u64,
+        chunks: u64,
+    },
     /// The donor cannot start or continue the state transfer.
-    Abort { id: u64, reason: AbortReason },
+    Abort {
+        id: u64,
+        reason: AbortReason,
+    },
     /// The sender has these updates in its store.
     Durable(CausalContext),
     /// The receiver forwards updates of these writers that the sender also gets from other nodes.
     Prune(BTreeSet<ReplicaId>),
     /// A request to compare these ranges with the receiver's state. `Chunk` and `Compare` frames share one
     /// sequence of indices.
-    Compare { id: u64, index: u64, spans: Vec<Span> },
+    Compare {
+        id: u64,
+        index: u64,
+        spans: Vec<Span>,
+    },
     /// The ranges that differ, with the hashes of the sender.
-    Compared { id: u64, index: u64, spans: Vec<Span> },
+    Compared {
+        id: u64,
+        index: u64,
+        spans: Vec<Span>,
+    },
     /// The sender writes under this replica id. `leaving` says that it will stop.
-    Writer { id: ReplicaId, leaving: bool },
+    Writer {
+        id: ReplicaId,
+        leaving: bool,
+    },
     /// The sender needs more rights for these counters.
     Want(Vec<(Levels, &'a [u8])>),
     /// A part of a frame that exceeds the limit. `last` marks the last part.
-    Part { last: bool, bytes: &'a [u8] },
+    Part {
+        last: bool,
+        bytes: &'a [u8],
+    },
     /// The answer to `Ask`: the updates that the sender had not reported before, and the hash of all its
     /// updates.
-    News { id: u64, hash: u64, updates: CausalContext },
+    News {
+        id: u64,
+        hash: u64,
+        updates: CausalContext,
+    },
     /// Like `Ask`, after an answer with an unexpected hash. The answer is `Vector`.
-    All { id: u64 },
+    All {
+        id: u64,
+    },
     /// The sender accepts more than it announced in its hello.
     Limits(PeerLimits),
     /// Rows of the sender's member list.
@@ -258,6 +312,12 @@ pub(super) enum Frame<'a> {
     Buckets(Buckets),
     /// The answer to `Buckets`.
     Rest(Rest),
+    /// Whether the sender has links to most members of a large cluster, and whether it could not read the last `Confirm`.
+    Mesh {
+        is_inside: bool,
+        needs_holders: bool,
+    },
+    Confirm(Confirmation),
 }
 
 /// The reason why a donor refuses or stops a state transfer.
@@ -369,14 +429,12 @@ impl<'a> Frame<'a> {
             Self::Members(body) | Self::Roster(body) => to.raw(body),
             Self::Buckets(buckets) => buckets.encode(&mut to),
             Self::Rest(rest) => rest.encode(&mut to),
-            Self::Want(wants) => {
-                to.count(wants.len());
-                for (levels, place) in wants {
-                    to.number(levels.needed);
-                    to.number(levels.wished);
-                    to.bytes(place);
-                }
+            Self::Mesh { is_inside, needs_holders } => {
+                to.flag(*is_inside);
+                to.flag(*needs_holders);
             }
+            Self::Confirm(confirmation) => confirmation.encode(&mut to),
+            Self::Want(wants) => write_wants(wants, &mut to),
         }
         to.finish()
     }
@@ -429,6 +487,8 @@ impl<'a> Frame<'a> {
             Kind::Roster => Self::Roster(from.rest()),
             Kind::Buckets => Self::Buckets(Buckets::decode(&mut from)?),
             Kind::Rest => Self::Rest(Rest::decode(&mut from)?),
+            Kind::Mesh => Self::Mesh { is_inside: from.flag()?, needs_holders: from.flag()? },
+            Kind::Confirm => Self::Confirm(Confirmation::decode(&mut from)?),
             Kind::Hello
             | Kind::Updates
             | Kind::Group
@@ -470,6 +530,8 @@ impl<'a> Frame<'a> {
             Self::Save(_) => Kind::Save,
             Self::Buckets(_) => Kind::Buckets,
             Self::Rest(_) => Kind::Rest,
+            Self::Mesh { .. } => Kind::Mesh,
+            Self::Confirm(_) => Kind::Confirm,
         }
     }
 }
@@ -484,6 +546,15 @@ fn origins(from: &mut Reader<'_>) -> Result<BTreeSet<ReplicaId>, PeerError> {
         origins.insert(id);
     }
     Ok(origins)
+}
+
+fn write_wants(wants: &[(Levels, &[u8])], to: &mut Writer) {
+    to.count(wants.len());
+    for (levels, place) in wants {
+        to.number(levels.needed);
+        to.number(levels.wished);
+        to.bytes(place);
+    }
 }
 
 fn wants<'a>(from: &mut Reader<'a>) -> Result<Vec<(Levels, &'a [u8])>, PeerError> {

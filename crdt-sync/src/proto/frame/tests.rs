@@ -49,6 +49,16 @@ fn golden() -> Vec<(Frame<'static>, String)> {
             format!("010d02{ID_1}{ID_2}"),
         ),
         (Frame::Ask { id: 300 }, "0104ac02".into()),
+        (Frame::Mesh { is_inside: true, needs_holders: false }, "01210100".into()),
+        (
+            Frame::Confirm(Confirmation {
+                level: Level::Stored,
+                checksum: 7,
+                changes: [Tag::of([5; 16])].into(),
+                updates: vector(&[(2, 4, 4)]),
+            }),
+            format!("012201070000000000000001050505050505050501{ID_2}010300"),
+        ),
         (Frame::Vector { id: 7, updates: vector(&[]) }, "01050700".into()),
         (Frame::Vector { id: 7, updates: some() }, format!("010507{some_hex}")),
         (Frame::Offer(vector(&[(1, 1, 1)])), format!("010601{ID_1}010000")),

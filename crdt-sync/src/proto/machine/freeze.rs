@@ -32,6 +32,7 @@ impl Machine {
             self.has_applied(number, news.as_ref(), from);
         }
         self.grown(now);
+        self.report_to_all();
         if !self.state.thaw() {
             return true;
         }

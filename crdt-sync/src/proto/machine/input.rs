@@ -19,6 +19,10 @@ use crate::proto::wire::vector::Run;
 
 /// The maximum number of replica ids that are kept from an offer.
 const OFFERED_IDS: usize = 64;
+/// A frame of updates with this many bytes is reported to all peers, even in a mesh. Several peers may send the same backlog, and
+/// the reports are small beside it.
+const BULK_FRAME: usize = 8 << 10;
+
 /// The dot buffer keeps this capacity from one update to the next.
 const KEPT_DOTS: usize = 1024;
 
@@ -40,6 +44,7 @@ impl Machine {
         }
         self.escrow_after_input(now);
         if CAN_BE_MEMBER {
+            self.advance_rounds();
             self.void_forks(now);
             self.repair_repeats(now);
             self.repair_migrations(now);
@@ -73,6 +78,9 @@ impl Machine {
             None | Some(Phase::Failed) => return Err(PeerError::UnknownPeer { peer: id }),
             Some(_) => frame::open(bytes, &self.config)?,
         };
+        if kind == Kind::Group || kind == Kind::Updates && bytes.len() >= BULK_FRAME {
+            self.report_to_all();
+        }
         match (kind, phase) {
             (Kind::Hello, _) => self.handle_hello(id, bytes, now).map(|()| true),
             (Kind::Shape, _) if CAN_BE_MEMBER => self.handle_shape(id, body.rest(), now).map(|()| true),
@@ -309,6 +317,7 @@ impl Machine {
         if let (Some(peer), Some(run)) = (self.peers.get_mut(&from), run) {
             peer.holdings.received(run);
             peer.await_store();
+            self.address_report(from, run);
         }
     }
 
@@ -359,15 +368,34 @@ impl Machine {
             }
             Frame::Members(body) => return self.handle_members(id, body, now),
             Frame::Roster(body) => return self.handle_roster(id, body, now),
-            Frame::Save(_) | Frame::Want(_) => peer.hurry(now.mono),
-            _ => {}
+            Frame::Mesh { .. } | Frame::Confirm(_) if !CAN_BE_MEMBER || peer.capabilities.tag.is_none() => {
+                return Err(PeerError::Unexpected { frame: "mesh" });
+            }
+            Frame::Mesh { is_inside, needs_holders } => self.handle_mesh(id, is_inside, needs_holders),
+            Frame::Confirm(confirmation) => self.handle_confirmation(id, &confirmation)?,
+            Frame::Save(updates) => {
+                peer.hurry(now.mono);
+                peer.await_store();
+                self.save_soon(&updates);
+                self.report_directly(id, &updates);
+            }
+            Frame::Writer { id: writer, leaving } => self.handle_writer(id, (writer, leaving))?,
+            Frame::Want(wants) => {
+                peer.hurry(now.mono);
+                self.handle_wants(id, wants, now)?;
+            }
+            frame => return self.handle_exchange(id, frame, now),
         }
+        Ok(false)
+    }
+
+    /// Processes a frame about the updates that one side has or lacks.
+    fn handle_exchange(&mut self, id: PeerId, frame: Frame<'_>, now: Now) -> Result<bool, PeerError> {
+        let Some(peer) = self.peers.get_mut(&id) else { return Err(PeerError::UnknownPeer { peer: id }) };
         match frame {
             Frame::Applied(updates) => {
-                peer.vector_follows = false;
                 peer.holdings.reported(&updates);
-                peer.holdings.limit(self.state.held(), self.config.max_runs);
-                peer.advance_reported(self.state.log());
+                self.handle_report(id);
             }
             Frame::Durable(updates) => {
                 peer.holdings.stored(&updates);
@@ -375,13 +403,7 @@ impl Machine {
             }
             Frame::Buckets(buckets) => peer.waiting.rest = peer.owes_vector.then(|| Box::new(buckets)),
             Frame::Rest(rest) => self.handle_rest(id, &rest),
-            Frame::Save(updates) => {
-                peer.await_store();
-                self.save_soon(&updates);
-            }
             Frame::Prune(origins) => peer.relay.prune(&origins, &self.config),
-            Frame::Writer { id: writer, leaving } => self.handle_writer(id, (writer, leaving))?,
-            Frame::Want(wants) => self.handle_wants(id, wants, now)?,
             // If its space for deferred updates is full, the node does not answer. The peer would otherwise
             // send the missing updates again and again, and the node would drop them.
             Frame::Ask { id } => peer.waiting.answer = Some(id).filter(|_| !self.state.is_full()),
@@ -396,6 +418,8 @@ impl Machine {
             }
             Frame::Limits(accepts) => peer.set_limits(accepts, self.config.max_update_bytes),
             Frame::Offer(updates) => {
+                // In a mesh, the peer may only lack a report.
+                peer.waiting.applied |= peer.mesh.is_some();
                 // A few ids are enough to know that a state transfer is needed.
                 let lacking = updates.difference(self.state.applied());
                 peer.transfers.offered =
@@ -417,23 +441,47 @@ impl Machine {
             Frame::End { id: transfer, chunks } => self.handle_end((id, transfer), chunks, now),
             // `handle_other` and `process_frame` handle these kinds.
             Frame::Members(_) | Frame::Roster(_) | Frame::Part { .. } => {}
+            Frame::Mesh { .. }
+            | Frame::Confirm(_)
+            | Frame::Save(_)
+            | Frame::Writer { .. }
+            | Frame::Want(_) => {}
             Frame::Abort { id: transfer, reason } => self.handle_abort((id, transfer), reason, now),
         }
         Ok(false)
     }
 
-    /// Processes the peer's answer about the updates that it has.
-    fn handle_answer(&mut self, id: PeerId, answer: Answer) {
+    /// Draws the consequences of a report or an answer.
+    fn handle_report(&mut self, id: PeerId) {
         let Some(peer) = self.peers.get_mut(&id) else { return };
         peer.vector_follows = false;
         peer.holdings.limit(self.state.held(), self.config.max_runs);
+        peer.advance_reported(self.state.log());
+        if let Some(link) = &mut peer.mesh {
+            link.is_silent = false;
+            self.watch_confirmations();
+        }
+    }
+
+    /// Processes the peer's answer about the updates that it has.
+    fn handle_answer(&mut self, id: PeerId, answer: Answer) {
+        self.handle_report(id);
+        let Some(peer) = self.peers.get_mut(&id) else { return };
+        if let Some(link) = &mut peer.mesh {
+            link.answered_at = self.now;
+            link.asked_at = None;
+        }
         match answer {
             Answer::Expected => {}
-            Answer::Lost => peer.rewind(self.state.log().start()),
+            Answer::Lost => {
+                peer.rewind(self.state.log().start());
+                // A confirmation can have overtaken the answer, which has now replaced it.
+                peer.reported = peer.cursor;
+                peer.advance_reported(self.state.log());
+            }
             Answer::Unclear => peer.waiting.ask_all = true,
         }
         peer.share(self.state.applied());
-        peer.advance_reported(self.state.log());
     }
 
     pub(crate) fn handle_datagram(
@@ -467,6 +515,7 @@ impl Machine {
     /// Compares the peer's digest with this node's version vector and state.
     fn handle_digest(&mut self, id: PeerId, digest: Digest, now: Now) {
         let equal = digest.vector == self.state.hash();
+        let settled = now.mono.saturating_sub(self.confirmation_time());
         let Some(peer) = self.peers.get_mut(&id) else { return };
         peer.partial = digest.partial;
         if !digest.answer {
@@ -481,7 +530,8 @@ impl Machine {
             peer.share(self.state.applied());
             self.compare_states(id, digest.fingerprint, digest.partial);
         } else {
-            peer.waiting.ask = true;
+            // Vectors often differ by updates in transit. In a mesh, the answer would name each active writer.
+            peer.waiting.ask |= !peer.is_confirmed_until(self.state.log(), settled);
             peer.transfers.diverged_reported = false;
             self.counters.differences += 1;
             self.exchange.changed(&self.config, now.mono, &mut self.rng);

@@ -156,6 +156,7 @@ impl Machine {
         peer.holdings.limit(self.state.held(), self.config.max_runs);
         peer.share(self.state.applied());
         peer.waiting.durable = true;
+        peer.waiting.mesh = (self.mesh.is_some() && peer.capabilities.tag.is_some()).then_some(false);
         peer.rewind(self.state.log().start());
         peer.advance_reported(self.state.log());
         let (name, is_member) = (peer.name.clone(), peer.is_member());

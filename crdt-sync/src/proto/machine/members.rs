@@ -109,7 +109,8 @@ impl Machine {
 
     /// Handles a change of the table or of the links.
     pub(super) fn tell_members(&mut self) {
-        let in_mesh = self.members.are_all_linked();
+        self.review_mesh();
+        let in_mesh = self.mesh.is_some() && self.members.is_kept() || self.members.are_all_linked();
         for peer in self.peers.values_mut() {
             peer.relay.in_mesh = in_mesh && peer.is_member();
         }

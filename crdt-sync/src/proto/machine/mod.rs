@@ -13,10 +13,12 @@ mod input;
 mod lineage;
 mod links;
 mod members;
+mod mesh;
 mod offering;
 mod output;
 mod persist;
 mod query;
+mod reports;
 mod roster;
 mod saved;
 mod shapes;
@@ -40,6 +42,7 @@ use self::guest_changes::CheckedGuests;
 pub(crate) use self::guest_changes::Donor;
 use self::imports::MigrationRepair;
 pub(crate) use self::lineage::Lineage;
+use self::mesh::Mesh;
 use self::offering::Offering;
 use self::warnings::Unreported;
 #[cfg(any(feature = "quic", feature = "sim"))]
@@ -104,6 +107,8 @@ pub(crate) struct Machine<D: ?Sized = dyn Document> {
     unreported: Unreported,
     /// The time for the next report of applied updates.
     report_at: Option<Duration>,
+    /// Set while this node has links to most members of a large cluster.
+    mesh: Option<Box<Mesh>>,
     events: Events,
     refused: VecDeque<(PeerId, PeerError)>,
     /// A buffer for the bytes of one received update.
@@ -239,6 +244,7 @@ impl<D> Machine<D> {
             offering: None,
             unreported: Unreported::default(),
             report_at: None,
+            mesh: None,
             events: Events::default(),
             refused: VecDeque::new(),
             unpacked: Vec::new(),
@@ -260,9 +266,12 @@ impl Machine {
     /// Schedules reports to peers after new updates, and trims the log if necessary.
     fn grown(&mut self, now: Now) {
         self.exchange.changed(&self.config, now.mono, &mut self.rng);
-        self.report_at.get_or_insert(now.mono.saturating_add(self.config.ack_delay));
+        self.report_soon();
+        self.mesh_after_change();
         self.escrow_after_change(now);
         if self.state.pack() {
+            // The vectors of a peer can share only the updates that it was told.
+            self.report_to_all();
             self.share_vector();
             self.watch_limits();
         }

@@ -79,7 +79,10 @@ impl Machine {
     fn whole_frame(&mut self, id: PeerId, budget: usize, now: Now) -> Option<Vec<u8>> {
         // The roster lists the replica ids of a start before any peer can transfer rights to them.
         let first = self.roster_frame(id).or_else(|| self.vector_frame(id));
-        let small = first.or_else(|| self.control(id)).or_else(|| self.members_frame(id));
+        let small = first
+            .or_else(|| self.control(id))
+            .or_else(|| self.mesh_frame(id))
+            .or_else(|| self.members_frame(id));
         let small = small.or_else(|| self.changes_frame(id));
         let small = if CAN_BE_MEMBER { small.or_else(|| self.answers_frame(id)) } else { small };
         small.or_else(|| self.updates(id, budget)).or_else(|| self.next_piece(id, budget, now))
@@ -99,6 +102,7 @@ impl Machine {
         let access = if peer.role == Role::Reader { READ_ONLY } else { 0 };
         let checks = if peer.checked.is_some() { CHECKS_CHANGES | CHECKS_GROUPS } else { 0 };
         let frozen = if peer.is_substream && self.state.is_frozen() { IS_FROZEN } else { 0 };
+        let is_member = peer.is_member();
         let hello = Hello {
             features: peer.shape_features
                 | self.escrow_features()
@@ -106,6 +110,7 @@ impl Machine {
                 | self.format_features()
                 | self.member_features(id)
                 | self.roster_features()
+                | if is_member { self.mesh_features() } else { 0 }
                 | if self.asks_to_save { ASKS_TO_SAVE } else { 0 }
                 | self.content.feature()
                 | LIMITS_EACH_LINK
@@ -128,6 +133,7 @@ impl Machine {
 
     /// Returns the next small frame. The most urgent ones come first.
     fn control(&mut self, id: PeerId) -> Option<Vec<u8>> {
+        self.follow_with_store(id);
         let peer = self.peers.get_mut(&id)?;
         let waiting = &mut peer.waiting;
         if peer.owes_vector && (waiting.answer.is_some() || waiting.answer_all.is_some()) {
@@ -184,39 +190,6 @@ impl Machine {
             return self.report(id);
         };
         Some(frame.encode())
-    }
-
-    /// Reports the updates that this node has received since its last report to the peer.
-    fn report(&mut self, id: PeerId) -> Option<Vec<u8>> {
-        let peer = self.peers.get_mut(&id)?;
-        if peer.owes_vector && peer.capabilities.takes_buckets {
-            // The peer is about to ask for the vector, and the answer includes both reports.
-            (peer.waiting.applied, peer.waiting.durable) = (false, false);
-        }
-        let news = match std::mem::take(&mut peer.waiting.applied) {
-            true => self.state.missing(&peer.told),
-            false => CausalContext::default(),
-        };
-        if news.is_empty() {
-            return self.report_durable(id);
-        }
-        peer.told.union_with(&news);
-        Some(Frame::Applied(news).encode())
-    }
-
-    /// Reports the updates that the store has received since the last such report to the peer.
-    fn report_durable(&mut self, id: PeerId) -> Option<Vec<u8>> {
-        let peer = self.peers.get_mut(&id)?;
-        if !std::mem::take(&mut peer.waiting.durable) {
-            return None;
-        }
-        let durable = self.disk.as_ref()?.durable()?;
-        let news = durable.difference(&peer.told_durable);
-        if news.is_empty() {
-            return None;
-        }
-        peer.told_durable.union_with(&news);
-        Some(Frame::Durable(news).encode())
     }
 
     /// Returns a frame with updates that the peer lacks, as many as fit, in the order in which this node

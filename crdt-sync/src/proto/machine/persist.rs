@@ -269,6 +269,7 @@ impl Machine {
         // The store of a page counts for no node.
         if self.disk.as_mut().is_some_and(Disk::written) && self.offering.is_none() {
             self.report_commit(now);
+            self.advance_rounds();
         }
         for peer in self.peers.values_mut().filter(|_| CAN_BE_MEMBER) {
             peer.waiting.answers |= peer.checked.as_ref().is_some_and(|link| !link.answers.is_empty());

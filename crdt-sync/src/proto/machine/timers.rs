@@ -30,8 +30,16 @@ impl Machine {
         let report = self.report_at.filter(|_| self.peers.values().any(awaits_report));
         let members = self.members.due().into_iter().chain(self.roster.addresses_due()).min();
         let stability = self.stability_due();
-        let own =
-            [live.then(|| self.exchange.due()), report, rights, self.transfer_due(), members, stability];
+        let mesh = self.mesh.as_ref().and_then(|mesh| mesh.due());
+        let own = [
+            live.then(|| self.exchange.due()),
+            report,
+            rights,
+            self.transfer_due(),
+            members,
+            stability,
+            mesh,
+        ];
         let outgoing_transfers =
             self.state.outgoing_transfers().iter().map(|(_, outgoing)| outgoing.deadline);
         peers.chain(own.into_iter().flatten()).chain(outgoing_transfers).min()
@@ -73,14 +81,10 @@ impl Machine {
         self.drop_standing_transfers(now);
         if CAN_BE_MEMBER {
             self.check_members(now);
+            self.advance_rounds();
+            self.ask_overdue();
         }
-        if self.report_at.is_some_and(|at| at <= now.mono) {
-            self.report_at = None;
-            let has_store = self.durable().is_some();
-            for peer in self.peers.values_mut() {
-                peer.waiting.applied |= !(has_store && peer.is_patient_guest());
-            }
-        }
+        self.report_if_due();
         let log = self.state.log();
         for peer in self.peers.values_mut().filter(|peer| peer.is_live()) {
             if CAN_BE_MEMBER && peer.late_report.take_if(|at| *at <= now.mono).is_some() {

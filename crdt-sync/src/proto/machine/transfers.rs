@@ -200,6 +200,7 @@ impl Machine {
         self.receiver.stop(now.mono, Duration::ZERO);
         self.finish_transfer(donor, WalkRole::Receiver, WalkOutcome::Complete);
         self.grown(now);
+        self.report_to_all();
     }
 
     pub(super) fn handle_abort(&mut self, transfer: (PeerId, u64), reason: AbortReason, now: Now) {

@@ -5,8 +5,8 @@ use crdt_core::codec::Shape;
 use super::Peer;
 use crate::proto::config::CAN_BE_MEMBER;
 use crate::proto::frame::{
-    ASKS_TO_SAVE, CHECKS_CHANGES, CHECKS_GROUPS, HAS_NO_DOCUMENT, Hello, IS_UNSURE, IS_UNTYPED, KEEPS_ROSTER,
-    LIMITS_EACH_LINK, READ_ONLY, TAKES_BUCKETS, TAKES_GROUPS,
+    ASKS_TO_SAVE, CHECKS_CHANGES, CHECKS_GROUPS, CONFIRMS, HAS_NO_DOCUMENT, Hello, IS_UNSURE, IS_UNTYPED,
+    KEEPS_ROSTER, LIMITS_EACH_LINK, READ_ONLY, TAKES_BUCKETS, TAKES_GROUPS, Tag,
 };
 
 /// The features of a peer, as far as this node can use them.
@@ -37,6 +37,8 @@ pub(in crate::proto) struct Capabilities {
     pub(in crate::proto) limits_each_link: bool,
     /// Whether it exchanges long vectors by their differences.
     pub(in crate::proto) takes_buckets: bool,
+    /// Its name in confirmations, if it is a member that takes part in them.
+    pub(in crate::proto) tag: Option<Tag>,
 }
 
 impl Capabilities {
@@ -68,6 +70,7 @@ impl Capabilities {
             has_no_document: has(HAS_NO_DOCUMENT),
             limits_each_link: has(LIMITS_EACH_LINK),
             takes_buckets: has(TAKES_BUCKETS),
+            tag: (CAN_BE_MEMBER && peer.is_member() && has(CONFIRMS)).then(|| Tag::of(hello.nonce)),
         }
     }
 }

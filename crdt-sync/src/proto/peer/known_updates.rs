@@ -132,6 +132,11 @@ impl Holdings {
         }
     }
 
+    /// Returns whether a question has no answer yet.
+    pub(in crate::proto) fn is_asked(&self) -> bool {
+        self.open.is_some()
+    }
+
     /// Returns the id of the next question.
     pub(in crate::proto) fn next_question(&self) -> u64 {
         self.last_id + 1

@@ -5,6 +5,7 @@ pub(in crate::proto) mod capabilities;
 pub(in crate::proto) mod checked;
 pub(in crate::proto) mod disconnected;
 pub(in crate::proto) mod known_updates;
+pub(in crate::proto) mod mesh_link;
 pub(in crate::proto) mod rate_limit;
 pub(in crate::proto) mod relay;
 
@@ -24,6 +25,7 @@ use super::log::{Log, Position, Update};
 use super::peer::capabilities::Capabilities;
 use super::peer::checked::CheckedLink;
 use super::peer::known_updates::Holdings;
+use super::peer::mesh_link::MeshLink;
 use super::peer::rate_limit::Meter;
 use super::peer::relay::Relay;
 use super::rights::Want;
@@ -85,6 +87,10 @@ pub(super) struct Peer {
     pub(super) cursor: Position,
     /// Decides which of the later updates wait, because the peer may get them from another node.
     pub(super) relay: Relay,
+    /// Whether it has said that it is in a mesh.
+    pub(super) is_in_mesh: bool,
+    /// Set while this node is, too.
+    pub(super) mesh: Option<Box<MeshLink>>,
     /// Own updates from this position on wait until they are durable.
     undurable_from: Position,
     /// The value of the state's `claims` at the last computation of `gap`.
@@ -179,6 +185,12 @@ pub(super) struct Waiting {
     pub(super) limits: bool,
     pub(super) applied: bool,
     pub(super) durable: bool,
+    /// Whether to report the [awaited](MeshLink::awaited) updates.
+    pub(super) awaited: bool,
+    /// Whether to send the frame *mesh*. The value says whether it asks for the holders.
+    pub(super) mesh: Option<bool>,
+    /// Whether to send the last confirmation of each level.
+    pub(super) confirmations: [bool; 2],
     /// Updates that a caller here waits for, until the peer has stored them.
     pub(super) save: CausalContext,
     /// The writers whose updates the peer sent after this node already had them.
@@ -284,6 +296,8 @@ impl Peer {
             late_report: None,
             cursor,
             relay,
+            is_in_mesh: false,
+            mesh: None,
             undurable_from: Position::MAX,
             claims_seen: None,
             gap: false,
@@ -340,7 +354,19 @@ impl Peer {
         }
     }
 
+    /// Schedules the report of new updates. A member of a mesh gets only those that it awaits, unless `is_for_all`.
+    pub(super) fn report_applied(&mut self, is_for_all: bool) {
+        match self.mesh_link() {
+            Some(link) if !is_for_all => self.waiting.awaited |= !link.awaited.is_empty(),
+            _ => self.waiting.applied = true,
+        }
+    }
+
     pub(super) fn report_store(&mut self) {
+        if let Some(link) = self.mesh_link() {
+            self.waiting.awaited |= !link.awaited.is_empty();
+            return;
+        }
         self.waiting.durable = true;
         self.waiting.applied |= self.is_patient_guest();
     }
@@ -438,7 +464,8 @@ impl Peer {
     /// Returns whether to send an update now that the peer lacks.
     fn is_due(&self, place: Position, update: &Update<'_>, now: Duration) -> bool {
         let awaits_durable = update.own && place >= self.undurable_from;
-        !awaits_durable && self.relay.is_due(update, now.saturating_sub(self.allowance()))
+        let reported_at = self.mesh_link().map_or(now, |link| link.answered_at);
+        !awaits_durable && self.relay.is_due(update, reported_at.saturating_sub(self.allowance()))
     }
 
     /// Returns the next step for the updates that the peer lacks. Call [`refresh_gap`](Self::refresh_gap) first.
@@ -476,6 +503,10 @@ impl Peer {
         let passed = if place.start == self.cursor { &mut self.cursor } else { &mut self.relay.ahead };
         *passed = place.end;
         self.relay.sent(update);
+        if let Some(link) = self.mesh.as_mut().filter(|_| CAN_BE_MEMBER && !update.own) {
+            // The report also closes the gaps that forwarded updates leave in `told`.
+            update.add_to(&mut link.awaited);
+        }
     }
 
     /// Notes that these updates were sent to the peer.
@@ -492,7 +523,7 @@ impl Peer {
 
     /// Returns when to send the waiting update at the cursor.
     pub(super) fn relay_due(&self, log: &Log) -> Option<Duration> {
-        if self.relay.woken {
+        if self.relay.woken || self.mesh_link().is_some() {
             None
         } else {
             Some(self.relay.due(&log.get(self.cursor)?.0)? + self.allowance())
@@ -537,6 +568,9 @@ impl Waiting {
             limits,
             applied,
             durable,
+            awaited,
+            mesh,
+            confirmations,
             save,
             prune,
             digest,
@@ -553,7 +587,12 @@ impl Waiting {
             hello | shape | buckets | ask | ask_all | limits | applied | durable | offer | writer | answers;
         let has_answer = rest.is_some() | answer.is_some() | answer_all.is_some() | compared.is_some();
         let has_message = digest.is_some() | request.is_some() | abort.is_some() | !changes.is_empty();
-        is_flagged | has_answer | has_message | !(save.is_empty() && prune.is_empty() && wants.is_empty())
+        let is_for_mesh = awaited | mesh.is_some() | confirmations.contains(&true);
+        is_flagged
+            | is_for_mesh
+            | has_answer
+            | has_message
+            | !(save.is_empty() && prune.is_empty() && wants.is_empty())
     }
 }
 

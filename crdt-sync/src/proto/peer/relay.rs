@@ -6,6 +6,7 @@
 //! - Each writer has its own tree. Plumtree shares one tree between all senders.
 //! - There are no `IHAVE` and `GRAFT` messages. The receiver reports its updates, and the sender runs the timer.
 //! - In a full mesh, links start pruned. In Plumtree, all links start eager.
+//! - In a large mesh, a peer does not report by itself. The sender asks it before it forwards a waiting update.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -121,6 +122,11 @@ impl Relay {
         let late = self.given.get(&update.number.replica).copied().flatten();
         let since = late.map_or(update.at, |late| late.max(update.at));
         Some(since.saturating_add(self.hold(update.at)))
+    }
+
+    /// Returns whether the peer gets the updates of this writer from this node.
+    pub(in crate::proto) fn forwards(&self, writer: ReplicaId) -> bool {
+        self.given.contains_key(&writer)
     }
 
     /// Returns whether the peer probably gets this update from another node.

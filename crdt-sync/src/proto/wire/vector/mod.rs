@@ -105,6 +105,14 @@ pub(in crate::proto) fn shortened(vector: CausalContext, replicas: u64, runs: u6
     short
 }
 
+/// Returns the part of a vector that these replicas have written.
+pub(in crate::proto) fn of_writers(
+    vector: &CausalContext,
+    writers: impl Iterator<Item = ReplicaId>,
+) -> CausalContext {
+    writers.filter_map(|id| Some((id, vector.get(id)?.clone()))).collect()
+}
+
 pub(in crate::proto) fn limited(found: u64, limit: &'static str, allowed: u64) -> Result<u64, PeerError> {
     if found <= allowed { Ok(found) } else { Err(PeerError::LimitExceeded { limit, found, allowed }) }
 }

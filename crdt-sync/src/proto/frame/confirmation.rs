@@ -1,0 +1,72 @@
+//! The frame *confirm*: a writer tells its peers which members have its updates.
+//!
+//! Fields: whether the updates are stored, the checksum of the holders (8 bytes), count and ascending tags (8 bytes each) of
+//! the holders that were added or removed since the last such frame, version vector of the updates.
+
+use std::collections::BTreeSet;
+
+use crdt_core::clock::CausalContext;
+
+use crate::proto::error::FrameError;
+use crate::proto::wire::{Reader, Writer, vector};
+
+/// Names one start of a member. A name would not do, because the next start can lack the updates.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::proto) struct Tag(u64);
+
+impl Tag {
+    /// Returns the tag for the nonce of a hello.
+    pub(in crate::proto) fn of(nonce: [u8; 16]) -> Self {
+        Self(u128::from_le_bytes(nonce) as u64)
+    }
+}
+
+/// The members that have some updates.
+pub(in crate::proto) type Holders = BTreeSet<Tag>;
+
+/// Tags are random, so their sum identifies a set.
+pub(in crate::proto) fn checksum(holders: &Holders) -> u64 {
+    holders.iter().fold(0, |sum, tag| sum.wrapping_add(tag.0))
+}
+
+/// How safely a member has an update.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::proto) enum Level {
+    Applied,
+    /// It is in the store, or applied by a member without one.
+    Stored,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(in crate::proto) struct Confirmation {
+    pub(in crate::proto) level: Level,
+    pub(in crate::proto) checksum: u64,
+    pub(in crate::proto) changes: Holders,
+    pub(in crate::proto) updates: CausalContext,
+}
+
+impl Confirmation {
+    pub(super) fn encode(&self, to: &mut Writer) {
+        to.flag(self.level == Level::Stored);
+        to.raw(&self.checksum.to_le_bytes());
+        to.count(self.changes.len());
+        for tag in &self.changes {
+            to.raw(&tag.0.to_le_bytes());
+        }
+        vector::encode(&self.updates, to);
+    }
+
+    pub(super) fn decode(from: &mut Reader<'_>) -> Result<Self, FrameError> {
+        let level = if from.flag()? { Level::Stored } else { Level::Applied };
+        let checksum = u64::from_le_bytes(from.array()?);
+        let mut changes = Holders::new();
+        for _ in 0..from.number()? {
+            let tag = Tag(u64::from_le_bytes(from.array()?));
+            if changes.last() >= Some(&tag) {
+                return Err(FrameError::Order);
+            }
+            changes.insert(tag);
+        }
+        Ok(Self { level, checksum, changes, updates: vector::read(from)? })
+    }
+}

@@ -1,0 +1,337 @@
+//! Reports in a large full mesh, at a cost for each receiver that does not grow with the cluster.
+//!
+//! Each node must know the updates of each peer: for forwarding, lags, copies and agreements. If each receiver reports to all
+//! others, one write takes N² frames. In a mesh, the writer collects the reports instead:
+//!
+//! 1. The writer sends its update to each peer.
+//! 2. A peer reports the update only to its sender.
+//! 3. When all have reported, the writer *confirms* the update to each peer, with a checksum of its holders. A second
+//!    round does the same for the stores.
+//!
+//! A confirmation only repeats reports, so it is as true as they are. Nothing depends on its arrival:
+//!
+//! | history | rule |
+//! |---|---|
+//! | a peer hangs | a round has a deadline, and later rounds do not wait for that peer |
+//! | the writer has no link to a member, or crashes | a node asks each peer whose confirmation is overdue, and forwards what it lacks |
+//! | all confirmations are late, because the machines are busy | a node asks one peer at a time, so questions add little load |
+//! | the writer is a guest, or outside the mesh | the node that forwards its updates confirms them; all others report to all |
+//! | a caller waits for copies | the frame *save* makes a peer report these updates directly |
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use crdt_core::ReplicaId;
+use crdt_core::clock::CausalContext;
+use rand::RngExt;
+
+use super::{Content, Machine};
+use crate::proto::config::CAN_BE_MEMBER;
+use crate::proto::error::PeerError;
+use crate::proto::frame::{CONFIRMS, Confirmation, Frame, Holders, Level, Tag, checksum};
+use crate::proto::peer::Peer;
+use crate::proto::peer::mesh_link::MeshLink;
+use crate::proto::peer_id::PeerId;
+use crate::proto::wire::vector::{self, Run};
+
+/// With fewer links, direct reports cost about as much, and arrive sooner.
+const MIN_LINKS: usize = 5;
+
+/// Sparse networks have about eight links for each node. With this many, an engine without a member list assumes a mesh.
+const DENSE_LINKS: usize = 12;
+
+/// Most named documents rest again after a few updates, which would not pay for the frames *mesh*.
+const MIN_UPDATES: u64 = 4;
+
+const LEVELS: [Level; 2] = [Level::Applied, Level::Stored];
+
+/// The longest round of each level, on fast links.
+const ROUND_TIMES: [Duration; 2] = [Duration::from_millis(250), Duration::from_secs(3)];
+
+/// The most time that one slow link adds to the waits of the whole mesh.
+const MAX_ALLOWANCE: Duration = Duration::from_secs(3);
+
+/// The pause between two questions of a node about overdue updates.
+const QUESTION_PAUSE: Duration = Duration::from_millis(100);
+
+/// The state of a node that is in a mesh.
+#[derive(Debug, Default)]
+pub(super) struct Mesh {
+    rounds: [Rounds; 2],
+    /// Whether this node has new updates that nobody confirms.
+    reports_to_all: bool,
+    /// The time of the next search for overdue confirmations.
+    check_at: Option<Duration>,
+}
+
+/// The confirmations of one level.
+#[derive(Debug, Default)]
+struct Rounds {
+    /// The writers with updates for the next round.
+    next: BTreeSet<ReplicaId>,
+    /// The updates of the running round, and its deadline.
+    open: Option<(CausalContext, Duration)>,
+    /// The result of the last round. It has all updates of its writers, so a slow link can skip earlier results.
+    last: Option<(CausalContext, Arc<Holders>)>,
+}
+
+impl Mesh {
+    pub(super) fn due(&self) -> Option<Duration> {
+        let deadlines = self.rounds.iter().filter_map(|rounds| Some(rounds.open.as_ref()?.1));
+        deadlines.chain(self.check_at).min()
+    }
+}
+
+/// Entering and leaving a mesh.
+impl Machine {
+    /// Returns the feature flag for the hello to a member.
+    pub(super) fn mesh_features(&self) -> u64 {
+        let holds_back = !self.config.relay_delay.is_zero() && !self.config.few_links;
+        if CAN_BE_MEMBER && holds_back && self.content != Content::Nothing { CONFIRMS } else { 0 }
+    }
+
+    /// Enters or leaves the mesh after a change of the links or the members.
+    pub(super) fn review_mesh(&mut self) {
+        let is_inside = self.has_mesh();
+        if is_inside == self.mesh.is_some() {
+            return;
+        }
+        self.mesh = is_inside.then(Box::default);
+        for peer in self.peers.values_mut().filter(|peer| peer.capabilities.tag.is_some()) {
+            peer.waiting.mesh.get_or_insert(false);
+            switch(peer, is_inside, self.now);
+        }
+        self.watch_confirmations();
+    }
+
+    fn has_mesh(&self) -> bool {
+        let is_busy = self.counters.applied + self.counters.writes >= MIN_UPDATES;
+        let counts = |peer: &&Peer| peer.capabilities.tag.is_some() && (is_busy || !peer.is_substream);
+        let links = self.peers.values().filter(counts).count();
+        if self.mesh_features() == 0 || links < MIN_LINKS {
+            return false;
+        }
+        if self.members.is_kept() {
+            return 2 * links > self.members.here().count();
+        }
+        links >= DENSE_LINKS || self.roster.is_kept() && 4 * links > 3 * self.roster.others().count()
+    }
+
+    pub(super) fn handle_mesh(&mut self, id: PeerId, is_inside: bool, needs_holders: bool) {
+        let Some(peer) = self.peers.get_mut(&id) else { return };
+        peer.is_in_mesh = is_inside;
+        switch(peer, self.mesh.is_some(), self.now);
+        if let Some(link) = peer.mesh.as_mut().filter(|_| needs_holders) {
+            link.sent_holders = Some(Arc::default());
+            peer.waiting.confirmations = [true; 2];
+        }
+        self.watch_confirmations();
+    }
+
+    fn mesh_peers(&self) -> impl Iterator<Item = &Peer> {
+        self.peers.values().filter(|peer| peer.mesh_link().is_some())
+    }
+
+    /// Returns the time that the slowest link adds to a wait for an answer.
+    fn mesh_allowance(&self) -> Duration {
+        self.mesh_peers().map(Peer::allowance).max().unwrap_or_default().min(MAX_ALLOWANCE)
+    }
+}
+
+/// Makes a link part of the mesh exactly if both sides are in it. A complete report marks each change.
+fn switch(peer: &mut Peer, is_inside: bool, now: Duration) {
+    let is_part = is_inside && peer.is_in_mesh;
+    if is_part != peer.mesh.is_some() {
+        peer.mesh = is_part.then(|| Box::new(MeshLink { answered_at: now, ..MeshLink::default() }));
+        peer.waiting.applied = true;
+        peer.waiting.durable = true;
+    }
+}
+
+/// The part of a receiver.
+impl Machine {
+    /// Decides who gets the report of updates that a peer has sent.
+    pub(super) fn address_report(&mut self, from: PeerId, run: Run) {
+        if !CAN_BE_MEMBER || self.mesh.is_none() {
+            return;
+        }
+        if let Some(link) = self.peers.get_mut(&from).and_then(|peer| peer.mesh.as_mut()) {
+            run.add_to(&mut link.awaited);
+            // The sender of a duplicate needs a report too.
+            self.report_soon();
+            return;
+        }
+        let forwarding = self.mesh_peers().filter(|peer| peer.relay.forwards(run.id)).count();
+        if 2 * forwarding > self.mesh_peers().count() {
+            self.confirm_soon(run.id);
+        } else {
+            self.report_to_all();
+        }
+    }
+
+    /// Makes the next report a complete one for each peer.
+    pub(super) fn report_to_all(&mut self) {
+        if let Some(mesh) = &mut self.mesh {
+            mesh.reports_to_all = true;
+        }
+    }
+
+    pub(super) fn take_report_to_all(&mut self) -> bool {
+        self.mesh.as_mut().is_some_and(|mesh| std::mem::take(&mut mesh.reports_to_all))
+    }
+
+    pub(super) fn handle_confirmation(&mut self, id: PeerId, theirs: &Confirmation) -> Result<(), PeerError> {
+        let Some(holders) = self.holders_in(id, theirs) else { return Ok(()) };
+        vector::limited(holders.len() as u64, "max_members", self.config.max_members as u64)?;
+        let is_holder = |peer: &&mut Peer| peer.capabilities.tag.is_some_and(|tag| holders.contains(&tag));
+        for peer in self.peers.values_mut().filter(is_holder) {
+            peer.holdings.reported(&theirs.updates);
+            if theirs.level == Level::Stored {
+                peer.holdings.stored(&theirs.updates);
+            }
+            peer.holdings.limit(self.state.held(), self.config.max_runs);
+            peer.advance_reported(self.state.log());
+        }
+        if let Some(link) = self.peers.get_mut(&id).and_then(|peer| peer.mesh.as_mut()) {
+            link.received_holders = holders;
+        }
+        Ok(())
+    }
+
+    /// Returns the holders that a confirmation means. If no known set has its checksum, asks the peer for the list.
+    fn holders_in(&mut self, id: PeerId, theirs: &Confirmation) -> Option<Holders> {
+        let fitting = |holders: Holders| (checksum(&holders) == theirs.checksum).then_some(holders);
+        let changed = &self.peers.get(&id)?.mesh_link()?.received_holders ^ &theirs.changes;
+        // The first confirmation on a link lists nobody, because both sides usually have the same peers.
+        let linked = self.mesh_peers().filter_map(|peer| peer.capabilities.tag).chain([Tag::of(self.nonce)]);
+        let holders = fitting(changed)
+            .or_else(|| fitting(theirs.changes.clone()))
+            .or_else(|| fitting(linked.collect()));
+        if holders.is_none() {
+            self.peers.get_mut(&id)?.waiting.mesh = Some(true);
+        }
+        holders
+    }
+
+    /// Returns the age at which an update is overdue on fast links. It can have waited for the end of an earlier round.
+    pub(super) fn confirmation_time(&self) -> Duration {
+        (2 * (ROUND_TIMES[0] + self.config.ack_delay) + QUESTION_PAUSE).max(self.config.relay_delay)
+    }
+
+    /// Makes sure that a search for overdue confirmations follows.
+    pub(super) fn watch_confirmations(&mut self) {
+        if CAN_BE_MEMBER && let Some(check_at) = self.mesh.as_ref().map(|mesh| mesh.check_at) {
+            let at = self.now.saturating_add(self.confirmation_time());
+            self.check_confirmations_at(Some(check_at.map_or(at, |earlier| earlier.min(at))));
+        }
+    }
+
+    fn check_confirmations_at(&mut self, at: Option<Duration>) {
+        if let Some(mesh) = &mut self.mesh {
+            mesh.check_at = at;
+        }
+    }
+
+    /// Asks one peer whose confirmation is overdue. The choice is random, so that the nodes together soon reach each peer.
+    pub(super) fn ask_overdue(&mut self) {
+        let now = self.now;
+        if self.mesh.as_ref().and_then(|mesh| mesh.check_at).is_none_or(|at| at > now) {
+            return;
+        }
+        let patience = self.confirmation_time() + self.mesh_allowance();
+        let log = self.state.log();
+        let mut open: Vec<_> = self
+            .peers
+            .values_mut()
+            .filter_map(|peer| Some((peer.question_due(log, patience)?, peer)))
+            .collect();
+        let next = open.iter().map(|(due, _)| (now + QUESTION_PAUSE).max(*due)).min();
+        open.retain(|(due, _)| *due <= now);
+        if !open.is_empty() {
+            let (_, peer) = open.swap_remove(self.rng.random_range(0..open.len() as u64) as usize);
+            peer.waiting.ask = true;
+            peer.mesh.as_mut().expect("only a link of the mesh has such questions").asked_at = Some(now);
+        }
+        self.check_confirmations_at(next);
+    }
+}
+
+/// The part of a writer.
+impl Machine {
+    /// Handles new updates. This node confirms its own.
+    pub(super) fn mesh_after_change(&mut self) {
+        if !CAN_BE_MEMBER || self.mesh.is_none() {
+            return;
+        }
+        self.watch_confirmations();
+        let log = self.state.log();
+        if let Some((update, _)) = log.get(log.end().saturating_sub(1)).filter(|(update, _)| update.own) {
+            self.confirm_soon(update.number.replica);
+        }
+    }
+
+    fn confirm_soon(&mut self, writer: ReplicaId) {
+        let has_stores =
+            self.durable().is_some() || self.mesh_peers().any(|peer| !peer.holdings.is_volatile());
+        let Some(Mesh { rounds: [applied, stored], .. }) = self.mesh.as_deref_mut() else { return };
+        applied.next.insert(writer);
+        stored.next.extend(has_stores.then_some(writer));
+    }
+
+    /// Ends each round that is complete or too old, and begins the next one.
+    pub(super) fn advance_rounds(&mut self) {
+        let Some(mut mesh) = self.mesh.take_if(|_| CAN_BE_MEMBER) else { return };
+        for level in LEVELS {
+            let rounds = &mut mesh.rounds[level as usize];
+            self.end_round(rounds, level);
+            if rounds.open.is_none() && !rounds.next.is_empty() {
+                let updates =
+                    vector::of_writers(self.state.held(), std::mem::take(&mut rounds.next).into_iter());
+                let time = ROUND_TIMES[level as usize] + self.config.ack_delay + self.mesh_allowance() / 2;
+                rounds.open = Some((updates, self.now.saturating_add(time)));
+                self.end_round(rounds, level);
+            }
+        }
+        self.mesh = Some(mesh);
+    }
+
+    fn end_round(&mut self, rounds: &mut Rounds, level: Level) {
+        let Some((updates, deadline)) = &rounds.open else { return };
+        let has = |peer: &Peer| match level {
+            Level::Applied => peer.holdings.applied().is_superset(updates),
+            Level::Stored => peer.holdings.kept().is_superset(updates),
+        };
+        let is_here = level == Level::Applied || self.durable().is_none_or(|own| own.is_superset(updates));
+        let is_awaited = |peer: &Peer| peer.mesh_link().is_some_and(|link| !link.is_silent) && !has(peer);
+        if self.now < *deadline && (!is_here || self.peers.values().any(is_awaited)) {
+            return;
+        }
+        let mut holders = Holders::from_iter(is_here.then(|| Tag::of(self.nonce)));
+        for peer in self.peers.values_mut() {
+            let is_holder = has(peer);
+            let Some(link) = &mut peer.mesh else { continue };
+            link.is_silent |= !is_holder && level == Level::Applied;
+            holders.extend(peer.capabilities.tag.filter(|_| is_holder));
+            peer.waiting.confirmations[level as usize] = true;
+        }
+        rounds.last = rounds.open.take().map(|(updates, _)| (updates, Arc::new(holders)));
+    }
+
+    /// Returns the next frame *mesh* or *confirm* for a peer.
+    pub(super) fn mesh_frame(&mut self, id: PeerId) -> Option<Vec<u8>> {
+        let peer = self.peers.get_mut(&id).filter(|_| CAN_BE_MEMBER)?;
+        if let Some(needs_holders) = peer.waiting.mesh.take() {
+            return Some(Frame::Mesh { is_inside: self.mesh.is_some(), needs_holders }.encode());
+        }
+        LEVELS.into_iter().find_map(|level| {
+            std::mem::take(&mut peer.waiting.confirmations[level as usize]).then_some(())?;
+            let (updates, holders) = self.mesh.as_ref()?.rounds[level as usize].last.as_ref()?;
+            let earlier = peer.mesh.as_mut()?.sent_holders.replace(holders.clone());
+            let changes = earlier.map(|earlier| &*earlier ^ &**holders).unwrap_or_default();
+            let confirmation =
+                Confirmation { level, checksum: checksum(holders), changes, updates: updates.clone() };
+            Some(Frame::Confirm(confirmation).encode())
+        })
+    }
+}

@@ -1,0 +1,103 @@
+//! Reports: a node tells its peers which updates it has applied, and which are in its store.
+
+use crdt_core::clock::CausalContext;
+
+use super::Machine;
+use crate::proto::config::CAN_BE_MEMBER;
+use crate::proto::frame::Frame;
+use crate::proto::peer_id::PeerId;
+use crate::proto::wire::vector;
+
+impl Machine {
+    pub(super) fn report_soon(&mut self) {
+        self.report_at.get_or_insert(self.now.saturating_add(self.config.ack_delay));
+    }
+
+    pub(super) fn report_if_due(&mut self) {
+        if self.report_at.take_if(|at| *at <= self.now).is_none() {
+            return;
+        }
+        let has_store = self.durable().is_some();
+        let is_for_all = self.take_report_to_all();
+        for peer in self.peers.values_mut().filter(|peer| !(has_store && peer.is_patient_guest())) {
+            peer.report_applied(is_for_all);
+        }
+    }
+
+    /// Lets a member of the mesh get the reports of these updates directly.
+    pub(super) fn report_directly(&mut self, id: PeerId, updates: &CausalContext) {
+        if CAN_BE_MEMBER
+            && let Some(peer) = self.peers.get_mut(&id)
+            && let Some(link) = &mut peer.mesh
+        {
+            link.awaited.union_with(updates);
+            vector::limit(&mut link.awaited, self.state.held(), self.config.max_runs);
+            peer.waiting.awaited = true;
+        }
+    }
+
+    /// Call it before a complete report or answer. A peer that needs one may get no confirmation for the store either.
+    pub(super) fn follow_with_store(&mut self, id: PeerId) {
+        let Some(peer) = self.peers.get(&id).filter(|peer| peer.mesh_link().is_some()) else { return };
+        let waiting = &peer.waiting;
+        if (waiting.applied || waiting.answer.or(waiting.answer_all).is_some()) && self.durable().is_some() {
+            let untold = self.state.missing(&peer.told_durable);
+            self.report_directly(id, &untold);
+        }
+    }
+
+    /// Reports the updates that this node has received since its last report to the peer.
+    pub(super) fn report(&mut self, id: PeerId) -> Option<Vec<u8>> {
+        let peer = self.peers.get_mut(&id)?;
+        if peer.owes_vector && peer.capabilities.takes_buckets {
+            // The peer is about to ask for the vector, and the answer includes both reports.
+            (peer.waiting.applied, peer.waiting.durable) = (false, false);
+        }
+        let news = match std::mem::take(&mut peer.waiting.applied) {
+            true => self.state.missing(&peer.told),
+            false => CausalContext::default(),
+        };
+        if news.is_empty() {
+            return self.report_durable(id).or_else(|| self.report_awaited(id));
+        }
+        peer.told.union_with(&news);
+        Some(Frame::Applied(news).encode())
+    }
+
+    /// Reports the updates that the store has received since the last such report to the peer.
+    fn report_durable(&mut self, id: PeerId) -> Option<Vec<u8>> {
+        let peer = self.peers.get_mut(&id)?;
+        if !std::mem::take(&mut peer.waiting.durable) {
+            return None;
+        }
+        let durable = self.disk.as_ref()?.durable()?;
+        let news = durable.difference(&peer.told_durable);
+        if news.is_empty() {
+            return None;
+        }
+        peer.told_durable.union_with(&news);
+        Some(Frame::Durable(news).encode())
+    }
+
+    /// Reports the awaited updates to a member of the mesh. It names all updates of their writers, so that no vector gets gaps.
+    fn report_awaited(&mut self, id: PeerId) -> Option<Vec<u8>> {
+        let peer = self.peers.get_mut(&id).filter(|_| CAN_BE_MEMBER)?;
+        let is_due = std::mem::take(&mut peer.waiting.awaited);
+        let link = peer.mesh.as_mut().filter(|_| is_due)?;
+        let awaited_in =
+            |all: &CausalContext| vector::of_writers(all, link.awaited.iter().map(|(writer, _)| writer));
+        let applied = awaited_in(self.state.held()).difference(&peer.told);
+        if !applied.is_empty() {
+            peer.told.union_with(&applied);
+            // The next call reports the store.
+            peer.waiting.awaited = true;
+            return Some(Frame::Applied(applied).encode());
+        }
+        let durable = self.disk.as_ref().and_then(|disk| disk.durable());
+        let stored = durable.map(|durable| awaited_in(durable).difference(&peer.told_durable));
+        link.awaited = link.awaited.difference(durable.unwrap_or(self.state.held()));
+        let stored = stored.filter(|stored| !stored.is_empty())?;
+        peer.told_durable.union_with(&stored);
+        Some(Frame::Durable(stored).encode())
+    }
+}

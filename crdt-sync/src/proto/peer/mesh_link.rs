@@ -1,0 +1,68 @@
+//! A link between two members of a mesh. The module `machine::mesh` has the rules.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use crdt_core::clock::CausalContext;
+
+use super::Peer;
+use crate::proto::config::CAN_BE_MEMBER;
+use crate::proto::frame::Holders;
+use crate::proto::log::{Log, Position};
+
+/// Stores gather updates for two seconds by default. Two rounds for the stores fit into this time.
+const STORE_PATIENCE: Duration = Duration::from_secs(7);
+
+/// A frozen peer without room answers no question, so a node repeats one after this time.
+const ASK_AGAIN: Duration = Duration::from_secs(10);
+
+#[derive(Debug, Default)]
+pub(in crate::proto) struct MeshLink {
+    /// The updates whose report the peer needs, until they are stored here: it has sent, received or asked for them.
+    pub(in crate::proto) awaited: CausalContext,
+    /// The time of its last complete report. Its silence about a later update means nothing.
+    pub(in crate::proto) answered_at: Duration,
+    /// The time of an open question about an overdue update.
+    pub(in crate::proto) asked_at: Option<Duration>,
+    /// Whether it has missed a round, and has sent no report since.
+    pub(in crate::proto) is_silent: bool,
+    /// The holders in the last confirmation to the peer, and in the last one from it.
+    pub(in crate::proto) sent_holders: Option<Arc<Holders>>,
+    pub(in crate::proto) received_holders: Holders,
+    /// The peer has stored each update in the log before this position, or will report that by itself.
+    pub(in crate::proto) stored: Position,
+}
+
+impl Peer {
+    /// Returns the state of the link, if both sides are in a mesh.
+    pub(in crate::proto) fn mesh_link(&self) -> Option<&MeshLink> {
+        self.mesh.as_deref().filter(|_| CAN_BE_MEMBER && self.is_live())
+    }
+
+    /// Returns when to ask a member of the mesh for its updates, unless a confirmation comes first.
+    pub(in crate::proto) fn question_due(&mut self, log: &Log, patience: Duration) -> Option<Duration> {
+        // A peer with a gap reports after its state transfer.
+        self.mesh_link().filter(|_| !self.gap)?;
+        self.advance_reported(log);
+        let link = self.mesh.as_mut()?;
+        link.stored = link.stored.max(log.start());
+        while let Some((update, end)) = log.get(link.stored)
+            && (update.is_in(self.holdings.kept()) || update.at + STORE_PATIENCE <= link.answered_at)
+        {
+            link.stored = end;
+        }
+        let unapplied = log.get(self.reported).map(|(update, _)| update.at.max(link.answered_at) + patience);
+        let unstored = log.get(link.stored).map(|(update, _)| update.at + STORE_PATIENCE);
+        let due = unapplied.into_iter().chain(unstored).min()?;
+        Some(link.asked_at.map_or(due, |asked| due.max(asked + ASK_AGAIN)))
+    }
+
+    /// Returns whether this is a member of the mesh that can lack only updates of the last moments.
+    pub(in crate::proto) fn is_confirmed_until(&mut self, log: &Log, time: Duration) -> bool {
+        if self.mesh_link().is_none() || self.gap || self.vector_follows || self.holdings.is_asked() {
+            return false;
+        }
+        self.advance_reported(log);
+        log.get(self.reported).is_none_or(|(update, _)| update.at > time)
+    }
+}
