@@ -273,7 +273,7 @@ impl Loaded {
             // The list of members is in the same file. Named documents write theirs after the end, too.
             let needs_roster = self.is_root() && hub.store_handle.is_given;
             let is_stored =
-                |engine: &Machine| engine.is_stored() && (!needs_roster || engine.is_roster_stored());
+                |engine: &Machine| engine.has_stored_owed() && (!needs_roster || engine.is_roster_stored());
             let state = |engine: &Machine| (engine.status().updates, is_stored(engine), is_flushed(engine));
             let (updates, is_stored, is_flushed) = self.read(state);
             if !is_stored && flushed_at != Some(updates) {

@@ -60,9 +60,10 @@ pub(in crate::net) fn drain(hub: &Arc<Hub>) -> Boxed<'_, DrainReport> {
         if report.only_here > 0 || !flushed {
             name_silent(hub).await;
         }
-        if !hub.store_handle.is_given && report.is_complete && report.only_here + report.stock_documents == 0
-        {
-            within(limit.saturating_sub(begun.elapsed()).min(MAX_DEPARTURE_TIME), depart(hub)).await;
+        // A peer that has just crashed keeps the flush from ending. One copy of the data is enough for a departure.
+        if !hub.store_handle.is_given && report.only_here + report.stock_documents == 0 {
+            let left = limit.saturating_sub(begun.elapsed());
+            within(left.clamp(MIN_SHUTDOWN_TIME, MAX_DEPARTURE_TIME), depart(hub)).await;
         }
         // The regular review can come too late for a join that has just ended.
         hub.review();
@@ -79,7 +80,11 @@ pub(in crate::net) fn drain(hub: &Arc<Hub>) -> Boxed<'_, DrainReport> {
 
 /// Tells the peers that they need not wait for this host, which has no store and has delivered all data.
 async fn depart(hub: &Hub) {
-    if hub.loaded().iter().any(|document| document.read(Machine::holds_rights)) {
+    if hub
+        .loaded()
+        .iter()
+        .any(|document| document.read(|engine| engine.holds_rights() || engine.awaits_rights()))
+    {
         return;
     }
     while !hub.input(|engine, _| engine.depart()) {

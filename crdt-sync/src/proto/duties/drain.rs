@@ -13,7 +13,7 @@ use crate::proto::keepers::view::ClusterView;
 use crate::proto::machine::Machine;
 use crate::proto::multidoc::backlog::Backlog;
 use crate::proto::multidoc::policy::{self, LinkContext};
-use crate::proto::status::{PeerState, PeerStatus};
+use crate::proto::token::Token;
 use crate::proto::tombstones::twin;
 
 /// The interval between two requests to the stores of peers.
@@ -202,23 +202,22 @@ impl<H: HostEffects> Drain<H> {
 /// Returns whether the engine has left, and no linked peer and no store lacks data. Sent data is not enough: the peer's
 /// process may not have read it when the connection closes, or may need a state transfer first.
 pub(crate) fn is_flushed(engine: &Machine) -> bool {
-    let is_behind = |peer: &PeerStatus| peer.state != PeerState::Failed && peer.lag_updates != Some(0);
-    engine.is_stored() && engine.has_left() && !engine.status().peers.iter().any(is_behind)
+    engine.has_stored_owed() && engine.has_left() && engine.is_received_by_all(&engine.owed())
 }
 
-/// Returns whether a lasting store has all updates.
+/// Returns whether a lasting store has all updates that depend on this node.
 pub(crate) fn is_stored(engine: &Machine) -> bool {
-    engine.durable().is_some() && engine.is_stored()
+    engine.durable().is_some() && engine.has_stored_owed()
 }
 
-/// Returns whether a connected peer has stored everything, or there is no data.
+/// Returns whether a connected peer has stored these updates, or there are none.
 pub(crate) fn is_elsewhere(engine: &Machine) -> bool {
-    is_received(engine) && (engine.vector().is_empty() || engine.replicas_covering(&engine.token()) > 0)
+    let applied = Token::new(engine.owed().updates().intersection(engine.vector()));
+    is_received(engine) && (applied.updates().is_empty() || engine.replicas_covering(&applied) > 0)
 }
 
-/// Returns whether a connected peer has received everything, or there is no data.
+/// Returns whether a connected peer has received these updates, or there are none.
 pub(crate) fn is_received(engine: &Machine) -> bool {
-    let status = engine.status();
-    let has_all = |peer: &PeerStatus| peer.state != PeerState::Failed && peer.lag_updates == Some(0);
-    status.updates == 0 && status.held == 0 || status.peers.iter().any(has_all)
+    let owed = engine.owed();
+    owed.updates().is_empty() || engine.is_received(&owed)
 }

@@ -23,6 +23,7 @@ mod roster;
 mod saved;
 mod shapes;
 mod stability;
+mod stop;
 pub(super) mod substreams;
 mod timers;
 mod transfers;
@@ -30,8 +31,10 @@ mod warnings;
 mod write;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
 use std::time::Duration;
 
+use crdt_core::clock::CausalContext;
 use crdt_core::codec::{Limits, Wire};
 use crdt_core::{Delta, Doc, Dot};
 use rand::rngs::ChaCha12Rng;
@@ -94,6 +97,8 @@ pub(crate) struct Machine<D: ?Sized = dyn Document> {
     hidden_records: usize,
     exchange: Exchange,
     escrow: Escrow,
+    /// The updates that this node had when it began to stop.
+    left_with: Option<Arc<CausalContext>>,
     members: Members,
     roster: Roster,
     content: Content,
@@ -245,6 +250,7 @@ impl<D> Machine<D> {
             unreported: Unreported::default(),
             report_at: None,
             mesh: None,
+            left_with: None,
             events: Events::default(),
             refused: VecDeque::new(),
             unpacked: Vec::new(),

@@ -82,7 +82,10 @@ impl Machine {
     /// has reported its updates.
     pub(crate) fn standing(&self, id: PeerId, now: Duration) -> Option<(PeerStatus, bool)> {
         let peer = self.peers.get(&id).filter(|peer| peer.is_live() && !peer.vector_follows)?;
-        let status = self.peer_status(id, peer, now);
+        let mut status = self.peer_status(id, peer, now);
+        if self.left_with.is_some() {
+            status.lag_updates = Some(self.owed().updates().difference(peer.holdings.applied()).len());
+        }
         let has_all =
             peer.role == Role::Reader || !self.state.is_partial() && status.missing_updates == Some(0);
         Some((status, has_all))

@@ -76,9 +76,8 @@ impl Machine {
 
     /// Returns whether nothing depends on this machine, after [`deliver_to`](Self::deliver_to) has succeeded.
     pub(crate) fn is_handed_over(&self, handover: &Handover) -> bool {
-        let is_heir = !self.roster.retirements().is_empty();
         let is_complete = handover.token.as_ref().is_some_and(|token| !self.has_written_since(token));
-        is_complete && !self.holds_rights() && !(is_heir && self.moves_rights())
+        is_complete && !self.holds_rights() && !self.awaits_rights()
     }
 
     /// Returns the facts from which the host decides whom the agreements of this document need.

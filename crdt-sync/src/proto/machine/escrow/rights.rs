@@ -19,8 +19,7 @@ use crate::proto::rights::{CounterPath, Levels, MAX_WANTS, Want, gift, plan, tra
 use crate::proto::time::Now;
 
 impl Machine {
-    pub(crate) fn leave(&mut self, now: Now) {
-        self.now = now.mono;
+    pub(in crate::proto::machine) fn escrow_leave(&mut self, now: Now) {
         // With a store, the next start takes over the rights.
         if self.moves_rights() && self.escrow.inherited.is_none() {
             self.begin_to_leave(Leaving::ToAnybody, now);
@@ -33,9 +32,8 @@ impl Machine {
         self.hand_over_rights(now);
     }
 
-    /// Takes back [`leave`](Self::leave). Rights that were handed over stay with their new holders.
-    pub(crate) fn stay(&mut self, now: Now) {
-        self.now = now.mono;
+    /// Rights that were handed over stay with their new holders.
+    pub(in crate::proto::machine) fn escrow_stay(&mut self) {
         if self.escrow.leaving.take().is_some() {
             self.announce();
         }
@@ -57,6 +55,11 @@ impl Machine {
             self.begin_to_leave(Leaving::ToAnybody, now);
         }
         is_shared
+    }
+
+    /// Returns whether this node is the heir of a retired member, and has yet to take over its rights.
+    pub(crate) fn awaits_rights(&self) -> bool {
+        self.moves_rights() && !self.roster.retirements().is_empty()
     }
 
     pub(crate) fn holds_rights(&self) -> bool {

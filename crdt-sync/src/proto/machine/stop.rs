@@ -1,0 +1,54 @@
+//! The updates that a node must deliver before it stops.
+
+use std::sync::Arc;
+
+use crdt_core::clock::CausalContext;
+
+use super::Machine;
+use crate::proto::peer::{Peer, Phase};
+use crate::proto::time::Now;
+use crate::proto::token::Token;
+use crate::proto::wire::vector;
+
+impl Machine {
+    pub(crate) fn leave(&mut self, now: Now) {
+        self.now = now.mono;
+        self.left_with.get_or_insert_with(|| self.state.held().clone());
+        self.escrow_leave(now);
+    }
+
+    /// Takes back [`leave`](Self::leave).
+    pub(crate) fn stay(&mut self, now: Now) {
+        self.now = now.mono;
+        self.left_with = None;
+        self.escrow_stay();
+    }
+
+    /// Returns the updates that depend on this node. Before a stop, these are all.
+    ///
+    /// Other members keep writing, so a stop that waited for each update would never end. A later update therefore counts only
+    /// if it is an own one, or if no linked member has it: its sender is a guest, or has gone.
+    pub(crate) fn owed(&self) -> Token {
+        let held = self.state.held();
+        let Some(left_with) = &self.left_with else { return Token::new(Arc::clone(held)) };
+        let mut later = held.difference(left_with);
+        for peer in self.peers.values().filter(|peer| peer.is_live() && peer.is_member()) {
+            later = later.difference(peer.holdings.applied());
+        }
+        let mut owed = CausalContext::clone(left_with);
+        owed.union_with(&later);
+        owed.union_with(&vector::of_writers(held, self.state.replica().into_iter()));
+        Token::new(owed)
+    }
+
+    /// Returns whether each connected member has applied these updates.
+    pub(crate) fn is_received_by_all(&self, token: &Token) -> bool {
+        let has = |peer: &Peer| peer.is_live() && peer.holdings.applied().is_superset(token.updates());
+        self.peers.values().filter(|peer| peer.is_member() && peer.phase != Phase::Failed).all(has)
+    }
+
+    /// Returns whether the store, if there is one, has the [owed](Self::owed) updates.
+    pub(crate) fn has_stored_owed(&self) -> bool {
+        !self.is_converting() && self.disk.as_ref().is_none_or(|disk| disk.holds(self.owed().updates()))
+    }
+}
