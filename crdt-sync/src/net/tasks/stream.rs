@@ -52,6 +52,9 @@ pub(in crate::net) async fn run(hub: &Arc<Hub>, link: &Arc<Link>, send: SendStre
         Some(Close::OwnStoreOutdated) => Some(LinkError::OutdatedStore { name: link.name.clone() }),
         _ => Close::explain(&reason, &hub.name),
     };
+    if error == Some(LinkError::Stopped) {
+        hub.input(|engine, now| engine.peer_stopped(link.peer, now));
+    }
     if let Some(error) = error {
         hub.report(&link.name, link.address(), error);
     }

@@ -52,6 +52,14 @@ impl Machine {
         self.tell_members();
     }
 
+    /// Notes that a peer has closed its link because it stops.
+    #[cfg(feature = "quic")]
+    pub(crate) fn peer_stopped(&mut self, peer: PeerId, now: Now) {
+        self.now = now.mono;
+        self.members.stopped(peer, now.mono, &self.config);
+        self.tell_members();
+    }
+
     /// Makes a node with few links link to these members for a while.
     pub(crate) fn seek_members(&mut self, names: &[String], now: Now) {
         names.iter().for_each(|name| self.members.seek(name, now.mono));

@@ -18,7 +18,8 @@ pub struct Member {
 pub enum MemberState {
     /// No member misses it.
     Here,
-    /// A member lost its last link to it, and it has not answered since. It may be back at any time.
+    /// It has stopped, or a member has lost its last link to it. It has not answered since, and
+    /// may be back at any time.
     Missed,
     /// An operator has retired it, see [`Engine::retire`](crate::proto::Engine::retire). All members refuse it for good.
     Retired,

@@ -8,7 +8,7 @@
 //! The version of a line works like the incarnation number of SWIM (Das, Gupta and Motivala 2002). Any node may mark a
 //! member as missed, and only that member refutes the mark, with a higher version. The differences:
 //!
-//! - There are no probes. A member is missed if a link to it stays lost.
+//! - There are no probes. A member is missed if a link to it stays lost, or ends with a shutdown.
 //! - No verdict is final. A missed member can return at any time, unless an operator retires it.
 //! - Lines travel on reliable links, and peers compare a hash of their tables. SWIM adds them to its probes.
 //! - A restarted member learns its last version from its peers.
@@ -77,6 +77,8 @@ struct Known {
     unreachable: Option<Duration>,
     /// Whether the line is [from the store](recalled).
     is_recalled: bool,
+    /// The peer from which this node has the line, while it has had no link of its own to the member.
+    informant: Option<String>,
 }
 
 /// One connection.
@@ -225,6 +227,7 @@ impl Members {
         if let Some(known) = self.rows.get_mut(name) {
             (known.links, known.was_linked) = (known.links + 1, true);
             (known.lost, known.is_reported, known.is_silent) = (None, false, false);
+            known.informant = None;
         }
         self.write_for(peer, now, config);
     }
@@ -264,6 +267,18 @@ impl Members {
         if known.links == 0 {
             known.lost = Some(now);
             self.call_at(now.saturating_add(config.missed_after));
+        }
+    }
+
+    /// Marks a peer as missed at once, because it has closed its link with a shutdown.
+    #[cfg(feature = "quic")]
+    pub(in crate::proto) fn stopped(&mut self, peer: PeerId, now: Duration, config: &Config) {
+        let Some(name) = self.links.get(&peer).and_then(|link| link.name.clone()) else { return };
+        // A second link belongs to the next start.
+        let Some(known) = self.rows.get_mut(&name).filter(|known| known.links == 1) else { return };
+        known.is_reported = true;
+        if !std::mem::replace(&mut known.row.unreachable, true) {
+            self.changed(&name, Some(peer), now, config);
         }
     }
 
@@ -398,6 +413,10 @@ impl Members {
     fn changed(&mut self, name: &str, from: Option<PeerId>, now: Duration, config: &Config) {
         if let Some(known) = self.rows.get_mut(name) {
             known.unreachable = known.row.unreachable.then_some(known.unreachable.unwrap_or(now));
+            let informant = from
+                .and_then(|peer| self.links.get(&peer))
+                .filter(|_| !known.was_linked && !config.few_links);
+            known.informant = informant.and_then(|link| link.name.clone());
             self.news.push(known.member(name));
             if known.unreachable.is_some() {
                 self.call_at(now.saturating_add(config.missed_after.max(FORGET_AFTER)));
@@ -446,18 +465,22 @@ impl Members {
         let is_lost = |known: &&Known| !known.is_reported && known.lost.is_some_and(|lost| lost <= now);
         let lost = self.rows.values().filter(is_lost).count();
         let linked = self.rows.values().filter(|known| known.links > 0).count();
-        let mut patience = config.missed_after;
-        if lost + linked >= MANY_LINKS && lost > linked {
-            // This node probably has the fault. But if many others can still be reached, most members can have
-            // stopped.
-            if linked < MANY_LINKS {
-                return self.call_at(now.saturating_add(config.missed_after));
+        // After the loss of most links, this node probably has the fault. But most members can also have stopped.
+        let is_suspect = lost + linked >= MANY_LINKS && lost > linked;
+        let patience = config.missed_after * if is_suspect { NEW_PATIENCE } else { 1 };
+        let mut trusted = BTreeSet::new();
+        if is_suspect && linked < MANY_LINKS {
+            self.call_at(now.saturating_add(config.missed_after));
+            if linked == 0 {
+                return;
             }
-            patience *= NEW_PATIENCE;
+            // A device that reaches only its server leaves the other devices to that server.
+            trusted.extend(self.links.values().filter_map(|link| link.name.as_ref()));
         }
         let mut unreachable = Vec::new();
         for (name, known) in &mut self.rows {
-            let Some(lost) = known.lost.filter(|_| !known.is_reported) else { continue };
+            let is_watched = known.informant.as_ref().is_some_and(|peer| trusted.contains(peer));
+            let Some(lost) = known.lost.filter(|_| !known.is_reported && !is_watched) else { continue };
             let is_new = config.few_links && !known.was_linked;
             let due = lost.saturating_add(if is_new { patience * NEW_PATIENCE } else { patience });
             if due > now {
@@ -502,6 +525,7 @@ impl Known {
             is_silent: false,
             unreachable: None,
             is_recalled: false,
+            informant: None,
         }
     }
 
