@@ -21,6 +21,10 @@ impl Backoff {
         std::mem::replace(&mut self.next, longer)
     }
 
+    pub(crate) fn longest(self) -> Duration {
+        self.longest
+    }
+
     /// Starts again with the shortest pause.
     pub(crate) fn reset(&mut self) {
         self.next = self.shortest;

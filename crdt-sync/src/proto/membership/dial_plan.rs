@@ -3,11 +3,14 @@
 //! Of two nodes that were never linked, the one with the lower name dials first. After a lost link, the side that had
 //! dialled dials again. The other side waits for half of [`Config::missed_after`] before it dials too. A node with few
 //! links does this with its neighbours only.
+//!
+//! A failed call costs about 6 kB, and a fleet has many former members. So the members that are missed, or have not answered
+//! for long, share one budget.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::member::Member;
+use super::member::{Member, MemberState};
 use crate::proto::backoff::Backoff;
 use crate::proto::config::Config;
 use crate::proto::token_bucket::TokenBucket;
@@ -18,6 +21,9 @@ const HEAD_START: Duration = Duration::from_secs(1);
 const STRANGERS: u32 = 128;
 /// After these, it dials one such member in this time. Peers name the addresses, and could name those of anybody.
 const NEXT_STRANGER: Duration = Duration::from_secs(1);
+/// The calls to all absent members together, within the longest back-off. By default, that is one in ten seconds.
+const ABSENT_CALLS: u32 = 3;
+
 /// How long a spare link stays if the node has many links. New members have the member list by then.
 const CROWDED: Duration = Duration::from_millis(250);
 
@@ -38,6 +44,8 @@ pub(crate) struct Calls {
     reserve: usize,
     members: BTreeMap<String, Call>,
     strangers: Allowance,
+    /// The budget for absent members.
+    absent: TokenBucket,
 }
 
 /// Limits the rate of calls to members that were never linked.
@@ -69,6 +77,11 @@ struct Call {
     is_under_way: bool,
     backoff: Backoff,
     due: Duration,
+    is_missed: bool,
+    /// The time of the last link, or of the last news that the member runs.
+    seen: Duration,
+    /// The time of the last attempt or link. It is `None` after good news, which earn one call outside the budget.
+    tried: Option<Duration>,
 }
 
 impl Call {
@@ -76,6 +89,25 @@ impl Call {
     fn retry_now(&mut self, now: Duration, jitter: Jitter<'_>) {
         self.backoff.reset();
         self.due = self.due.min(now + jitter(shortest(self.backoff)));
+        self.tried = None;
+    }
+
+    /// Takes over the line of the member.
+    fn update(&mut self, member: &Member, now: Duration, jitter: Jitter<'_>) {
+        let was_missed = std::mem::replace(&mut self.is_missed, member.state == MemberState::Missed);
+        if self.addresses != member.addresses || was_missed && !self.is_missed {
+            self.addresses.clone_from(&member.addresses);
+            self.seen = now;
+            self.retry_now(now, jitter);
+        }
+    }
+
+    /// Returns the rank of an absent member in the budget, or `None` for any other one. The rank is the part of its absence
+    /// since the last call. So the latest loss gets most calls, and no member gets none.
+    fn rank(&self, now: Duration, patience: Duration) -> Option<(u128, Duration)> {
+        let absence = now.saturating_sub(self.seen);
+        let tried = self.tried.filter(|_| self.is_missed || absence >= 4 * patience)?;
+        Some((((now.saturating_sub(tried).as_nanos() + 1) << 32) / (absence.as_nanos() + 1), self.seen))
     }
 }
 
@@ -101,6 +133,7 @@ impl Calls {
             reserve: if config.few_links { config.max_peers } else { 0 },
             members: BTreeMap::new(),
             strangers: Allowance::default(),
+            absent: TokenBucket::default(),
         }
     }
 
@@ -122,11 +155,25 @@ impl Calls {
 
     /// Keeps the members that may be dialled. The others stay due.
     fn limit(&mut self, due: &mut Vec<Member>, mut room: usize, now: Duration) {
+        let pause = self.backoff.longest() / ABSENT_CALLS;
+        let ranks = due.iter().filter_map(|member| {
+            Some((self.members.get(&member.name)?.rank(now, self.patience)?, &member.name))
+        });
+        let chosen = ranks.max().filter(|_| self.absent.debt(now) <= pause).map(|(_, name)| name.clone());
         due.retain(|member| {
             let Some(call) = self.members.get_mut(&member.name) else { return false };
-            call.is_under_way = room > 0 && (call.was_ever_linked || self.strangers.take(now));
-            room -= usize::from(call.is_under_way);
-            call.is_under_way
+            let is_chosen = chosen.as_ref() == Some(&member.name);
+            let is_allowed = is_chosen || call.rank(now, self.patience).is_none();
+            call.is_under_way = room > 0 && is_allowed && (call.was_ever_linked || self.strangers.take(now));
+            if !call.is_under_way {
+                return false;
+            }
+            room -= 1;
+            call.tried = Some(now);
+            if is_chosen {
+                self.absent.charge(pause.saturating_mul(member.addresses.len() as u32), now);
+            }
+            true
         });
     }
 
@@ -145,9 +192,10 @@ impl Calls {
             let is_linked = links.contains(&member.name);
             let old = known.remove(&member.name);
             let mut call = old.unwrap_or_else(|| self.first(&member, now, jitter));
-            if call.addresses != member.addresses {
-                call.addresses.clone_from(&member.addresses);
-                call.retry_now(now, jitter);
+            call.update(&member, now, jitter);
+            if is_linked {
+                call.seen = now;
+                call.tried = Some(now);
             }
             if call.is_linked && !is_linked && !call.is_under_way {
                 // The side that had dialled dials again.
@@ -182,8 +230,12 @@ impl Calls {
     /// Returns the schedule of a new member.
     fn first(&self, member: &Member, now: Duration, jitter: Jitter<'_>) -> Call {
         let head_start = if self.own < member.name { Duration::ZERO } else { HEAD_START };
+        let is_missed = member.state == MemberState::Missed;
         Call {
             addresses: member.addresses.clone(),
+            is_missed,
+            seen: now,
+            tried: is_missed.then_some(now),
             is_linked: false,
             was_ever_linked: false,
             is_under_way: false,
@@ -237,7 +289,6 @@ pub(crate) fn spare_link_ends(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::proto::MemberState;
 
     const MIN: Duration = Duration::from_millis(100);
     const MAX: Duration = Duration::from_millis(800);
@@ -278,6 +329,29 @@ mod tests {
         assert!(chosen(&mut calls, &members, &[], lost).is_empty());
         assert_eq!(chosen(&mut calls, &members, &[], lost + MIN), ["z"]);
         assert_eq!(chosen(&mut calls, &members, &[], lost + PATIENCE), ["a"]);
+    }
+
+    #[test]
+    fn absent_members_share_one_budget_which_prefers_the_latest_loss() {
+        let mut calls = Calls::new(&Config::new("c"), Backoff::new(MIN, Duration::from_secs(30)));
+        let mut counts = BTreeMap::<String, u32>::new();
+        for second in 0..7_200 {
+            let now = Duration::from_secs(second);
+            // Half of the members look present, like devices that only another node reaches. The last one is lost later.
+            let members = (0..40 + u32::from(second >= 3_600)).map(|at| Member {
+                name: format!("m{at}"),
+                addresses: vec![format!("m{at}:1")],
+                state: if at % 2 == 0 { MemberState::Missed } else { MemberState::Here },
+            });
+            for member in calls.plan(members.collect(), &[].into(), &[].into(), now, &mut |pause| pause).now {
+                calls.ended(&member.name, false, now, &mut |pause| pause);
+                *counts.entry(member.name).or_default() += u32::from(second >= 3_600);
+            }
+        }
+        assert_eq!(counts.values().sum::<u32>(), 360, "{counts:?}");
+        let latest = counts.remove("m40").expect("it was dialled");
+        assert_eq!(counts.len(), 40);
+        assert!(counts.values().all(|count| (1..latest / 2).contains(count)), "{latest}, {counts:?}");
     }
 
     #[test]
