@@ -329,6 +329,7 @@ impl Settings {
             access,
         };
         let hub = Arc::new(Hub::new(parts));
+        hub.links().socket = replacement.shared.clone();
         let is_empty = documents.is_empty() && hub.read(|engine| engine.vector().is_empty());
         let origin = Origin { must_join: self.must_join, is_empty, ..Origin::default() };
         let start = Start { placement: self.placement, origin, ..Start::default() };

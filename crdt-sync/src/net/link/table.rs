@@ -12,6 +12,7 @@ use super::peer_table::{DialTarget, PeerTable, Phase};
 use crate::net::env;
 use crate::net::status::report::{Connections, Traffic};
 use crate::net::transport::link_error::LinkError;
+use crate::net::transport::socket;
 
 /// The interval between two warnings about failed handshakes of strangers.
 const WARNING_INTERVAL: Duration = Duration::from_secs(1);
@@ -35,6 +36,7 @@ pub(in crate::net) struct Links {
     pub(in crate::net) counts: Connections,
     /// The traffic of closed links.
     pub(in crate::net) past: Traffic,
+    pub(in crate::net) socket: Arc<socket::Shared>,
     /// The numbers of links that calls need at the moment.
     pub(in crate::net) demands: Vec<usize>,
     /// The time of the last warning about a failed handshake.

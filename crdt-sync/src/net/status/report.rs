@@ -36,7 +36,7 @@ pub struct NodeStatus {
     pub revoked: Vec<String>,
     /// How many connections were opened, attempted and refused.
     pub connections: Connections,
-    /// All traffic since the start, including closed connections.
+    /// All traffic since the start, including closed connections and failed attempts to dial.
     pub traffic: Traffic,
     /// The time when the node's own certificate expires: see [`Identity::ends`](crate::Identity::ends).
     pub certificate_ends: Option<SystemTime>,

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use crate::net::document::loaded::Loaded;
@@ -32,6 +33,7 @@ pub(in crate::net) fn collect_status(hub: &Hub, engine: Status, conflicts: Confl
     }
     let mut traffic = links.past;
     links.live.values().for_each(|link| traffic += link.traffic());
+    traffic.bytes_sent = links.socket.bytes_sent.load(Ordering::Relaxed);
     NodeStatus {
         name: hub.name.clone(),
         state,

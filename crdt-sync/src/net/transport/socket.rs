@@ -8,6 +8,7 @@ use std::io::{self, ErrorKind, IoSliceMut};
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -46,11 +47,19 @@ fn with(
     config: EndpointConfig,
     server: ServerConfig,
 ) -> io::Result<(Endpoint, Replacement)> {
-    let lost = Arc::new(Notify::new());
-    let socket = Socket::new(socket, &lost)?;
+    let shared = Arc::new(Shared::default());
+    let socket = Socket::new(socket, &shared)?;
     let home = socket.address;
     let endpoint = Endpoint::new_with_abstract_socket(config, Some(server), socket, Arc::new(TokioRuntime))?;
-    Ok((endpoint, Replacement { home, is_configured, is_home: true, lost }))
+    Ok((endpoint, Replacement { home, is_configured, is_home: true, shared }))
+}
+
+/// The state that outlasts one socket.
+#[derive(Default)]
+pub(in crate::net) struct Shared {
+    lost: Notify,
+    /// All UDP payload. The figures of connections lack the handshakes that have failed.
+    pub(in crate::net) bytes_sent: AtomicU64,
 }
 
 /// Replaces the socket of an endpoint.
@@ -60,7 +69,7 @@ pub(in crate::net) struct Replacement {
     /// Whether the port was configured. Other nodes may dial it.
     is_configured: bool,
     is_home: bool,
-    lost: Arc<Notify>,
+    pub(in crate::net) shared: Arc<Shared>,
 }
 
 impl Replacement {
@@ -75,10 +84,10 @@ impl Replacement {
                     true
                 }
                 (false, true) => {
-                    self.lost.notified().await;
+                    self.shared.lost.notified().await;
                     true
                 }
-                (false, false) => timeout(RETURN, self.lost.notified()).await.is_ok(),
+                (false, false) => timeout(RETURN, self.shared.lost.notified()).await.is_ok(),
             };
             if is_lost {
                 is_without(true);
@@ -100,7 +109,7 @@ impl Replacement {
     /// all.
     async fn next(&mut self, is_lost: bool) -> Option<Arc<Socket>> {
         for _ in 0..if is_lost { TRIES } else { 1 } {
-            if let Ok(socket) = Socket::bind(self.home, &self.lost) {
+            if let Ok(socket) = Socket::bind(self.home, &self.shared) {
                 self.is_home = true;
                 return Some(socket);
             }
@@ -109,7 +118,7 @@ impl Replacement {
         if !is_lost {
             return None;
         }
-        match Socket::bind(SocketAddr::new(self.home.ip(), 0), &self.lost) {
+        match Socket::bind(SocketAddr::new(self.home.ip(), 0), &self.shared) {
             Ok(socket) => {
                 self.is_home = !self.is_configured;
                 if self.is_home {
@@ -131,7 +140,7 @@ struct Socket {
     state: UdpSocketState,
     /// `None` after the operating system has closed the socket. The port is free then.
     io: RwLock<Option<Arc<UdpSocket>>>,
-    lost: Arc<Notify>,
+    shared: Arc<Shared>,
 }
 
 impl fmt::Debug for Socket {
@@ -141,11 +150,11 @@ impl fmt::Debug for Socket {
 }
 
 impl Socket {
-    fn bind(address: SocketAddr, lost: &Arc<Notify>) -> io::Result<Arc<Self>> {
-        Self::new(std::net::UdpSocket::bind(address)?, lost)
+    fn bind(address: SocketAddr, shared: &Arc<Shared>) -> io::Result<Arc<Self>> {
+        Self::new(std::net::UdpSocket::bind(address)?, shared)
     }
 
-    fn new(socket: std::net::UdpSocket, lost: &Arc<Notify>) -> io::Result<Arc<Self>> {
+    fn new(socket: std::net::UdpSocket, shared: &Arc<Shared>) -> io::Result<Arc<Self>> {
         // This call also makes the socket non-blocking.
         let state = UdpSocketState::new((&socket).into())?;
         if let Err(error) = state.set_recv_buffer_size((&socket).into(), RECEIVE_BUFFER) {
@@ -153,7 +162,7 @@ impl Socket {
         }
         let io = RwLock::new(Some(Arc::new(UdpSocket::from_std(socket)?)));
         let address = io.read().as_ref().map_or(Err(ErrorKind::NotFound.into()), |io| io.local_addr())?;
-        Ok(Arc::new(Self { address, state, io, lost: lost.clone() }))
+        Ok(Arc::new(Self { address, state, io, shared: shared.clone() }))
     }
 
     fn io(&self) -> Option<Arc<UdpSocket>> {
@@ -163,7 +172,7 @@ impl Socket {
     fn give_up(&self, error: &io::Error) {
         if self.io.write().take().is_some() {
             tracing::warn!(address = %self.address, %error, "socket lost, binding a new one");
-            self.lost.notify_one();
+            self.shared.lost.notify_one();
         }
     }
 }
@@ -188,6 +197,9 @@ impl AsyncUdpSocket for Socket {
             }
             sent => sent,
         });
+        if sent.is_ok() {
+            self.shared.bytes_sent.fetch_add(transmit.contents.len() as u64, Ordering::Relaxed);
+        }
         match sent {
             Err(error) if is_final(&error) => {
                 self.give_up(&error);
@@ -295,10 +307,10 @@ mod tests {
 
     #[tokio::test]
     async fn a_socket_that_was_closed_says_so_and_leaves_its_port() {
-        let lost = Arc::new(Notify::new());
+        let shared = Arc::new(Shared::default());
         let raw = std::net::UdpSocket::bind(loopback()).unwrap();
         let other = raw.try_clone().unwrap();
-        let socket = Socket::new(raw, &lost).unwrap();
+        let socket = Socket::new(raw, &shared).unwrap();
         let datagram = |contents| Transmit {
             destination: socket.address,
             ecn: None,
@@ -308,11 +320,11 @@ mod tests {
         };
         socket.io().unwrap().writable().await.unwrap();
         socket.try_send(&datagram(b"one")).unwrap();
-        assert!(timeout(PAUSE, lost.notified()).await.is_err(), "it works");
+        assert!(timeout(PAUSE, shared.lost.notified()).await.is_err(), "it works");
         close(&other);
         drop(other);
         socket.try_send(&datagram(b"two")).unwrap();
-        timeout(RETURN, lost.notified()).await.expect("it noticed");
+        timeout(RETURN, shared.lost.notified()).await.expect("it noticed");
         assert!(socket.io().is_none());
         std::net::UdpSocket::bind(socket.address).expect("the port is free");
     }
@@ -363,27 +375,27 @@ mod tests {
 
     #[tokio::test]
     async fn a_socket_that_is_always_ready_and_has_nothing_is_given_up() {
-        let lost = Arc::new(Notify::new());
+        let shared = Arc::new(Shared::default());
         let raw = std::net::UdpSocket::bind(loopback()).unwrap();
         let other = raw.try_clone().unwrap();
-        let socket = Socket::new(raw, &lost).unwrap();
+        let socket = Socket::new(raw, &shared).unwrap();
         let reader = socket.clone();
         let reading = tokio::spawn(std::future::poll_fn(move |cx| {
             let mut bytes = [0; 100];
             reader.poll_recv(cx, &mut [IoSliceMut::new(&mut bytes)], &mut [RecvMeta::default()])
         }));
-        assert!(timeout(PAUSE, lost.notified()).await.is_err(), "it waits");
+        assert!(timeout(PAUSE, shared.lost.notified()).await.is_err(), "it waits");
         close(&other);
-        timeout(RETURN, lost.notified()).await.expect("it noticed");
+        timeout(RETURN, shared.lost.notified()).await.expect("it noticed");
         reading.abort();
     }
 
     #[tokio::test]
     async fn a_port_that_others_took_meanwhile_is_taken_back_when_it_is_free() {
-        let lost = Arc::new(Notify::new());
+        let shared = Arc::new(Shared::default());
         let taken = std::net::UdpSocket::bind(loopback()).unwrap();
         let home = taken.local_addr().unwrap();
-        let mut configured = Replacement { home, is_configured: true, is_home: true, lost: lost.clone() };
+        let mut configured = Replacement { home, is_configured: true, is_home: true, shared: shared.clone() };
         let elsewhere = configured.next(true).await.expect("another port is free");
         assert!(elsewhere.address != home && !configured.is_home);
         assert!(configured.next(false).await.is_none(), "it stays where it is");
