@@ -6,6 +6,7 @@ use std::marker::PhantomData;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use tracing::Instrument;
 
@@ -70,6 +71,7 @@ pub(in crate::net) struct Settings {
     store: Option<Box<dyn Store>>,
     frozen: bool,
     few_links: bool,
+    retire_after: Option<Duration>,
     #[cfg(feature = "mdns")]
     finds_peers: bool,
     pub(in crate::net) keeps_all: bool,
@@ -213,6 +215,13 @@ impl<T> Builder<T> {
         self
     }
 
+    /// Retires each member that has been missed for this long, if most members are present. Read [`Config::retire_after`] first,
+    /// because a retirement is final.
+    pub fn retire_after(mut self, absence: Duration) -> Self {
+        self.settings.retire_after = Some(absence);
+        self
+    }
+
     /// Sets the limits and intervals of the connections.
     pub fn net(mut self, net: NetConfig) -> Self {
         self.settings.net = net;
@@ -276,6 +285,7 @@ impl Settings {
             identity.name().clone_into(&mut config.name);
         }
         config.few_links |= self.few_links;
+        config.retire_after = self.retire_after.or(config.retire_after);
         if config.few_links && !self.placement.is_empty() {
             return Err(PlacementError::Unsupported.into());
         }

@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::builder::Builder;
 use super::host::Host;
@@ -78,6 +79,11 @@ impl HostBuilder {
     /// Sets the store for all documents.
     pub fn store(self, store: impl Store + 'static) -> Self {
         Self { node: self.node.store(store) }
+    }
+
+    /// Retires each member that has been missed for this long: see [`Builder::retire_after`].
+    pub fn retire_after(self, absence: Duration) -> Self {
+        Self { node: self.node.retire_after(absence) }
     }
 
     /// Links the host to about eight members instead of all: see [`Builder::few_links`].

@@ -131,7 +131,10 @@ fn retire(hub: &Hub, member: &str) -> Result<(), NodeError> {
     let _inside = Inside::enter(&hub.root)?;
     hub.check_running()?;
     hub.root.input(hub, |engine, now| engine.retire(member, now)).map_err(NodeError::Retire)?;
-    tracing::info!(node = %hub.name, member, "member retired");
+    let away = hub.read(Machine::away);
+    if !away.is_empty() {
+        tracing::warn!(node = %hub.name, member, ?away, "retirement waits for members that are away");
+    }
     Ok(())
 }
 

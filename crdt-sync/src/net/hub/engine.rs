@@ -257,6 +257,7 @@ impl Loaded {
             Event::Member(member) => {
                 if self.is_root() && member.state == MemberState::Retired {
                     hub.retired().push(member.name.clone());
+                    tracing::info!(node = %hub.name, member = member.name, "member retired");
                 }
                 hub.links_changed();
             }

@@ -233,6 +233,13 @@ pub struct Config {
     /// How long a member may be without a link before this node reports it as missing to others, from 100 ms
     /// to 1 h. Default 10 s.
     pub missed_after: Duration,
+    /// How long a member may be missed before this node [retires](super::Engine::retire) it, at least 1 s. The time runs only
+    /// while most members are present, and the node must reach them. So the smaller side of a cut retires nobody.
+    ///
+    /// A retirement is final, also for a member that still runs behind a cut: see [`GoneForGood`](super::GoneForGood). Choose
+    /// more than the longest outage, and give each replacement a new name. Default: none, only an operator retires members.
+    #[doc(alias("evict", "reap", "auto-down"))]
+    pub retire_after: Option<Duration>,
 
     /// Members that this node remembers, at least 1. If there are more, it forgets the one that has been
     /// missing longest. Default 10,000.
@@ -318,6 +325,7 @@ impl Config {
             advertise: Vec::new(),
             few_links: false,
             missed_after: Duration::from_secs(10),
+            retire_after: None,
             max_members: 10_000,
             check_type: true,
             max_events: 4_096,
@@ -421,6 +429,8 @@ impl Config {
         check("rights_pause", (tenth / 10..=hour).contains(&self.rights_pause), "takes 10 ms to 1 h")?;
         check("relay_delay", self.relay_delay <= Duration::from_secs(1), "takes 0 to 1 s")?;
         check("missed_after", (tenth..=hour).contains(&self.missed_after), "takes 100 ms to 1 h")?;
+        let retire = self.retire_after.is_none_or(|after| after >= Duration::from_secs(1));
+        check("retire_after", retire, "takes at least 1 s")?;
         let patience = (tenth..=hour).contains(&self.chatter_patience);
         check("chatter_patience", patience, "takes 100 ms to 1 h")?;
         check("hello_timeout", (tenth..=hour).contains(&self.hello_timeout), "takes 100 ms to 1 h")

@@ -55,6 +55,7 @@ use super::document::{Document, Form, Nothing, Typed};
 use super::error::{ConfigError, PeerError};
 use super::event::{Event, Events};
 use super::frame::{HAS_NO_DOCUMENT, IS_UNTYPED};
+use super::membership::absences::Absences;
 use super::membership::list::Members;
 use super::membership::roster::Roster;
 use super::membership::stability::{PAUSE, Stability};
@@ -101,6 +102,8 @@ pub(crate) struct Machine<D: ?Sized = dyn Document> {
     left_with: Option<Arc<CausalContext>>,
     members: Members,
     roster: Roster,
+    /// Set if this node retires absent members.
+    absences: Option<Box<Absences>>,
     content: Content,
     stability: Stability,
     guests: CheckedGuests,
@@ -224,6 +227,7 @@ impl<D> Machine<D> {
         let due = roster.is_kept().then(|| now.mono.saturating_add(PAUSE));
         Ok(Self {
             exchange: Exchange::new(&config, now.mono, &mut rng),
+            absences: (members.is_kept() && config.retire_after.is_some()).then(Box::default),
             config,
             rng,
             nonce,

@@ -1,9 +1,12 @@
 //! The roster of members, and retirement.
 
+use std::collections::BTreeSet;
+
 use super::{Content, Machine};
 use crate::proto::error::{PeerError, RecoverError, RetireError};
 use crate::proto::event::Event;
 use crate::proto::frame::{Frame, KEEPS_ROSTER, READ_ONLY};
+use crate::proto::membership::absences::Contact;
 use crate::proto::membership::list::{Member, MemberState};
 use crate::proto::membership::roster::Roster;
 use crate::proto::membership::roster::lags::StoredLag;
@@ -38,6 +41,29 @@ impl Machine {
         Ok(())
     }
 
+    /// Retires the members that are absent for longer than [`retire_after`](crate::proto::Config::retire_after).
+    pub(super) fn retire_absent(&mut self, now: Now) {
+        let Some(absences) = self.absences.as_mut().filter(|absences| absences.due() <= now.mono) else {
+            return;
+        };
+        let Some(limit) = self.config.retire_after else { return };
+        let live = self.peers.values().filter(|peer| peer.is_live() && peer.is_member());
+        let linked: BTreeSet<&str> = live.map(|peer| peer.name.as_str()).collect();
+        let contact = |name: &str| match (linked.contains(name), self.members.is_here(name)) {
+            (true, _) => Contact::Linked,
+            (false, true) => Contact::Listed,
+            (false, false) => Contact::Absent,
+        };
+        let verdict = absences.look(self.roster.others().map(|name| (name, contact(name))), limit, now.mono);
+        // With few links, one node visits the others, some at a time.
+        if self.config.few_links && self.members.here().next() == Some(self.roster.own()) {
+            for name in verdict.unproven.iter().take(self.config.most_dialled().div_ceil(2)) {
+                self.members.seek(name, now.mono);
+            }
+        }
+        self.retire_all(&verdict.retired, now);
+    }
+
     /// Keeps a roster for a named document, under the name of the host. The members on it are the hosts that ever
     /// exchanged the document. `stored` is the last stored roster.
     pub(crate) fn keep_roster(
@@ -68,7 +94,7 @@ impl Machine {
         self.content == Content::Readable && retired.iter().any(is_missing)
     }
 
-    /// Retires members of a named document that the host has retired.
+    /// Retires those of these members that are on the roster.
     pub(crate) fn retire_all(&mut self, retired: &[String], now: Now) {
         self.now = now.mono;
         let known: Vec<&String> = retired.iter().filter(|name| self.roster.has(name)).collect();
@@ -98,6 +124,11 @@ impl Machine {
         names.extend(self.roster.others().map(str::to_owned));
         names.sort_unstable();
         names
+    }
+
+    /// Returns the members that agreements need, and that are missed.
+    pub(crate) fn away(&self) -> Vec<String> {
+        self.roster.others().filter(|name| !self.members.is_here(name)).map(str::to_owned).collect()
     }
 
     /// Returns the members without a store that have stopped in order, sorted.

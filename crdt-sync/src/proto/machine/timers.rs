@@ -30,6 +30,7 @@ impl Machine {
         let report = self.report_at.filter(|_| self.peers.values().any(awaits_report));
         let members = self.members.due().into_iter().chain(self.roster.addresses_due()).min();
         let stability = self.stability_due();
+        let absences = self.absences.as_ref().map(|absences| absences.due());
         let mesh = self.mesh.as_ref().and_then(|mesh| mesh.due());
         let own = [
             live.then(|| self.exchange.due()),
@@ -39,6 +40,7 @@ impl Machine {
             members,
             stability,
             mesh,
+            absences,
         ];
         let outgoing_transfers =
             self.state.outgoing_transfers().iter().map(|(_, outgoing)| outgoing.deadline);
@@ -81,6 +83,7 @@ impl Machine {
         self.drop_standing_transfers(now);
         if CAN_BE_MEMBER {
             self.check_members(now);
+            self.retire_absent(now);
             self.advance_rounds();
             self.ask_overdue();
         }

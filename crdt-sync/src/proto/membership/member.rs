@@ -21,6 +21,6 @@ pub enum MemberState {
     /// It has stopped, or a member has lost its last link to it. It has not answered since, and
     /// may be back at any time.
     Missed,
-    /// An operator has retired it, see [`Engine::retire`](crate::proto::Engine::retire). All members refuse it for good.
+    /// It was retired, see [`Engine::retire`](crate::proto::Engine::retire). All members refuse it for good.
     Retired,
 }

@@ -6,8 +6,10 @@
 //! - `dial_plan`: when to dial members, and when to end spare links
 //! - `list`: members with their addresses; it may forget
 //! - `roster`: members with their replica ids; it forgets nobody
+//! - `absences`: when a node retires an absent member by itself
 //! - `stability`: the agreement of all members
 
+pub(super) mod absences;
 #[cfg(any(feature = "quic", feature = "sim"))]
 pub(super) mod dial_plan;
 pub(super) mod list;
