@@ -7,7 +7,7 @@ use crdt_core::guest::Ledger;
 
 use super::{Content, Machine};
 use crate::proto::config::CAN_BE_MEMBER;
-use crate::proto::membership::stability::{Keepers, NEXT, PAUSE, RETRY, Round};
+use crate::proto::membership::stability::{Deputy, Keepers, NEXT, PAUSE, RETRY, Round};
 use crate::proto::peer::Peer;
 use crate::proto::peer_id::PeerId;
 use crate::proto::status::Blocker;
@@ -80,6 +80,7 @@ impl Machine {
         }
         if let Some(stable) = self.stability.stable.take() {
             if !self.collect(&stable, now) {
+                self.stability.deputy = Deputy::Idle;
                 // The rights of a retired member need two agreements. Stranded rights may have waited for the store.
                 let moves_rights = !self.roster.retirements().is_empty() || self.escrow.is_reclaiming();
                 let has_more = moves_rights || self.requests_need_stability();
@@ -87,6 +88,9 @@ impl Machine {
             }
             self.stability.stable = Some(stable);
             return NEXT;
+        }
+        if self.stability.round.is_none() {
+            self.watch_collector(now);
         }
         if self.stability.round.is_none() && !self.needs_stability() {
             if self.stability.keepers != Keepers::Roster {
@@ -195,6 +199,13 @@ impl Machine {
             })
     }
 
+    fn has_garbage_among(&mut self, dots: &CausalContext) -> bool {
+        let has_garbage = self.stage_garbage(dots, 1);
+        // No member has agreed to this removal, so it must not stay staged.
+        self.state.doc_mut().stage_collection(&CausalContext::default(), 1);
+        has_garbage
+    }
+
     /// Stages the removal of tombstones. If a guest may bring older writes, only the receipts of requests go, because pages
     /// run no requests.
     fn stage_garbage(&mut self, stable: &CausalContext, most: usize) -> bool {
@@ -220,8 +231,31 @@ impl Machine {
         }
     }
 
-    /// Returns whether this node removes the tombstones: it has the lowest name of all linked members.
+    /// Makes this node the collector if tombstones outlast two pauses.
+    fn watch_collector(&mut self, now: Now) {
+        // After the return of a member, the first collector gets its two pauses again. Only the host knows the links of a named document.
+        let is_linked = |name: &str| self.peers.values().any(|peer| peer.is_live() && peer.name == name);
+        let has_links = self.stability.keepers != Keepers::Roster || self.roster.others().all(is_linked);
+        if self.content != Content::Readable || !has_links || !self.has_garbage() {
+            self.stability.deputy = Deputy::Idle;
+            return;
+        }
+        self.stability.deputy = match std::mem::take(&mut self.stability.deputy) {
+            Deputy::Watching(dots, until) if now.mono < until => Deputy::Watching(dots, until),
+            Deputy::Watching(dots, _) if self.has_garbage_among(&dots) => Deputy::Acting,
+            Deputy::Acting => Deputy::Acting,
+            _ => Deputy::Watching(
+                Box::new(self.state.doc().context()),
+                now.mono.saturating_add(2 * self.stability_pause()),
+            ),
+        };
+    }
+
+    /// Returns whether this node removes the tombstones: it has the lowest name of all linked members, or is an acting [`Deputy`].
     fn is_collector(&self) -> bool {
+        if matches!(self.stability.deputy, Deputy::Acting) {
+            return true;
+        }
         if self.config.few_links {
             return self.roster.others().all(|name| name > self.config.name.as_str());
         }

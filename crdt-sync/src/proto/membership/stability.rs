@@ -55,6 +55,19 @@ pub(in crate::proto) struct Stability {
     /// Members without a connection, which are all that the last look missed.
     pub(in crate::proto) missing: Vec<String>,
     pub(in crate::proto) keepers: Keepers,
+    pub(in crate::proto) deputy: Deputy,
+}
+
+/// The member with the lowest name removes the tombstones, but it may lack the links for that, like a device in a star. So each
+/// other member watches, and steps in if it can. Two removals of one tombstone do no harm.
+#[derive(Debug, Default)]
+pub(in crate::proto) enum Deputy {
+    #[default]
+    Idle,
+    /// These dots had tombstones, which should be gone by this time.
+    Watching(Box<CausalContext>, Duration),
+    /// This node collects, until the end of one agreement.
+    Acting,
 }
 
 /// The members that an agreement needs besides those on the roster.
