@@ -62,6 +62,29 @@ pub struct Written<R> {
 }
 
 impl<R> Written<R> {
+    /// Returns a token for the writes of this node alone, up to this one, or `None` if the closure changed nothing.
+    ///
+    /// The full [`token`](Self::token) names each start of each node that ever wrote. This one takes under 100 bytes as JSON, so
+    /// it fits a cookie. A node that covers it shows the write, but may lack writes of other nodes that the writer had seen.
+    ///
+    /// ```
+    /// use crdt_core::GCounter;
+    /// use crdt_sync::proto::{Config, Engine, Now};
+    ///
+    /// let mut engine = Engine::<GCounter>::new(Config::new("shop"), [1; 32], Now::default())?;
+    /// let token = engine.update(Now::default(), |hits| hits.add(1))?.short_token();
+    /// assert!(token.is_some_and(|token| engine.covers(&token) && token.updates().replicas() == 1));
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    #[must_use]
+    #[doc(alias("cookie", "read your writes"))]
+    pub fn short_token(&self) -> Option<Token> {
+        let update = self.update?;
+        let mut updates = CausalContext::default();
+        updates.insert_range(update.replica, 1, update.seq);
+        Some(Token::new(updates))
+    }
+
     pub(super) fn new(value: R, token: Token, update: Option<Dot>) -> Self {
         Self { value, token, update }
     }
