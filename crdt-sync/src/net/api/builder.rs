@@ -77,7 +77,7 @@ pub(in crate::net) struct Settings {
     pub(in crate::net) keeps_all: bool,
     /// The type for documents that only peers open, and whether it is a struct.
     pub(in crate::net) kept_type: Option<(Make, bool)>,
-    pub(in crate::net) must_join: bool,
+    must_join: bool,
     pub(in crate::net) assumed_type: Option<Summaries>,
     pub(in crate::net) access: Option<Rule>,
     pub(in crate::net) placement: Placement,
@@ -193,6 +193,14 @@ impl<T> Builder<T> {
     /// a store, all data is gone with the process, and the node tells its peers so.
     pub fn store(mut self, store: impl Store + 'static) -> Self {
         self.settings.store = Some(Box::new(store));
+        self
+    }
+
+    /// Says that the cluster exists already. A node that starts empty is then not [ready](Node::readiness) until it has the data of
+    /// a member, or each configured peer has answered. By default, it takes itself for the first node if no peer answers.
+    #[doc(alias("replace", "bootstrap"))]
+    pub fn must_join(mut self) -> Self {
+        self.settings.must_join = true;
         self
     }
 

@@ -140,9 +140,8 @@ impl HostBuilder {
     /// Says that the cluster exists already. A host with [`keep_all`](Self::keep_all) that starts empty is then not ready
     /// until it has reached a peer. By default, it takes itself for the first host if no peer answers.
     #[doc(alias("replace", "bootstrap"))]
-    pub fn must_join(mut self) -> Self {
-        self.node.settings.must_join = true;
-        self
+    pub fn must_join(self) -> Self {
+        Self { node: self.node.must_join() }
     }
 
     /// Decides which peer may read or write which document. The rule gets the name of the peer from its

@@ -58,6 +58,7 @@ pub(in crate::net) fn readiness(hub: &Hub) -> Readiness {
     let (_, blocked) = add_named(hub, &mut status);
     reasons.extend((blocked >= NAMED_BUSY).then_some(Reason::Busy));
     let review = hub.review();
+    let is_joining = is_joining || hub.has_root && hub.placed.certainty.read().awaits_cluster();
     reasons.extend(keepers(hub, &review));
     let named = match review.state {
         HostState::Joining if hub.placed.certainty.read().bootstrap.started_empty() => Some(Reason::Joining),

@@ -140,6 +140,11 @@ impl Completeness {
         }
     }
 
+    /// Returns whether a node that must join has yet to get the data of the cluster.
+    pub(crate) fn awaits_cluster(&self) -> bool {
+        self.must_join && self.bootstrap.certainty() == Certainty::Unsure
+    }
+
     /// Returns whether the host knows that it has lost no data.
     pub(crate) fn is_sure(&self) -> bool {
         self.bootstrap.certainty() == Certainty::Sure
