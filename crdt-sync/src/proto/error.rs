@@ -153,7 +153,9 @@ pub enum PeerError {
     #[error("timed out waiting for the peer's hello")]
     HelloTimeout,
     /// All allowed connections are in use.
-    #[error("all {allowed} allowed connections are in use; raise `max_peers`")]
+    #[error(
+        "all {allowed} allowed connections are in use; set `few_links` on all nodes of a large cluster, or raise `max_peers`"
+    )]
     TooManyPeers {
         /// `Config::max_peers`.
         allowed: usize,

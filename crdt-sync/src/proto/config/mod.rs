@@ -280,7 +280,8 @@ impl Config {
     /// Returns the number of links from which on a node dials no more members. The others are for members that dial
     /// this node.
     pub(crate) fn most_dialled(&self) -> usize {
-        self.max_peers - self.max_peers / 4
+        // By default, a hundred nodes still form a full mesh.
+        self.max_peers - self.max_peers / if self.few_links { 4 } else { 5 }
     }
 
     /// Returns the defaults for a node of the cluster with this name.
