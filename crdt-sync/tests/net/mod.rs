@@ -13,6 +13,7 @@ mod embedding;
 mod eviction;
 mod exits;
 mod few;
+mod fleet;
 mod handshake;
 mod hostile;
 mod hosts;

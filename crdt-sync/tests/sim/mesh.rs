@@ -1,4 +1,5 @@
 //! Large meshes: the cost of a write, and its way when the writer cannot confirm it.
+#![expect(clippy::unwrap_used, reason = "helpers of tests fail their test")]
 
 use std::time::Duration;
 

@@ -8,6 +8,7 @@ mod distance;
 mod documents;
 mod duties;
 mod few;
+mod fleet;
 mod history;
 mod mesh;
 mod month;

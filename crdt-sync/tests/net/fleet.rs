@@ -1,0 +1,188 @@
+//! Real nodes that come and go.
+
+use std::net::UdpSocket;
+use std::time::Duration;
+
+use crdt_sync::certs::Ca;
+use crdt_sync::proto::{Config, MemberState};
+use crdt_sync::store::FaultyStore;
+use crdt_sync::{Builder, NetConfig, Node};
+use tokio::time::sleep;
+
+use crate::net::proxy::{FAIR, Proxy, Weather};
+use crate::net::support::{LIMIT, Set, add, builder, has, loopback, names_of, pace, peers, until};
+
+const SECOND: Duration = Duration::from_secs(1);
+
+fn pod(ca: &Ca, name: &str, seed: Option<&Node<Set>>) -> Builder<Set> {
+    builder(ca, name).net(NetConfig::default()).peers(seed.map(Node::local_addr))
+}
+
+async fn mesh(ca: &Ca, count: usize) -> Vec<Node<Set>> {
+    let mut pods = Vec::new();
+    for at in 0..count {
+        pods.push(pod(ca, &format!("app-{at}"), pods.first()).start().await.unwrap());
+        until("all are linked", || pods.iter().all(|pod| peers(pod) == at)).await;
+    }
+    pods
+}
+
+/// Starts a node that reaches each pod through a proxy with a delay of 40 ms.
+async fn far_reader(builder: Builder<Set>, pods: &[Node<Set>]) -> (Node<Set>, Vec<Proxy>) {
+    let mut proxies = Vec::new();
+    for pod in pods {
+        proxies.push(Proxy::before(pod.local_addr(), 1).await);
+        proxies[proxies.len() - 1].weather(Weather { distance: SECOND / 25, ..FAIR });
+    }
+    let mut net = NetConfig::default();
+    net.dial_members = false;
+    let reader = builder.net(net).peers(proxies.iter().map(|proxy| proxy.address)).start().await.unwrap();
+    until("the reader is linked", || peers(&reader) == pods.len()).await;
+    (reader, proxies)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stop_succeeds_while_others_write() {
+    pace();
+    for (name, has_store) in [("", false), ("", true), ("board", false), ("board", true)] {
+        let ca = Ca::generate("test").unwrap();
+        let first = builder(&ca, "a").start().await.unwrap();
+        let proxy = Proxy::before(first.local_addr(), 1).await;
+        proxy.weather(Weather { distance: SECOND / 25, ..FAIR });
+        let pods = [first, builder(&ca, "b").peers([proxy.address]).start().await.unwrap()];
+        let reader = builder(&ca, "reader");
+        let (reader, _proxies) =
+            far_reader(if has_store { reader.store(FaultyStore::default()) } else { reader }, &pods).await;
+        let open = async |node: &Node<Set>| {
+            if name.is_empty() { node.clone() } else { node.host().open(name).await.unwrap() }
+        };
+        let documents = [open(&pods[0]).await, open(&pods[1]).await];
+        let own = open(&reader).await;
+        let load = async {
+            for count in 0..usize::MAX {
+                add(&documents[count % 2], &count.to_string());
+                sleep(SECOND / 100).await;
+            }
+        };
+        let stop = async {
+            until("the load has arrived", || has(&own, "60")).await;
+            add(&own, "last");
+            reader.host().drain().await
+        };
+        let report = tokio::select! { report = stop => report, () = load => unreachable!() };
+        assert!(report.is_complete && report.only_here == 0, "{name:?}, {has_store}: {report:?}");
+        assert!(documents.iter().all(|document| has(document, "last")));
+        until("the link has ended", || peers(&pods[0]) == 1).await;
+        assert_eq!(pods[0].status().unwrap().engine.blockers.len(), usize::from(has_store), "{name:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_departs_although_one_peer_hangs() {
+    pace();
+    let ca = Ca::generate("test").unwrap();
+    let first = builder(&ca, "a").start().await.unwrap();
+    let pods = [builder(&ca, "b").peers([first.local_addr()]).start().await.unwrap(), first];
+    let (reader, proxies) = far_reader(builder(&ca, "reader"), &pods).await;
+    proxies[1].weather(Weather { lost: 1.0, ..FAIR });
+    add(&reader, "last");
+    reader.shutdown().await;
+    until("the link has ended", || peers(&pods[0]) == 1).await;
+    assert!(pods.iter().all(|pod| has(pod, "last")));
+    assert_eq!(pods[0].status().unwrap().engine.blockers, []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn stopped_members_are_missed_at_once_and_their_dials_are_rare_and_counted() {
+    pace();
+    let mut pods = mesh(&Ca::generate("test").unwrap(), 7).await;
+    sleep(SECOND).await;
+    for pod in pods.split_off(1) {
+        assert!(pod.shutdown().await);
+    }
+    sleep(SECOND).await;
+    let members = pods[0].status().unwrap().members;
+    assert_eq!(members.iter().map(|member| member.state).collect::<Vec<_>>(), [MemberState::Missed; 6]);
+
+    sleep(5 * SECOND).await;
+    let before = pods[0].status().unwrap().traffic.bytes_sent;
+    sleep(20 * SECOND).await;
+    let rate = (pods[0].status().unwrap().traffic.bytes_sent - before) / 20;
+    assert!((200..1_000).contains(&rate), "{rate} B/s");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_write_to_a_busy_document_costs_three_frames_for_each_receiver() {
+    pace();
+    let pods = mesh(&Ca::generate("test").unwrap(), 8).await;
+    let mut boards = Vec::new();
+    for pod in &pods {
+        boards.push(pod.host().open::<Set>("board").await.unwrap());
+    }
+    for documents in [&pods, &boards] {
+        let frames = || pods.iter().map(|pod| pod.status().unwrap().traffic.frames_sent).sum::<u64>();
+        let mut before = 0;
+        for count in 0..48 {
+            if count == 24 {
+                before = frames();
+            }
+            let token = add(&documents[count % 8], &count.to_string());
+            sleep(SECOND / 20).await;
+            // A node that has not written knows the copies too.
+            documents[(count + 1) % 8].replicated(&token, 7, LIMIT).await.unwrap();
+        }
+        assert_eq!((frames() - before) / 24 / 7, 3, "{:?}", documents[0].document());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_must_join_is_ready_only_with_the_data_of_its_seed() {
+    pace();
+    let ca = Ca::generate("test").unwrap();
+    let silent = UdpSocket::bind(loopback()).unwrap();
+    let proxy = Proxy::before(silent.local_addr().unwrap(), 1).await;
+    let first = builder(&ca, "a").peers([proxy.address]).must_join().start().await.unwrap();
+    let second =
+        builder(&ca, "b").peers([proxy.address, first.local_addr()]).must_join().start().await.unwrap();
+    add(&first, "a new pod proves nothing");
+    sleep(7 * SECOND).await;
+    for new in [&first, &second] {
+        assert_eq!(names_of(&new.readiness()), ["joining"]);
+    }
+    let seed = builder(&ca, "seed").start().await.unwrap();
+    add(&seed, "data");
+    proxy.lead_to(seed.local_addr());
+    for new in [&first, &second] {
+        until("it is ready", || new.readiness().is_ready()).await;
+        assert!(has(new, "data"));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_full_seed_names_few_links_which_lets_all_nodes_join() {
+    pace();
+    for (few_links, max_peers) in [(false, 2), (true, 12)] {
+        let ca = Ca::generate("test").unwrap();
+        let mut config = Config::new("test");
+        config.max_peers = max_peers;
+        config.few_links = few_links;
+        let mut pods = Vec::new();
+        for at in 0..max_peers + 2 {
+            pods.push(
+                pod(&ca, &format!("app-{at}"), pods.first()).config(config.clone()).start().await.unwrap(),
+            );
+            sleep(SECOND / 4).await;
+        }
+        add(&pods[0], "data");
+        if few_links {
+            until("all have the data", || pods.iter().all(|pod| has(pod, "data"))).await;
+            continue;
+        }
+        let last = &pods[max_peers + 1];
+        until("the error names the setting", || {
+            last.readiness().reasons.iter().any(|reason| reason.to_string().contains("few_links"))
+        })
+        .await;
+        assert!(!last.readiness().is_ready());
+    }
+}

@@ -1,0 +1,159 @@
+//! Members that come and go: the member list, automatic retirement, and tombstones without a special node.
+#![expect(clippy::unwrap_used, reason = "helpers of tests fail their test")]
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use crdt_core::LwwMap;
+use crdt_sync::proto::{Event, MemberState};
+use crdt_sync::sim::rand::seq::SliceRandom;
+use crdt_sync::sim::rand::{RngExt, SeedableRng};
+use crdt_sync::sim::{Cluster, Links, SimConfig, SimRng};
+
+use crate::size;
+
+const SECOND: Duration = Duration::from_secs(1);
+const MINUTE: Duration = Duration::from_secs(60);
+
+type Fleet = Cluster<LwwMap<usize, String>>;
+
+fn config(nodes: usize, retire_after: Option<Duration>) -> SimConfig {
+    let mut config = SimConfig::quic(nodes);
+    config.names = true;
+    config.engine.retire_after = retire_after;
+    config
+}
+
+fn start(config: SimConfig, seed: u64) -> Fleet {
+    let mut fleet = Fleet::new(config, seed).unwrap();
+    fleet.run_for(5 * SECOND);
+    fleet
+}
+
+/// Lets time pass. Returns the members that any node has reported in this state.
+fn reported(fleet: &mut Fleet, state: MemberState, time: Duration) -> BTreeSet<usize> {
+    let end = fleet.now() + time;
+    let events = std::iter::from_fn(|| fleet.step(end)).flat_map(|step| step.events);
+    let number = |(_, event)| match event {
+        Event::Member(member) if member.state == state => member.name["node-".len()..].parse().ok(),
+        _ => None,
+    };
+    events.filter_map(number).collect()
+}
+
+fn retired(fleet: &mut Fleet, time: Duration) -> BTreeSet<usize> {
+    reported(fleet, MemberState::Retired, time)
+}
+
+fn leave_tombstone(fleet: &mut Fleet, node: usize, key: usize) {
+    fleet.write(node, |services| drop(services.insert(key, String::new()))).unwrap();
+    fleet.write(node, |services| drop(services.remove(&key))).unwrap();
+}
+
+fn entries(fleet: &Fleet) -> usize {
+    fleet.engines().map(|(_, engine)| engine.doc().live_len()).max().unwrap()
+}
+
+#[test]
+fn the_last_nodes_miss_all_that_were_killed() {
+    for left in [2, 3, 5] {
+        let mut fleet = start(config(8, None), 1);
+        (left..8).for_each(|node| fleet.crash(node));
+        assert_eq!(reported(&mut fleet, MemberState::Missed, 2 * MINUTE), (left..8).collect());
+    }
+}
+
+#[test]
+fn tombstones_go_in_a_star_whatever_the_name_of_its_server_and_no_device_is_missed() {
+    for server in [0, 3, 6] {
+        let mut config = config(7, None);
+        config.links = Links::Pairs((0..7).map(|till| (till, server)).collect());
+        let mut fleet = start(config, 1);
+        for key in 0..2 {
+            leave_tombstone(&mut fleet, 1, key);
+            assert_eq!(entries(&fleet), 1);
+            fleet.run_for(35 * SECOND);
+            assert_eq!(entries(&fleet), 0, "server {server}");
+        }
+        assert_eq!(reported(&mut fleet, MemberState::Missed, 5 * MINUTE), [].into());
+    }
+}
+
+#[test]
+fn one_node_collects_in_a_mesh_although_there_always_are_tombstones() {
+    let mut fleet = start(config(7, None), 1);
+    for key in 0..100 {
+        leave_tombstone(&mut fleet, 1, key);
+        fleet.run_for(SECOND);
+    }
+    assert!(entries(&fleet) <= 15);
+    assert!(fleet.engines().skip(2).all(|(_, engine)| engine.status().counters.writes == 0));
+}
+
+#[test]
+fn a_killed_member_keeps_tombstones_only_until_retire_after() {
+    for (nodes, few_links, retire_after) in
+        [(4, false, None), (3, false, Some(MINUTE)), (24, true, Some(MINUTE))]
+    {
+        let mut config = config(nodes, retire_after);
+        config.engine.few_links = few_links;
+        config.links = Links::Members { seeds: 1 };
+        let mut fleet = start(config, 1);
+        fleet.crash(2);
+        leave_tombstone(&mut fleet, 1, 0);
+        assert_eq!((retired(&mut fleet, MINUTE), entries(&fleet)), ([].into(), 1));
+        let expected = if retire_after.is_some() { ([2].into(), 0) } else { ([].into(), 1) };
+        assert_eq!((retired(&mut fleet, 2 * MINUTE), entries(&fleet)), expected, "{nodes} nodes");
+    }
+}
+
+#[test]
+fn only_a_side_with_most_members_retires_the_others() {
+    for seed in 0..size(12, 400) {
+        let mut rng = SimRng::seed_from_u64(seed);
+        let mut nodes: Vec<usize> = (0..rng.random_range(2..9)).collect();
+        let mut fleet = start(config(nodes.len(), Some(rng.random_range(5..30) * SECOND)), seed);
+        nodes.shuffle(&mut rng);
+        let (first, rest) = nodes.split_at(rng.random_range(1..nodes.len()));
+        let (second, third) = rest.split_at(rng.random_range(0..rest.len()));
+        let sides = [first, second, third];
+        fleet.partition(&sides);
+        let mut found = retired(&mut fleet, 3 * MINUTE);
+        fleet.heal();
+        found.extend(retired(&mut fleet, 40 * SECOND));
+        let majority = sides.into_iter().find(|side| 2 * side.len() > nodes.len());
+        let others = nodes.iter().copied().filter(|node| majority.is_some_and(|side| !side.contains(node)));
+        assert_eq!(found, others.collect(), "seed {seed}: {sides:?}");
+    }
+}
+
+#[test]
+fn new_members_do_not_make_the_smaller_side_a_majority() {
+    let mut fleet = Fleet::new(config(8, Some(20 * SECOND)), 1).unwrap();
+    (5..8).for_each(|node| fleet.crash(node));
+    fleet.run_for(5 * SECOND);
+    fleet.partition(&[&[0, 1, 2]]);
+    // The smaller side still lists the others as present.
+    fleet.run_for(5 * SECOND);
+    (5..8).for_each(|node| fleet.restart(node).unwrap());
+    assert_eq!(retired(&mut fleet, 5 * MINUTE), [3, 4].into());
+}
+
+#[test]
+fn a_short_token_names_one_start_and_covers_the_earlier_writes_of_its_node() {
+    let mut fleet = start(config(2, None), 1);
+    for key in 0..20 {
+        fleet.crash(1);
+        fleet.restart(1).unwrap();
+        leave_tombstone(&mut fleet, 1, key);
+        fleet.run_for(5 * SECOND);
+    }
+    let written = fleet.write(1, |services| drop(services.insert(0, "up".to_owned()))).unwrap();
+    let token = written.short_token().unwrap();
+    assert!(written.token.updates().replicas() >= 20);
+    assert_eq!((token.updates().replicas(), token.updates().len()), (1, 3));
+    assert!(!fleet.engine(0).unwrap().covers(&token));
+    fleet.run_for(SECOND);
+    assert!(fleet.engine(0).unwrap().covers(&token));
+    assert_eq!(fleet.write(1, |_| ()).unwrap().short_token(), None);
+}
