@@ -7,7 +7,7 @@ use super::Machine;
 use crate::proto::config::CAN_BE_MEMBER;
 use crate::proto::error::PeerError;
 use crate::proto::event::Event;
-use crate::proto::frame::{self, Digest, Frame, Kind, Packed, Updates, group};
+use crate::proto::frame::{self, Digest, Frame, Kind, Level, Packed, Updates, group};
 use crate::proto::log::Update;
 use crate::proto::peer::known_updates::Answer;
 use crate::proto::peer::{Phase, Role};
@@ -19,8 +19,7 @@ use crate::proto::wire::vector::Run;
 
 /// The maximum number of replica ids that are kept from an offer.
 const OFFERED_IDS: usize = 64;
-/// A frame of updates with this many bytes is reported to all peers, even in a mesh. Several peers may send the same backlog, and
-/// the reports are small beside it.
+/// Duplicates in a frame of this size show that several peers send the same backlog. Even in a mesh, all then get a report.
 const BULK_FRAME: usize = 8 << 10;
 
 /// The dot buffer keeps this capacity from one update to the next.
@@ -37,7 +36,11 @@ impl Machine {
     pub(crate) fn handle_frame(&mut self, peer: PeerId, frame: &[u8], now: Now) -> Result<(), PeerError> {
         self.now = now.mono;
         self.counters.frames_in += 1;
+        let duplicates = self.counters.duplicates;
         let taken = self.process_frame(peer, frame, now);
+        if frame.len() >= BULK_FRAME && self.counters.duplicates > duplicates {
+            self.report_to_all();
+        }
         let taken = taken.and_then(|brought| self.count(peer, brought, frame.len()));
         if taken.is_err() {
             self.fail(peer, now);
@@ -78,9 +81,7 @@ impl Machine {
             None | Some(Phase::Failed) => return Err(PeerError::UnknownPeer { peer: id }),
             Some(_) => frame::open(bytes, &self.config)?,
         };
-        if kind == Kind::Group || kind == Kind::Updates && bytes.len() >= BULK_FRAME {
-            self.report_to_all();
-        }
+
         match (kind, phase) {
             (Kind::Hello, _) => self.handle_hello(id, bytes, now).map(|()| true),
             (Kind::Shape, _) if CAN_BE_MEMBER => self.handle_shape(id, body.rest(), now).map(|()| true),
@@ -177,6 +178,8 @@ impl Machine {
         if news > 0 {
             self.apply_or_defer(Update::group(&numbers, bytes, now.mono, false), id, now)?;
         }
+        // Nobody confirms a group.
+        self.report_to_all();
         self.counters.in_groups += news;
         self.counters.duplicates += numbers.len() - news;
         let Some(peer) = self.peers.get_mut(&id) else { return Ok(()) };
@@ -400,6 +403,7 @@ impl Machine {
             Frame::Durable(updates) => {
                 peer.holdings.stored(&updates);
                 peer.holdings.limit(self.state.held(), self.config.max_runs);
+                self.mesh_after_report(id, Level::Stored);
             }
             Frame::Buckets(buckets) => peer.waiting.rest = peer.owes_vector.then(|| Box::new(buckets)),
             Frame::Rest(rest) => self.handle_rest(id, &rest),
@@ -457,20 +461,13 @@ impl Machine {
         peer.vector_follows = false;
         peer.holdings.limit(self.state.held(), self.config.max_runs);
         peer.advance_reported(self.state.log());
-        if let Some(link) = &mut peer.mesh {
-            link.is_silent = false;
-            self.watch_confirmations();
-        }
+        self.mesh_after_report(id, Level::Applied);
     }
 
     /// Processes the peer's answer about the updates that it has.
     fn handle_answer(&mut self, id: PeerId, answer: Answer) {
         self.handle_report(id);
         let Some(peer) = self.peers.get_mut(&id) else { return };
-        if let Some(link) = &mut peer.mesh {
-            link.answered_at = self.now;
-            link.asked_at = None;
-        }
         match answer {
             Answer::Expected => {}
             Answer::Lost => {
@@ -482,6 +479,7 @@ impl Machine {
             Answer::Unclear => peer.waiting.ask_all = true,
         }
         peer.share(self.state.applied());
+        self.mesh_after_answer(id);
     }
 
     pub(crate) fn handle_datagram(

@@ -13,9 +13,10 @@
 //! | history | rule |
 //! |---|---|
 //! | a peer hangs | a round has a deadline, and later rounds do not wait for that peer |
+//! | a report misses its round | the writer repeats the round |
 //! | the writer has no link to a member, or crashes | a node asks each peer whose confirmation is overdue, and forwards what it lacks |
-//! | all confirmations are late, because the machines are busy | a node asks one peer at a time, so questions add little load |
-//! | the writer is a guest, or outside the mesh | the node that forwards its updates confirms them; all others report to all |
+//! | all confirmations are late, because the machines are busy | a node asks one peer at a time, and more only if answers show a real lack |
+//! | the writer is a guest, or outside the mesh | a node that gets its updates directly confirms them if it forwards them, and else reports them to all |
 //! | a caller waits for copies | the frame *save* makes a peer report these updates directly |
 
 use std::collections::BTreeSet;
@@ -30,8 +31,8 @@ use super::{Content, Machine};
 use crate::proto::config::CAN_BE_MEMBER;
 use crate::proto::error::PeerError;
 use crate::proto::frame::{CONFIRMS, Confirmation, Frame, Holders, Level, Tag, checksum};
-use crate::proto::peer::Peer;
 use crate::proto::peer::mesh_link::MeshLink;
+use crate::proto::peer::{Peer, Role};
 use crate::proto::peer_id::PeerId;
 use crate::proto::wire::vector::{self, Run};
 
@@ -50,7 +51,10 @@ const LEVELS: [Level; 2] = [Level::Applied, Level::Stored];
 const ROUND_TIMES: [Duration; 2] = [Duration::from_millis(250), Duration::from_secs(3)];
 
 /// The most time that one slow link adds to the waits of the whole mesh.
-const MAX_ALLOWANCE: Duration = Duration::from_secs(3);
+const MAX_ALLOWANCE: Duration = Duration::from_secs(1);
+
+/// An answer that lacks an overdue update earns this many more questions, because this node may be its only source.
+const FAN_OUT: usize = 4;
 
 /// The pause between two questions of a node about overdue updates.
 const QUESTION_PAUSE: Duration = Duration::from_millis(100);
@@ -133,9 +137,9 @@ impl Machine {
         self.peers.values().filter(|peer| peer.mesh_link().is_some())
     }
 
-    /// Returns the time that the slowest link adds to a wait for an answer.
+    /// Returns the round trip of the slowest link, which is a third of its allowance.
     fn mesh_allowance(&self) -> Duration {
-        self.mesh_peers().map(Peer::allowance).max().unwrap_or_default().min(MAX_ALLOWANCE)
+        (self.mesh_peers().map(Peer::allowance).max().unwrap_or_default() / 3).min(MAX_ALLOWANCE)
     }
 }
 
@@ -162,11 +166,19 @@ impl Machine {
             self.report_soon();
             return;
         }
+        if self.peers.get(&from).is_some_and(|peer| peer.role == Role::Guest) {
+            // No other member has a link to this guest.
+            for peer in self.peers.values_mut().filter(|peer| peer.mesh.is_some()) {
+                peer.relay.adopt(run.id);
+            }
+        }
         let forwarding = self.mesh_peers().filter(|peer| peer.relay.forwards(run.id)).count();
         if 2 * forwarding > self.mesh_peers().count() {
             self.confirm_soon(run.id);
-        } else {
-            self.report_to_all();
+            return;
+        }
+        for link in self.peers.values_mut().filter_map(|peer| peer.mesh.as_mut()) {
+            run.add_to(&mut link.awaited);
         }
     }
 
@@ -220,7 +232,7 @@ impl Machine {
     }
 
     /// Makes sure that a search for overdue confirmations follows.
-    pub(super) fn watch_confirmations(&mut self) {
+    fn watch_confirmations(&mut self) {
         if CAN_BE_MEMBER && let Some(check_at) = self.mesh.as_ref().map(|mesh| mesh.check_at) {
             let at = self.now.saturating_add(self.confirmation_time());
             self.check_confirmations_at(Some(check_at.map_or(at, |earlier| earlier.min(at))));
@@ -233,22 +245,44 @@ impl Machine {
         }
     }
 
-    /// Asks one peer whose confirmation is overdue. The choice is random, so that the nodes together soon reach each peer.
-    pub(super) fn ask_overdue(&mut self) {
-        let now = self.now;
-        if self.mesh.as_ref().and_then(|mesh| mesh.check_at).is_none_or(|at| at > now) {
-            return;
+    pub(super) fn mesh_after_answer(&mut self, id: PeerId) {
+        let Some(peer) = self.peers.get_mut(&id).filter(|_| CAN_BE_MEMBER) else { return };
+        let Some(link) = &mut peer.mesh else { return };
+        link.answered_at = self.now;
+        // The peer now reports its store by itself.
+        link.unstored = None;
+        // An answer is never late, so duplicates are no reason for a longer wait.
+        peer.relay.reset_hold();
+        let first_lacking = self.state.log().get(peer.reported).map(|(update, _)| update);
+        if let Some((asked_at, update)) = link.asked_at.take().zip(first_lacking)
+            && !update.own
+            && update.at + self.confirmation_time() <= asked_at
+        {
+            self.ask_overdue(FAN_OUT);
         }
+    }
+
+    pub(super) fn mesh_after_timeout(&mut self) {
+        self.advance_rounds();
+        if self.mesh.as_ref().and_then(|mesh| mesh.check_at).is_some_and(|at| at <= self.now) {
+            self.ask_overdue(1);
+        }
+    }
+
+    /// Asks some peers whose confirmation is overdue. The choice is random, so that the nodes together soon reach each peer.
+    fn ask_overdue(&mut self, most: usize) {
+        let now = self.now;
+        let held = self.state.held();
         let patience = self.confirmation_time() + self.mesh_allowance();
         let log = self.state.log();
         let mut open: Vec<_> = self
             .peers
             .values_mut()
-            .filter_map(|peer| Some((peer.question_due(log, patience)?, peer)))
+            .filter_map(|peer| Some((peer.question_due(log, held, patience, now)?, peer)))
             .collect();
         let next = open.iter().map(|(due, _)| (now + QUESTION_PAUSE).max(*due)).min();
         open.retain(|(due, _)| *due <= now);
-        if !open.is_empty() {
+        for _ in 0..most.min(open.len()) {
             let (_, peer) = open.swap_remove(self.rng.random_range(0..open.len() as u64) as usize);
             peer.waiting.ask = true;
             peer.mesh.as_mut().expect("only a link of the mesh has such questions").asked_at = Some(now);
@@ -271,6 +305,26 @@ impl Machine {
         }
     }
 
+    /// Repeats the last round if this report has missed it.
+    pub(super) fn mesh_after_report(&mut self, id: PeerId, level: Level) {
+        self.watch_confirmations();
+        let Some(peer) = self.peers.get_mut(&id).filter(|_| CAN_BE_MEMBER) else { return };
+        let Some((link, mesh)) = peer.mesh.as_mut().zip(self.mesh.as_mut()) else { return };
+        link.is_silent = false;
+        let Rounds { next, open: None, last: Some((updates, holders)) } = &mut mesh.rounds[level as usize]
+        else {
+            return;
+        };
+        if link.has_missed[level as usize] && has(peer, updates, level) {
+            debug_assert!(peer.capabilities.tag.is_some_and(|tag| !holders.contains(&tag)));
+            next.extend(updates.iter().map(|(writer, _)| writer));
+            // The round waits for the other late peers, or each would cause one.
+            for link in self.peers.values_mut().filter_map(|peer| peer.mesh.as_mut()) {
+                link.is_silent = false;
+            }
+        }
+    }
+
     fn confirm_soon(&mut self, writer: ReplicaId) {
         let has_stores =
             self.durable().is_some() || self.mesh_peers().any(|peer| !peer.holdings.is_volatile());
@@ -288,7 +342,7 @@ impl Machine {
             if rounds.open.is_none() && !rounds.next.is_empty() {
                 let updates =
                     vector::of_writers(self.state.held(), std::mem::take(&mut rounds.next).into_iter());
-                let time = ROUND_TIMES[level as usize] + self.config.ack_delay + self.mesh_allowance() / 2;
+                let time = ROUND_TIMES[level as usize] + self.config.ack_delay + self.mesh_allowance();
                 rounds.open = Some((updates, self.now.saturating_add(time)));
                 self.end_round(rounds, level);
             }
@@ -298,19 +352,17 @@ impl Machine {
 
     fn end_round(&mut self, rounds: &mut Rounds, level: Level) {
         let Some((updates, deadline)) = &rounds.open else { return };
-        let has = |peer: &Peer| match level {
-            Level::Applied => peer.holdings.applied().is_superset(updates),
-            Level::Stored => peer.holdings.kept().is_superset(updates),
-        };
         let is_here = level == Level::Applied || self.durable().is_none_or(|own| own.is_superset(updates));
-        let is_awaited = |peer: &Peer| peer.mesh_link().is_some_and(|link| !link.is_silent) && !has(peer);
+        let is_awaited =
+            |peer: &Peer| peer.mesh_link().is_some_and(|link| !link.is_silent) && !has(peer, updates, level);
         if self.now < *deadline && (!is_here || self.peers.values().any(is_awaited)) {
             return;
         }
         let mut holders = Holders::from_iter(is_here.then(|| Tag::of(self.nonce)));
         for peer in self.peers.values_mut() {
-            let is_holder = has(peer);
+            let is_holder = has(peer, updates, level);
             let Some(link) = &mut peer.mesh else { continue };
+            link.has_missed[level as usize] = !is_holder;
             link.is_silent |= !is_holder && level == Level::Applied;
             holders.extend(peer.capabilities.tag.filter(|_| is_holder));
             peer.waiting.confirmations[level as usize] = true;
@@ -333,5 +385,12 @@ impl Machine {
                 Confirmation { level, checksum: checksum(holders), changes, updates: updates.clone() };
             Some(Frame::Confirm(confirmation).encode())
         })
+    }
+}
+
+fn has(peer: &Peer, updates: &CausalContext, level: Level) -> bool {
+    match level {
+        Level::Applied => peer.holdings.applied().is_superset(updates),
+        Level::Stored => peer.holdings.kept().is_superset(updates),
     }
 }

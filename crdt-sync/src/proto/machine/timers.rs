@@ -84,8 +84,7 @@ impl Machine {
         if CAN_BE_MEMBER {
             self.check_members(now);
             self.retire_absent(now);
-            self.advance_rounds();
-            self.ask_overdue();
+            self.mesh_after_timeout();
         }
         self.report_if_due();
         let log = self.state.log();

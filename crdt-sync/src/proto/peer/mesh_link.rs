@@ -8,7 +8,7 @@ use crdt_core::clock::CausalContext;
 use super::Peer;
 use crate::proto::config::CAN_BE_MEMBER;
 use crate::proto::frame::Holders;
-use crate::proto::log::{Log, Position};
+use crate::proto::log::Log;
 
 /// Stores gather updates for two seconds by default. Two rounds for the stores fit into this time.
 const STORE_PATIENCE: Duration = Duration::from_secs(7);
@@ -26,11 +26,13 @@ pub(in crate::proto) struct MeshLink {
     pub(in crate::proto) asked_at: Option<Duration>,
     /// Whether it has missed a round, and has sent no report since.
     pub(in crate::proto) is_silent: bool,
+    /// Whether it lacked the updates of the last round of each level.
+    pub(in crate::proto) has_missed: [bool; 2],
     /// The holders in the last confirmation to the peer, and in the last one from it.
     pub(in crate::proto) sent_holders: Option<Arc<Holders>>,
     pub(in crate::proto) received_holders: Holders,
-    /// The peer has stored each update in the log before this position, or will report that by itself.
-    pub(in crate::proto) stored: Position,
+    /// Updates that its store lacked, and the time to ask for them. The log can drop them sooner.
+    pub(in crate::proto) unstored: Option<(CausalContext, Duration)>,
 }
 
 impl Peer {
@@ -40,19 +42,24 @@ impl Peer {
     }
 
     /// Returns when to ask a member of the mesh for its updates, unless a confirmation comes first.
-    pub(in crate::proto) fn question_due(&mut self, log: &Log, patience: Duration) -> Option<Duration> {
+    pub(in crate::proto) fn question_due(
+        &mut self,
+        log: &Log,
+        held: &CausalContext,
+        patience: Duration,
+        now: Duration,
+    ) -> Option<Duration> {
         // A peer with a gap reports after its state transfer.
         self.mesh_link().filter(|_| !self.gap)?;
         self.advance_reported(log);
         let link = self.mesh.as_mut()?;
-        link.stored = link.stored.max(log.start());
-        while let Some((update, end)) = log.get(link.stored)
-            && (update.is_in(self.holdings.kept()) || update.at + STORE_PATIENCE <= link.answered_at)
-        {
-            link.stored = end;
+        link.unstored.take_if(|(updates, _)| self.holdings.kept().is_superset(updates));
+        if link.unstored.is_none() && !self.holdings.is_volatile() {
+            let updates = held.difference(self.holdings.kept());
+            link.unstored = (!updates.is_empty()).then_some((updates, now + STORE_PATIENCE));
         }
         let unapplied = log.get(self.reported).map(|(update, _)| update.at.max(link.answered_at) + patience);
-        let unstored = log.get(link.stored).map(|(update, _)| update.at + STORE_PATIENCE);
+        let unstored = link.unstored.as_ref().map(|(_, due)| *due);
         let due = unapplied.into_iter().chain(unstored).min()?;
         Some(link.asked_at.map_or(due, |asked| due.max(asked + ASK_AGAIN)))
     }

@@ -502,7 +502,10 @@ impl Peer {
     pub(super) fn pass(&mut self, (place, update): (Range<Position>, &Update<'_>)) {
         let passed = if place.start == self.cursor { &mut self.cursor } else { &mut self.relay.ahead };
         *passed = place.end;
-        self.relay.sent(update);
+        // An update that only goes along with a later one says nothing about the routes of a mesh.
+        if self.mesh_link().is_none_or(|link| self.relay.is_due(update, link.answered_at)) {
+            self.relay.sent(update);
+        }
         if let Some(link) = self.mesh.as_mut().filter(|_| CAN_BE_MEMBER && !update.own) {
             // The report also closes the gaps that forwarded updates leave in `told`.
             update.add_to(&mut link.awaited);

@@ -188,6 +188,18 @@ impl Relay {
         }
     }
 
+    /// Forwards the updates of a writer at once, unless the peer gets them elsewhere.
+    pub(in crate::proto) fn adopt(&mut self, writer: ReplicaId) {
+        if !self.pruned.contains(&writer) && !self.forwards(writer) {
+            self.make_room();
+            self.given.insert(writer, None);
+        }
+    }
+
+    pub(in crate::proto) fn reset_hold(&mut self) {
+        self.hold = self.least;
+    }
+
     /// Notes that the peer sent a duplicate. Returns whether it has sent each update of this writer for some time, in
     /// spite of reports. It is then the writer itself, or a node without a relay delay, and other nodes can stop instead.
     ///
