@@ -46,10 +46,12 @@ async fn a_stop_succeeds_while_others_write() {
     pace();
     for (name, has_store) in [("", false), ("", true), ("board", false), ("board", true)] {
         let ca = Ca::generate("test").unwrap();
-        let first = builder(&ca, "a").start().await.unwrap();
+        let disks: [FaultyStore; 2] = Default::default();
+        let first = builder(&ca, "a").store(disks[0].clone()).start().await.unwrap();
         let proxy = Proxy::before(first.local_addr(), 1).await;
         proxy.weather(Weather { distance: SECOND / 25, ..FAIR });
-        let pods = [first, builder(&ca, "b").peers([proxy.address]).start().await.unwrap()];
+        let pods =
+            [first, builder(&ca, "b").store(disks[1].clone()).peers([proxy.address]).start().await.unwrap()];
         let reader = builder(&ca, "reader");
         let (reader, _proxies) =
             far_reader(if has_store { reader.store(FaultyStore::default()) } else { reader }, &pods).await;

@@ -530,8 +530,8 @@ impl<T: Replicated> Node<T> {
     /// shutdown. The stock of a [`Json`](crdt_core::Json) document always goes to a linked member, and the next start gets
     /// its share again.
     ///
-    /// If a node without a store returns `true`, the others free removed keys without waiting for it. After a crash, they
-    /// wait until it returns or is [retired](Node::retire).
+    /// If a node without a store returns `true`, the others free removed keys without waiting for it. After a crash, or if
+    /// it has yet to inherit the rights of a retired member, they wait until it returns or is [retired](Node::retire).
     ///
     /// From now on writes are refused, and reads continue. The store is closed, unless its disk hangs. The
     /// port becomes free when the last handle is gone and QUIC has stopped waiting for peers that do not

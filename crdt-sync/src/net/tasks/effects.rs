@@ -288,9 +288,10 @@ impl Loaded {
         }
     }
 
-    /// Waits until a peer has stored the present updates, as long as one has received them.
+    /// Waits until a peer has stored the owed updates, as long as one has received them.
     pub(super) async fn copied(&self, hub: &Hub) {
-        let (mut progress, token) = (self.progress(), self.read(Machine::token));
+        let mut progress = self.progress();
+        let token = self.read(Machine::owed_and_applied);
         if token.updates().is_empty() {
             return;
         }

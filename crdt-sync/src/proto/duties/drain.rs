@@ -13,7 +13,6 @@ use crate::proto::keepers::view::ClusterView;
 use crate::proto::machine::Machine;
 use crate::proto::multidoc::backlog::Backlog;
 use crate::proto::multidoc::policy::{self, LinkContext};
-use crate::proto::token::Token;
 use crate::proto::tombstones::twin;
 
 /// The interval between two requests to the stores of peers.
@@ -212,7 +211,7 @@ pub(crate) fn is_stored(engine: &Machine) -> bool {
 
 /// Returns whether a connected peer has stored these updates, or there are none.
 pub(crate) fn is_elsewhere(engine: &Machine) -> bool {
-    let applied = Token::new(engine.owed().updates().intersection(engine.vector()));
+    let applied = engine.owed_and_applied();
     is_received(engine) && (applied.updates().is_empty() || engine.replicas_covering(&applied) > 0)
 }
 

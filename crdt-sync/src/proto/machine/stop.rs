@@ -41,6 +41,11 @@ impl Machine {
         Token::new(owed)
     }
 
+    /// Returns the owed updates without those that a frozen node has deferred.
+    pub(crate) fn owed_and_applied(&self) -> Token {
+        Token::new(self.owed().updates().intersection(self.vector()))
+    }
+
     /// Returns whether each connected member has applied these updates.
     pub(crate) fn is_received_by_all(&self, token: &Token) -> bool {
         let has = |peer: &Peer| peer.is_live() && peer.holdings.applied().is_superset(token.updates());

@@ -89,6 +89,10 @@ impl Machine {
 
     /// Lets agreements leave out members that have no copy, and that admit no guest before they have one again.
     pub(crate) fn excuse(&mut self, names: Vec<String>, now: Now) {
+        if names.iter().any(|name| !self.roster.excused.contains(name)) {
+            // The member may have left its last write with one that had already agreed.
+            self.stability.round = None;
+        }
         self.roster.excused = names;
         self.check_stability_soon(now);
     }
