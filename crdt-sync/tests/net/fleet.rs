@@ -188,3 +188,29 @@ async fn a_full_seed_names_few_links_which_lets_all_nodes_join() {
         assert!(!last.readiness().is_ready());
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn retired_nodes_refuse_writes_although_they_have_a_link_to_each_other() {
+    pace();
+    let ca = Ca::generate("test").unwrap();
+    let mut config = Config::new("test");
+    config.missed_after = SECOND;
+    let mut pods: Vec<Node<Set>> = Vec::new();
+    for name in ["a", "b", "c", "d", "e"] {
+        let pod = builder(&ca, name).config(config.clone()).retire_after(SECOND);
+        pods.push(pod.peers(pods.iter().map(Node::local_addr)).start().await.unwrap());
+    }
+    until("all are linked", || pods.iter().all(|pod| peers(pod) == 4)).await;
+    sleep(2 * SECOND).await;
+    let (most, few) = pods.split_at(3);
+    for (pod, other) in few.iter().flat_map(|pod| most.iter().map(move |other| (pod, other))) {
+        pod.cut(Some(other.name()));
+    }
+    until("both are retired", || most.iter().all(|pod| pod.status().unwrap().members.len() == 2)).await;
+    sleep(5 * SECOND).await;
+    for pod in few {
+        pod.heal();
+        until("it refuses writes", || pod.update(|_| ()) == Err(crdt_sync::NodeError::Retired)).await;
+    }
+    assert!(most.iter().all(|pod| pod.readiness().is_ready()));
+}

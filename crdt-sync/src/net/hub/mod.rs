@@ -294,6 +294,7 @@ impl Hub {
     pub(super) fn report(&self, name: &str, address: SocketAddr, error: LinkError) {
         // A reader that finds this error in the status also finds the node retired.
         if matches!(error, LinkError::Retired { .. }) {
+            self.links().retired_by.insert(name.to_owned());
             self.is_called_retired.store(true, Ordering::Release);
         }
         self.links().fail(name, address, error.clone());
@@ -424,11 +425,14 @@ impl Hub {
         self.orphaned.load(Ordering::Acquire)
     }
 
-    /// Returns whether the cluster has retired this node. Members refuse such a node at once. So one lasting link
-    /// outweighs the word of another peer, and no single peer can stop the writes of a linked node.
+    /// Returns whether the cluster has retired this node. Members refuse such a node at once. So each lasting link outweighs the
+    /// word of one peer: no single peer can stop the writes of a linked node, and retired nodes cannot vouch for each other.
     pub(in crate::net) fn is_retired(&self) -> bool {
-        self.is_called_retired.load(Ordering::Acquire)
-            && self.links().live.values().all(|link| link.since.elapsed() < GOOD_LINK)
+        if !self.is_called_retired.load(Ordering::Acquire) {
+            return false;
+        }
+        let links = self.links();
+        links.retired_by.len() > links.live.values().filter(|link| link.since.elapsed() >= GOOD_LINK).count()
     }
 
     /// Returns the address that the node listens on.

@@ -30,6 +30,8 @@ pub(in crate::net) struct Links {
     pub(in crate::net) cut_off: BTreeMap<String, SocketAddr>,
     /// Names with a connection that is being settled.
     pub(in crate::net) resolving: BTreeSet<String>,
+    /// The members that have refused this node as retired.
+    pub(in crate::net) retired_by: BTreeSet<String>,
     /// The known state of each peer.
     pub(in crate::net) peers: PeerTable,
     /// Counts of connections. The number of open ones is not kept here.
