@@ -54,13 +54,18 @@ impl Machine {
             (false, true) => Contact::Listed,
             (false, false) => Contact::Absent,
         };
-        let verdict = absences.look(self.roster.others().map(|name| (name, contact(name))), limit, now.mono);
+        let mut verdict =
+            absences.look(self.roster.others().map(|name| (name, contact(name))), limit, now.mono);
         // With few links, one node visits the others, some at a time.
         if self.config.few_links && self.members.here().next() == Some(self.roster.own()) {
             for name in verdict.unproven.iter().take(self.config.most_dialled().div_ceil(2)) {
                 self.members.seek(name, now.mono);
             }
         }
+        // The heir must be able to read the rights.
+        verdict
+            .retired
+            .retain(|name| self.content == Content::Readable || self.roster.ids_of(name).next().is_none());
         self.retire_all(&verdict.retired, now);
     }
 

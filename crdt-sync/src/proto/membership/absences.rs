@@ -5,7 +5,7 @@
 //! | history | prevented by |
 //! |---|---|
 //! | the smaller side retires the larger one | a node needs links to most members on its roster |
-//! | the smaller side gets some new members | these count only if they make two thirds of the roster |
+//! | the smaller side gets some new members | it needs most of the *witnesses*, which were members at its last link to the absent one; without them, more than two thirds of all, or all but that one |
 //! | the member list still shows the other side as present | only a link counts, and only one after the deadline |
 //! | all links return after an outage, one after the other | the time runs only while most members are present |
 //! | the node itself was frozen, and its links only look alive | the time starts again after a gap between two looks |
@@ -74,13 +74,14 @@ impl Absences {
                 continue;
             }
             let is_proven = |member: &Record| member.linked >= Some(deadline);
-            let witnesses = || self.members.values().filter(|member| Some(member.joined) <= absent.present);
+            let witnesses = || self.members.values().filter(|member| Some(member.joined) <= absent.linked);
             // Both counts include this node.
             let proven = 1 + self.members.values().filter(|member| is_proven(member)).count();
             let all = 1 + self.members.len();
-            let has_witnesses = absent.present.is_some()
+            let has_witnesses = absent.linked.is_some()
                 && 2 * witnesses().filter(|member| is_proven(member)).count() >= witnesses().count();
-            if has_witnesses && 2 * proven > all || 3 * proven > 2 * all {
+            let is_alone = proven + 1 == all;
+            if (has_witnesses || is_alone) && 2 * proven > all || 3 * proven > 2 * all {
                 verdict.retired.push(name.clone());
             } else if verdict.unproven.is_empty() {
                 let open = self
@@ -99,8 +100,7 @@ impl Absences {
         let earlier = std::mem::take(&mut self.members);
         let mut present = 1;
         for (name, contact) in others {
-            // The roster of the first look is from the store, so its members were together before.
-            let new = Record { joined: now, present: due.is_none().then_some(now), linked: None };
+            let new = Record { joined: now, present: None, linked: None };
             let mut record = earlier.get(name).copied().unwrap_or(new);
             if contact != Contact::Absent {
                 record.present = Some(now);
