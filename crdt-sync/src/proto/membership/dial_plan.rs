@@ -46,6 +46,8 @@ pub(crate) struct Calls {
     strangers: Allowance,
     /// The budget for absent members.
     absent: TokenBucket,
+    /// Every second call of the budget goes to the latest loss, however many older ones wait.
+    is_turn_of_latest: bool,
 }
 
 /// Limits the rate of calls to members that were never linked.
@@ -82,6 +84,8 @@ struct Call {
     seen: Duration,
     /// The time of the last attempt or link. It is `None` after good news, which earn one call outside the budget.
     tried: Option<Duration>,
+    /// The cost of the last attempt in the budget. An attempt that finds its member gets it back.
+    charged: Duration,
 }
 
 impl Call {
@@ -103,7 +107,7 @@ impl Call {
     }
 
     /// Returns the rank of an absent member in the budget, or `None` for any other one. The rank is the part of its absence
-    /// since the last call. So the latest loss gets most calls, and no member gets none.
+    /// since the last call. So calls become rarer with the absence, and never end.
     fn rank(&self, now: Duration, patience: Duration) -> Option<(u128, Duration)> {
         let absence = now.saturating_sub(self.seen);
         let tried = self.tried.filter(|_| self.is_missed || absence >= 4 * patience)?;
@@ -134,6 +138,7 @@ impl Calls {
             members: BTreeMap::new(),
             strangers: Allowance::default(),
             absent: TokenBucket::default(),
+            is_turn_of_latest: true,
         }
     }
 
@@ -159,7 +164,9 @@ impl Calls {
         let ranks = due.iter().filter_map(|member| {
             Some((self.members.get(&member.name)?.rank(now, self.patience)?, &member.name))
         });
-        let chosen = ranks.max().filter(|_| self.absent.debt(now) <= pause).map(|(_, name)| name.clone());
+        let best =
+            if self.is_turn_of_latest { ranks.max_by_key(|((_, seen), _)| *seen) } else { ranks.max() };
+        let chosen = best.filter(|_| self.absent.debt(now) <= pause).map(|(_, name)| name.clone());
         due.retain(|member| {
             let Some(call) = self.members.get_mut(&member.name) else { return false };
             let is_chosen = chosen.as_ref() == Some(&member.name);
@@ -170,9 +177,9 @@ impl Calls {
             }
             room -= 1;
             call.tried = Some(now);
-            if is_chosen {
-                self.absent.charge(pause.saturating_mul(member.addresses.len() as u32), now);
-            }
+            call.charged = pause.saturating_mul(if is_chosen { member.addresses.len() as u32 } else { 0 });
+            self.absent.charge(call.charged, now);
+            self.is_turn_of_latest ^= is_chosen;
             true
         });
     }
@@ -195,6 +202,7 @@ impl Calls {
             call.update(&member, now, jitter);
             if is_linked {
                 call.seen = now;
+                self.absent.refund(std::mem::take(&mut call.charged));
                 call.tried = Some(now);
             }
             if call.is_linked && !is_linked && !call.is_under_way {
@@ -236,6 +244,7 @@ impl Calls {
             is_missed,
             seen: now,
             tried: is_missed.then_some(now),
+            charged: Duration::ZERO,
             is_linked: false,
             was_ever_linked: false,
             is_under_way: false,
@@ -351,7 +360,10 @@ mod tests {
         assert_eq!(counts.values().sum::<u32>(), 360, "{counts:?}");
         let latest = counts.remove("m40").expect("it was dialled");
         assert_eq!(counts.len(), 40);
-        assert!(counts.values().all(|count| (1..latest / 2).contains(count)), "{latest}, {counts:?}");
+        assert!(
+            latest >= 80 && counts.values().all(|count| (1..=latest).contains(count)),
+            "{latest}, {counts:?}"
+        );
     }
 
     #[test]
