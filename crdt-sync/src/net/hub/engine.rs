@@ -171,7 +171,9 @@ impl Loaded {
         }
         let lacks_members = !effects.missing.is_empty() && !self.is_root();
         let seeks_members = lacks_members && hub.are_linked(&effects.missing);
-        if lacks_members && !seeks_members && hub.few_links {
+        // Visits are of no use while a member is away, and each deputy would make them.
+        let is_away = || hub.read(Machine::away).iter().any(|name| effects.missing.contains(name));
+        if lacks_members && !seeks_members && hub.few_links && !is_away() {
             hub.input(|engine, now| engine.seek_members(&effects.missing, now));
         }
         let is_news = effects.is_changed && self.is_quiet.swap(false, Ordering::SeqCst);

@@ -234,20 +234,24 @@ impl Machine {
     /// Makes this node the collector if tombstones outlast two pauses.
     fn watch_collector(&mut self, now: Now) {
         // After the return of a member, the first collector gets its two pauses again. Only the host knows the links of a named document.
-        let is_linked = |name: &str| self.peers.values().any(|peer| peer.is_live() && peer.name == name);
+        let is_linked = |name: &str| {
+            self.config.few_links && self.members.is_here(name)
+                || self.peers.values().any(|peer| peer.is_live() && peer.name == name)
+        };
         let has_links = self.stability.keepers != Keepers::Roster || self.roster.others().all(is_linked);
         if self.content != Content::Readable || !has_links || !self.has_garbage() {
             self.stability.deputy = Deputy::Idle;
             return;
         }
+        // With few links, an agreement costs a visit to each member, so the deputies take turns by their names.
+        let ahead =
+            self.roster.others().filter(|name| self.config.few_links && *name < self.roster.own()).count();
+        let patience = self.stability_pause().saturating_mul(2 + 2 * ahead as u32);
         self.stability.deputy = match std::mem::take(&mut self.stability.deputy) {
             Deputy::Watching(dots, until) if now.mono < until => Deputy::Watching(dots, until),
             Deputy::Watching(dots, _) if self.has_garbage_among(&dots) => Deputy::Acting,
             Deputy::Acting => Deputy::Acting,
-            _ => Deputy::Watching(
-                Box::new(self.state.doc().context()),
-                now.mono.saturating_add(2 * self.stability_pause()),
-            ),
+            _ => Deputy::Watching(Box::new(self.state.doc().context()), now.mono.saturating_add(patience)),
         };
     }
 
