@@ -197,7 +197,9 @@ impl<T> Builder<T> {
     }
 
     /// Says that the cluster exists already. A node that starts empty is then not [ready](Node::readiness) until it has the data of
-    /// a member, or each configured peer has answered. By default, it takes itself for the first node if no peer answers.
+    /// a member, or each configured peer has answered. With [`few_links`](Self::few_links), one peer is enough.
+    ///
+    /// By default, a node takes itself for the first one if no peer answers.
     #[doc(alias("replace", "bootstrap"))]
     pub fn must_join(mut self) -> Self {
         self.settings.must_join = true;

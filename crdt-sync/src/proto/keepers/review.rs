@@ -185,7 +185,9 @@ fn resolve(
         proof.certainty == Certainty::Unsure && expects_peers && view.members.is_empty() && !has_retired;
     let configured = view.unreached.iter().filter(|_| ours.must_join || is_outside);
     let silent = Silent::check(hosts.chain(configured)).err();
-    let has_heard_all = !view.members.iter().any(|entry| is_missed(&entry));
+    // A departed node has no data, and a fleet has many of them.
+    let is_spared = |name: &String| !view.keeps_all && view.departed.contains(name);
+    let has_heard_all = !view.members.iter().any(|entry| is_missed(&entry) && !is_spared(entry.0));
     let knows_peers = !is_outside && !ours.bootstrap.is_discovering(links);
     if silent.is_none() && knows_peers && (view.keeps_all || has_heard_all) {
         ours.unsure.clear();
