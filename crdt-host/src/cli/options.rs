@@ -110,7 +110,7 @@ pub(crate) const HOST: [(&str, &[Opt]); 5] = [
             "allow-from" "NETWORK...", allowed += text, "accept links only from these networks, such as 10.0.0.0/8";
             #[rare] "revoke" "NAME...", revoked += text, "refuse the host with this name";
             "placement" "FILE", placement = path, "which hosts hold which names, and their URLs; the same file on all hosts";
-            #[rare] "few-links" "", config.few_links = flag, "link to about eight members; use it on all of more than 50 hosts";
+            #[rare] "few-links" "", config.few_links = flag, "link to about eight members; use it on all of more than 100 hosts";
             #[rare] "retire-after" "SECONDS", config.retire_after = period, "retire a host for good that is away this long, while most are present; default never";
             #[rare] "only-peers" "", net.dial_members = negated_flag, "dial only the hosts of --peer, and no other members";
         },

@@ -212,7 +212,7 @@ impl<T> Builder<T> {
         self
     }
 
-    /// Links the node to about eight members instead of all. Use it on all nodes of a cluster with more than 50.
+    /// Links the node to about eight members instead of all. Use it on all nodes of a cluster with more than 100.
     ///
     /// All nodes still receive everything, because members pass updates on. An update then takes some round trips
     /// instead of one. The node also keeps the [named documents](Node::host) of other members, in order to pass them

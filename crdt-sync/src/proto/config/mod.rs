@@ -170,7 +170,8 @@ pub struct Config {
     /// If the peer has not reported an update by then, the node sends it. It then sends later updates of
     /// that writer at once, until the peer reports duplicates. In a full mesh, a
     /// longer delay avoids duplicates. In other networks, a shorter delay finds the needed routes sooner.
-    /// With 0, the node holds nothing back. A `Node` adds three round trips of the link.
+    /// With 0, the node holds nothing back. A `Node` adds three round trips of the link. In a mesh of six or more
+    /// nodes, the wait is at least 0.6 s, because the reports come through the writer.
     /// Default 200 ms, enough for the reports of a busy machine.
     #[doc(alias = "forwarding")]
     pub relay_delay: Duration,
@@ -226,7 +227,7 @@ pub struct Config {
     pub advertise: Vec<String>,
 
     /// Whether the node links to about eight members instead of all. Use it on all nodes of a cluster with more than
-    /// 50. Updates then pass through others, and take some round trips longer. Nodes without this setting keep
+    /// 100. Updates then pass through others, and take some round trips longer. Nodes without this setting keep
     /// links to all. Default off.
     pub few_links: bool,
 
