@@ -1,7 +1,7 @@
 //! The frame *confirm*: a writer tells its peers which members have its updates.
 //!
-//! Fields: whether the updates are stored, the checksum of the holders (8 bytes), count and ascending tags (8 bytes each) of
-//! the holders that were added or removed since the last such frame, version vector of the updates.
+//! Fields: whether the updates are stored, the checksum of the reporters (8 bytes), count and ascending tags (8 bytes each) of
+//! the reporters that were added or removed since the last such frame, version vector of the updates.
 
 use std::collections::BTreeSet;
 
@@ -22,11 +22,11 @@ impl Tag {
 }
 
 /// The members that have some updates.
-pub(in crate::proto) type Holders = BTreeSet<Tag>;
+pub(in crate::proto) type Reporters = BTreeSet<Tag>;
 
 /// Tags are random, so their sum identifies a set.
-pub(in crate::proto) fn checksum(holders: &Holders) -> u64 {
-    holders.iter().fold(0, |sum, tag| sum.wrapping_add(tag.0))
+pub(in crate::proto) fn checksum(reporters: &Reporters) -> u64 {
+    reporters.iter().fold(0, |sum, tag| sum.wrapping_add(tag.0))
 }
 
 /// How safely a member has an update.
@@ -41,7 +41,7 @@ pub(in crate::proto) enum Level {
 pub(in crate::proto) struct Confirmation {
     pub(in crate::proto) level: Level,
     pub(in crate::proto) checksum: u64,
-    pub(in crate::proto) changes: Holders,
+    pub(in crate::proto) changes: Reporters,
     pub(in crate::proto) updates: CausalContext,
 }
 
@@ -59,7 +59,7 @@ impl Confirmation {
     pub(super) fn decode(from: &mut Reader<'_>) -> Result<Self, FrameError> {
         let level = if from.flag()? { Level::Stored } else { Level::Applied };
         let checksum = u64::from_le_bytes(from.array()?);
-        let mut changes = Holders::new();
+        let mut changes = Reporters::new();
         for _ in 0..from.number()? {
             let tag = Tag(u64::from_le_bytes(from.array()?));
             if changes.last() >= Some(&tag) {

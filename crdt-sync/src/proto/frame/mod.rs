@@ -39,7 +39,7 @@
 //! | 30 | changes | changes of a checked guest, see [`changes`] |
 //! | 31 | answers | the verdicts of its host |
 //! | 32 | shape | the [`Shape`] of the sender's type, to the end of the frame; only directly after the hello |
-//! | 33 | mesh | whether the sender is in a mesh, whether it needs all holders of the last *confirm* |
+//! | 33 | mesh | whether the sender is in a mesh, whether it needs all reporters of the last *confirm* |
 //! | 34 | confirm | updates, and the members that have them, see [`confirmation`] |
 //!
 //! Nodes send *writer* and *want* only if both have announced in their hellos that they move rights. They
@@ -66,7 +66,7 @@ use crdt_core::clock::CausalContext;
 use crdt_core::codec::Shape;
 use crdt_core::{ReplicaId, Span};
 
-pub(super) use self::confirmation::{Confirmation, Holders, Level, Tag, checksum};
+pub(super) use self::confirmation::{Confirmation, Level, Reporters, Tag, checksum};
 pub(super) use self::digest::Digest;
 pub(super) use self::fragments::Parts;
 pub(super) use self::hello::{
@@ -315,7 +315,7 @@ pub(super) enum Frame<'a> {
     /// Whether the sender has links to most members of a large cluster, and whether it could not read the last `Confirm`.
     Mesh {
         is_inside: bool,
-        needs_holders: bool,
+        needs_reporters: bool,
     },
     Confirm(Confirmation),
 }
@@ -429,9 +429,9 @@ impl<'a> Frame<'a> {
             Self::Members(body) | Self::Roster(body) => to.raw(body),
             Self::Buckets(buckets) => buckets.encode(&mut to),
             Self::Rest(rest) => rest.encode(&mut to),
-            Self::Mesh { is_inside, needs_holders } => {
+            Self::Mesh { is_inside, needs_reporters } => {
                 to.flag(*is_inside);
-                to.flag(*needs_holders);
+                to.flag(*needs_reporters);
             }
             Self::Confirm(confirmation) => confirmation.encode(&mut to),
             Self::Want(wants) => write_wants(wants, &mut to),
@@ -487,7 +487,7 @@ impl<'a> Frame<'a> {
             Kind::Roster => Self::Roster(from.rest()),
             Kind::Buckets => Self::Buckets(Buckets::decode(&mut from)?),
             Kind::Rest => Self::Rest(Rest::decode(&mut from)?),
-            Kind::Mesh => Self::Mesh { is_inside: from.flag()?, needs_holders: from.flag()? },
+            Kind::Mesh => Self::Mesh { is_inside: from.flag()?, needs_reporters: from.flag()? },
             Kind::Confirm => Self::Confirm(Confirmation::decode(&mut from)?),
             Kind::Hello
             | Kind::Updates

@@ -49,7 +49,7 @@ fn golden() -> Vec<(Frame<'static>, String)> {
             format!("010d02{ID_1}{ID_2}"),
         ),
         (Frame::Ask { id: 300 }, "0104ac02".into()),
-        (Frame::Mesh { is_inside: true, needs_holders: false }, "01210100".into()),
+        (Frame::Mesh { is_inside: true, needs_reporters: false }, "01210100".into()),
         (
             Frame::Confirm(Confirmation {
                 level: Level::Stored,

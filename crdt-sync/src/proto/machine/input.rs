@@ -374,7 +374,7 @@ impl Machine {
             Frame::Mesh { .. } | Frame::Confirm(_) if !CAN_BE_MEMBER || peer.capabilities.tag.is_none() => {
                 return Err(PeerError::Unexpected { frame: "mesh" });
             }
-            Frame::Mesh { is_inside, needs_holders } => self.handle_mesh(id, is_inside, needs_holders),
+            Frame::Mesh { is_inside, needs_reporters } => self.handle_mesh(id, is_inside, needs_reporters),
             Frame::Confirm(confirmation) => self.handle_confirmation(id, &confirmation)?,
             Frame::Save(updates) => {
                 peer.hurry(now.mono);

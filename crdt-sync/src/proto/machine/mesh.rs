@@ -5,7 +5,7 @@
 //!
 //! 1. The writer sends its update to each peer.
 //! 2. A peer reports the update only to its sender.
-//! 3. When all have reported, the writer *confirms* the update to each peer, with a checksum of its holders. A second
+//! 3. When all have reported, the writer *confirms* the update to each peer, with a checksum of its reporters. A second
 //!    round does the same for the stores.
 //!
 //! A confirmation only repeats reports, so it is as true as they are. Nothing depends on its arrival:
@@ -30,7 +30,7 @@ use rand::RngExt;
 use super::{Content, Machine};
 use crate::proto::config::CAN_BE_MEMBER;
 use crate::proto::error::PeerError;
-use crate::proto::frame::{CONFIRMS, Confirmation, Frame, Holders, Level, Tag, checksum};
+use crate::proto::frame::{CONFIRMS, Confirmation, Frame, Level, Reporters, Tag, checksum};
 use crate::proto::peer::mesh_link::MeshLink;
 use crate::proto::peer::{Peer, Role};
 use crate::proto::peer_id::PeerId;
@@ -77,7 +77,7 @@ struct Rounds {
     /// The updates of the running round, and its deadline.
     open: Option<(CausalContext, Duration)>,
     /// The result of the last round. It has all updates of its writers, so a slow link can skip earlier results.
-    last: Option<(CausalContext, Arc<Holders>)>,
+    last: Option<(CausalContext, Arc<Reporters>)>,
 }
 
 impl Mesh {
@@ -122,12 +122,12 @@ impl Machine {
         links >= DENSE_LINKS || self.roster.is_kept() && 4 * links > 3 * self.roster.others().count()
     }
 
-    pub(super) fn handle_mesh(&mut self, id: PeerId, is_inside: bool, needs_holders: bool) {
+    pub(super) fn handle_mesh(&mut self, id: PeerId, is_inside: bool, needs_reporters: bool) {
         let Some(peer) = self.peers.get_mut(&id) else { return };
         peer.is_in_mesh = is_inside;
         switch(peer, self.mesh.is_some(), self.now);
-        if let Some(link) = peer.mesh.as_mut().filter(|_| needs_holders) {
-            link.sent_holders = Some(Arc::default());
+        if let Some(link) = peer.mesh.as_mut().filter(|_| needs_reporters) {
+            link.sent_reporters = Some(Arc::default());
             peer.waiting.confirmations = [true; 2];
         }
         self.watch_confirmations();
@@ -194,10 +194,11 @@ impl Machine {
     }
 
     pub(super) fn handle_confirmation(&mut self, id: PeerId, theirs: &Confirmation) -> Result<(), PeerError> {
-        let Some(holders) = self.holders_in(id, theirs) else { return Ok(()) };
-        vector::limited(holders.len() as u64, "max_members", self.config.max_members as u64)?;
-        let is_holder = |peer: &&mut Peer| peer.capabilities.tag.is_some_and(|tag| holders.contains(&tag));
-        for peer in self.peers.values_mut().filter(is_holder) {
+        let Some(reporters) = self.reporters_in(id, theirs) else { return Ok(()) };
+        vector::limited(reporters.len() as u64, "max_members", self.config.max_members as u64)?;
+        let is_reporter =
+            |peer: &&mut Peer| peer.capabilities.tag.is_some_and(|tag| reporters.contains(&tag));
+        for peer in self.peers.values_mut().filter(is_reporter) {
             peer.holdings.reported(&theirs.updates);
             if theirs.level == Level::Stored {
                 peer.holdings.stored(&theirs.updates);
@@ -206,24 +207,24 @@ impl Machine {
             peer.advance_reported(self.state.log());
         }
         if let Some(link) = self.peers.get_mut(&id).and_then(|peer| peer.mesh.as_mut()) {
-            link.received_holders = holders;
+            link.received_reporters = reporters;
         }
         Ok(())
     }
 
-    /// Returns the holders that a confirmation means. If no known set has its checksum, asks the peer for the list.
-    fn holders_in(&mut self, id: PeerId, theirs: &Confirmation) -> Option<Holders> {
-        let fitting = |holders: Holders| (checksum(&holders) == theirs.checksum).then_some(holders);
-        let changed = &self.peers.get(&id)?.mesh_link()?.received_holders ^ &theirs.changes;
+    /// Returns the reporters that a confirmation means. If no known set has its checksum, asks the peer for the list.
+    fn reporters_in(&mut self, id: PeerId, theirs: &Confirmation) -> Option<Reporters> {
+        let fitting = |reporters: Reporters| (checksum(&reporters) == theirs.checksum).then_some(reporters);
+        let changed = &self.peers.get(&id)?.mesh_link()?.received_reporters ^ &theirs.changes;
         // The first confirmation on a link lists nobody, because both sides usually have the same peers.
         let linked = self.mesh_peers().filter_map(|peer| peer.capabilities.tag).chain([Tag::of(self.nonce)]);
-        let holders = fitting(changed)
+        let reporters = fitting(changed)
             .or_else(|| fitting(theirs.changes.clone()))
             .or_else(|| fitting(linked.collect()));
-        if holders.is_none() {
+        if reporters.is_none() {
             self.peers.get_mut(&id)?.waiting.mesh = Some(true);
         }
-        holders
+        reporters
     }
 
     /// Returns the age at which an update is overdue on fast links. It can have waited for the end of an earlier round.
@@ -311,12 +312,12 @@ impl Machine {
         let Some(peer) = self.peers.get_mut(&id).filter(|_| CAN_BE_MEMBER) else { return };
         let Some((link, mesh)) = peer.mesh.as_mut().zip(self.mesh.as_mut()) else { return };
         link.is_silent = false;
-        let Rounds { next, open: None, last: Some((updates, holders)) } = &mut mesh.rounds[level as usize]
+        let Rounds { next, open: None, last: Some((updates, reporters)) } = &mut mesh.rounds[level as usize]
         else {
             return;
         };
         if link.has_missed[level as usize] && has(peer, updates, level) {
-            debug_assert!(peer.capabilities.tag.is_some_and(|tag| !holders.contains(&tag)));
+            debug_assert!(peer.capabilities.tag.is_some_and(|tag| !reporters.contains(&tag)));
             next.extend(updates.iter().map(|(writer, _)| writer));
             // The round waits for the other late peers, or each would cause one.
             for link in self.peers.values_mut().filter_map(|peer| peer.mesh.as_mut()) {
@@ -358,31 +359,31 @@ impl Machine {
         if self.now < *deadline && (!is_here || self.peers.values().any(is_awaited)) {
             return;
         }
-        let mut holders = Holders::from_iter(is_here.then(|| Tag::of(self.nonce)));
+        let mut reporters = Reporters::from_iter(is_here.then(|| Tag::of(self.nonce)));
         for peer in self.peers.values_mut() {
-            let is_holder = has(peer, updates, level);
+            let is_reporter = has(peer, updates, level);
             let Some(link) = &mut peer.mesh else { continue };
-            link.has_missed[level as usize] = !is_holder;
-            link.is_silent |= !is_holder && level == Level::Applied;
-            holders.extend(peer.capabilities.tag.filter(|_| is_holder));
+            link.has_missed[level as usize] = !is_reporter;
+            link.is_silent |= !is_reporter && level == Level::Applied;
+            reporters.extend(peer.capabilities.tag.filter(|_| is_reporter));
             peer.waiting.confirmations[level as usize] = true;
         }
-        rounds.last = rounds.open.take().map(|(updates, _)| (updates, Arc::new(holders)));
+        rounds.last = rounds.open.take().map(|(updates, _)| (updates, Arc::new(reporters)));
     }
 
     /// Returns the next frame *mesh* or *confirm* for a peer.
     pub(super) fn mesh_frame(&mut self, id: PeerId) -> Option<Vec<u8>> {
         let peer = self.peers.get_mut(&id).filter(|_| CAN_BE_MEMBER)?;
-        if let Some(needs_holders) = peer.waiting.mesh.take() {
-            return Some(Frame::Mesh { is_inside: self.mesh.is_some(), needs_holders }.encode());
+        if let Some(needs_reporters) = peer.waiting.mesh.take() {
+            return Some(Frame::Mesh { is_inside: self.mesh.is_some(), needs_reporters }.encode());
         }
         LEVELS.into_iter().find_map(|level| {
             std::mem::take(&mut peer.waiting.confirmations[level as usize]).then_some(())?;
-            let (updates, holders) = self.mesh.as_ref()?.rounds[level as usize].last.as_ref()?;
-            let earlier = peer.mesh.as_mut()?.sent_holders.replace(holders.clone());
-            let changes = earlier.map(|earlier| &*earlier ^ &**holders).unwrap_or_default();
+            let (updates, reporters) = self.mesh.as_ref()?.rounds[level as usize].last.as_ref()?;
+            let earlier = peer.mesh.as_mut()?.sent_reporters.replace(reporters.clone());
+            let changes = earlier.map(|earlier| &*earlier ^ &**reporters).unwrap_or_default();
             let confirmation =
-                Confirmation { level, checksum: checksum(holders), changes, updates: updates.clone() };
+                Confirmation { level, checksum: checksum(reporters), changes, updates: updates.clone() };
             Some(Frame::Confirm(confirmation).encode())
         })
     }

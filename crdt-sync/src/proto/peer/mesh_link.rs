@@ -7,7 +7,7 @@ use crdt_core::clock::CausalContext;
 
 use super::Peer;
 use crate::proto::config::CAN_BE_MEMBER;
-use crate::proto::frame::Holders;
+use crate::proto::frame::Reporters;
 use crate::proto::log::Log;
 
 /// Stores gather updates for two seconds by default. Two rounds for the stores fit into this time.
@@ -28,9 +28,9 @@ pub(in crate::proto) struct MeshLink {
     pub(in crate::proto) is_silent: bool,
     /// Whether it lacked the updates of the last round of each level.
     pub(in crate::proto) has_missed: [bool; 2],
-    /// The holders in the last confirmation to the peer, and in the last one from it.
-    pub(in crate::proto) sent_holders: Option<Arc<Holders>>,
-    pub(in crate::proto) received_holders: Holders,
+    /// The reporters in the last confirmation to the peer, and in the last one from it.
+    pub(in crate::proto) sent_reporters: Option<Arc<Reporters>>,
+    pub(in crate::proto) received_reporters: Reporters,
     /// Updates that its store lacked, and the time to ask for them. The log can drop them sooner.
     pub(in crate::proto) unstored: Option<(CausalContext, Duration)>,
 }

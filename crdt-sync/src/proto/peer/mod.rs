@@ -187,7 +187,7 @@ pub(super) struct Waiting {
     pub(super) durable: bool,
     /// Whether to report the [awaited](MeshLink::awaited) updates.
     pub(super) awaited: bool,
-    /// Whether to send the frame *mesh*. The value says whether it asks for the holders.
+    /// Whether to send the frame *mesh*. The value says whether it asks for the reporters.
     pub(super) mesh: Option<bool>,
     /// Whether to send the last confirmation of each level.
     pub(super) confirmations: [bool; 2],
