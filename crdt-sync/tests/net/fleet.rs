@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crdt_sync::certs::Ca;
 use crdt_sync::proto::{Config, MemberState};
-use crdt_sync::store::FaultyStore;
+use crdt_sync::store::{DiskFault, FaultyStore};
 use crdt_sync::{Builder, NetConfig, Node};
 use tokio::time::sleep;
 
@@ -42,9 +42,12 @@ async fn far_reader(builder: Builder<Set>, pods: &[Node<Set>]) -> (Node<Set>, Ve
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stop_succeeds_while_others_write() {
+async fn a_stop_succeeds_while_others_write_if_a_store_has_its_data() {
     pace();
-    for (name, has_store) in [("", false), ("", true), ("board", false), ("board", true)] {
+    let cases = [(false, None), (true, None), (false, Some(DiskFault::Full))];
+    for (name, (has_store, fault)) in
+        ["", "board"].into_iter().flat_map(|name| cases.map(|case| (name, case)))
+    {
         let ca = Ca::generate("test").unwrap();
         let disks: [FaultyStore; 2] = Default::default();
         let first = builder(&ca, "a").store(disks[0].clone()).start().await.unwrap();
@@ -68,14 +71,23 @@ async fn a_stop_succeeds_while_others_write() {
         };
         let stop = async {
             until("the load has arrived", || has(&own, "60")).await;
+            disks.iter().for_each(|disk| disk.fail(fault));
             add(&own, "last");
             reader.host().drain().await
         };
         let report = tokio::select! { report = stop => report, () = load => unreachable!() };
-        assert!(report.is_complete && report.only_here == 0, "{name:?}, {has_store}: {report:?}");
+        assert_eq!(
+            (report.is_complete, report.unsaved),
+            (fault.is_none(), usize::from(fault.is_some())),
+            "{name:?}, {has_store}: {report:?}"
+        );
         assert!(documents.iter().all(|document| has(document, "last")));
         until("the link has ended", || peers(&pods[0]) == 1).await;
-        assert_eq!(pods[0].status().unwrap().engine.blockers.len(), usize::from(has_store), "{name:?}");
+        assert_eq!(
+            pods[0].status().unwrap().engine.blockers.len(),
+            usize::from(has_store || fault.is_some()),
+            "{name:?}"
+        );
     }
 }
 

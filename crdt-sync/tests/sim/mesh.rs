@@ -39,7 +39,7 @@ fn start(config: SimConfig, seed: u64) -> Registry {
 }
 
 fn register(cluster: &mut Registry, node: usize, port: usize) {
-    cluster.write(node, |services| drop(services.insert(node, format!("10.0.0.1:{port:05}")))).unwrap();
+    cluster.write(node, |services| _ = services.insert(node, format!("10.0.0.1:{port:05}"))).unwrap();
 }
 
 fn shows(cluster: &Registry, reader: usize, node: usize, port: usize) -> bool {
@@ -88,6 +88,24 @@ fn a_broken_link_delays_only_the_first_write_and_by_less_than_one_exchange() {
             assert!(shows(&cluster, 1, 0, port), "seed {seed}, write {port}");
             cluster.run_for(SECOND);
         }
+    }
+}
+
+#[test]
+fn the_writes_of_a_member_with_one_link_soon_reach_a_large_mesh() {
+    let nodes = size(24, 60);
+    let mut config = named(nodes);
+    config.links =
+        Links::Pairs((2..nodes).flat_map(|b| (1..b).map(move |a| (a, b))).chain([(0, 1)]).collect());
+    let mut cluster = start(config, 1);
+    for port in 0..5 {
+        let before = cluster.traffic().frames;
+        register(&mut cluster, 0, port);
+        cluster.run_for(if port == 0 { 5 * SECOND / 4 } else { SECOND / 5 });
+        assert!((0..nodes).all(|reader| shows(&cluster, reader, 0, port)), "write {port}");
+        cluster.run_for(10 * SECOND);
+        let frames = (cluster.traffic().frames - before) / nodes as u64;
+        assert!(port == 0 || frames <= 4, "write {port}: {frames}");
     }
 }
 
