@@ -1,19 +1,27 @@
 //! Programs that end without a shutdown.
 
-use crdt_sync::certs::Ca;
-use crdt_sync::store::RedbStore;
-use tokio::runtime::Builder;
+use std::sync::mpsc;
+use std::time::Duration;
 
-use crate::net::support::{LIMIT, Set, add, builder};
+use crdt_sync::certs::Ca;
+use crdt_sync::proto::{Batch, Stored};
+use crdt_sync::store::{RedbStore, Store, StoreError};
+use crdt_sync::{Host, Node};
+use tokio::runtime::{Builder, Runtime};
+
+use crate::net::support::{LIMIT, Set, add, builder, eager, loopback};
+
+fn runtime(has_workers: bool) -> Runtime {
+    let mut runtime = if has_workers { Builder::new_multi_thread() } else { Builder::new_current_thread() };
+    runtime.worker_threads(1).enable_all().build().unwrap()
+}
 
 #[test]
 fn the_store_has_all_writes_after_the_runtime_has_ended() {
     let (ca, folder) = (Ca::generate("test").unwrap(), tempfile::tempdir().unwrap());
     for run in 0..9 {
         let (has_workers, outlives_runtime, has_committed) = (run & 1 != 0, run & 2 != 0, run & 4 != 0);
-        let mut runtime =
-            if has_workers { Builder::new_multi_thread() } else { Builder::new_current_thread() };
-        let runtime = runtime.enable_all().build().unwrap();
+        let runtime = runtime(has_workers);
         let _handle = runtime.block_on(async {
             let store = RedbStore::open(folder.path().join("a")).unwrap();
             let root = builder(&ca, "a").store(store).start().await.unwrap();
@@ -30,4 +38,77 @@ fn the_store_has_all_writes_after_the_runtime_has_ended() {
         });
         drop(runtime);
     }
+}
+
+/// Drops the last handles in each kind of place. The runtime outlives them, as one in a static does.
+const DROPS: [fn(&Runtime, Vec<Node<Set>>); 5] = [
+    |_, nodes| drop(nodes),
+    |_, nodes| std::thread::spawn(|| drop(nodes)).join().unwrap(),
+    |runtime, nodes| runtime.block_on(async { drop(nodes) }),
+    |runtime, nodes| runtime.block_on(runtime.spawn(async { drop(nodes) })).unwrap(),
+    |runtime, nodes| runtime.block_on(runtime.spawn_blocking(|| drop(nodes))).unwrap(),
+];
+
+/// Starts a `Host` or a `Node`, and returns its documents.
+async fn documents(ca: &Ca, store: RedbStore, is_host: bool) -> Vec<Node<Set>> {
+    if is_host {
+        let host = Host::builder().listen(loopback()).identity(ca.issue("a").unwrap()).net(eager());
+        return vec![host.store(store).start().await.unwrap().open("named").await.unwrap()];
+    }
+    let root = builder(ca, "a").store(store).start().await.unwrap();
+    vec![root.host().open("named").await.unwrap(), root]
+}
+
+#[test]
+fn the_store_is_closed_with_all_writes_when_the_drop_of_the_last_handle_returns() {
+    let ca = Ca::generate("test").unwrap();
+    for (has_workers, is_host) in [(false, false), (false, true), (true, false), (true, true)] {
+        let runtime = runtime(has_workers);
+        let folder = tempfile::tempdir().unwrap();
+        let start =
+            || runtime.block_on(documents(&ca, RedbStore::open(folder.path().join("a")).unwrap(), is_host));
+        let mut nodes = start();
+        for (place, drop_there) in DROPS.iter().enumerate() {
+            for node in &nodes {
+                add(node, &format!("first {place}"));
+                add(node, &format!("second {place}"));
+            }
+            drop_there(&runtime, nodes);
+            nodes = start();
+            for node in &nodes {
+                assert_eq!(node.read(|set| set.len()), Ok(2 * place + 2), "{has_workers}, {is_host}");
+            }
+        }
+    }
+}
+
+/// A disk whose commits wait until the sender is gone.
+struct HungDisk(mpsc::Receiver<()>);
+
+impl Store for HungDisk {
+    fn place(&self) -> String {
+        "a disk that hangs".to_owned()
+    }
+
+    fn load(&mut self) -> Result<Stored, StoreError> {
+        Ok(Stored::default())
+    }
+
+    fn commit(&mut self, _: &Batch) -> Result<(), StoreError> {
+        while self.0.recv_timeout(LIMIT).is_ok() {}
+        Ok(())
+    }
+}
+
+#[test]
+fn a_drop_returns_while_its_disk_hangs() {
+    let ca = Ca::generate("test").unwrap();
+    let runtime = runtime(true);
+    let (hold, held) = mpsc::channel();
+    let mut net = eager();
+    net.drain_timeout = Duration::ZERO;
+    let node = runtime.block_on(builder(&ca, "a").net(net).store(HungDisk(held)).start()).unwrap();
+    add(&node, "x");
+    drop(node);
+    assert!(hold.send(()).is_ok(), "the drop waited until the store was closed");
 }

@@ -6,6 +6,7 @@
 //! - `engine`: calls an engine, and performs the actions that it requests
 //! - `port`: one link as the policy sees it; opens and ends substreams
 //! - `site`: the whole host as the rule for keepers sees it
+//! - `store_task`: lets the last handle cancel the task of the store
 
 mod backlogs;
 mod catalog;
@@ -13,6 +14,7 @@ mod engine;
 mod placement;
 mod port;
 mod site;
+mod store_task;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -26,6 +28,7 @@ use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 use tracing::Instrument;
 
+use self::store_task::StoreTask;
 use super::config::NetConfig;
 use super::document::access::{Access, Rule};
 use super::document::dirty::DirtySet;
@@ -44,7 +47,7 @@ use super::replicated::SharedMachine;
 use super::status::clock::ClockWatch;
 use super::status::inbound::Inbound;
 use super::status::notice::Notice;
-use super::status::store_health::StoreHealth;
+use super::status::store_health::{BLOCKED, StoreHealth};
 use super::tls::validity::Validity;
 use super::transport::admission::HandshakeLimits;
 use super::transport::allowlist::{Admission, Network};
@@ -93,6 +96,7 @@ pub(super) struct Hub {
     pub(super) presences: Presences,
     pub(super) tombstones: SharedTombstones,
     pub(super) store_handle: Arc<StoreHandle>,
+    pub(super) store_task: Arc<StoreTask>,
     /// The place where volatile documents rest.
     pub(super) memory: Arc<StoreHandle>,
     /// Whether the host also keeps documents that it never opened.
@@ -159,6 +163,7 @@ impl Hub {
             incarnation: env::random(),
             admission: Admission::new(allowed, HandshakeLimits::new(net.handshakes_per_ip)),
             store: StoreHealth::default(),
+            store_task: StoreTask::new(net.drain_timeout.saturating_add(BLOCKED)),
             clock: ClockWatch::new(begin, config.max_drift),
             inbound: Inbound::default(),
             socket_lost: AtomicBool::new(false),
@@ -544,11 +549,14 @@ pub(super) fn spawn(hub: &Arc<Hub>, task: impl Future<Output = ()> + Send + 'sta
     hub.runtime.spawn(until_end.instrument(hub.span()));
 }
 
-/// Ends the host when its last handle is gone.
+/// Ends the host when its last handle is gone, and waits until the store has the last writes.
 pub(in crate::net) struct Running(pub(in crate::net) Arc<Hub>);
 
 impl Drop for Running {
     fn drop(&mut self) {
         self.0.end("dropped");
+        if self.0.store_handle.is_given {
+            self.0.store_task.cancel();
+        }
     }
 }

@@ -8,21 +8,23 @@ use super::deletions;
 use crate::net::document::loaded::Loaded;
 use crate::net::document::store::is_volatile;
 use crate::net::hub::Hub;
-use crate::net::status::store_health::BLOCKED;
 use crate::proto::{Batch, Machine};
 use crate::store::{DocumentInfo, NamedBatch, Store, StoreError, inherit};
 
-/// Calls [`close`] if the runtime cancels the task of the store.
+/// Calls [`close`] if the last handle or the runtime cancels the task of the store.
 pub(super) struct CloseGuard(pub(super) Option<Arc<Hub>>);
 
 impl Drop for CloseGuard {
     fn drop(&mut self) {
         let Some(hub) = self.0.take().filter(|hub| hub.store_handle.is_given) else { return };
-        let limit = hub.net.drain_timeout.saturating_add(BLOCKED);
+        let limit = hub.store_task.limit;
         let (done, wait) = mpsc::sync_channel(1);
-        // The runtime starts no more threads, and a blocked disk must not block this one.
+        // An ending runtime starts no more threads, and a blocked disk must not block this one.
         let closing = thread::Builder::new().spawn(move || {
+            // A store of the application finds the runtime here, as in its other calls.
+            let entered = hub.runtime.enter();
             close(&hub);
+            drop(entered);
             drop(hub);
             done.send(())
         });

@@ -68,9 +68,9 @@ pub(in crate::net) async fn recover(
 ///
 /// A disk that does not respond does not delay the shutdown. Its store is closed when the disk responds.
 pub(in crate::net) fn keep(hub: Arc<Hub>) -> impl Future<Output = ()> {
-    // The runtime can end before the first poll.
+    // The task can be cancelled before the first poll.
     let mut guard = CloseGuard(Some(hub.clone()));
-    async move {
+    hub.store_task.clone().run(Box::pin(async move {
         let is_cancelled = tokio::select! {
             closed = write_until_end(&hub) => closed.is_err_and(|error| error.is_cancelled()),
             () = overdue(&hub) => {
@@ -83,7 +83,7 @@ pub(in crate::net) fn keep(hub: Arc<Hub>) -> impl Future<Output = ()> {
         }
         drop(guard);
         hub.store.opened(false);
-    }
+    }))
 }
 
 async fn write_until_end(hub: &Arc<Hub>) -> Result<(), JoinError> {
