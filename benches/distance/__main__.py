@@ -6,6 +6,7 @@ starts its own servers, so their service need not run.
 Each measurement has network namespaces of its own. A relay carries all their packets, so UDP and TCP get equal links.
 Unless a row says otherwise, a link has 100 Mbit/s, a round trip of 150 ms, and a queue of one round trip. Loss affects
 both directions, and a late packet takes 3 ms longer. TCP has the buffers of the system and no TLS, and stores nothing.
+No system compresses.
 
 sites        Site 1 is 80 ms from site 2 and 150 ms from site 3, which are 220 ms apart. Clients use their own site.
              Both systems sync each commit to the disk. Galera also orders all transactions, which crdt-host never

@@ -100,14 +100,17 @@ class Http:
 
 
 class Hosts:
-    """A cluster of crdt-host with default settings, except for the rate of requests."""
+    """A cluster of crdt-host with default settings, except for the rate of requests and compression.
+
+    The texts are Base64, which would shrink by a quarter, and the rivals do not compress.
+    """
 
     def __init__(self, net: Network, program: Path, congestion: str = "cubic") -> None:
         self.net = net
         certs = str(net.folder / "certs")
         names = [f"site{site}" for site in SITES]
         subprocess.run([program, "certs", "--dir", certs, *names], check=True, capture_output=True, timeout=PATIENCE)
-        self.words = [str(program), "--certs", certs, "--max-rate", "1000000"]
+        self.words = [str(program), "--certs", certs, "--max-rate", "1000000", "--no-link-compression"]
         if congestion != "cubic":
             self.words += ["--congestion", congestion]
 

@@ -123,8 +123,6 @@ pub mod store;
 #[cfg(feature = "quic")]
 mod net;
 
-#[cfg(all(fuzzing, feature = "quic"))]
-pub use net::fuzz_presence;
 #[cfg(feature = "quic")]
 pub use net::{
     Access, Builder, ChangeKind, ConflictCounts, ConflictKind, ConflictRecord, Congestion, Connections,
@@ -134,6 +132,8 @@ pub use net::{
     PresenceChange, PresenceError, Readiness, Reason, ReclaimReport, ReloadError, Replicated, StartError,
     Subscription, Traffic, TryError, WaitError, Watch, certs,
 };
+#[cfg(all(fuzzing, feature = "quic"))]
+pub use net::{fuzz_encode, fuzz_next_frame, fuzz_presence};
 // The types in the signatures of `Node`. Without them, applications would need the module `proto`.
 #[cfg(feature = "quic")]
 pub use proto::{

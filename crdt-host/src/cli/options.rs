@@ -153,6 +153,7 @@ pub(crate) const HOST: [(&str, &[Opt]); 5] = [
             #[rare] "rest-after" "SECONDS", net.rest_after = seconds, "an unused document leaves memory after this time; default 30";
             #[rare] "handshakes-per-ip" "NUMBER", net.handshakes_per_ip = count, "concurrent handshakes of one address; default 16";
             #[rare] "congestion" "NAME", net.congestion = congestion, "cubic, or bbr for long links that lose packets; default cubic";
+            #[rare] "no-link-compression" "", net.compression = negated_flag, "send and accept no compressed frames on links to other hosts";
             #[rare] "idle-timeout" "SECONDS", net.idle_timeout = seconds, "a silent link is lost after this time; default 10";
             #[rare] "keep-alive" "SECONDS", net.keep_alive = seconds, "at most half of --idle-timeout; default 5";
             #[rare] "missed-after" "SECONDS", config.missed_after = seconds, "a member without a link is missing after this; default 10";

@@ -88,6 +88,13 @@ pub struct NetConfig {
     /// The congestion controller for the data that this node sends. Peers may use another one. Default
     /// [`Congestion::Cubic`].
     pub congestion: Congestion,
+
+    /// Whether links compress frames from 1 KiB on, each one alone. A link does so only if both of its nodes allow it.
+    ///
+    /// Compression about halves the bytes of joins and bulk writes, and costs processor time. Switch it off if the network is
+    /// faster than the processor. Also do so if a document has secrets beside the values of users who must not read them,
+    /// because the size of a frame shows whether a value repeats a secret. Default `true`.
+    pub compression: bool,
 }
 
 /// The algorithm that adapts the rate of a connection to the network.
@@ -119,6 +126,7 @@ impl Default for NetConfig {
             block_in_place: false,
             keep_tombstones: Duration::from_secs(30 * 24 * 3600),
             congestion: Congestion::default(),
+            compression: true,
         }
     }
 }

@@ -7,8 +7,8 @@
 //!   certificate expires, it is disconnected soon after.
 //! - Frames of one connection arrive whole, in order and once, or the connection is closed. Time never goes
 //!   back between two calls of the engine.
-//! - A frame that is too long is refused before memory is allocated for it. The memory for a frame grows with
-//!   the received data. Data that the engine refuses closes only its connection.
+//! - A frame that is too long is refused before memory is allocated for it, also if it is compressed. The memory
+//!   for an incomplete frame grows with the received data. Data that the engine refuses closes only its connection.
 //! - There is one connection to each peer, and the node with the lower name decides which. It stays as long
 //!   as the peer answers on it. A restarted peer replaces its dead connection. A second live process with the
 //!   same name is refused: both sides report an error, and the first process stays.
@@ -77,6 +77,8 @@ pub use tasks::feed::{FeedError, FeedPosition};
 pub use tasks::presence::fuzz_presence;
 pub use tls::certs;
 pub use tls::certs::Identity;
+#[cfg(fuzzing)]
+pub use transport::encoding::{fuzz_encode, fuzz_next_frame};
 pub use transport::link_error::LinkError;
 
 pub use crate::proto::DeletionMark;

@@ -10,7 +10,7 @@ use crdt_sync::{Access, Congestion, Host, HostBuilder};
 use tokio::time::{Instant, sleep};
 
 use crate::net::proxy::{FAIR, Proxy, Weather};
-use crate::net::support::{LIMIT, Set, add, builder, eager, has, loopback, pace, until};
+use crate::net::support::{LIMIT, Set, add, builder, eager, has, loopback, noise, pace, until};
 
 const SECOND: Duration = Duration::from_secs(1);
 const ROUND_TRIP: Duration = Duration::from_millis(200);
@@ -30,13 +30,9 @@ async fn join(new: HostBuilder, old: &Host, weather: Weather) -> (Host, Proxy) {
     (new.peers([proxy.address]).start().await.unwrap(), proxy)
 }
 
-fn body(at: usize, size: usize) -> String {
-    format!("{at:05}").repeat(size / 5)
-}
-
 async fn import(host: &Host, count: usize, size: usize) {
     for at in 0..count {
-        add(&host.open(&format!("pages/{at}")).await.unwrap(), &body(at, size));
+        add(&host.open(&format!("pages/{at}")).await.unwrap(), &noise(at, size));
     }
 }
 
@@ -53,13 +49,13 @@ async fn fetch(rows: usize, weather: Weather, congestion: Congestion) -> Duratio
     net.congestion = congestion;
     let old = builder(&ca, "old").net(net).start().await.unwrap();
     for at in 0..rows {
-        add(&old, &body(at, 10_000));
+        add(&old, &noise(at, 10_000));
     }
     let (begun, proxy) = (Instant::now(), Proxy::before(old.local_addr(), 1).await);
     proxy.weather(weather);
     let new = builder(&ca, "new").peers([proxy.address]).start().await.unwrap();
     new.wait_for(&old.token().unwrap(), LIMIT).await.unwrap();
-    assert!((0..rows).all(|at| has(&new, &body(at, 10_000))));
+    assert!((0..rows).all(|at| has(&new, &noise(at, 10_000))));
     assert_eq!(new.status().unwrap().connections.made, 1);
     begun.elapsed()
 }
@@ -78,7 +74,7 @@ async fn a_join_ends_on_a_slow_link_with_loss_and_shows_its_progress() {
     assert_eq!(progress(), Some((0, 0)));
     assert!(proxy.bytes_seen()[1] < 12 * 70_000 * 5 / 4, "{:?}", proxy.bytes_seen());
     for at in 0..12 {
-        assert!(has(&new.open(&format!("pages/{at}")).await.unwrap(), &body(at, 70_000)));
+        assert!(has(&new.open(&format!("pages/{at}")).await.unwrap(), &noise(at, 70_000)));
     }
 }
 
@@ -92,7 +88,7 @@ async fn a_loss_before_a_deep_queue_restarts_no_transfer() {
     let deep = Weather { lost: 0.03, bytes_per_second: 12_500.0, queue: 15 * SECOND, ..FAR };
     let (new, proxy) = join(server(&ca, "new"), &old, deep).await;
     until("it is ready", || new.readiness().is_ready()).await;
-    assert!(has(&new.open("pages/0").await.unwrap(), &body(0, 200_000)));
+    assert!(has(&new.open("pages/0").await.unwrap(), &noise(0, 200_000)));
     assert!(proxy.bytes_seen()[1] < 260_000, "{:?}", proxy.bytes_seen());
 }
 
@@ -127,7 +123,7 @@ async fn writes_and_lists_pass_a_catch_up() {
         let rounds = copy(&old, "orders").await;
         assert!(rounds < 10.0, "{rounds} round trips");
     }
-    let post = body(0, 100_000);
+    let post = noise(0, 100_000);
     add(&old.open("posts/1").await.unwrap(), &post);
     new.hear_links_below("posts/", 8 * SECOND).await.unwrap();
     assert!(has(&new.open("posts/1").await.unwrap(), &post));
@@ -177,7 +173,7 @@ async fn a_frozen_host_confirms_a_catch_up_from_two_peers() {
     let a = server(&ca, "a").start().await.unwrap();
     let b = server(&ca, "b").peers([a.local_addr()]).start().await.unwrap();
     let node = a.open("orders").await.unwrap();
-    let token = add(&node, &body(0, 5_000));
+    let token = add(&node, &noise(0, 5_000));
     node.replicated(&token, 1, LIMIT).await.unwrap();
     sleep(SECOND).await;
     let c = server(&ca, "c").start().await.unwrap();

@@ -10,7 +10,7 @@ use crdt_sync::proto::Config;
 use crdt_sync::{Identity, Node};
 
 use crate::net::proxy::{FAIR, Proxy, Weather};
-use crate::net::support::{LIMIT, Set, add, eager, loopback, peers, until};
+use crate::net::support::{LIMIT, Set, add, eager, loopback, noise, peers, until};
 
 const TEST: &str =
     "net::donor::a_donor_that_is_killed_in_the_middle_is_replaced_by_another_while_writes_go_on";
@@ -77,7 +77,7 @@ async fn a_donor_that_is_killed_in_the_middle_is_replaced_by_another_while_write
     let ca = Ca::generate("test").unwrap();
     let other = run(ca.issue("other").unwrap(), loopback(), &[]).await;
     for first in (0..SIZE).step_by(100) {
-        let element = |n| format!("{n} {}", "x".repeat(100));
+        let element = |n| format!("{n} {}", noise(n, 100));
         other.update(|set| (first..first + 100).for_each(|n| set.insert(element(n)))).unwrap();
     }
     let (mut donor, out) = spawn_donor(other.local_addr(), &ca);

@@ -11,7 +11,7 @@ use crdt_sync::{GoneForGood, Host, Node, Replicated};
 
 use crate::net::documents::{Board, builder, cards, host, put};
 use crate::net::raw::{Member, Speech, framed};
-use crate::net::support::{LIMIT, Set, add, eager, has, loopback, pace, until};
+use crate::net::support::{LIMIT, Set, add, eager, has, loopback, noise, pace, until};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_retired_host_is_refused_after_all_others_restarted() {
@@ -212,11 +212,12 @@ async fn small_documents_overtake_a_large_one_on_the_same_link() {
     }
     let large = phone.open::<OrSet<String>>("large").await.unwrap();
     let there = server.open::<OrSet<String>>("large").await.unwrap();
+    let filler = noise(0, 100_000);
     let mut last = large.token().unwrap();
     for at in 0..20 {
         // Each update takes most of a megabyte.
         last = large
-            .update(|set| (0..9).for_each(|part| set.insert(format!("{at} {part} {}", "x".repeat(100_000)))))
+            .update(|set| (0..9).for_each(|part| set.insert(format!("{at} {part} {filler}"))))
             .unwrap()
             .token;
     }

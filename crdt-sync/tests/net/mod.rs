@@ -3,6 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "helpers of tests fail their test")]
 
 mod admission;
+mod compression;
 mod deletions;
 mod distance;
 mod documents;

@@ -12,6 +12,8 @@ use crdt_sync::{
     Builder, Identity, KnownPeer, LinkError, NetConfig, Node, Notice, Readiness, Reason, StartError,
     Subscription,
 };
+use rand::rngs::ChaCha8Rng;
+use rand::{Rng, SeedableRng};
 
 pub(crate) type Set = OrSet<String>;
 
@@ -155,6 +157,16 @@ pub(crate) fn peers(node: &Node<Set>) -> usize {
     let status = node.status().expect("not from within");
     let live = |peer: &&crdt_sync::proto::PeerStatus| peer.state != crdt_sync::proto::PeerState::Greeting;
     status.engine.peers.iter().filter(live).count()
+}
+
+/// Returns a text that takes its full length on a link. Each byte has seven random bits, so compression saves too little.
+pub(crate) fn noise(seed: usize, len: usize) -> String {
+    let mut bytes = vec![0; len];
+    ChaCha8Rng::seed_from_u64(seed as u64).fill_bytes(&mut bytes);
+    for byte in &mut bytes {
+        *byte &= 0x7f;
+    }
+    String::from_utf8(bytes).expect("ASCII")
 }
 
 pub(crate) fn add(node: &Node<Set>, element: &str) -> crdt_sync::proto::Token {

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use crate::net::proxy::{FAIR, Proxy, Weather};
 use crate::net::support::{
-    LIMIT, Set, add, builder, eager, has, impatient, known, loopback, pace, peers, reserved, start,
+    LIMIT, Set, add, builder, eager, has, impatient, known, loopback, noise, pace, peers, reserved, start,
     start_mortal, start_when_free, until,
 };
 
@@ -69,7 +69,7 @@ async fn every_write_and_removal_gets_through_a_storm_and_an_outage() {
 async fn a_path_that_swallows_long_packets_slows_a_link_and_does_not_cut_it() {
     pace();
     let narrow = Weather { longest: 1_250, ..FAIR };
-    let long = |n: usize| format!("{n} {}", "x".repeat(20_000));
+    let long = |n: usize| format!("{n} {}", noise(n, 20_000));
     for wide_at_first in [false, true] {
         let ca = Ca::generate("test").unwrap();
         let a = start(ca.issue("a").unwrap(), loopback(), &[]).await;
@@ -246,7 +246,7 @@ async fn reports_do_not_wait_behind_a_walk_on_a_slow_link() {
     };
     let a = node("a").start().await.unwrap();
     for n in 0..400 {
-        add(&a, &format!("{n} {}", "x".repeat(10_000)));
+        add(&a, &format!("{n} {}", noise(n, 10_000)));
     }
     let proxy = Proxy::before(a.local_addr(), 5).await;
     proxy.weather(Weather { bytes_per_second: 1e6, ..FAIR });
@@ -273,7 +273,7 @@ async fn a_long_first_update_over_a_long_path_takes_a_few_round_trips() {
     let (a, b, proxy) = two_and_a_proxy(9).await;
     proxy.weather(Weather { distance: Duration::from_millis(100), ..FAIR });
     let begun = Instant::now();
-    let token = add(&a, &"x".repeat(900_000));
+    let token = add(&a, &noise(0, 900_000));
     b.wait_for(&token, LIMIT).await.unwrap();
     assert!(begun.elapsed() < Duration::from_millis(4_500), "{:?}", begun.elapsed());
 }

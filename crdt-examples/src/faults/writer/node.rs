@@ -88,6 +88,8 @@ async fn start_node(start: &Start) -> Result<Node<Notes>, String> {
     net.dial_backoff_max = Duration::from_millis(100);
     net.idle_timeout = Duration::from_secs(2);
     net.keep_alive = Duration::from_millis(500);
+    // The ballast must fill long packets.
+    net.compression = place.ballast == 0;
     let node = Node::builder().listen(place.listen).identity(identity).peers(&place.peers);
     node.config(config).net(net).store(store).start().await.map_err(text)
 }

@@ -18,12 +18,13 @@ use crate::net::env::spread_below;
 use crate::net::hub::{Hub, spawn};
 use crate::net::link::connection::Link;
 use crate::net::link::substreams::Substream;
-use crate::net::transport::framing::{BATCH, Sender, next_frame};
+use crate::net::transport::encoding::Encoding;
+use crate::net::transport::framing::{Batch, Sender};
 use crate::net::transport::link_error::{LinkError, readable};
 use crate::proto::duties::links::learn;
 use crate::proto::output::{FRAME, take_turn};
 use crate::proto::policy::{self, Action, News, Payload, RESUME_AFTER, RETRY_AFTER};
-use crate::proto::{CloseReason, DeletionMark, Terms, deletion, put_frame};
+use crate::proto::{CloseReason, DeletionMark, Terms, deletion};
 
 /// The largest number of bytes that a substream adds to a frame of its engine.
 const ENVELOPE: usize = 16;
@@ -50,41 +51,37 @@ pub(in crate::net) async fn exchange(hub: Arc<Hub>, link: Arc<Link>) {
 }
 
 async fn write_substreams(hub: &Hub, link: &Link, send: SendStream) {
-    let mut send = Sender::new(&link.connection, send);
-    let mut batch = Vec::new();
+    let mut send = Sender::new(&link.connection, send, Encoding::of(&link.connection));
     loop {
-        while batch.len() < send.batch && add_next(hub, link, FRAME.min(send.batch), &mut batch) {}
-        if batch.is_empty() {
+        let mut batch = Batch::default();
+        while batch.bytes() < send.batch && add_next(hub, link, FRAME.min(send.batch), &mut batch) {}
+        if batch.bytes() == 0 {
             link.substreams.wake.notified().await;
             continue;
         }
-        if send.write_all(&batch, &link.substreams.waiting, hub.counter(&link.activity.sent)).await.is_err() {
+        if send.write_all(batch, &link.substreams.waiting, hub.counter(&link.activity.sent)).await.is_err() {
             return;
         }
-        batch.clear();
-        batch.shrink_to(2 * BATCH);
     }
 }
 
 /// Adds the next frames to the batch. Returns `false` if there was no frame.
-fn add_next(hub: &Hub, link: &Link, budget: usize, batch: &mut Vec<u8>) -> bool {
+fn add_next(hub: &Hub, link: &Link, budget: usize, batch: &mut Batch) -> bool {
     take_turn(&mut hub.port(link), budget, |frame| {
-        put_frame(&frame, batch);
+        batch.push(frame);
         link.frames_sent.fetch_add(1, Ordering::Relaxed);
     })
 }
 
 /// Reads frames until one breaks a rule of the link, or the stream ends.
 async fn read_substreams(hub: &Arc<Hub>, link: &Arc<Link>, mut receive: RecvStream) -> Result<(), LinkError> {
+    let encoding = Encoding::of(&link.connection);
     let mut frame = Vec::new();
     loop {
-        next_frame(
-            &mut receive,
-            LEAST_FRAME.max(hub.max_frame + ENVELOPE),
-            &mut frame,
-            hub.counter(&link.activity.received),
-        )
-        .await?;
+        let count = hub.counter(&link.activity.received);
+        encoding
+            .next_frame(&mut receive, LEAST_FRAME.max(hub.max_frame + ENVELOPE), &mut frame, count)
+            .await?;
         link.frames_received.fetch_add(1, Ordering::Relaxed);
         let action = policy::handle(&mut hub.port(link), &frame).map_err(LinkError::Protocol)?;
         if let Action::Learn(news) = &action {

@@ -2,7 +2,7 @@
 //!
 //! Each side opens one unidirectional stream when it has its first record. Nodes up to version 0.1.1 allow no such stream, so
 //! they get nothing. A frame is a kind and its fields. Numbers are little-endian, and a text follows its length of two bytes.
-//! A node skips unknown kinds.
+//! A node skips unknown kinds. No frame is compressed, because no rate limit counts these frames.
 //!
 //! | kind | fields |
 //! |---|---|
@@ -20,9 +20,10 @@ use crate::net::document::presence::{REFRESH, Reached, Record};
 use crate::net::env;
 use crate::net::hub::Hub;
 use crate::net::link::connection::Link;
-use crate::net::transport::framing::{BATCH, Sender, next_frame};
+use crate::net::transport::encoding::Encoding;
+use crate::net::transport::framing::{BATCH, Batch, Sender};
 use crate::net::transport::link_error::LinkError;
-use crate::proto::{FrameError, put_frame};
+use crate::proto::FrameError;
 
 const PEERS: u8 = 0;
 const RECORD: u8 = 1;
@@ -65,24 +66,25 @@ async fn write(hub: &Hub, link: &Link) -> Option<()> {
     }
     let stream = link.connection.open_uni().await.ok()?;
     stream.set_priority(1).ok()?;
-    let mut stream = Sender::new(&link.connection, stream);
+    let mut stream = Sender::new(&link.connection, stream, Encoding::Plain);
     let (mut position, mut told) = (0, Vec::new());
     loop {
-        let mut batch = Vec::new();
+        let mut batch = Batch::default();
         let peers: Vec<String> = hub.links().live.keys().take(MAX_PEERS).cloned().collect();
         if peers != told {
-            put_frame(&with_texts(vec![PEERS], &peers), &mut batch);
+            batch.push(with_texts(vec![PEERS], &peers));
             told = peers;
         }
-        while batch.len() < BATCH {
+        while batch.bytes() < BATCH {
             // The rule of the application runs without the lock.
             let Some(record) = hub.presences.lock().next_for(&link.name, &mut position) else { break };
             if may_see(hub, link, &record) {
-                put_frame(&encode(&record), &mut batch);
+                batch.push(encode(&record));
             }
         }
-        stream.write_all(&batch, &AtomicUsize::new(0), |_| {}).await.ok()?;
-        if batch.len() < BATCH {
+        let is_last = batch.bytes() < BATCH;
+        stream.write_all(batch, &AtomicUsize::new(0), |_| {}).await.ok()?;
+        if is_last {
             sleep(PAUSE).await;
             changed.changed().await.ok()?;
         }
@@ -94,7 +96,7 @@ async fn read(hub: &Hub, link: &Link, mut stream: RecvStream) -> Result<(), Link
     let mut reached: Reached = [link.name.clone()].into();
     let mut frame = Vec::new();
     loop {
-        next_frame(&mut stream, MAX_FRAME, &mut frame, |_| {}).await?;
+        Encoding::Plain.next_frame(&mut stream, MAX_FRAME, &mut frame, |_| {}).await?;
         match frame.split_first() {
             Some((&PEERS, fields)) => {
                 let peers = texts(fields).filter(|peers| peers.len() <= MAX_PEERS).ok_or_else(invalid)?;

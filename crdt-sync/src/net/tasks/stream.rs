@@ -13,10 +13,11 @@ use super::{named_stream, presence};
 use crate::net::env;
 use crate::net::hub::Hub;
 use crate::net::link::connection::Link;
-use crate::net::transport::framing::{BATCH, Sender, next_frame};
+use crate::net::transport::encoding::Encoding;
+use crate::net::transport::framing::{BATCH, Batch, Sender};
 use crate::net::transport::link_error::{Close, LinkError};
 use crate::proto::output::FRAME;
-use crate::proto::{Machine, Now, put_frame};
+use crate::proto::{Machine, Now};
 
 /// A link with large batches is sending a backlog if the application makes fewer calls than this between
 /// them. The link then pauses after each batch, so that the application gets the lock. It does not pause if
@@ -63,32 +64,31 @@ pub(in crate::net) async fn run(hub: &Arc<Hub>, link: &Arc<Link>, send: SendStre
 /// Sends the engine's frames whenever the stream accepts them. An idle link sends at once, and a busy
 /// link sends batches.
 async fn write(hub: Arc<Hub>, link: Arc<Link>, send: SendStream) {
-    let mut send = Sender::new(&link.connection, send);
-    let (mut batch, mut pace) = (Vec::new(), Pace::new());
+    let mut send = Sender::new(&link.connection, send, Encoding::of(&link.connection));
+    let mut pace = Pace::new();
     loop {
+        let mut batch = Batch::default();
         let (datagram, locked) = fill(&hub, &link, send.batch, &mut batch);
         if let Some(datagram) = datagram {
             // Digests may be lost, so it is fine if a full buffer drops one.
             let _ = link.connection.send_datagram(datagram.into());
         }
-        if batch.is_empty() {
+        let bytes = batch.bytes();
+        if bytes == 0 {
             link.wake.notified().await;
             continue;
         }
-        if send.write_all(&batch, &link.waiting, hub.counter(&link.activity.sent)).await.is_err() {
+        if send.write_all(batch, &link.waiting, hub.counter(&link.activity.sent)).await.is_err() {
             return;
-        } else if pace.is_too_fast(batch.len(), locked, hub.root.visits()) {
+        } else if pace.is_too_fast(bytes, locked, hub.root.visits()) {
             sleep(COALESCE_WINDOW).await;
         }
-        batch.clear();
-        // A batch can be as long as the longest frame.
-        batch.shrink_to(2 * BATCH);
     }
 }
 
 /// Takes frames for the peer from the engine, up to one batch. Waiting tasks can lock the engine in
 /// between. Returns the next datagram, and how long the engine was locked.
-fn fill(hub: &Hub, link: &Link, size: usize, batch: &mut Vec<u8>) -> (Option<Vec<u8>>, Duration) {
+fn fill(hub: &Hub, link: &Link, size: usize, batch: &mut Batch) -> (Option<Vec<u8>>, Duration) {
     let mut locked = Duration::ZERO;
     let mut datagram = None;
     while hub.root.output(hub, |engine, now| {
@@ -109,9 +109,11 @@ async fn read_frames(hub: Arc<Hub>, link: Arc<Link>, receive: RecvStream) {
 
 /// Reads frames until one is refused or the stream ends. The error is sent to the peer.
 async fn handle_frames(hub: &Hub, link: &Link, mut receive: RecvStream) -> Result<(), LinkError> {
+    let encoding = Encoding::of(&link.connection);
     let mut frame = Vec::new();
     loop {
-        next_frame(&mut receive, hub.max_frame, &mut frame, hub.counter(&link.activity.received)).await?;
+        let count = hub.counter(&link.activity.received);
+        encoding.next_frame(&mut receive, hub.max_frame, &mut frame, count).await?;
         link.frames_received.fetch_add(1, Ordering::Relaxed);
         let (taken, pause) = hub.input(|engine, now| {
             let taken = engine.handle_frame(link.peer, &frame, now);
@@ -152,14 +154,14 @@ fn poll(
     link: &Link,
     (now, begun): (Now, Instant),
     size: usize,
-    batch: &mut Vec<u8>,
+    batch: &mut Batch,
 ) -> bool {
-    while batch.len() < size {
+    while batch.bytes() < size {
         let Some(frame) = engine.poll_transmit(link.peer, FRAME.min(size), now) else { return false };
-        put_frame(&frame, batch);
+        batch.push(frame);
         link.frames_sent.fetch_add(1, Ordering::Relaxed);
         if begun.elapsed() > MAX_LOCK_TIME {
-            return batch.len() < size;
+            return batch.bytes() < size;
         }
     }
     false

@@ -23,8 +23,10 @@ use super::certs::{Identity, node_of};
 use super::provider;
 use crate::net::env;
 
-/// The only protocol name that both sides accept.
+/// The protocol name that all nodes accept.
 const ALPN: &[u8] = b"crdt-sync/1";
+/// The same protocol with compressed frames. Nodes up to version 0.1.4 do not offer it.
+pub(in crate::net) const ALPN_DEFLATE: &[u8] = b"crdt-sync/1+deflate";
 
 /// Names that the node refuses even with a valid certificate.
 pub(in crate::net) type Revoked = Arc<RwLock<BTreeSet<String>>>;
@@ -39,7 +41,11 @@ pub(in crate::net) struct Tls {
 impl Tls {
     /// TLS for this identity, without resumption and early data. Both could bypass the check of a client's
     /// certificate.
-    pub(in crate::net) fn new(identity: &Identity, revoked: Revoked) -> Result<Self, Error> {
+    pub(in crate::net) fn new(
+        identity: &Identity,
+        revoked: Revoked,
+        compression: bool,
+    ) -> Result<Self, Error> {
         let provider = Arc::new(provider());
         let mut roots = RootCertStore::empty();
         for authority in identity.authorities() {
@@ -47,8 +53,8 @@ impl Tls {
         }
         let check = Arc::new(Check::new(identity.cluster(), Arc::new(roots), revoked, &provider)?);
         let unusable = |error: &dyn fmt::Display| Error::General(error.to_string());
-        let server = QuicServerConfig::try_from(server(identity, &provider, check.clone())?);
-        let client = QuicClientConfig::try_from(client(identity, provider, check.clone())?);
+        let server = QuicServerConfig::try_from(server(identity, &provider, check.clone(), compression)?);
+        let client = QuicClientConfig::try_from(client(identity, provider, check.clone(), compression)?);
         Ok(Self {
             server: Arc::new(server.map_err(|error| unusable(&error))?),
             client: Arc::new(client.map_err(|error| unusable(&error))?),
@@ -61,12 +67,13 @@ fn server(
     identity: &Identity,
     provider: &Arc<CryptoProvider>,
     check: Arc<Check>,
+    compression: bool,
 ) -> Result<ServerConfig, Error> {
     let mut config = ServerConfig::builder_with_provider(provider.clone())
         .with_protocol_versions(&[&rustls::version::TLS13])?
         .with_client_cert_verifier(check)
         .with_single_cert(identity.chain(), identity.key())?;
-    config.alpn_protocols = vec![ALPN.to_vec()];
+    config.alpn_protocols = protocols(compression);
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;
     config.max_early_data_size = 0;
@@ -77,16 +84,22 @@ fn client(
     identity: &Identity,
     provider: Arc<CryptoProvider>,
     check: Arc<Check>,
+    compression: bool,
 ) -> Result<ClientConfig, Error> {
     let mut config = ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&rustls::version::TLS13])?
         .dangerous()
         .with_custom_certificate_verifier(check)
         .with_client_auth_cert(identity.chain(), identity.key())?;
-    config.alpn_protocols = vec![ALPN.to_vec()];
+    config.alpn_protocols = protocols(compression);
     config.resumption = Resumption::disabled();
     config.enable_early_data = false;
     Ok(config)
+}
+
+/// Returns the names to offer, with the preferred one first.
+fn protocols(compression: bool) -> Vec<Vec<u8>> {
+    if compression { vec![ALPN_DEFLATE.to_vec(), ALPN.to_vec()] } else { vec![ALPN.to_vec()] }
 }
 
 /// Checks a peer's certificate: its chain, its validity period, and that it names a node of the cluster that

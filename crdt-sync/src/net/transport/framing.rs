@@ -1,15 +1,15 @@
-//! Frames on a QUIC stream: a length, then the bytes.
+//! Sends frames on a QUIC stream, in batches that suit the speed of the link.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use quinn::{Connection, PathStats, RecvStream, SendStream, WriteError};
+use quinn::{Connection, PathStats, SendStream, WriteError};
+use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout};
 
-use super::link_error::LinkError;
+use super::encoding::Encoding;
 use super::quic::SEND_WINDOW;
 use crate::net::env;
-use crate::proto::FrameError;
 
 /// Bytes that the node passes to the stream at once. The stream copies them. With twice as much, a new node
 /// receives a million entries in half the time, but a concurrent edit waits twice as long.
@@ -18,12 +18,41 @@ pub(in crate::net) const BATCH: usize = 32 << 10;
 /// A batch on a slow link has the bytes of this time, because no small write can pass it.
 const BATCH_TIME: Duration = Duration::from_millis(25);
 const MIN_BATCH: usize = 4 << 10;
+/// A longer batch takes milliseconds to compress, so it gets a thread that may block.
+const LONG_BATCH: usize = 256 << 10;
+
+/// The frames for one write.
+#[derive(Default)]
+pub(in crate::net) struct Batch {
+    frames: Vec<Vec<u8>>,
+    bytes: usize,
+}
+
+impl Batch {
+    pub(in crate::net) fn push(&mut self, frame: Vec<u8>) {
+        self.bytes += frame.len();
+        self.frames.push(frame);
+    }
+
+    /// Returns the size of the frames before compression.
+    pub(in crate::net) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    async fn encode(self, encoding: Encoding) -> Result<Vec<u8>, WriteError> {
+        if encoding == Encoding::Plain || self.bytes <= LONG_BATCH {
+            return Ok(encoding.encode(&self.frames));
+        }
+        spawn_blocking(move || encoding.encode(&self.frames)).await.map_err(|_| WriteError::ClosedStream)
+    }
+}
 
 /// The sending side of a stream. It gives the transport little more than that can send at once. The engines keep the rest,
 /// because they send urgent data first.
 pub(in crate::net) struct Sender<'a> {
     connection: &'a Connection,
     stream: SendStream,
+    encoding: Encoding,
     /// The number of bytes for the next write, up to [`BATCH`].
     pub(in crate::net) batch: usize,
     /// The number of lost packets, and the time until which the last one may leave a gap in the stream.
@@ -31,19 +60,23 @@ pub(in crate::net) struct Sender<'a> {
 }
 
 impl<'a> Sender<'a> {
-    pub(in crate::net) fn new(connection: &'a Connection, stream: SendStream) -> Self {
-        Self { connection, stream, batch: MIN_BATCH, loss: (0, env::instant()) }
+    pub(in crate::net) fn new(connection: &'a Connection, stream: SendStream, encoding: Encoding) -> Self {
+        Self { connection, stream, encoding, batch: MIN_BATCH, loss: (0, env::instant()) }
     }
 
-    /// Writes all bytes, and counts the remaining ones in `waiting`. `count` gets the size of each written piece.
+    /// Writes all frames, and counts the remaining bytes in `waiting`. `count` gets the size of each written piece.
     pub(in crate::net) async fn write_all(
         &mut self,
-        mut bytes: &[u8],
+        batch: Batch,
         waiting: &AtomicUsize,
         count: impl Fn(usize),
     ) -> Result<(), WriteError> {
         // All streams share the send window. A short write has room although another stream has filled it.
-        let reserve = if bytes.len() < MIN_BATCH { MIN_BATCH } else { 0 };
+        // The plain size decides, so that compressed bulk does not take this room.
+        let reserve = if batch.bytes < MIN_BATCH { MIN_BATCH } else { 0 };
+        waiting.store(batch.bytes, Ordering::Relaxed);
+        let encoded = batch.encode(self.encoding).await?;
+        let mut bytes = &encoded[..];
         while !bytes.is_empty() {
             let path = self.connection.stats().path;
             self.connection.set_send_window((self.window(&path) + reserve as u64).min(SEND_WINDOW));
@@ -71,48 +104,4 @@ impl<'a> Sender<'a> {
         let ahead = if now < self.loss.1 { path.cwnd } else { path.cwnd / 8 };
         path.cwnd.saturating_add(ahead).min(SEND_WINDOW) + self.batch as u64
     }
-}
-
-/// Reads a whole frame. The buffer grows with the received bytes, not with the announced length. `count` gets the size
-/// of each received piece.
-pub(in crate::net) async fn next_frame(
-    receive: &mut RecvStream,
-    max: usize,
-    frame: &mut Vec<u8>,
-    count: impl Fn(usize),
-) -> Result<(), LinkError> {
-    let len = next_len(receive, max).await?;
-    frame.clear();
-    frame.shrink_to(2 * BATCH);
-    while frame.len() < len {
-        match receive.read_chunk(len - frame.len(), true).await {
-            Ok(Some(chunk)) => {
-                count(chunk.bytes.len());
-                frame.extend_from_slice(&chunk.bytes);
-            }
-            Ok(None) | Err(_) => return Err(LinkError::StreamEnded),
-        }
-    }
-    Ok(())
-}
-
-/// Reads the length of a frame, in its shortest form.
-async fn next_len(receive: &mut RecvStream, max: usize) -> Result<usize, LinkError> {
-    let mut len = 0u64;
-    for shift in (0..u32::BITS).step_by(7) {
-        let mut byte = [0];
-        // If the connection is lost, the transport reports the cause. This error is for a stream that ends
-        // alone.
-        receive.read_exact(&mut byte).await.map_err(|_| LinkError::StreamEnded)?;
-        len |= u64::from(byte[0] & 0x7f) << shift;
-        if len > max as u64 {
-            return Err(LinkError::FrameTooLong { len, allowed: max as u64 });
-        }
-        match byte[0] {
-            0 if shift > 0 => break,
-            0x80.. => {}
-            _ => return Ok(len as usize),
-        }
-    }
-    Err(LinkError::Protocol(FrameError::Number.into()))
 }

@@ -97,6 +97,9 @@ pub enum LinkError {
         /// The name of the node with that store.
         name: String,
     },
+    /// The peer sent a compressed frame that is damaged, or has a wrong length. The frame was not applied.
+    #[error("the peer sent a compressed frame that is damaged or has a wrong length")]
+    InvalidCompression,
 }
 
 impl LinkError {
@@ -109,7 +112,7 @@ impl LinkError {
             Self::Untrusted { .. } | Self::Retired { .. } | Self::OutdatedStore { .. } => {
                 Fault::Configuration
             }
-            Self::FrameTooLong { .. } | Self::StreamEnded => Fault::Peer,
+            Self::FrameTooLong { .. } | Self::StreamEnded | Self::InvalidCompression => Fault::Peer,
             Self::Protocol(error) => error.fault(),
             Self::Timeout | Self::Cut | Self::Stopped | Self::Lost { .. } => Fault::Circumstance,
         }
@@ -122,6 +125,7 @@ impl LinkError {
             Self::WrongName { .. } | Self::DuplicateName { .. } | Self::Protocol(_) => true,
             Self::Untrusted { .. } | Self::Retired { .. } | Self::OutdatedStore { .. } => true,
             Self::FrameTooLong { .. } | Self::StreamEnded | Self::RefusedByPeer { .. } => true,
+            Self::InvalidCompression => true,
             Self::Unresolved | Self::Handshake { .. } | Self::Timeout => false,
             Self::Cut | Self::Stopped | Self::Lost { .. } => false,
         }

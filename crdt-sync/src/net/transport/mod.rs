@@ -5,13 +5,15 @@
 //! - `stateless_reset`: ends the connections of an earlier start
 //! - `slow_start`: the default congestion controller
 //! - `quic`: the settings of QUIC
-//! - `framing`: frames on a stream
+//! - `encoding`: frames as bytes, plain or compressed
+//! - `framing`: sends batches of frames
 //! - `trust`: the trusted peers, and the own certificate
 //! - `admission`: limits on concurrent handshakes
 //! - `allowlist`: the networks from which peers may come
 
 pub(super) mod admission;
 pub(super) mod allowlist;
+pub(super) mod encoding;
 pub(super) mod framing;
 pub(super) mod link_error;
 pub(super) mod quic;

@@ -36,9 +36,9 @@ impl Trust {
         // A node also starts if its certificate has expired or is not valid yet. Its user can still read and
         // write the local data.
         let tls = if identity.is_out_of_time() {
-            Tls::new(identity, revoked.clone())?
+            Tls::new(identity, revoked.clone(), net.compression)?
         } else {
-            believed(identity, &revoked)?
+            believed(identity, &revoked, &net)?
         };
         let (server, client) = quic(&tls, &net);
         let endpoint = stateless_reset::endpoint(identity.key().secret_der());
@@ -48,7 +48,7 @@ impl Trust {
 
     /// Replaces the identity.
     pub(in crate::net) fn replace(&self, identity: &Identity, endpoint: &Endpoint) -> Result<(), Error> {
-        let tls = believed(identity, &self.revoked)?;
+        let tls = believed(identity, &self.revoked, &self.net)?;
         let (server, client) = quic(&tls, &self.net);
         // Set both under one lock, so that two concurrent calls cannot mix their identities.
         let mut current = self.current();
@@ -92,8 +92,8 @@ impl Trust {
 
 /// Returns the TLS configuration for this identity. Fails if peers with the same authorities would reject the
 /// identity.
-fn believed(identity: &Identity, revoked: &Revoked) -> Result<Tls, Error> {
-    let tls = Tls::new(identity, revoked.clone())?;
+fn believed(identity: &Identity, revoked: &Revoked, net: &NetConfig) -> Result<Tls, Error> {
+    let tls = Tls::new(identity, revoked.clone(), net.compression)?;
     tls.check.check_both(&identity.chain())?;
     Ok(tls)
 }
