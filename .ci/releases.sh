@@ -185,3 +185,11 @@ step_engines() {
     RUSTC_WORKSPACE_WRAPPER=clippy-driver cargo rustc --locked --release --manifest-path benches/engines/Cargo.toml -- -D warnings
     python3 benches/evidence.py engines --quick
 }
+
+# A short run compares the registries of all nodes with a plain map, also after replacements.
+step_fleet() {
+    rust_component clippy clippy
+    RUSTC_WORKSPACE_WRAPPER=clippy-driver cargo rustc --locked --manifest-path benches/fleet/Cargo.toml -- -D warnings
+    benches/fleet/target/debug/crdt-fleet --sizes 3 --simulated 20 --replaced 4 --replacements 6 --idle-seconds 1 --writes 10 \
+        --svg /dev/null
+}
