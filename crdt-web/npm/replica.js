@@ -5,6 +5,7 @@ import { Dialer, isRefusal } from "./dialer.js";
 import { deliver } from "./draft.js";
 import { Listeners, call } from "./listeners.js";
 import { Login, forgotten, userChanged } from "./login.js";
+import { opened, opening } from "./opening.js";
 import { addresses, checkOptions, socketClass } from "./options.js";
 import { createPresence } from "./presence.js";
 import { operationsOf, refusalOf } from "./refusal.js";
@@ -25,16 +26,7 @@ export async function openReplica(Core, url, options = {}) {
   return opened(new Replica(Core, url, options));
 }
 
-/** Waits until a document can be shown. If it cannot be opened, its link ends. */
-export async function opened(replica) {
-  try {
-    await replica.opened;
-    return replica;
-  } catch (error) {
-    await replica.close();
-    throw error;
-  }
-}
+export { opened };
 
 export class Replica {
   #Core;
@@ -277,17 +269,7 @@ export class Replica {
     this.#login = new Login(dialer.urls, { ...options });
     this.#options = { ...options, onStatus: options.onStatus ?? this.#options?.onStatus };
     this.#after = options.after;
-    this.opened = new Promise((resolve, reject) => {
-      const abort = () => this.#settle(signal.reason);
-      signal?.addEventListener("abort", abort);
-      this.#settle = (...error) => {
-        this.#settle = undefined;
-        signal?.removeEventListener("abort", abort);
-        (error.length > 0 ? reject : resolve)(...error);
-      };
-    });
-    // A caller of the constructor need not wait.
-    this.opened.catch(() => {});
+    [this.opened, this.#settle] = opening(signal, () => (this.#settle = undefined));
     const failed = (error) => {
       if (this.#dialer === dialer) {
         this.#errors.link = error;
