@@ -89,8 +89,9 @@ impl Session {
         match message {
             Incoming::Vector(known) => {
                 let (difference, vector) = room.difference(&known, &share).await.map_err(refusal)?;
-                self.send_difference(difference).map_err(refusal)?;
+                // The difference makes a client report `synced`. It may leave then, so it must have answered the vector.
                 outbox.send(messages::vector(&vector));
+                self.send_difference(difference).map_err(refusal)?;
                 self.send_awareness();
                 if self.may_write && self.is_hocuspocus() {
                     self.handshake.get_or_insert_with(|| Handshake::new(&known, &vector));
@@ -162,16 +163,16 @@ impl Session {
 
     /// The updates of a reader are dropped. Yjs tidies formats by itself, so an honest reader sends some too.
     async fn write(&mut self, updates: &[&[u8]], is_first: bool, share: &Share) -> Result<(), Problem> {
-        let mut are_queued = Vec::new();
+        let mut first_ids = Vec::new();
         let update = Update::read(updates, share, |update| {
-            are_queued.extend(self.handshake.as_ref().map(|handshake| handshake.is_queued(update)));
+            first_ids.push(update.first_id());
         })
         .await?;
         let held = self.handshake.take_if(|_| is_first).map_or(0, |handshake| handshake.held);
         if self.may_write {
             self.room.write(&self.user, &update, Some(self.seat)).await?;
             if let Some(handshake) = &mut self.handshake {
-                handshake.count(&are_queued);
+                handshake.count(&first_ids);
             } else if self.is_hocuspocus() {
                 self.room.confirm(&self.outbox, repeat_n(messages::status(true), held + updates.len()));
             } else {

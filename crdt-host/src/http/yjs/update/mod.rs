@@ -20,6 +20,6 @@ pub(crate) mod bytes;
 pub(crate) mod causal;
 pub(crate) mod encode;
 pub(crate) mod ranges;
-mod run;
+pub(crate) mod run;
 #[cfg(test)]
 mod tests;

@@ -108,9 +108,9 @@ impl Ranges {
         !self.runs.is_empty()
     }
 
-    /// Returns whether a client had the first run already when it sent this vector.
-    pub(crate) fn begins_before(&self, vector: &Vector) -> bool {
-        self.runs.keys().next().is_some_and(|id| vector.get(&id.client).is_some_and(|end| id.clock < *end))
+    /// Returns the id of the first run. An update that only removes has none.
+    pub(crate) fn first_id(&self) -> Option<Id> {
+        self.runs.keys().next().copied()
     }
 
     pub(crate) fn has_removed_content(&self) -> bool {

@@ -24,9 +24,9 @@ const HAS_RIGHT: u8 = 64;
 const HAS_LEFT: u8 = 128;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(super) struct Id {
-    pub(super) client: u64,
-    pub(super) clock: u64,
+pub(crate) struct Id {
+    pub(crate) client: u64,
+    pub(crate) clock: u64,
 }
 
 #[derive(Clone, Debug)]
