@@ -9,6 +9,7 @@ use crdt_core::{Doc, Json};
 use tokio::sync::watch;
 
 use super::event_source::Feeds;
+use super::floor::Floors;
 use super::limits::backups::Backups;
 use super::limits::followers::Followers;
 use super::limits::heavy;
@@ -64,6 +65,7 @@ pub struct App {
     pub(crate) reload_errors: Mutex<BTreeMap<&'static str, String>>,
     pub(crate) packed_files: PackedFiles,
     pub(crate) feeds: Feeds,
+    pub(crate) floors: Floors,
     /// `None` without [`Options::store_file`].
     pub(crate) queries: Option<Queries>,
     /// The number of placements since the start.
@@ -115,6 +117,7 @@ impl App {
             reload_errors: Mutex::default(),
             packed_files: PackedFiles::new(),
             feeds: Feeds::default(),
+            floors: Floors::default(),
             queries: None,
             placements: AtomicU64::new(1),
             stored_placement: AtomicU64::new(0),

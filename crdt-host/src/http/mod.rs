@@ -7,6 +7,7 @@
 // - `users`: the users of the token file
 // - `request_metrics`: the count and the log of answers
 // - `event_source`: the events of a document, computed once for all followers
+// - `floor`: the writers that a session token lists
 // - `app`: the state that all routes share
 // - `write_gate`: whether the host may take and confirm a write
 // - `accounting`: charges changes to the quotas, and frees usage
@@ -22,6 +23,7 @@ mod accounting;
 mod app;
 mod auth;
 mod event_source;
+mod floor;
 mod limits;
 mod message;
 mod options;

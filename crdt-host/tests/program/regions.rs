@@ -120,3 +120,47 @@ fn a_host_keeps_the_rights_of_a_stock_across_a_crash() {
     let statuses = [0; 3].map(|_| Host::start(&dir.0, &[]).ask(POST, SELL).0);
     assert_eq!(statuses, [200, 200, 409]);
 }
+
+/// Runs a step on each host while none has a link. Then waits until all have everything, without a read of the document.
+fn concurrently(hosts: &[Host], mut step: impl FnMut(&Host)) {
+    for host in hosts {
+        host.change("POST /admin/cut", "");
+    }
+    for host in hosts {
+        step(host);
+    }
+    for host in hosts {
+        host.change("POST /admin/heal", "");
+    }
+    for host in hosts {
+        until("all have answered", || host.ask_with("GET /documents", ALL, "").0 == 200);
+    }
+}
+
+#[test]
+fn concurrent_reads_cause_no_chain_of_writes() {
+    let dir = Dir::new();
+    let names = ["a", "b", "c", "d", "e", "f", "g"];
+    assert!(run(&[&["certs", "--dir", &dir.join("certs")], &names[..]].concat()).status.success());
+    let mut hosts = Vec::new();
+    for name in names {
+        hosts.push(start(&dir, name, hosts.first()));
+    }
+    for host in &hosts {
+        until("all are linked", || host.ask("PUT /documents/linked?copies=6", "1").0 == 200);
+    }
+    hosts[0].change("PUT /documents/d?copies=6", r#"{"old": 1}"#);
+    concurrently(&hosts, |host| host.change(POST, SELL));
+    // A token names the last update of a host that has raised the floor, so it shows each further one.
+    let token = |host: &Host| host.header(READ, "", "", SESSION);
+    let mut tokens = Vec::new();
+    concurrently(&hosts, |host| tokens.push(token(host)));
+    assert_eq!(hosts.iter().map(token).collect::<Vec<_>>(), tokens);
+
+    // A change behind a raise is part of the session, even if it has no entry.
+    hosts[6].change("POST /admin/cut", "");
+    hosts[1].change("DELETE /documents/d?at=/old", "");
+    hosts[0].wait_for("/documents/d", &json!({ "tea": -7 }));
+    assert_eq!(hosts[6].ask_with(READ, &tokens[0], "").0, 200);
+    assert_eq!(hosts[6].ask_with(READ, &(token(&hosts[0]) + "Prefer: wait=1\r\n"), "").0, 503);
+}

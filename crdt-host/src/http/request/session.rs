@@ -3,7 +3,6 @@
 //! A token names the updates that a host had. It lists only the writers above the *floor*, which is a version vector in the
 //! document itself. A host has the state of a token if it has these updates, and then those of its floor.
 
-use std::collections::HashMap;
 use std::time::Duration;
 
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
@@ -13,7 +12,7 @@ use base64::prelude::BASE64_URL_SAFE_NO_PAD as BASE64;
 use crdt_core::clock::CausalContext;
 use crdt_core::{Json, ReplicaId};
 use crdt_sync::proto::Need;
-use crdt_sync::{DeletionMark, Node, NodeError, Silent, Token, WaitError};
+use crdt_sync::{DeletionMark, Node, Silent, Token, WaitError};
 use tokio::time::{Instant, sleep};
 
 use super::wait::{Deadline, unless_away};
@@ -31,8 +30,6 @@ pub(crate) const REPEAT: &str = "crdt-repeat";
 /// The token that stands for the updates of all members.
 pub(super) const ALL: &str = "all";
 
-/// A token lists at most this many writers, and so has less than 200 characters.
-const MAX_WRITERS: usize = 5;
 const MAX_TOKENS: usize = 32;
 /// The time that a request waits for the state of its token.
 pub(crate) const LIMIT: Duration = Duration::from_secs(10);
@@ -128,7 +125,9 @@ impl After {
             None => app.documents.find(name).await,
         };
         let writers = match node {
-            Ok(Some(node)) if !node.is_deleted() => writers_above_floor(&node).ok(),
+            Ok(Some(node)) if !node.is_deleted() => {
+                app.floors.writers(&node, deletions).ok().map(Vec::from_iter)
+            }
             Ok(_) => Some(Vec::new()),
             Err(_) => None,
         };
@@ -213,26 +212,6 @@ pub(super) fn late(cause: &str) -> Problem {
     let text =
         format!("nothing was read or written: {cause}; try again, use another host, or leave out {AFTER}");
     Problem::new(StatusCode::SERVICE_UNAVAILABLE, text)
-}
-
-/// Returns the writers of a token. Raises the floor if there are too many.
-fn writers_above_floor(node: &Node<Json>) -> Result<Vec<(ReplicaId, u64)>, NodeError> {
-    loop {
-        // The vector is read second, so it has the updates that wrote this floor.
-        let floor: HashMap<ReplicaId, u64> = node.read(|doc| doc.floor())?.into_iter().collect();
-        let token = node.token()?;
-        // Updates behind a gap are left out, because the missing one may never arrive.
-        let without_gaps =
-            token.updates().iter().filter_map(|(id, numbers)| match numbers.iter().next()? {
-                (1, last) => Some((id, last)),
-                _ => None,
-            });
-        let above: Vec<_> = without_gaps.filter(|(id, last)| floor.get(id) < Some(last)).collect();
-        if above.len() <= MAX_WRITERS {
-            return Ok(above);
-        }
-        node.update(|json| above.iter().take(4096).for_each(|(id, last)| json.raise_floor(*id, *last)))?;
-    }
 }
 
 async fn wait_with_floor(

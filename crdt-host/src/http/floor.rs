@@ -1,0 +1,119 @@
+//! Chooses the writers that a session token lists, and raises the floor of a document if there are too many.
+//!
+//! A raise is an update too. If many hosts raise the floor at once, these updates are the next writers above it. They change
+//! no value, so a host continues its last token without them. Otherwise reads alone would keep all hosts writing.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::{Arc, Mutex, PoisonError};
+
+use crdt_core::{Doc, Dot, Json, ReplicaId};
+use crdt_sync::{DeletionMark, Node, NodeError};
+
+/// A token lists at most this many writers, and so has less than 200 characters.
+const MAX_WRITERS: usize = 5;
+/// The most writers in one raise.
+const MAX_RAISE: usize = 4096;
+/// The total length of the kept vectors, which is about 10 MB. A forgotten token costs one more raise.
+const MAX_KEPT: usize = 1 << 17;
+
+/// The last update of each writer.
+pub(crate) type Vector = BTreeMap<ReplicaId, u64>;
+
+/// The last tokens of the documents whose floor this host has raised.
+#[derive(Debug, Default)]
+pub(crate) struct Floors(Mutex<Kept>);
+
+#[derive(Debug, Default)]
+struct Kept {
+    by_name: HashMap<String, Arc<Issued>>,
+    /// The total length of their vectors.
+    len: usize,
+}
+
+/// A host with the updates of `writers` and of its floor has each update of `vector` that is no raise.
+#[derive(Debug)]
+struct Issued {
+    deletions: Option<DeletionMark>,
+    writers: Vector,
+    vector: Vector,
+}
+
+impl Floors {
+    /// Returns the writers of a token for the present state. `deletions` tells the documents of one name apart.
+    pub(crate) fn writers(
+        &self,
+        node: &Node<Json>,
+        deletions: Option<DeletionMark>,
+    ) -> Result<Vector, NodeError> {
+        let kept = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let (mut writers, mut vector) = above_floor(node)?;
+        if writers.len() <= MAX_WRITERS {
+            return Ok(writers);
+        }
+        let last = kept().by_name.get(node.document()).filter(|last| last.deletions == deletions).cloned();
+        if let Some(continued) = last.and_then(|last| last.continued(node, &vector)) {
+            writers = continued;
+        }
+        while writers.len() > MAX_WRITERS {
+            node.update(|json| {
+                writers.iter().take(MAX_RAISE).for_each(|(id, last)| json.raise_floor(*id, *last))
+            })?;
+            (writers, vector) = above_floor(node)?;
+        }
+        kept().insert(node.document(), Issued { deletions, writers: writers.clone(), vector });
+        Ok(writers)
+    }
+}
+
+impl Kept {
+    fn insert(&mut self, name: &str, issued: Issued) {
+        if self.len > MAX_KEPT {
+            *self = Self::default();
+        }
+        self.len += issued.vector.len();
+        self.len -= self.by_name.insert(name.to_owned(), Arc::new(issued)).map_or(0, |old| old.vector.len());
+    }
+}
+
+impl Issued {
+    /// Returns the writers of a token for a later vector, unless there are too many.
+    fn continued(&self, node: &Node<Json>, vector: &Vector) -> Option<Vector> {
+        let mut writers = self.writers.clone();
+        for (id, last) in vector {
+            let known = self.vector.get(id).copied().unwrap_or(0);
+            if writers.contains_key(id)
+                || (known..*last).any(|before| !is_raise(node, Dot::new(*id, before + 1)))
+            {
+                let listed = writers.entry(*id).or_default();
+                *listed = (*listed).max(*last);
+            }
+            if writers.len() > MAX_WRITERS {
+                return None;
+            }
+        }
+        Some(writers)
+    }
+}
+
+/// Returns the writers above the floor, and all writers.
+fn above_floor(node: &Node<Json>) -> Result<(Vector, Vector), NodeError> {
+    // The vector is read second, so it has the updates that wrote this floor.
+    let floor: HashMap<ReplicaId, u64> = node.read(|doc| doc.floor())?.into_iter().collect();
+    let token = node.token()?;
+    // Updates behind a gap are left out, because the missing one may never arrive.
+    let without_gaps = token.updates().iter().filter_map(|(id, numbers)| match numbers.iter().next()? {
+        (1, last) => Some((id, last)),
+        _ => None,
+    });
+    let vector: Vector = without_gaps.collect();
+    let above = vector.iter().map(|(id, last)| (*id, *last)).filter(|(id, last)| floor.get(id) < Some(last));
+    Ok((above.collect(), vector))
+}
+
+/// Returns whether an update has only raised the floor. One that has left the log counts as a change.
+fn is_raise(node: &Node<Json>, update: Dot) -> bool {
+    let Ok(Some(delta)) = node.delta_of(update) else { return false };
+    let entries = delta.entries().len();
+    let mut alone = Doc::<Json>::new();
+    (1..=MAX_RAISE).contains(&entries) && alone.merge(delta) && alone.floor().len() == entries
+}
