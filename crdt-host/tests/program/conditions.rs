@@ -145,6 +145,34 @@ fn the_headers_stay_short_and_work_after_many_starts() {
 }
 
 #[test]
+fn a_form_gets_the_same_answers_after_any_number_of_starts() {
+    let dir = Dir::new();
+    let mut host = Host::start(&dir.0, &[]);
+    let fields: Value = (0..300).map(|field| (format!("f{field}"), json!({ "text": "first" }))).collect();
+    host.change(PUT, &json!({ "form": fields }).to_string());
+    let seen = |host: &Host| host.header(READ, "", "", ("crdt-seen", "crdt-seen"));
+    let set =
+        |field: u32, text: &str| json!({ "form": { format!("f{field}"): { "text": text } } }).to_string();
+    for start in 0..24 {
+        let form = seen(&host);
+        host.change(PATCH, &set(100 + start, "theirs"));
+        drop(host);
+        host = Host::start(&dir.0, &[]);
+        host.change(POST, ADD);
+        host.change(PATCH, &set(200 + start, "theirs"));
+        let statuses = [0, 100, 200].map(|first| host.ask_with(PATCH, &form, &set(first + start, "own")).0);
+        assert_eq!(statuses, [200, 409, 409], "start {start}");
+    }
+    let form = seen(&host);
+    let mut value = host.get("/documents/d");
+    host.change(PATCH, r#"{"more": 1}"#);
+    value["form"]["f0"] = json!("saved");
+    assert_eq!(host.ask_with(PUT, &form, &value.to_string()).0, 200);
+    value["more"] = json!(1);
+    assert_eq!(host.get("/documents/d"), value);
+}
+
+#[test]
 fn a_key_makes_a_request_of_one_user_run_once_also_after_a_restart() {
     let dir = Dir::new();
     let tokens = dir.join("tokens");

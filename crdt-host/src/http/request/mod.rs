@@ -4,6 +4,7 @@
 // - `wait`: the deadline of a request, and waits that end if members are away
 // - `session`: session tokens, with which a client reads its own writes
 // - `overview`: the session of a request about many documents
+// - `sketch`: a version vector in a fixed size
 // - `seen`: the header `crdt-seen`
 // - `placement`: redirects to a host that holds the document
 // - `isolation`: the requests that an isolated host leaves to a linked one
@@ -21,4 +22,5 @@ pub(super) mod read;
 pub(super) mod reply;
 pub(super) mod seen;
 pub(super) mod session;
+mod sketch;
 pub(super) mod wait;

@@ -19,6 +19,8 @@ struct Found {
     body: Vec<u8>,
     digest: Digest,
     observed: Observed,
+    /// See [`seen::writers`].
+    writers: Vec<u8>,
     /// See [`seen::items_at`].
     items: [u8; 4],
 }
@@ -42,7 +44,7 @@ pub(crate) async fn read(call: &Call, conditions: &Conditions, share: &Share) ->
         share.resize(bytes).await?;
     };
     let token = After::now(app, name, node).await.encode(name);
-    let Some(Found { body, digest, observed, items }) = found else {
+    let Some(Found { body, digest, observed, writers, items }) = found else {
         return Ok(Reply { session: Some(token), ..call.mark_if_missing(Problem::absent().into()).into() });
     };
     let reply = match conditions.is_known(Some(&digest)) {
@@ -53,7 +55,7 @@ pub(crate) async fn read(call: &Call, conditions: &Conditions, share: &Share) ->
     let seen = if parameters.conflicts {
         None
     } else if app.documents.host().all_members_have_0_1_2() {
-        Some(seen::encode(&token, &parameters.at, (items, &digest), &observed))
+        Some(seen::encode(&token, &parameters.at, (items, &digest), &writers))
     } else {
         // The next request can reach a host of version 0.1.1.
         seen::encode_old(&observed)
@@ -85,6 +87,13 @@ fn look(doc: &Doc<Json>, call: &Call, is_partial: bool) -> Option<Found> {
             body = [br#"{"value":"#, &body[..], br#","kinds":"#, &kinds, partial.as_bytes(), end.as_bytes()]
                 .concat();
         }
-        Some(Found { body, digest, observed: doc.observe_live(), items: seen::items_at(doc, at) })
+        let observed = doc.observe_live();
+        Some(Found {
+            body,
+            digest,
+            writers: seen::writers(doc, &observed),
+            observed,
+            items: seen::items_at(doc, at),
+        })
     })
 }

@@ -7,16 +7,17 @@ use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD as BASE64;
 use crdt_core::clock::CausalContext;
 use crdt_core::json::{Value, pointer_steps};
-use crdt_core::{Doc, Dot, Json, JsonEditor, Observed};
+use crdt_core::{Doc, Dot, Json, JsonEditor, Observed, ReplicaId};
 
 use super::session::{After, number};
+use super::sketch::Sketch;
 use crate::http::message::conditions::{Digest, digest, json_at, json_of};
 use crate::http::message::problem::Problem;
 
 pub(crate) const SEEN: &str = "crdt-seen";
 /// The largest header in the form of version 0.1.1. It grows with the number of processes that ever wrote.
 const MAX_OLD_BYTES: usize = 4 << 10;
-/// The header lists the writers with live entries up to this number. So it has less than 512 characters.
+/// The header lists the writers with live entries up to this number, and else has a sketch. So it has less than 512 characters.
 const MAX_WRITERS: usize = 20;
 
 /// The state that a client has read.
@@ -33,8 +34,14 @@ pub(crate) struct Read {
     /// A hash of the list items on the way there. An index alone can lead to another item with an equal value.
     items: [u8; 4],
     value: Digest,
-    /// The beginning of each writer's id, and its last dot. Empty if there were too many.
-    writers: Vec<([u8; 5], u64)>,
+    writers: Writers,
+}
+
+/// The last dot of each writer at a read.
+enum Writers {
+    /// By the beginning of the id. Up to version 0.1.4, it is empty if there were too many.
+    Listed(BTreeMap<[u8; 5], u64>),
+    Sketched(Sketch),
 }
 
 /// How much a request depends on the value that its client has read.
@@ -48,19 +55,24 @@ pub(crate) enum Dependence {
     Everything,
 }
 
-/// Returns the header for a read of the value at `at`.
-pub(crate) fn encode(
-    session: &str,
-    at: &str,
-    (items, value): ([u8; 4], &Digest),
-    observed: &Observed,
-) -> String {
-    let mut bytes =
-        [&(at.len() as u32).to_be_bytes()[..], &digest(at.as_bytes())[..4], &items, value].concat();
-    let dots = observed.dots();
-    for (id, _) in dots.iter().filter(|_| dots.replicas() <= MAX_WRITERS) {
+/// Returns the last part of the header: the dots of a document.
+pub(crate) fn writers(doc: &Doc<Json>, live: &Observed) -> Vec<u8> {
+    let dots = live.dots();
+    if dots.replicas() > MAX_WRITERS {
+        // It includes the writers without live entries. Otherwise one removal could make many writers differ.
+        return Sketch::of(&doc.context()).encode();
+    }
+    let mut bytes = Vec::new();
+    for (id, _) in dots.iter() {
         bytes.extend(id.as_bytes()[..5].iter().chain(&dots.max(id).to_be_bytes()[3..]));
     }
+    bytes
+}
+
+/// Returns the header for a read of the value at `at`.
+pub(crate) fn encode(session: &str, at: &str, (items, value): ([u8; 4], &Digest), writers: &[u8]) -> String {
+    let bytes =
+        [&(at.len() as u32).to_be_bytes()[..], &digest(at.as_bytes())[..4], &items, value, writers].concat();
     format!("{session}.{}", BASE64.encode(bytes))
 }
 
@@ -81,6 +93,17 @@ impl Seen {
     }
 }
 
+impl Writers {
+    fn parse(bytes: &[u8]) -> Option<Self> {
+        let (writers, []) = bytes.as_chunks::<10>() else { return None };
+        if writers.len() > MAX_WRITERS {
+            return Sketch::parse(bytes).map(Self::Sketched);
+        }
+        let writer = |bytes: &[u8; 10]| Some((*bytes.first_chunk()?, number(&bytes[5..])?));
+        writers.iter().map(writer).collect::<Option<_>>().map(Self::Listed)
+    }
+}
+
 impl Read {
     fn parse(header: &str, name: &str) -> Option<Self> {
         let (session, rest) = header.split_once('.')?;
@@ -89,14 +112,12 @@ impl Read {
         let (at, rest) = rest.split_first_chunk()?;
         let (items, rest) = rest.split_first_chunk()?;
         let (value, rest) = rest.split_first_chunk()?;
-        let (writers, []) = rest.as_chunks::<10>() else { return None };
-        let writer = |bytes: &[u8; 10]| Some((*bytes.first_chunk()?, number(&bytes[5..])?));
         Some(Self {
             session: After::parse(session.as_bytes(), name).ok()?,
             at: (u32::from_be_bytes(*len) as usize, *at),
             items: *items,
             value: *value,
-            writers: writers.iter().map(writer).collect::<Option<_>>()?,
+            writers: Writers::parse(rest)?,
         })
     }
 
@@ -107,16 +128,26 @@ impl Read {
             .then_some(scope)
     }
 
-    /// Returns the dots that the client has read, unless the header does not list them.
+    /// Returns the dots that the client has read, unless the header does not tell them.
     pub(crate) fn observed(&self, doc: &Doc<Json>) -> Option<Observed> {
-        let (last, mut dots): (BTreeMap<_, _>, _) =
-            (self.writers.iter().copied().collect(), CausalContext::default());
-        for (id, _) in doc.observe_live().dots().iter() {
-            if let Some(last) = id.as_bytes().first_chunk().and_then(|start: &[u8; 5]| last.get(start)) {
-                dots.insert_range(id, 1, *last);
+        let up_to = |last: &dyn Fn(ReplicaId) -> Option<u64>| {
+            let mut dots = CausalContext::default();
+            for (id, _) in doc.observe_live().dots().iter() {
+                if let Some(last @ 1..) = last(id) {
+                    dots.insert_range(id, 1, last);
+                }
+            }
+            Observed::from(dots)
+        };
+        match &self.writers {
+            Writers::Listed(last) if last.is_empty() => None,
+            Writers::Listed(last) => Some(up_to(&|id| last.get(&id.as_bytes()[..5]).copied())),
+            Writers::Sketched(sketch) => {
+                let present = doc.context();
+                let changed = sketch.differences(&present)?;
+                Some(up_to(&|id| Some(changed.get(&id).copied().unwrap_or_else(|| present.max(id)))))
             }
         }
-        (!last.is_empty()).then(|| dots.into())
     }
 
     /// Returns whether the value that was read at [`scope`](Self::scope) is still the present one. `resolved` is a pointer

@@ -13,7 +13,7 @@ use crate::http::request::seen::{self, Dependence, Read};
 /// The knowledge of a client about the present document.
 pub(super) struct Known<'a> {
     read: &'a Read,
-    /// `None` if the header does not list the writers.
+    /// `None` if the header does not tell the dots.
     pub(super) observed: Option<Observed>,
     /// The observed values that the change can alter, outside of lists. `None` if they cannot make the change safe.
     fields: Option<Value>,
