@@ -202,7 +202,7 @@ impl<T: Wire> Client<T> {
         let group = self.engine.group_room(link);
         let mut room = if is_ready { MESSAGE } else { 0 };
         while room > 0
-            && let Some(names) = self.offers.next(&self.outbox, group, now.mono)
+            && let Some(names) = self.offers.next(&mut self.outbox, group, now.mono)
         {
             let mut keys = Vec::new();
             let mut deltas = Vec::new();

@@ -8,6 +8,9 @@
 //! runs again with [loose](Chains::are_loose) chains, and drops the refused ones.
 //!
 //! After a failure, newer changes wait for the next pass. Otherwise an edit could arrive before the value that it edits.
+//!
+//! A host drops a group that arrives in part. So if a link has ended before the verdict on a large group, the next links have a
+//! *slow start*: they begin with a small group of changes that no host has taken, and double its size after each success.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
@@ -27,6 +30,8 @@ const MAX_TAKEN_BYTES: usize = 8 << 20;
 const WINDOW: usize = 4;
 /// A chain gets a verdict at each length up to this one, and then each time that it has doubled.
 const SHORT_CHAIN: usize = 8;
+/// The first group of a slow start has at most this size. It takes less than a second at 100 kbit/s.
+const SMALL_GROUP_BYTES: usize = 8 << 10;
 
 const LACKS_DATA: &str = "the server still lacks data on which a change builds";
 const LOST_DATA: &str = "a part of the change builds on data that the servers have lost or refused";
@@ -68,6 +73,8 @@ pub(super) struct Offers {
     unanswered: VecDeque<Offer>,
     /// The room of a group at this host.
     room: Option<GroupRoom>,
+    /// The most bytes in a run, if this link has a slow start.
+    slow_start: Option<usize>,
     /// The number of verdicts on this link, and of the offers that an agreement covers.
     answered: u64,
     agreed: u64,
@@ -84,6 +91,8 @@ pub(super) struct Offers {
 struct Pass {
     /// The last change so far.
     at: Name,
+    /// Whether it began behind the changes that an earlier link has delivered. The next pass repeats those.
+    has_skipped: bool,
     /// The last change of this pass, once one has failed.
     end: Option<Name>,
     waiting: usize,
@@ -105,6 +114,12 @@ impl Offers {
         *self = Self { waiting: self.waiting.take(), ..Self::default() };
         changes.for_each(|(name, _)| _ = self.open.insert(*name, Open::New));
         self.waiting.take_if(|_| self.open.is_empty());
+        if self.ahead(outbox).any(|(_, item)| item.is_unanswered) {
+            self.slow_start = Some(SMALL_GROUP_BYTES);
+            if let Some((name, _)) = self.ahead(outbox).take_while(|(_, item)| item.is_taken).last() {
+                (self.pass.at, self.pass.has_skipped) = (name, true);
+            }
+        }
     }
 
     /// Adds a change. One from another tab can stand before offered ones.
@@ -143,7 +158,7 @@ impl Offers {
     /// Returns the changes for the next verdict.
     pub(super) fn next(
         &mut self,
-        outbox: &Outbox,
+        outbox: &mut Outbox,
         room: Option<GroupRoom>,
         now: Duration,
     ) -> Option<&[Name]> {
@@ -153,14 +168,36 @@ impl Offers {
             // The checks of large groups can use up the host's patience before it sees a single change.
             self.pass = Pass { stride: (self.repeats % 4 == 3).then_some(1), ..Pass::default() };
         }
-        let window = if room.is_some() { WINDOW + self.pass.failures } else { MAX_UNANSWERED };
-        let is_full = self.unanswered.len() >= window.min(MAX_UNANSWERED);
+        let is_full = self.unanswered.len() >= self.window();
         if is_full || self.has_dropped || matches!(self.unanswered.back(), Some(Offer::Run(_))) {
             return None;
         }
         let offer = self.advance(outbox).or_else(|| self.finish(outbox, now))?;
+        self.note_unanswered(&offer, true, outbox);
         self.unanswered.push_back(offer);
         self.unanswered.back().map(Offer::names)
+    }
+
+    /// Returns the number of offers that may wait for their verdicts.
+    fn window(&self) -> usize {
+        // Several offers would share a message, which also arrives whole or not at all.
+        if self.pass.has_skipped || self.slow_start.is_some() && self.answered == 0 {
+            1
+        } else if self.room.is_some() {
+            (WINDOW + self.pass.failures).min(MAX_UNANSWERED)
+        } else {
+            MAX_UNANSWERED
+        }
+    }
+
+    /// Marks a large group until its verdict. A slow start keeps the mark, so that it lasts for the whole backlog.
+    fn note_unanswered(&self, offer: &Offer, is_unanswered: bool, outbox: &mut Outbox) {
+        if let names @ [_, .., last] = offer.names()
+            && self.slow_start.is_none()
+            && outbox.bytes_of(names) > SMALL_GROUP_BYTES
+        {
+            outbox.change(*last, &mut |item| item.is_unanswered = is_unanswered);
+        }
     }
 
     /// Returns the changes that this pass has not reached.
@@ -217,8 +254,11 @@ impl Offers {
         let mut room = self.room;
         // While verdicts are missing, it only matters whether there are several.
         let most = if self.unanswered.is_empty() { usize::MAX } else { 2 };
+        let mut bytes = 0;
         let joins = |(_, item): &(Name, &Item)| {
-            !is_of_other_user(item, outbox)
+            bytes += item.delta.len();
+            self.slow_start.is_none_or(|limit| bytes <= limit)
+                && !is_of_other_user(item, outbox)
                 && !self.pass.chains.has_base_of(item, outbox)
                 && joins(item, &mut room)
         };
@@ -301,11 +341,19 @@ impl Offers {
         let Some(offer) = self.unanswered.pop_front() else { return false };
         let number = self.answered;
         self.answered += 1;
+        self.note_unanswered(&offer, false, outbox);
         match offer {
             _ if verdict == Answer::Taken => {
+                self.slow_start =
+                    self.slow_start.map(|limit| limit.saturating_add(outbox.bytes_of(offer.names())));
                 offer.names().iter().for_each(|name| self.take(*name, number, outbox));
                 self.pass.stride = self.pass.stride.map(|stride| stride.saturating_mul(2));
                 (self.pass.failures, self.pass.last_taken) = (0, number);
+            }
+            // The verdict does not count, because this host may lack the skipped changes.
+            _ if self.pass.has_skipped => {
+                debug_assert!(self.unanswered.is_empty(), "such a pass has one offer at a time");
+                self.pass = Pass::default();
             }
             Offer::Run(names) => (self.pass.at, self.pass.stride) = (names[0] - 1, Some(names.len() / 2)),
             Offer::Chain(mut chain, is_final) => {

@@ -3,7 +3,7 @@
 //! | key | value |
 //! |---|---|
 //! | `outbox/terms` | 1 if the last host checked changes, the lead of its clock in milliseconds (8 bytes), the user |
-//! | `outbox/NAME` | flags (1 in an update too, 2 taken), then each with its length (4 bytes): keys, user, note, delta; to the end, names of bases (16 bytes each) |
+//! | `outbox/NAME` | flags (1 in an update too, 2 taken, 4 end of an unanswered group), then each with its length (4 bytes): keys, user, note, delta; to the end, names of bases (16 bytes each) |
 //!
 //! A name has 32 hexadecimal digits. Numbers in values are little-endian.
 
@@ -46,6 +46,8 @@ pub(super) struct Item {
     pub(super) is_update: bool,
     /// Whether a host has stored it.
     pub(super) is_taken: bool,
+    /// Whether it is the last change of a large group that has no verdict. It is stored, because a link can end with its page.
+    pub(super) is_unanswered: bool,
     /// Changes that it builds on, although it removes none of their dots. For example, it undoes their removals.
     pub(super) bases: Vec<Name>,
     /// See [`Outbox::footprint`].
@@ -98,9 +100,11 @@ impl Outbox {
         let name = Name::from_str_radix(name, 16).ok().filter(|name| *name != TERMS)?;
         let bases = rest.as_chunks().0.iter().copied().map(Name::from_le_bytes).collect();
         let (is_update, is_taken) = (flag & 1 != 0, flag & 2 != 0);
+        let is_unanswered = flag & 4 != 0;
+        let footprint = OnceLock::new();
         self.keep(
             name,
-            Item { keys, delta, user, note, is_update, is_taken, bases, footprint: OnceLock::new() },
+            Item { keys, delta, user, note, is_update, is_taken, is_unanswered, bases, footprint },
         );
         Some(())
     }
@@ -139,6 +143,11 @@ impl Outbox {
     /// Returns the footprint of a change. Only the first call decodes it.
     pub(super) fn footprint<'a>(&self, item: &'a Item) -> &'a Footprint {
         item.footprint.get_or_init(|| (self.read_footprint)(&item.delta))
+    }
+
+    /// Returns the total size of some changes.
+    pub(super) fn bytes_of(&self, names: &[Name]) -> usize {
+        names.iter().filter_map(|name| self.items.get(name)).map(|item| item.delta.len()).sum()
     }
 
     /// Returns a name behind those of all items so far.
@@ -215,7 +224,8 @@ impl Outbox {
 impl Item {
     fn bytes(&self) -> Vec<u8> {
         let keys: Vec<u8> = self.keys.iter().flat_map(|key| key.0).collect();
-        let mut bytes = vec![u8::from(self.is_update) | u8::from(self.is_taken) << 1];
+        let mut bytes =
+            vec![u8::from(self.is_update) | u8::from(self.is_taken) << 1 | u8::from(self.is_unanswered) << 2];
         for field in [&keys, self.user.as_bytes(), self.note.as_bytes(), &self.delta] {
             bytes.extend_from_slice(&(field.len() as u32).to_le_bytes());
             bytes.extend_from_slice(field);

@@ -1,6 +1,7 @@
 //! Checked guests with real engines and clients, in virtual time.
 #![expect(clippy::unwrap_used, reason = "helpers of tests fail their test")]
 
+mod backlog;
 mod forged;
 mod histories;
 mod pages;

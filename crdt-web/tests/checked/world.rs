@@ -44,6 +44,8 @@ pub(super) struct Page {
     pub(super) sent: usize,
     pub(super) received: usize,
     pub(super) rounds: usize,
+    /// Messages get lost once `sent` is above this number.
+    pub(super) max_sent: usize,
     undo: UndoLog<Json>,
 }
 
@@ -161,6 +163,7 @@ impl World {
             sent: 0,
             received: 0,
             rounds: 0,
+            max_sent: usize::MAX,
             undo: UndoLog::new(),
         });
         self.pages.len() - 1
@@ -368,8 +371,10 @@ impl Page {
     fn exchange(&mut self, host: &mut Engine<Json>, link: PeerId, now: Now) -> bool {
         let mut is_busy = false;
         while let Some(message) = self.client.next_message(self.clock(now)) {
-            host.handle_message(link, &message, now).unwrap();
             self.sent += message.len();
+            if self.sent <= self.max_sent {
+                host.handle_message(link, &message, now).unwrap();
+            }
             self.rounds += usize::from(!is_busy);
             is_busy = true;
         }

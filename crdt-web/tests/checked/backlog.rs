@@ -1,0 +1,71 @@
+//! Offline changes on links that end before all have arrived.
+
+use crdt_core::Json;
+
+use super::world::{A, B, World};
+
+const RECORDS: usize = 12;
+
+/// Returns a page whose first link was too short for its records. The hosts are cut, so the page keeps taken changes too.
+fn interrupted(record_bytes: usize) -> (World, usize) {
+    let mut world = World::new();
+    world.write(A, &|doc| doc.set_at("/title", "day"));
+    let page = world.visit("ann", A);
+    world.disconnect(page);
+    world.cut();
+    for record in 0..RECORDS {
+        world.edit(page, &|doc| {
+            doc.set_at("/title", format!("day {record}"))?;
+            doc.set_at(&format!("/rows/r{record}"), "x".repeat(record_bytes))
+        });
+    }
+    short_link(&mut world, page, record_bytes);
+    (world, page)
+}
+
+fn short_link(world: &mut World, page: usize, bytes: usize) {
+    world.pages[page].max_sent = world.pages[page].sent + bytes;
+    world.connect(page, A);
+    world.run(1);
+    world.disconnect(page);
+    world.pages[page].max_sent = usize::MAX;
+}
+
+fn arrived(world: &World, host: usize) -> usize {
+    world.doc(host).get("rows").map_or(0, Json::size)
+}
+
+#[test]
+fn each_further_link_delivers_a_part_also_after_a_reload() {
+    for (record_bytes, link_bytes) in [(2_000, 10_000), (10_000, 12_000), (30_000, 150_000)] {
+        for reloads in [false, true] {
+            let (mut world, mut page) = interrupted(record_bytes);
+            while let before @ ..RECORDS = arrived(&world, A) {
+                if reloads {
+                    page = world.open("ann", world.pages[page].store.clone());
+                }
+                short_link(&mut world, page, link_bytes);
+                assert!(arrived(&world, A) > before, "{before} records of {record_bytes} bytes");
+            }
+            world.link();
+            world.connect(page, A);
+            world.run(5);
+            world.assert_all(&serde_json::to_string(&world.doc(A).value()).unwrap());
+        }
+    }
+}
+
+#[test]
+fn another_host_gets_the_delivered_part_too_and_refuses_only_the_bad_change() {
+    let (mut world, page) = interrupted(10_000);
+    short_link(&mut world, page, 45_000);
+    assert!((1..RECORDS).contains(&arrived(&world, A)));
+    world.edit(page, &|doc| doc.set_at("/other", "bad"));
+    world.connect(page, B);
+    world.run(5);
+    assert_eq!(arrived(&world, B), RECORDS);
+    world.link();
+    world.run(5);
+    assert_eq!(world.pages[page].reasons(), ["/other is bad"]);
+    world.assert_all(&serde_json::to_string(&world.doc(A).value()).unwrap());
+}
