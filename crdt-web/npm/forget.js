@@ -1,4 +1,4 @@
-// Deletes local copies, for example at a sign-out.
+// Lists and deletes local copies, for example at a sign-out.
 
 import { hasUnsent, ownerOf } from "./copies.js";
 import { visit } from "./database.js";
@@ -48,6 +48,11 @@ export async function forgetAll(options = {}) {
   });
 }
 
+/** Returns the local copies of all users that have edits which no server has confirmed. */
+export async function unsentCopies() {
+  return [...(await unsentIn((await namesIfStored()) || [])).values()];
+}
+
 /**
  * @param {Unsent[]} unsent
  * @returns {never}
@@ -60,12 +65,14 @@ function refuse(unsent) {
 /** @returns {Promise<string[]>} */
 const allNames = async () => [...new Set([...(await storedNames()), ...rescuedNames(), ...(await openNames())])];
 
+const namesIfStored = async () => hasStore() && allNames().catch((error) => (isBlocked(error) ? undefined : Promise.reject(error)));
+
 /**
  * A browser without a store has nothing to delete.
  * @param {(names: string[]) => Promise<boolean>} work
  */
 async function withNames(work) {
-  const names = hasStore() && (await allNames().catch((error) => (isBlocked(error) ? undefined : Promise.reject(error))));
+  const names = await namesIfStored();
   return names ? work(names) : true;
 }
 

@@ -201,6 +201,9 @@ export interface Unsent {
   readonly user: string | undefined;
 }
 
+/** Returns the local copies of all users that have unsent edits, open ones too. */
+export declare function unsentCopies(): Promise<Unsent[]>;
+
 /**
  * Closes the stored documents in all tabs, and deletes the copies of all users. Returns false if `confirm` declines.
  * With unsent edits and no `confirm`, it deletes nothing, and rejects with an error that has `unsent`.

@@ -7,7 +7,7 @@ import { initialOperations, known, savedBytes } from "./values.js";
 import init, { JsonReplica } from "./wasm/crdt_web.js";
 
 export { Document } from "./document.js";
-export { forgetAll } from "./forget.js";
+export { forgetAll, unsentCopies } from "./forget.js";
 export { bindText } from "./text-field.js";
 export { counter, text } from "./values.js";
 

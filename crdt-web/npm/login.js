@@ -22,7 +22,12 @@ const closedError = (name, cause) => Object.assign(new Error(`the document was c
 export const userChanged = () => closedError(USER_CHANGED, "the token belongs to another user; open it again");
 export const forgotten = () => closedError(FORGOTTEN, "`forget` deletes its local copies");
 
+/** The option of a sweep: the login of the document whose token it uses. */
+export const LENDER = Symbol("lender");
+
 export class Login {
+  /** Whether this is the login of a sweep. The user did not ask for it, so it does not count as a sign-in. */
+  isBorrowed = false;
   /** True from a failed login beside a reachable server, until a server accepts a token. */
   hidesCopies = false;
   #identity = identityOf("");
@@ -41,11 +46,18 @@ export class Login {
 
   /**
    * @param {URL[]} urls
-   * @param {{ token?: string | (() => string | Promise<string>), WebSocket?: typeof WebSocket }} options
+   * @param {{ token?: string | (() => string | Promise<string>), WebSocket?: typeof WebSocket, [LENDER]?: Login }} options
    */
   constructor(urls, options) {
     this.#urls = urls;
     this.#options = options;
+    const lender = options[LENDER];
+    if (lender) {
+      this.isBorrowed = true;
+      this.#identity = lender.#identity;
+      this.#inherited = lender.#inherited;
+      this.#token = lender.#token;
+    }
   }
 
   /** The name of the user, or "" if it is unknown. */
@@ -59,7 +71,7 @@ export class Login {
    * @param {Copy[]} copies
    */
   async identify(copies) {
-    if (this.#hasStore) {
+    if (this.#hasStore || this.isBorrowed) {
       return;
     }
     const [token, known] = await Promise.all([this.#inTime(this.#fetch()), remembered(this.#urls[0].origin)]);

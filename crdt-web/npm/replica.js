@@ -13,6 +13,7 @@ import { Waiters } from "./saved.js";
 import { Siblings } from "./siblings.js";
 import { Channel } from "./socket.js";
 import { openStorage } from "./storage.js";
+import { Sender } from "./sweep.js";
 
 /** The milliseconds in which a server can still get the changes of an earlier link, for example from its peers. */
 const CONFIRMATION = 500;
@@ -42,6 +43,8 @@ export class Replica {
   #channel;
   #storage;
   #siblings;
+  /** It is set if the application has opened this document with a local store. */
+  #sender;
   #presence = createPresence();
   #subscribers = new Listeners();
   #refusalListeners = new Listeners();
@@ -240,6 +243,9 @@ export class Replica {
     this.#discarding?.fresh.close();
     this.#rebuild.ends.splice(0).forEach((end) => end(false));
     await this.#stop();
+    if (this.#storage?.notes.unsent) {
+      this.#sender?.closedWithEdits();
+    }
     this.#tell("closed");
   }
 
@@ -285,16 +291,24 @@ export class Replica {
       this.#errors.tabs = error;
       this.#notify();
     };
+    const { token, WebSocket } = this.#options;
+    const openCopy = (urls, options) => new Replica(this.#Core, urls, { token, WebSocket, ...options });
+    const sender = this.#options.storage === false || this.#login.isBorrowed ? undefined : new Sender(name, dialer.urls, this.#login, openCopy);
     // The hooks of a subclass need its fields, so this waits in each case.
-    const storage = await (this.#options.storage === false ? undefined : openStorage(name, this.#login, this.#stored, this.#fromTab).catch(failed));
+    await sender?.opening();
+    const storage = this.#options.storage === false ? undefined : await openStorage(name, this.#login, this.#stored, this.#fromTab).catch(failed);
     if (this.#dialer !== dialer) {
       await storage?.close();
       return;
     }
     // A copy with a link takes no edits of other tabs, because the server has not checked them against deletions.
     const mayMerge = () => this.#dialer === dialer && this.cluster && !this.#discarding && /^(offline|connecting)$/.test(this.#state);
-    [this.#storage, this.#siblings] = [storage, storage && new Siblings(storage, { mayMerge, merge: this.#mergeTab, failed })];
+    [this.#storage, this.#siblings] = [storage, storage && sender && new Siblings(storage, { mayMerge, merge: this.#mergeTab, failed })];
+    this.#sender = storage && sender;
     const areas = storage ? [storage, ...storage.others] : [];
+    if (this.#login.isBorrowed && !areas.some(hasUnsent)) {
+      throw new Error("another tab has taken or deleted the copy");
+    }
     const isDeleted = storage?.notes.isDeleted;
     if (isDeleted && this.#isLocal) {
       throw new Error("this browser has a copy of a deleted document at this address; call `forget` first");
@@ -470,6 +484,8 @@ export class Replica {
     this.#changed();
     this.replaced(undefined, false);
     const errors = refused.map(([reason, note]) => Object.assign(refusalOf(reason), { operations: operationsOf(note), value }));
+    // A sweep has nobody to tell. It stores nothing more, so the next `open` offers these changes again.
+    this.#isClosed ||= this.#login.isBorrowed && errors.length > 0;
     if (errors.length > 0 || ends.length > 0) {
       this.#waiters.reject(errors[0] ?? new Error("the edits were discarded"), "server");
     }
@@ -505,6 +521,7 @@ export class Replica {
     this.#core.connected(node);
     this.#errors.link = null;
     this.#tell("online");
+    this.#sender?.linked();
     if (channels) {
       this.#presence.link((message) => {
         this.#errors.presence = null;
@@ -593,6 +610,7 @@ export class Replica {
     this.#channel = undefined;
     channel?.close();
     this.#login?.expire();
+    this.#sender?.unlinked();
     this.#cancel("refusal");
     this.#presence.link(undefined);
     if (this.#state === "online") {

@@ -10,7 +10,7 @@
 import { OUTBOX, TERMS } from "./copies.js";
 import { onLoss, visit } from "./database.js";
 import { rescue, rescued } from "./rescue.js";
-import { joinTabs, lockArea } from "./tabs.js";
+import { announceUnsent, joinTabs, lockArea } from "./tabs.js";
 import { remembering } from "./tokens.js";
 
 /** The prefixes and keys of `crdt-web/src/key_value.rs`. */
@@ -75,6 +75,7 @@ class Storage {
   #failures = 0;
   #timer;
   #isClosed = false;
+  #isOfSweep = false;
 
   constructor(name, changed) {
     this.#name = name;
@@ -83,6 +84,7 @@ class Storage {
 
   async open(login, receive) {
     const name = this.#name;
+    this.#isOfSweep = login.isBorrowed;
     this.tabs = await joinTabs(name, receive);
     this.#releases.push(this.tabs.leave);
     await login.identify([...(await outlines(name)), ...rescued(name)]);
@@ -91,7 +93,8 @@ class Storage {
       this.#releases.push(release);
       // A tab can write until its lock is free, so the content is read after that.
       const { entries, notes, isCut } = await this.read(area);
-      if (!login.owns({ entries, notes })) {
+      // A sweep leaves the edits of an open tab to that tab.
+      if (!login.owns({ entries, notes }) || (this.#isOfSweep && !release)) {
         release?.();
       } else if (release && !this.area) {
         [this.area, this.entries, this.notes, this.#needsWhole] = [area, new Map(entries), notes, isCut];
@@ -116,6 +119,9 @@ class Storage {
 
   /** Notes whether the server may lack edits. */
   noteUnsent(isUnsent) {
+    if (isUnsent && !this.notes.unsent && !this.#isOfSweep) {
+      announceUnsent(this.#name);
+    }
     this.note("unsent", isUnsent ? "yes" : "");
   }
 
@@ -298,6 +304,27 @@ export async function areasOf(name) {
   let keys;
   await visit("readonly", (store) => (keys = store.getAllKeys(below(name))));
   return new Set(keys.result.map(([, area]) => area));
+}
+
+/**
+ * Returns the areas whose notes do not rule out unsent edits. It reads no content.
+ * @param {string} [only] the name of one document
+ * @returns {Promise<{ name: string, area: string }[]>}
+ */
+export async function unconfirmedAreas(only) {
+  const areas = [];
+  await visit("readonly", (store) => {
+    store.openKeyCursor(only && below(only)).onsuccess = ({ target: { result: cursor } }) => {
+      if (cursor) {
+        const [name, area] = cursor.key;
+        if (!name.includes("#")) {
+          store.get([notesName(name), area, "unsent"]).onsuccess = ({ target }) => target.result === "" || areas.push({ name, area });
+        }
+        cursor.continue([name, area, []]);
+      }
+    };
+  });
+  return areas;
 }
 
 export async function storedNames() {

@@ -7,6 +7,9 @@ const [PATIENCE, REPEAT] = [5_000, 200];
 /** The milliseconds in which a change of one tab reaches all servers, if they have links. */
 const TURN = 15_000;
 
+/** A tab posts the name of a document to this `BroadcastChannel` when its copy begins to have unsent edits. */
+export const UNSENT = `${DATABASE}/#unsent`;
+
 /** @typedef {{ changed?: string, discard?: boolean, user?: string, forget?: boolean }} TabMessage `changed` names an area */
 
 /**
@@ -28,6 +31,32 @@ function lock(name, options) {
  * @param {string} area
  */
 export const lockArea = (name, area) => lock(`${name}/${area}`, { ifAvailable: true });
+
+/**
+ * Takes the right to send the closed copies of a document, unless another tab has it.
+ * @param {string} name
+ */
+export const lockSweep = (name) => lock(`${name}#sweep`, { ifAvailable: true });
+
+/**
+ * Returns those areas that a tab has open. It takes no lock, which would keep a new tab from its copy.
+ * @param {string} name
+ * @param {string[]} areas
+ */
+export async function openAreas(name, areas) {
+  const { held = [] } = await navigator.locks.query();
+  return areas.filter((area) => held.some((lock) => lock.name === `${DATABASE}/${name}/${area}`));
+}
+
+/**
+ * Tells all tabs of unsent edits, because this one can close without a last message.
+ * @param {string} name
+ */
+export function announceUnsent(name) {
+  const channel = new BroadcastChannel(UNSENT);
+  channel.postMessage(name);
+  channel.close();
+}
 
 /**
  * Joins the tabs of a document. It waits while one of them deletes the local copies. A tab that has told of edits counts as
