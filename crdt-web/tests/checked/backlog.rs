@@ -26,7 +26,7 @@ fn interrupted(record_bytes: usize) -> (World, usize) {
 fn short_link(world: &mut World, page: usize, bytes: usize) {
     world.pages[page].max_sent = world.pages[page].sent + bytes;
     world.connect(page, A);
-    world.run(1);
+    world.run(4);
     world.disconnect(page);
     world.pages[page].max_sent = usize::MAX;
 }
@@ -52,6 +52,18 @@ fn each_further_link_delivers_a_part_also_after_a_reload() {
             world.run(5);
             world.assert_all(&serde_json::to_string(&world.doc(A).value()).unwrap());
         }
+    }
+}
+
+#[test]
+fn each_short_link_leaves_fewer_changes_to_repeat() {
+    let (mut world, page) = interrupted(10_000);
+    short_link(&mut world, page, 1 << 20);
+    world.link();
+    assert_eq!((arrived(&world, A), world.pages[page].outbox()), (RECORDS, RECORDS));
+    while let before @ 1.. = world.pages[page].outbox() {
+        short_link(&mut world, page, 25_000);
+        assert!(world.pages[page].outbox() < before, "{before} changes");
     }
 }
 

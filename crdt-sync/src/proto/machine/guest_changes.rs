@@ -36,6 +36,9 @@ const MAX_WASTE: Duration = Duration::from_secs(10);
 /// A run of removed dots takes fewer bytes in an update, even with its own replica id.
 pub(super) const MAX_RUN_BYTES: usize = 64;
 
+/// A repeated offer above this size is worth an early agreement.
+const LARGE_REPEAT_BYTES: usize = 4 << 10;
+
 const NOT_SURE: &str = "this server is new or was restored, and waits for the data of the other servers";
 
 /// The knowledge of a host that its checked guests depend on.
@@ -148,6 +151,9 @@ impl Machine {
         if let Some(update) = written.map_err(|error| Objection::from(error.to_string()))? {
             self.has_applied(update, None, id);
             self.grown(now);
+        } else if is_whole && deltas.iter().map(|delta| delta.len()).sum::<usize>() > LARGE_REPEAT_BYTES {
+            // A guest repeats its changes on each link until an agreement. Its links can be shorter than the usual pause.
+            self.check_stability_soon(now);
         }
         Ok(is_whole)
     }
