@@ -24,7 +24,7 @@ pub(crate) fn set_from(of: &Struct) -> TokenStream {
             fn set_value(&self, value: &#value) -> ::core::result::Result<(), #error> {
                 let [#(#values),*] = value.__to_fields(#both, #is_tuple)?;
                 #(if let ::core::option::Option::Some(value) = #values {
-                    #krate::json::SetFrom::set_value(&self.#fields, value).map_err(|error| error.below(#texts))?;
+                    #krate::json::SetFrom::__set_part(&self.#fields, value).map_err(|error| error.below(#texts))?;
                 })*
                 ::core::result::Result::Ok(())
             }
@@ -34,10 +34,10 @@ pub(crate) fn set_from(of: &Struct) -> TokenStream {
                 ::core::result::Result::Ok(#value::__from_fields([#(#texts),*], #is_tuple, values))
             }
 
-            fn __rename(value: &mut #value) {
-                value.__rename_fields(#both, #is_tuple, [#(
-                    <<#types_of_fields as #krate::view::Crdt>::Editor<'crdt> as #krate::json::SetFrom>::__rename
-                ),*]);
+            fn __layout() -> #krate::json::Layout {
+                #krate::json::Layout::of_fields(#both, #is_tuple, [#(
+                    <<#types_of_fields as #krate::view::Crdt>::Editor<'crdt> as #krate::json::SetFrom>::__layout()
+                ),*])
             }
         }
     }

@@ -100,10 +100,12 @@ impl<V: Clone + fmt::Debug, R: Resolve<V>> fmt::Debug for ResolvedRegister<V, R>
 /// Changes a [`ResolvedRegister`] within one update.
 pub struct ResolvedRegisterEditor<'a, V> {
     inner: MvRegisterEditor<'a, V>,
+    resolve: fn(&[&V]) -> V,
 }
 
 view_through!(
-    [V: Clone + 'static, R: Resolve<V>] ResolvedRegister<V, R>, ResolvedRegisterEditor<V>, MvRegister<V>
+    [V: Clone + 'static, R: Resolve<V>] ResolvedRegister<V, R>,
+    ResolvedRegisterEditor<V> { resolve: R::resolve }, MvRegister<V>
 );
 
 impl<V> ResolvedRegisterEditor<'_, V> {
@@ -115,6 +117,20 @@ impl<V> ResolvedRegisterEditor<'_, V> {
     /// Removes the values that this replica has seen. A concurrent write stays.
     pub fn clear(&self) {
         self.inner.clear();
+    }
+
+    /// Returns a copy of the only value, or the result of the resolver, including the changes of this update.
+    #[must_use]
+    pub fn get(&self) -> Option<V>
+    where
+        V: Clone,
+    {
+        let mut siblings = self.to_vec();
+        if siblings.len() > 1 {
+            Some((self.resolve)(&siblings.iter().collect::<Vec<_>>()))
+        } else {
+            siblings.pop()
+        }
     }
 
     /// Returns copies of the live values, including the changes of this update.

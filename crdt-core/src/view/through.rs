@@ -3,10 +3,10 @@
 /// Implements `Crdt` for a type that wraps another one in its field `inner`.
 ///
 /// The wrapper and its editor must have a method `is_empty`. The methods in braces replace those of the inner
-/// type for conflicts and tombstones.
+/// type for conflicts and tombstones. Braces behind the editor give its further fields.
 macro_rules! view_through {
-    ([$($params:tt)*] $outer:ty, $editor:ident<$($argument:ident),*>, $inner:ty) => {
-        $crate::view::view_through!([$($params)*] $outer, $editor<$($argument),*>, $inner; {
+    ([$($params:tt)*] $outer:ty, $editor:ident<$($argument:ident),*> $({ $($fields:tt)* })?, $inner:ty) => {
+        $crate::view::view_through!([$($params)*] $outer, $editor<$($argument),*> $({ $($fields)* })?, $inner; {
             fn contest(
                 &self,
                 dot: $crate::view::LocalDot,
@@ -23,10 +23,10 @@ macro_rules! view_through {
         });
     };
     (
-        [$($params:tt)*] $outer:ty, $editor:ident<$($argument:ident),*>, $inner:ty; { $($readings:tt)* }
+        [$($params:tt)*] $outer:ty, $editor:ident<$($argument:ident),*> $({ $($fields:tt)* })?, $inner:ty; { $($readings:tt)* }
     ) => {
         $crate::view::view_through!(
-            [$($params)*] $outer, $editor<$($argument),*>, $inner; { $($readings)* } without reset
+            [$($params)*] $outer, $editor<$($argument),*> $({ $($fields)* })?, $inner; { $($readings)* } without reset
         );
 
         impl<$($params)*> $crate::view::Reset for $outer {
@@ -36,7 +36,7 @@ macro_rules! view_through {
         }
     };
     (
-        [$($params:tt)*] $outer:ty, $editor:ident<$($argument:ident),*>, $inner:ty;
+        [$($params:tt)*] $outer:ty, $editor:ident<$($argument:ident),*> $({ $($fields:tt)* })?, $inner:ty;
         { $($readings:tt)* } without reset
     ) => {
         impl<$($params)*> $crate::view::Crdt for $outer {
@@ -106,7 +106,7 @@ macro_rules! view_through {
                 tx: &'a $crate::view::Tx<'a>,
             ) -> Self::Editor<'a> {
                 let inner = <$inner as $crate::view::Crdt>::edit(base.map(|base| &base.inner), scratch, tx);
-                $editor { inner }
+                $editor { inner, $($($fields)*)? }
             }
 
             fn reads_empty(editor: &Self::Editor<'_>) -> bool {

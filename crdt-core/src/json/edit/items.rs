@@ -32,15 +32,15 @@ pub(in crate::json) enum Naming {
 
 /// The old item that becomes an item of the new list.
 #[derive(Clone, Copy, Debug, PartialEq)]
-struct Source {
+pub(super) struct Source {
     /// The index in the old list.
-    at: usize,
+    pub(super) at: usize,
     /// Whether the order of the items changes at this one.
-    is_moved: bool,
+    pub(super) is_moved: bool,
 }
 
 /// An item for a comparison.
-struct Item<'a> {
+pub(super) struct Item<'a> {
     value: &'a Value,
     /// The hash of its id, or of its value if it has none.
     key: u64,
@@ -50,8 +50,8 @@ struct Item<'a> {
 }
 
 impl<'a> Item<'a> {
-    fn new(value: &'a Value, field: &str, is_pinned: bool) -> Self {
-        let id = value.get(field).filter(|id| matches!(id, Value::String(_) | Value::Number(_)));
+    pub(super) fn new(value: &'a Value, field: &str, is_pinned: bool) -> Self {
+        let id = id_of(value, field);
         Self {
             value,
             key: id.map_or_else(|| value.stable_hash(), key_of_id),
@@ -63,6 +63,10 @@ impl<'a> Item<'a> {
     fn is_container(&self) -> bool {
         matches!(self.value, Value::List(_) | Value::Map(_))
     }
+}
+
+pub(super) fn id_of<'a>(item: &'a Value, field: &str) -> Option<&'a Value> {
+    item.get(field).filter(|id| matches!(id, Value::String(_) | Value::Number(_)))
 }
 
 fn key_of_id(id: &Value) -> u64 {
@@ -162,21 +166,8 @@ impl JsonEditor<'_> {
     }
 }
 
-/// Removes and moves the items of a list with the values `old`. Returns for each new value whether an old item stays for it.
-pub(in crate::json) fn arrange<V: Reset>(
-    list: &ListEditor<'_, V>,
-    old: &[Value],
-    new: &[Value],
-) -> Vec<bool> {
-    let [old, new] =
-        [old, new].map(|values| values.iter().map(|value| Item::new(value, "id", false)).collect::<Vec<_>>());
-    let sources = sources(&old, &new);
-    reorder(list, &sources);
-    sources.iter().map(Option::is_some).collect()
-}
-
 /// Leaves only the items that are sources, in their new order.
-fn reorder<V: Reset>(list: &ListEditor<'_, V>, sources: &[Option<Source>]) {
+pub(super) fn reorder<V: Reset>(list: &ListEditor<'_, V>, sources: &[Option<Source>]) {
     let ids: Vec<_> = (0..list.len()).filter_map(|at| list.id(at)).collect();
     let mut is_used = vec![false; ids.len()];
     sources.iter().flatten().for_each(|source| is_used[source.at] = true);
@@ -198,7 +189,7 @@ fn reorder<V: Reset>(list: &ListEditor<'_, V>, sources: &[Option<Source>]) {
 }
 
 /// Returns the source of each new item. Each old item is the source of at most one.
-fn sources(old: &[Item<'_>], new: &[Item<'_>]) -> Vec<Option<Source>> {
+pub(super) fn sources(old: &[Item<'_>], new: &[Item<'_>]) -> Vec<Option<Source>> {
     let mut sources = vec![None; new.len()];
     if old.is_empty() {
         return sources;

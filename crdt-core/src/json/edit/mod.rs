@@ -3,7 +3,9 @@
 mod access;
 mod diff;
 mod items;
+pub(super) mod layout;
 mod pointer;
+mod rows;
 mod set;
 pub(super) mod typed;
 pub(super) mod undo;
@@ -260,7 +262,8 @@ impl<'a> JsonEditor<'a> {
     /// Returns the editor of a text. Without a value, this place becomes an empty text.
     ///
     /// A plain string becomes a text. If two replicas do that at the same time, the text has the string twice. So create a
-    /// shared text as one: with this method, or by a [declaration](Kinds).
+    /// shared text as one: with this method, or by a [declaration](Kinds). The two replicas cannot write the same characters,
+    /// because a host takes from a checked guest only entries under the guest's own ids.
     ///
     /// # Errors
     /// If this place has a value of another kind.
@@ -401,7 +404,26 @@ impl<'a> JsonEditor<'a> {
     /// written.
     pub(super) fn keep_kind(&self, atom: Atom) {
         if self.value.inner.is_empty() {
+            self.drop_hidden(atom.kind());
             self.write(atom);
+        }
+    }
+
+    /// Removes the edits of a removed value that would show in a new one of this kind. All others stay conflicts.
+    fn drop_hidden(&self, kind: Kind) {
+        // An observed edit can miss the kind of a value that shows, so the document decides.
+        if self.base.is_none_or(|base| base.kind().is_some()) {
+            return;
+        }
+        match kind {
+            Kind::Map => self.map.open().retain(|_, _| false),
+            Kind::Text => Lazy::<Text>::reset(&self.text),
+            Kind::Counter => {
+                Lazy::<PnCounter>::reset(&self.count);
+                self.remove_number_notes();
+            }
+            // A list with items is never hidden.
+            Kind::List | Kind::Value | Kind::Stock => {}
         }
     }
 

@@ -1,5 +1,6 @@
 //! Whole values for the editors of all other types.
 
+use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -8,8 +9,9 @@ use core::hash::Hash;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::items;
+use super::layout::{Layout, uses_aliases};
 use super::set::replace_words;
+use super::{items, rows};
 use crate::counter::{BoundedCounterEditor, GCounterEditor, PnCounterEditor};
 use crate::flag::{DwFlagEditor, EwFlagEditor};
 use crate::json::value::de::key_of;
@@ -37,7 +39,7 @@ use crate::view::Reset;
 /// | `MvRegister` | also a list of its values, as serde writes it | a list with several values must be the present one |
 /// | flag | `bool` | |
 /// | `Text` | string | replaces the words that differ |
-/// | `List` | sequence | matches items as [`JsonEditor::set`] does |
+/// | `List` | sequence | matches items as [`JsonEditor::set`] does, by the fields that the rows have |
 /// | map, set | map, sequence | removes missing keys and elements |
 /// | `PnCounter` | integer | adds the difference, so two concurrent calls both count |
 /// | `GCounter`, `GSet`, `Max`, `Min` | as above | a step back is an error |
@@ -46,6 +48,10 @@ use crate::view::Reset;
 /// The differences are those to the present content. To save a form that was filled earlier, write it to a
 /// [`Fork`](crate::Fork) of that time. [Leftovers](crate::OrMap::leftovers) of maps and lists stay, unless the value creates
 /// their record again, because they can be edits that arrived before their record.
+///
+/// **If the rows of a `List` lack fields, give items and rows a field `id`,** with a unique string or number. Without it, a
+/// renamed row looks like a new one in the place of a removed item. That is an error if the item has content in the missing
+/// fields. So is the removal of one of two equal neighbours. A row that is both renamed and moved can count as a new item.
 ///
 /// In a `Json`, the fields of a tagged or untagged enum merge one by one. Two concurrent variants can then give a mixture that
 /// is neither. So [declare](crate::json::Kinds) such a place as a [whole value](crate::json::Kind::Value).
@@ -94,10 +100,17 @@ pub trait SetFrom {
     /// If JSON has no form for a part: see [`Value::from_serde`].
     fn to_value(&self) -> Result<Value, Error>;
 
-    /// Gives the fields in a value the names that [`to_value`](SetFrom::to_value) uses.
+    /// Sets a field of a struct, or a key or an item that exists. An equal value writes nothing.
     #[doc(hidden)]
-    fn __rename(value: &mut Value) {
-        let _ = value;
+    fn __set_part(&self, value: &Value) -> Result<(), Error> {
+        self.set_value(value)
+    }
+
+    /// Returns the structure of the plain value.
+    #[doc(hidden)]
+    #[must_use]
+    fn __layout() -> Layout {
+        Layout::Whole
     }
 }
 
@@ -117,7 +130,7 @@ impl<V: Serialize + DeserializeOwned + Clone + 'static> Plain for V {}
 
 /// Implements the trait. The write is skipped if the value is there already.
 macro_rules! set_from {
-    ($([$($params:tt)*] $editor:ty: |$this:ident| $read:expr, |$value:ident| $write:expr;)+) => {$(
+    ($([$($params:tt)*] $editor:ty as $layout:ident: |$this:ident| $read:expr, |$value:ident| $write:expr;)+) => {$(
         impl<$($params)*> SetFrom for $editor {
             fn set_value(&self, $value: &Value) -> Result<(), Error> {
                 let $this = self;
@@ -131,50 +144,59 @@ macro_rules! set_from {
                 let $this = self;
                 Value::from_serde(&$read)
             }
+
+            fn __layout() -> Layout {
+                Layout::$layout
+            }
         }
     )+};
 }
 
 set_from! {
-    [] TextEditor<'_>: |text| text.slice(..), |value| text.set(value.to_serde()?);
-    [] EwFlagEditor<'_>: |flag| flag.is_enabled(), |value| if value.to_serde()? { flag.enable() } else { flag.disable() };
-    [] DwFlagEditor<'_>: |flag| flag.is_enabled(), |value| if value.to_serde()? { flag.enable() } else { flag.disable() };
-    [V: Plain] LwwRegisterEditor<'_, V>: |register| register.get(),
+    [] TextEditor<'_> as Scalar: |text| text.slice(..), |value| text.set(value.to_serde()?);
+    [] EwFlagEditor<'_> as Scalar: |flag| flag.is_enabled(),
+        |value| if value.to_serde()? { flag.enable() } else { flag.disable() };
+    [] DwFlagEditor<'_> as Scalar: |flag| flag.is_enabled(),
+        |value| if value.to_serde()? { flag.enable() } else { flag.disable() };
+    [V: Plain] LwwRegisterEditor<'_, V> as Whole: |register| register.get(),
         |value| value.to_serde::<Option<V>>()?.map_or_else(|| register.clear(), |new| register.set(new));
-    [V: Plain + Ranked] RankedRegisterEditor<'_, V>: |register| register.get(),
+    [V: Plain + Ranked] RankedRegisterEditor<'_, V> as Whole: |register| register.get(),
         |value| value.to_serde::<Option<V>>()?.map_or_else(|| register.clear(), |new| register.set(new));
-    [V: Plain] MvRegisterEditor<'_, V>: |register| one_or_all(&register.to_vec())?, |value| set_values(register, value)?;
-    [V: Plain] ResolvedRegisterEditor<'_, V>: |register| one_or_all(&register.to_vec())?,
+    [V: Plain] MvRegisterEditor<'_, V> as Siblings: |register| one_or_all(&register.to_vec())?,
+        |value| set_values(register, value)?;
+    [V: Plain] ResolvedRegisterEditor<'_, V> as Whole: |register| register.get(),
         |value| value.to_serde::<Option<V>>()?.map_or_else(|| register.clear(), |new| register.set(new));
-    [V: Plain + Ord] MaxEditor<'_, V>: |most| most.get(), |value| require(most.raise(value.to_serde()?), "a `Max` cannot fall")?;
-    [V: Plain + Ord] MinEditor<'_, V>: |least| least.get(), |value| require(least.lower(value.to_serde()?), "a `Min` cannot rise")?;
-    [] PnCounterEditor<'_>: |count| count.value(), |value| {
+    [V: Plain + Ord] MaxEditor<'_, V> as Whole: |most| most.get(),
+        |value| require(most.raise(value.to_serde()?), "a `Max` cannot fall")?;
+    [V: Plain + Ord] MinEditor<'_, V> as Whole: |least| least.get(),
+        |value| require(least.lower(value.to_serde()?), "a `Min` cannot rise")?;
+    [] PnCounterEditor<'_> as Scalar: |count| count.value(), |value| {
         require(!count.is_stale(), STALE_COUNTER)?;
         let (new, old) = (value.to_serde::<i128>()?, count.value());
         let amount = u64::try_from(new.abs_diff(old)).map_err(|_| Error::mismatch("the difference has more than 64 bits"))?;
         if new < old { count.sub(amount) } else { count.add(amount) }
     };
-    [] GCounterEditor<'_>: |count| count.value(), |value| {
+    [] GCounterEditor<'_> as Scalar: |count| count.value(), |value| {
         require(!count.is_stale(), STALE_COUNTER)?;
         let old = u64::try_from(count.value()).unwrap_or(u64::MAX);
         count.add(value.to_serde::<u64>()?.checked_sub(old).ok_or_else(|| Error::mismatch("a `GCounter` cannot fall"))?)
     };
-    [] BoundedCounterEditor<'_>: |stock| stock.value(), |_value| {
+    [] BoundedCounterEditor<'_> as Scalar: |stock| stock.value(), |_value| {
         let value = stock.value();
         let cause = format_args!("a `BoundedCounter` of {value} changes only by `add` and `sub`");
         Err::<(), _>(Error::mismatch(cause))?
     };
-    [K: Plain + Hash + Ord] OrSetEditor<'_, K>: |set| sorted(set.to_vec()), |value| {
+    [K: Plain + Hash + Ord] OrSetEditor<'_, K> as Set: |set| sorted(set.to_vec()), |value| {
         let new = sorted(value.to_serde::<Vec<K>>()?);
         set.retain(|element| new.binary_search(element).is_ok());
         new.into_iter().filter(|element| !set.contains(element)).for_each(|element| set.insert(element))
     };
-    [K: Plain + Hash + Ord] RwSetEditor<'_, K>: |set| sorted(set.to_vec()), |value| {
+    [K: Plain + Hash + Ord] RwSetEditor<'_, K> as Set: |set| sorted(set.to_vec()), |value| {
         let new = sorted(value.to_serde::<Vec<K>>()?);
         set.retain(|element| new.binary_search(element).is_ok());
         new.into_iter().filter(|element| !set.contains(element)).for_each(|element| set.insert(element))
     };
-    [K: Plain + Hash + Ord] GSetEditor<'_, K>: |set| sorted(set.to_vec()), |value| {
+    [K: Plain + Hash + Ord] GSetEditor<'_, K> as Set: |set| sorted(set.to_vec()), |value| {
         let new = sorted(value.to_serde::<Vec<K>>()?);
         require(set.to_vec().iter().all(|old| new.binary_search(old).is_ok()), "a `GSet` cannot lose an element")?;
         new.into_iter().for_each(|element| _ = set.insert(element))
@@ -188,6 +210,11 @@ impl SetFrom for JsonEditor<'_> {
 
     fn to_value(&self) -> Result<Value, Error> {
         Ok(self.value())
+    }
+
+    fn __set_part(&self, value: &Value) -> Result<(), Error> {
+        // `set` would end conflicts, and write `null` for no value. Either could win against an edit of another user.
+        if self.kinds().is_empty() && self.value() == *value { Ok(()) } else { self.set(value) }
     }
 }
 
@@ -209,6 +236,10 @@ impl<K: Plain + Hash + Eq, V: Plain> SetFrom for LwwMapEditor<'_, K, V> {
     fn to_value(&self) -> Result<Value, Error> {
         map_of(self.iter(), |value| Value::from_serde(&value))
     }
+
+    fn __layout() -> Layout {
+        Layout::Each(Box::new(Layout::Whole))
+    }
 }
 
 impl<'a, K: Plain + Hash + Eq, V: Reset> SetFrom for OrMapEditor<'a, K, V>
@@ -226,7 +257,10 @@ where
             if V::HAS_REQUIRED {
                 self.drop_leftover(&key);
             }
-            self.entry(&key).set_value(value).map_err(|error| error.below(text))?;
+            let entry = self.entry(&key);
+            let result =
+                if self.contains_key(&key) { entry.__set_part(value) } else { entry.set_value(value) };
+            result.map_err(|error| error.below(text))?;
         }
         Ok(())
     }
@@ -235,10 +269,8 @@ where
         map_of(self.iter(), |value| value.to_value())
     }
 
-    fn __rename(value: &mut Value) {
-        if let Value::Map(map) = value {
-            map.values_mut().for_each(<V::Editor<'a>>::__rename);
-        }
+    fn __layout() -> Layout {
+        Layout::Each(Box::new(<V::Editor<'a>>::__layout()))
     }
 }
 
@@ -249,11 +281,24 @@ where
     fn set_value(&self, value: &Value) -> Result<(), Error> {
         let new = value.as_list().ok_or_else(|| Error::mismatch("a `List` needs a sequence"))?;
         let old = self.iter().map(|item| item.to_value()).collect::<Result<Vec<_>, _>>()?;
-        let mut renamed = new.to_vec();
-        renamed.iter_mut().for_each(<V::Editor<'a>>::__rename);
-        for (at, (stays, value)) in items::arrange(self, &old, &renamed).into_iter().zip(new).enumerate() {
-            let item = if stays { self.entry(at) } else { self.insert(at) };
-            item.set_value(value).map_err(|error| error.below(at))?;
+        let (sources, is_ambiguous) = rows::sources(&<V::Editor<'a>>::__layout(), old, new);
+        if is_ambiguous {
+            // A row that does not fit the type also matches no item. Its own error is the better one.
+            for at in (0..new.len()).filter(|at| sources[*at].is_none()) {
+                let result = self.push().set_value(&new[at]);
+                self.remove(self.len() - 1);
+                result.map_err(|error| error.below(at))?;
+            }
+            return Err(Error::mismatch(rows::NEEDS_ID));
+        }
+        items::reorder(self, &sources);
+        for (at, (source, value)) in sources.iter().zip(new).enumerate() {
+            let result = if source.is_some() {
+                self.entry(at).__set_part(value)
+            } else {
+                self.insert(at).set_value(value)
+            };
+            result.map_err(|error| error.below(at))?;
         }
         Ok(())
     }
@@ -262,10 +307,8 @@ where
         self.iter().map(|item| item.to_value()).collect::<Result<_, _>>().map(Value::List)
     }
 
-    fn __rename(value: &mut Value) {
-        if let Value::List(items) = value {
-            items.iter_mut().for_each(<V::Editor<'a>>::__rename);
-        }
+    fn __layout() -> Layout {
+        Layout::Each(Box::new(<V::Editor<'a>>::__layout()))
     }
 }
 
@@ -295,29 +338,6 @@ impl Value {
         }
     }
 
-    /// Gives the fields their names in Rust, and calls the function of each one for its value.
-    pub fn __rename_fields<const N: usize>(
-        &mut self,
-        [names, aliases]: [[&str; N]; 2],
-        is_tuple: bool,
-        each: [fn(&mut Self); N],
-    ) {
-        match self {
-            _ if is_tuple && N == 1 => each.into_iter().for_each(|rename| rename(self)),
-            Self::List(items) => items.iter_mut().zip(each).for_each(|(item, rename)| rename(item)),
-            Self::Map(map) => {
-                let old = if uses_aliases(map, &names, &aliases) { aliases } else { names };
-                for ((name, value), rename) in names.into_iter().zip(old.map(|old| map.remove(old))).zip(each)
-                {
-                    if let Some(value) = value {
-                        rename(map.entry(name.into()).or_insert(value));
-                    }
-                }
-            }
-            _ => {}
-        }
-    }
-
     /// Returns the value of a struct.
     #[must_use]
     pub fn __from_fields<const N: usize>(names: [&str; N], is_tuple: bool, values: [Self; N]) -> Self {
@@ -327,12 +347,6 @@ impl Value {
             (false, _) => Self::Map(names.into_iter().map(String::from).zip(values).collect()),
         }
     }
-}
-
-/// Returns whether a map has the names that serde gives the fields, and not those in Rust.
-fn uses_aliases(map: &BTreeMap<String, Value>, names: &[&str], aliases: &[&str]) -> bool {
-    let uses = |names: &[&str]| map.keys().all(|key| names.contains(&key.as_str()));
-    !uses(names) && uses(aliases)
 }
 
 /// Writes one value into a register. If the value does not fit, it may be the list of values that serde writes.

@@ -1,0 +1,149 @@
+//! The structs in the plain value of a type. A form can leave out their fields, but not the keys of a map.
+
+use alloc::boxed::Box;
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use crate::json::Value;
+use crate::sort;
+
+/// Fields of structs. Each is the numbers of the fields that lead to it, through all keys and items.
+pub(super) type Fields = BTreeSet<Vec<usize>>;
+
+/// The structure of the plain value of a type.
+#[doc(hidden)]
+#[derive(Debug)]
+pub enum Layout {
+    /// Any value, or `null` without content.
+    Whole,
+    /// A text, a flag or a counter.
+    Scalar,
+    Set,
+    /// One value, or a list of concurrent ones.
+    Siblings,
+    /// A map or a list.
+    Each(Box<Self>),
+    Tuple(Vec<Self>),
+    /// The names in Rust, those in serde, and the fields.
+    Struct([Vec<&'static str>; 2], Vec<Self>),
+}
+
+impl Layout {
+    /// Returns the layout for `#[derive(Crdt)]`.
+    #[must_use]
+    pub fn of_fields<const N: usize>(
+        names: [[&'static str; N]; 2],
+        is_tuple: bool,
+        fields: [Self; N],
+    ) -> Self {
+        match (is_tuple, N) {
+            (true, 1) => fields.into_iter().next().unwrap_or(Self::Whole),
+            (true, _) => Self::Tuple(fields.into()),
+            (false, _) => Self::Struct(names.map(Vec::from), fields.into()),
+        }
+    }
+
+    /// Makes values equal that mean the same content. Returns the fields that the value lacks.
+    pub(super) fn normalize(&self, value: &mut Value) -> Fields {
+        let below = |at: usize, fields: Fields| fields.into_iter().map(move |path| [&[at], &*path].concat());
+        let mut missing = Fields::new();
+        match (self, value) {
+            (Self::Set, Value::List(elements)) => sort_distinct(elements),
+            (Self::Siblings, value) => {
+                if let Value::List(values) = value {
+                    sort_distinct(values);
+                    if values.len() <= 1 {
+                        *value = values.pop().unwrap_or_default();
+                        self.normalize(value);
+                    }
+                }
+            }
+            (Self::Each(each), value) => missing.extend(parts(value).flat_map(|part| each.normalize(part))),
+            (Self::Tuple(fields), Value::List(values)) => {
+                for (at, (field, value)) in fields.iter().zip(values).enumerate() {
+                    missing.extend(below(at, field.normalize(value)));
+                }
+            }
+            (Self::Struct([names, aliases], fields), Value::Map(map)) => {
+                let used = if uses_aliases(map, names, aliases) { aliases } else { names };
+                let values: Vec<_> = used.iter().map(|name| map.remove(*name)).collect();
+                for (at, value) in values.into_iter().enumerate() {
+                    let Some(mut value) = value else {
+                        missing.insert([at].into());
+                        continue;
+                    };
+                    missing.extend(below(at, fields[at].normalize(&mut value)));
+                    map.insert(names[at].into(), value);
+                }
+            }
+            _ => {}
+        }
+        missing
+    }
+
+    /// Returns a normalized value without these fields, and whether any of them had content.
+    pub(super) fn without(&self, value: &Value, fields: &Fields) -> (Value, bool) {
+        let mut rest = value.clone();
+        let had_content = fields.iter().fold(false, |any, path| self.remove(&mut rest, path) | any);
+        (rest, had_content)
+    }
+
+    /// Removes one field, and returns whether it had content.
+    fn remove(&self, value: &mut Value, path: &[usize]) -> bool {
+        match (self, value, path) {
+            (Self::Each(each), value, _) => {
+                parts(value).fold(false, |any, part| each.remove(part, path) | any)
+            }
+            (Self::Tuple(fields), Value::List(values), [at, rest @ ..]) => {
+                values.get_mut(*at).is_some_and(|value| fields[*at].remove(value, rest))
+            }
+            (Self::Struct([names, _], fields), Value::Map(map), [at]) => {
+                map.remove(names[*at]).is_some_and(|value| fields[*at].has_content(&value))
+            }
+            (Self::Struct([names, _], fields), Value::Map(map), [at, rest @ ..]) => {
+                map.get_mut(names[*at]).is_some_and(|value| fields[*at].remove(value, rest))
+            }
+            _ => false,
+        }
+    }
+
+    fn has_content(&self, value: &Value) -> bool {
+        match (self, value) {
+            (Self::Scalar, _) => ![false.into(), 0.into(), "".into()].contains(value),
+            (Self::Set | Self::Each(_), Value::List(items)) => !items.is_empty(),
+            (Self::Each(_), Value::Map(map)) => !map.is_empty(),
+            (Self::Tuple(fields), Value::List(values)) => {
+                fields.iter().zip(values).any(|(field, value)| field.has_content(value))
+            }
+            (Self::Struct([names, _], fields), _) => names
+                .iter()
+                .zip(fields)
+                .any(|(name, field)| value.get(name).is_some_and(|it| field.has_content(it))),
+            _ => !value.is_null(),
+        }
+    }
+}
+
+/// Returns whether a map has the names that serde gives the fields, and not those in Rust.
+pub(super) fn uses_aliases(map: &BTreeMap<String, Value>, names: &[&str], aliases: &[&str]) -> bool {
+    let uses = |names: &[&str]| map.keys().all(|key| names.contains(&key.as_str()));
+    !uses(names) && uses(aliases)
+}
+
+fn parts(value: &mut Value) -> impl Iterator<Item = &mut Value> {
+    let parts: Vec<_> = match value {
+        Value::Map(map) => map.values_mut().collect(),
+        Value::List(items) => items.iter_mut().collect(),
+        _ => Vec::new(),
+    };
+    parts.into_iter()
+}
+
+fn sort_distinct(values: &mut Vec<Value>) {
+    sort::stable_by(values, |a, b| {
+        let natural = (a.as_i64(), a.as_str()).cmp(&(b.as_i64(), b.as_str()));
+        natural.then_with(|| a.stable_hash().cmp(&b.stable_hash()))
+    });
+    values.dedup();
+}
