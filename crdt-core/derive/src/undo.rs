@@ -40,6 +40,18 @@ pub(crate) fn undo(of: &Struct) -> TokenStream {
             }
         }
 
+        fn containers(
+            &self,
+            entry: &Self::Entry,
+            dot: #krate::Dot,
+            each: &mut dyn ::core::ops::FnMut(#krate::view::Container),
+        ) {
+            match entry {
+                #(#entry::#variants(entry) => #calls::containers(&self.#names, entry, dot, each),)*
+                #entry::Unknown(_) => {}
+            }
+        }
+
         fn rename_items(entry: &mut Self::Entry, dot: #krate::Dot, names: &#krate::view::Renames) {
             match entry {
                 #(#entry::#variants(entry) => #calls::rename_items(entry, dot, names),)*

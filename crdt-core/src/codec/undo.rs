@@ -13,6 +13,9 @@ use crate::undo::{Stack, UndoLog, UndoStep};
 use crate::view::{Lineage, Renames, Standing};
 
 const VERSION: u32 = 1;
+/// Marks the creators among the standings, in place of `firm`. Version 0.1.4 can load them, because it looks up only removed
+/// entries there.
+const CREATORS: u8 = u8::MAX;
 
 /// A log. `D` is a delta, or a reference to one.
 #[derive(Serialize, Deserialize)]
@@ -63,12 +66,13 @@ impl<'de, T: Wire> Deserialize<'de> for UndoLog<T> {
 
 fn save<T: Wire>(step: &UndoStep<T>) -> SavedStep<&Delta<T>> {
     let standings = step.standings.iter().map(|(at, dots)| (at.shown, at.firm, at.is_cut, dots.clone()));
+    let creators = step.creators.iter().map(|(shown, dots)| (*shown, CREATORS, false, dots.clone()));
     SavedStep {
         added: &step.added,
         removed: &step.removed,
         firsts: step.firsts.clone(),
         spared: step.spared.clone(),
-        standings: standings.collect(),
+        standings: standings.chain(creators).collect(),
     }
 }
 
@@ -77,5 +81,15 @@ fn load<T: Wire>(
 ) -> UndoStep<T> {
     let standing =
         |(shown, firm, is_cut, dots)| (Standing { shown, firm, is_cut, ..Standing::default() }, dots);
-    UndoStep { added, removed, firsts, spared, standings: standings.into_iter().map(standing).collect() }
+    let (creators, standings): (Vec<_>, Vec<_>) =
+        standings.into_iter().partition(|saved| saved.1 == CREATORS);
+    let creators = creators.into_iter().map(|(shown, _, _, dots)| (shown, dots)).collect();
+    UndoStep {
+        added,
+        removed,
+        firsts,
+        spared,
+        creators,
+        standings: standings.into_iter().map(standing).collect(),
+    }
 }

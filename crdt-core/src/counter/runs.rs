@@ -215,20 +215,12 @@ impl Runs {
             if taken.is_empty() {
                 return;
             }
-            let whole = runs.iter().filter(|record| last_about(taken, record.run).is_none());
-            let mut starts: Vec<_> = whole.map(|record| (record.dot.replica(), record.run.seq)).collect();
-            sort::ascending(&mut starts);
-            let most = taken.len() as u64;
-            let is_restored = |Record { dot, .. }: &Record| {
-                let before =
-                    starts[..starts.partition_point(|start| *start < (dot.replica(), dot.seq()))].last();
-                before.is_some_and(|(writer, first)| *writer == dot.replica() && dot.seq() - first <= most)
-            };
+            let is_restored = marks_return(runs, taken);
             for taken in taken.chunk_by(|a, b| a.run == b.run) {
                 let runs = about(runs, taken[0].run);
                 let longest = taken[taken.len() - 1].tally;
                 if runs.last().is_none_or(|newest| newest.tally.count <= longest.count)
-                    && !taken.iter().any(is_restored)
+                    && !taken.iter().any(&is_restored)
                 {
                     each(&runs.iter().chain(taken).map(|record| record.dot).collect::<Vec<_>>());
                 }
@@ -332,6 +324,18 @@ impl Lists {
 
     pub(super) fn longest_taken(&self, run: Dot) -> Tally {
         last_about(&self.taken, run).map_or_else(Tally::default, |record| record.tally)
+    }
+}
+
+/// Returns a test whether a prefix entry follows the start of a run that has [restored](RunsEditor::restore) its increments.
+pub(super) fn marks_return(runs: &[Record], taken: &[Record]) -> impl Fn(&Record) -> bool + use<> {
+    let whole = runs.iter().filter(|record| last_about(taken, record.run).is_none());
+    let mut starts: Vec<_> = whole.map(|record| (record.dot.replica(), record.run.seq)).collect();
+    sort::ascending(&mut starts);
+    let most = taken.len() as u64;
+    move |Record { dot, .. }| {
+        let before = starts[..starts.partition_point(|start| *start < (dot.replica(), dot.seq()))].last();
+        before.is_some_and(|(writer, first)| *writer == dot.replica() && dot.seq() - first <= most)
     }
 }
 
@@ -504,6 +508,7 @@ macro_rules! counter_of_runs {
             type Editor<'a> = $editor<'a>;
 
             const HAS_STAMPS: bool = false;
+            const HAS_GROW_ONLY: bool = !$can_fall;
 
             fn take_in(&mut self, at: &mut At<'_>, dot: LocalDot, entry: RunEntry) {
                 self.runs.insert(at, dot, entry);

@@ -4,15 +4,21 @@ use alloc::vec::Vec;
 
 use super::bounded::{BoundedCounter, BoundedCounterEditor};
 use super::pn::net;
-use super::runs::{Lists, Record, Runs, RunsEditor, Tally, about, last_about, sum};
+use super::runs::{Lists, Record, Runs, RunsEditor, Tally, about, last_about, marks_return, sum};
 use crate::dot::Dot;
 use crate::view::Change;
 
 impl RunsEditor<'_> {
     /// Adds the opposite of a change, unless a removal has taken the change away. A counter that cannot fall
-    /// keeps its increments.
+    /// keeps its increments, unless they go with their key or item.
     pub(super) fn take_back(self, change: &Change<'_, Runs>, can_fall: bool) {
-        let (added, mut removed, seen) = (lists(change.added()), lists(change.removed()), self.seen());
+        let mut added = lists(change.added());
+        if !can_fall && change.drops_growth() {
+            self.take_own_runs(change, &added);
+            added.runs.clear();
+        }
+        let mut removed = lists(change.removed());
+        let seen = self.seen();
         if let Some(withheld) = change.withheld().filter(|withheld| !withheld.is_bottom()) {
             // Removed increments stay away. A continued run still needs its old tally for the difference.
             removed = lists(Some(withheld));
@@ -54,10 +60,33 @@ impl RunsEditor<'_> {
         }
     }
 
-    /// Returns the removals that another replica has made too, or may have made before they were freed. Drops the runs from
+    /// Takes away the increments of the log's user, as a removal does.
+    fn take_own_runs(self, change: &Change<'_, Runs>, added: &Lists) {
+        let seen = self.seen();
+        let mut adopted = Vec::new();
+        for Record { run, tally, .. } in seen.newest().filter(|record| change.is_writer(record.run.replica)) {
+            let (amount, _) = tally.without(seen.longest_taken(*run));
+            if amount > 0 {
+                self.take(&seen, *run);
+            }
+            if change.is_adopted(*run) {
+                let own = added.newest().filter(|own| change.name(own.run) == *run);
+                adopted.push((*run, own.fold(amount, |rest, own| rest.saturating_sub(own.tally.plus))));
+            }
+        }
+        // A restored run also has the increments of others.
+        for (old, rest) in adopted {
+            if let Some(new) = self.step_by(rest, 0) {
+                change.rename_run(old, new);
+            }
+        }
+    }
+
+    /// Returns the removals that another replica has made too, or may have made unseen. Drops the runs from
     /// `removed` that its undo has brought back.
     ///
-    /// Such an undo replaces the equal records of all removals by one of its own. So the increments come back once.
+    /// Such an undo replaces the equal records of the removals that it has seen by one of its own. So the increments come back
+    /// once.
     fn rival_removals(
         self,
         change: &Change<'_, Runs>,
@@ -66,15 +95,17 @@ impl RunsEditor<'_> {
         removed: &mut Lists,
     ) -> Vec<Record> {
         let (mut rivals, mut restored) = (Vec::new(), Vec::new());
+        let is_back = marks_return(&seen.runs, &seen.taken);
         for own in &added.taken {
             let is_own = |record: &Record| self.tx.ids().dot(record.dot) == change.added_dot(own.dot);
             let equal = || about(&seen.taken, own.run).iter().filter(|record| record.tally == own.tally);
             let has_rival = equal().any(|record| !is_own(record));
-            let is_freed =
-                about(&seen.taken, own.run).is_empty() && last_about(&removed.runs, own.run).is_some();
-            if has_rival && !equal().any(is_own) {
+            let is_freed = about(&seen.taken, own.run).is_empty();
+            let may_have_rival =
+                (is_freed || added.runs.is_empty()) && last_about(&removed.runs, own.run).is_some();
+            if has_rival && !equal().any(is_own) || equal().any(|record| !is_own(record) && is_back(record)) {
                 restored.push(own.run);
-            } else if (has_rival || is_freed) && last_about(&seen.runs, own.run).is_none() {
+            } else if (has_rival || may_have_rival) && last_about(&seen.runs, own.run).is_none() {
                 rivals.push(*own);
             }
         }

@@ -26,8 +26,8 @@ use crate::clock::Stamp;
 use crate::dot::{Dot, ReplicaId};
 use crate::sequence::{Spot, Writer, key_of};
 use crate::view::{
-    At, Change, Characters, Crdt, Flaw, LocalDot, Look, Positioned, Renames, Reset, Rights, Standing, Tx,
-    Vetting, has_gained_rights,
+    At, Change, Characters, Container, Crdt, Flaw, LocalDot, Look, Positioned, Renames, Reset, Rights,
+    Standing, Tx, Vetting, has_gained_rights,
 };
 use entry::{ItemRef, Kind, Part, Position};
 use items::{Item, Items};
@@ -244,6 +244,7 @@ impl<V: Crdt> Crdt for List<V> {
     const HAS_RIGHTS: bool = V::HAS_RIGHTS;
     const GAINS_RIGHTS: bool = V::GAINS_RIGHTS;
     const NEEDS_ORDER: bool = V::NEEDS_ORDER;
+    const HAS_GROW_ONLY: bool = V::HAS_GROW_ONLY;
     const HAS_RUNS: bool = V::HAS_RUNS;
 
     fn take_in(&mut self, at: &mut At<'_>, dot: LocalDot, ListEntry(entry): Self::Entry) -> Self::Slot {
@@ -446,6 +447,14 @@ impl<V: Crdt> Crdt for List<V> {
 
     fn standing(view: Option<&Self>, entry: &Self::Entry, dot: Dot) -> Standing {
         undo::standing(view, entry, dot)
+    }
+
+    fn containers(&self, entry: &Self::Entry, dot: Dot, each: &mut dyn FnMut(Container)) {
+        let Some((_, item)) = self.items.all.find(&entry.item(dot)) else { return };
+        each(Container::of(&item.value));
+        if let Kind::Content { entry, .. } = &entry.0 {
+            item.value.containers(entry, dot, each);
+        }
     }
 
     fn vet(view: Option<&Self>, entry: &Self::Entry, dot: Dot, of: Vetting<'_>) -> Result<(), Flaw> {

@@ -40,7 +40,7 @@ impl<V: Crdt> ListEditor<'_, V> {
     pub(super) fn take_back(&self, change: &Change<'_, List<V>>) {
         let (mut lost, mut returns) = (Vec::new(), Vec::new());
         for (item, part) in self.open_parts(change) {
-            let content = change.of(part.map(value));
+            let content = change.of(part.map(value)).as_item_container();
             let was_removed = removed_insertion(part).is_some();
             if let Some(at) = self.index_of(item) {
                 let is_restored = self.is_restored(item);

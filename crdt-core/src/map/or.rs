@@ -12,8 +12,8 @@ pub use editor::OrMapEditor;
 use crate::clock::Stamp;
 use crate::dot::{Dot, ReplicaId};
 use crate::view::{
-    At, Change, Characters, Crdt, Flaw, Frozen, Keyed, LocalDot, Look, Positioned, Presence, Renames, Reset,
-    Rights, Standing, Tx, Unknown, Vetting, has_gained_rights,
+    At, Change, Characters, Container, Crdt, Flaw, Frozen, Keyed, LocalDot, Look, Positioned, Presence,
+    Renames, Reset, Rights, Standing, Tx, Unknown, Vetting, has_gained_rights,
 };
 
 /// A map whose values are replicated types: counters, sets, registers, structs, maps.
@@ -250,6 +250,7 @@ impl<K: Hash + Eq + Clone + 'static, V: Crdt> Crdt for OrMap<K, V> {
     const HAS_RIGHTS: bool = V::HAS_RIGHTS;
     const GAINS_RIGHTS: bool = V::GAINS_RIGHTS;
     const NEEDS_ORDER: bool = V::NEEDS_ORDER;
+    const HAS_GROW_ONLY: bool = V::HAS_GROW_ONLY;
     const HAS_STAMPS: bool = V::HAS_STAMPS;
     const HAS_RUNS: bool = V::HAS_RUNS;
 
@@ -411,7 +412,8 @@ impl<K: Hash + Eq + Clone + 'static, V: Crdt> Crdt for OrMap<K, V> {
     fn take_back(editor: &Self::Editor<'_>, change: &Change<'_, Self>) {
         let values = change.part(|map| Some(&map.values));
         for key in values.keys() {
-            V::take_back(&editor.entry(key), &values.part(|values| values.find(key).map(|(_, value)| value)));
+            let value = values.part(|values| values.find(key).map(|(_, value)| value));
+            V::take_back(&editor.entry(key), &value.as_container());
         }
     }
 
@@ -420,6 +422,13 @@ impl<K: Hash + Eq + Clone + 'static, V: Crdt> Crdt for OrMap<K, V> {
         let shows = view.zip(stored).is_some_and(|(map, (slot, _))| map.shows(slot));
         let inner = V::standing(stored.map(|(_, value)| value), entry, dot);
         inner.inside(if shows { Presence::Firm } else { Presence::Absent })
+    }
+
+    fn containers(&self, (key, entry): &Self::Entry, dot: Dot, each: &mut dyn FnMut(Container)) {
+        if let Some((_, value)) = self.values.find(key) {
+            each(Container::of(value));
+            value.containers(entry, dot, each);
+        }
     }
 
     fn vet(view: Option<&Self>, (key, entry): &Self::Entry, dot: Dot, of: Vetting<'_>) -> Result<(), Flaw> {

@@ -88,9 +88,10 @@ macro_rules! extreme {
         }
 
         view_through!([V: Clone + 'static] $name<V>, $editor<V>, MvRegister<V>; {
+            const HAS_GROW_ONLY: bool = true;
+
             fn take_back(editor: &Self::Editor<'_>, change: &Change<'_, Self>) {
-                let change = change.without_added();
-                MvRegister::take_back(&editor.inner, &change.part(|of| Some(&of.inner)));
+                editor.inner.inner.take_back_growth(&change.part(|of| Some(&of.inner.inner)));
             }
         });
 

@@ -87,8 +87,10 @@ impl<K: fmt::Debug> fmt::Debug for GSet<K> {
 }
 
 view_through!([K: Hash + Eq + Clone + 'static] GSet<K>, GSetEditor<K>, OrSet<K>; {
+    const HAS_GROW_ONLY: bool = true;
+
     fn take_back(editor: &Self::Editor<'_>, change: &Change<'_, Self>) {
-        OrSet::take_back(&editor.inner, &change.without_added().part(|of| Some(&of.inner)));
+        editor.inner.take_back_growth(&change.part(|of| Some(&of.inner)));
     }
 });
 

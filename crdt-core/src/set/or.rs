@@ -281,6 +281,15 @@ impl<K: Hash + Eq> OrSetEditor<'_, K> {
         }
     }
 
+    /// Takes back the change of a set that [only grows](Change::take_back_growth).
+    pub(super) fn take_back_growth(&self, change: &Change<'_, OrSet<K>>)
+    where
+        K: Clone + 'static,
+    {
+        let dots = self.base.into_iter().flat_map(|base| base.iter().flat_map(|element| base.dots(element)));
+        change.take_back_growth(self, self.tx, dots);
+    }
+
     /// Takes back an insertion or a removal, element by element.
     fn take_back(&self, change: &Change<'_, OrSet<K>>)
     where

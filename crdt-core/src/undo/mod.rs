@@ -43,7 +43,10 @@ const STEPS: usize = 100;
 ///
 /// A [`GCounter`](crate::GCounter), [`GSet`](crate::GSet), [`Max`](crate::Max) and [`Min`](crate::Min) do not
 /// change. Their writers skip a write that would change nothing, so an undo could take back the work of a
-/// peer. If such a value was removed from a map, an undo brings it back. A list item comes back under its
+/// peer. If such a value was removed from a map, an undo brings it back. The undo of a step that created or restored a
+/// key or an item removes all that the user's replicas have written to these types there.
+///
+/// A list item comes back under its
 /// [id](crate::List::id) if it is a value in a `Json`, or a struct with a required field. Other items can get a new id.
 /// An [`Anchor`](crate::Anchor) follows its character when that comes back.
 ///

@@ -1,5 +1,6 @@
 //! One step of an undo log.
 
+use alloc::collections::BTreeSet;
 use alloc::vec;
 use alloc::vec::Vec;
 use core::cell::RefCell;
@@ -9,7 +10,7 @@ use crate::clock::CausalContext;
 use crate::doc::{Delta, Doc};
 use crate::dot::Dot;
 use crate::sort;
-use crate::view::{Change, Crdt, Lineage, Names, Renames, Renewal, Renewed, Standing, runs};
+use crate::view::{Change, Container, Crdt, Lineage, Names, Renames, Renewal, Renewed, Standing, runs};
 
 /// One step of an [`UndoLog`](super::UndoLog): the entries that a change added, and those that it removed.
 pub struct UndoStep<T: Crdt> {
@@ -22,6 +23,9 @@ pub struct UndoStep<T: Crdt> {
     pub(crate) spared: CausalContext,
     /// The removed entries, by their standing directly after the change.
     pub(crate) standings: Vec<(Standing, CausalContext)>,
+    /// The added entries that created a key or an item, by the number of their containers that showed before. Only types with a
+    /// [grow-only part](Crdt::HAS_GROW_ONLY) need them.
+    pub(crate) creators: Vec<(u8, CausalContext)>,
 }
 
 /// A step that is ready to be taken back.
@@ -48,9 +52,14 @@ impl<T: Crdt> UndoStep<T> {
         let loose = dots_where(&removed, Some(before), |standing| standing.firm < standing.shown);
         let cut = Standing { is_cut: true, ..Standing::default() };
         let (mut firsts, mut reveals) = (CausalContext::default(), false);
+        let mut creators = Vec::new();
         for entry in change.entries.iter() {
             let standing = T::standing(Some(before), &entry.1, entry.0);
             reveals |= standing.reveals;
+            if T::HAS_GROW_ONLY && standing.is_cut {
+                let dots = dots_with(&mut creators, standing.shown);
+                dots.insert_range(entry.0.replica, entry.0.seq, runs::last_seq::<T>(entry));
+            }
             if standing.is_first {
                 firsts.insert_range(entry.0.replica, entry.0.seq, runs::last_seq::<T>(entry));
             }
@@ -62,6 +71,7 @@ impl<T: Crdt> UndoStep<T> {
             firsts,
             spared: if reveals || removes_copy { before.context() } else { CausalContext::default() },
             standings: if loose.is_empty() { Vec::new() } else { vec![(cut, loose)] },
+            creators,
         }
     }
 
@@ -102,6 +112,9 @@ impl<T: Crdt> UndoStep<T> {
     /// Adds a later change. Entries that this one added and the later one removed drop out.
     pub(super) fn join(&mut self, mut later: Self) {
         self.correct_firsts(&mut later);
+        if T::HAS_GROW_ONLY {
+            self.join_creators(&later);
+        }
         let least = later.least_standing();
         // A typed key removes nothing, and then costs no pass over the earlier ones.
         if !later.removed.is_empty() {
@@ -120,6 +133,36 @@ impl<T: Crdt> UndoStep<T> {
         for (standing, dots) in own.chain(later.standings) {
             dots_with(&mut self.standings, standing).union_with(&dots);
         }
+    }
+
+    /// Adds the creators of a later change. If it removes one of these, the other entries in that container take the role.
+    fn join_creators(&mut self, later: &Self) {
+        let gone = later.removed.live();
+        if self.creators.iter().any(|(_, dots)| !common(dots, &gone).is_empty()) {
+            let entries = || self.added.entries.iter().chain(later.added.entries.iter());
+            let both = view_of::<T>(entries().cloned().collect());
+            let created = self.created(&both);
+            for entry in entries() {
+                if let Some(shown) = containers::<T>(&both, entry).position(|it| created.contains(&it)) {
+                    let dots = dots_with(&mut self.creators, shown as u8);
+                    dots.insert_range(entry.0.replica, entry.0.seq, runs::last_seq::<T>(entry));
+                }
+            }
+        }
+        for (shown, dots) in &later.creators {
+            dots_with(&mut self.creators, *shown).union_with(dots);
+        }
+    }
+
+    /// Returns the keys and items that the change created, in a view with its added entries.
+    fn created(&self, view: &T) -> BTreeSet<Container> {
+        let mut created = BTreeSet::new();
+        for (shown, dots) in &self.creators {
+            for entry in self.added.entries.iter().filter(|(dot, _)| dots.contains(*dot)) {
+                created.extend(containers(view, entry).skip(usize::from(*shown)));
+            }
+        }
+        created
     }
 
     /// Returns the containers that all removed entries have. An entry without a standing has none.
@@ -167,7 +210,8 @@ impl<T: Crdt> UndoStep<T> {
             self.added = without(mem::take(&mut self.added), &old);
             self.added.merge(without(made.clone(), &made.live().difference(&new)));
         }
-        for dots in [&mut self.firsts, &mut self.spared].into_iter().filter(|dots| !dots.is_empty()) {
+        let creators = self.creators.iter_mut().map(|(_, dots)| dots);
+        for dots in creators.chain([&mut self.firsts, &mut self.spared]).filter(|dots| !dots.is_empty()) {
             let (old, new) = renewed(dots, renewals);
             *dots = dots.difference(&old);
             dots.union_with(&new);
@@ -239,6 +283,7 @@ impl<T: Crdt> Clone for UndoStep<T> {
             firsts: self.firsts.clone(),
             spared: self.spared.clone(),
             standings: self.standings.clone(),
+            creators: self.creators.clone(),
         }
     }
 }
@@ -267,6 +312,8 @@ impl<T: Crdt> Views<'_, T> {
             openers: &self.openers,
             tombstones: &self.tombstones,
             has_emptied: self.step.standings.iter().any(|(standing, _)| standing.is_cut),
+            created: if T::HAS_GROW_ONLY { self.step.created(&self.added) } else { BTreeSet::new() },
+            adopted: if T::HAS_GROW_ONLY { self.lineage.adopted() } else { BTreeSet::new() },
             renewed: RefCell::default(),
         };
         let change = Change::<T>::new([&self.added, &self.removed, waiting, &self.withheld], &names);
@@ -299,12 +346,18 @@ fn common(one: &CausalContext, other: &CausalContext) -> CausalContext {
     one.difference(&one.difference(other))
 }
 
-fn dots_with(standings: &mut Vec<(Standing, CausalContext)>, standing: Standing) -> &mut CausalContext {
-    let at = standings.iter().position(|(other, _)| *other == standing).unwrap_or_else(|| {
-        standings.push((standing, CausalContext::default()));
-        standings.len() - 1
+fn containers<T: Crdt>(view: &T, (dot, entry): &(Dot, T::Entry)) -> impl Iterator<Item = Container> {
+    let mut found = Vec::new();
+    view.containers(entry, *dot, &mut |container| found.push(container));
+    found.into_iter()
+}
+
+fn dots_with<K: PartialEq>(groups: &mut Vec<(K, CausalContext)>, key: K) -> &mut CausalContext {
+    let at = groups.iter().position(|(other, _)| *other == key).unwrap_or_else(|| {
+        groups.push((key, CausalContext::default()));
+        groups.len() - 1
     });
-    &mut standings[at].1
+    &mut groups[at].1
 }
 
 /// Returns those of the dots that were renewed, and their new dots.

@@ -6,7 +6,7 @@ use core::cell::RefCell;
 use core::fmt;
 use core::hash::Hash;
 
-use super::{Ids, Keyed, LocalDot, Tx};
+use super::{Container, Crdt, Ids, Keyed, LocalDot, Tx};
 use crate::clock::{CausalContext, Stamp};
 use crate::dot::{Dot, ReplicaId};
 use crate::sort;
@@ -27,6 +27,10 @@ pub struct Change<'a, T> {
     is_new_item: bool,
     /// Whether the value is a list item that an undo has brought back under its old id.
     is_restored_item: bool,
+    /// Whether the change created or restored the nearest key or item around the value.
+    is_created: bool,
+    /// Whether the value is in a list item that can become empty, and so [needs its insertion](Crdt::KEEPS_CONTENT).
+    needs_insertion: bool,
     names: &'a Names<'a>,
 }
 
@@ -48,16 +52,32 @@ pub(crate) struct Names<'a> {
     pub(crate) spared: &'a CausalContext,
     /// Whether the change itself made a key or an item disappear.
     pub(crate) has_emptied: bool,
+    /// The keys and items that the change created or restored, in the view of the added entries.
+    pub(crate) created: BTreeSet<Container>,
+    /// The dots under which undos of the log have restored grow-only content of other users.
+    pub(crate) adopted: BTreeSet<Dot>,
     pub(crate) renewed: RefCell<Renewed>,
 }
 
 /// The data that all steps of a log share.
 #[derive(Default)]
 pub(crate) struct Lineage {
-    /// The present names of runs of increments.
+    /// The present names of runs of increments, and of the grow-only entries of other users.
     pub(crate) runs: Renames,
     /// The replica ids under which the user of the log has written.
     pub(crate) writers: BTreeSet<ReplicaId>,
+}
+
+impl Lineage {
+    /// Returns the present names of the restored content of other users.
+    pub(crate) fn adopted(&self) -> BTreeSet<Dot> {
+        self.runs
+            .names
+            .iter()
+            .filter(|(old, _)| !self.writers.contains(&old.replica))
+            .map(|(_, new)| *new)
+            .collect()
+    }
 }
 
 /// The present names of list items or increments that came back after a removal. They have new dots.
@@ -154,6 +174,8 @@ impl<'a, T> Change<'a, T> {
             keeps_firsts: false,
             is_new_item: false,
             is_restored_item: false,
+            is_created: false,
+            needs_insertion: false,
             names,
         }
     }
@@ -181,12 +203,68 @@ impl<'a, T> Change<'a, T> {
         self.added.is_none() && self.removed.is_none()
     }
 
-    /// Returns the change without the entries that it added. They then stay, and nothing replaces them.
+    /// Returns the change of the value of a key or an item.
+    pub(crate) fn as_container(&self) -> Self
+    where
+        T: Crdt,
+    {
+        let is_created = T::HAS_GROW_ONLY
+            && self.added.is_some_and(|added| self.names.created.contains(&Container::of(added)));
+        Self { is_created, ..*self }
+    }
+
+    /// Does the same for an item.
+    pub(crate) fn as_item_container(&self) -> Self
+    where
+        T: Crdt,
+    {
+        Self { needs_insertion: self.needs_insertion || !T::KEEPS_CONTENT, ..self.as_container() }
+    }
+
+    #[cfg(feature = "derive")]
+    pub(crate) fn needs_insertion(&self) -> bool {
+        self.needs_insertion
+    }
+
+    /// Returns whether the user's grow-only content goes, because the change created its key or item. That includes the
+    /// content of later steps, which their undos have left.
+    pub(crate) fn drops_growth(&self) -> bool {
+        self.is_created && !self.keeps_firsts
+    }
+
+    /// Returns whether an undo has restored content of other users under this dot, and was not this change.
+    pub(crate) fn is_adopted(&self, dot: Dot) -> bool {
+        self.names.adopted.contains(&dot) && !self.names.added_dots.contains(dot)
+    }
+
+    /// Takes back the change of a grow-only type that wraps `T`. `there` are its dots in the document.
     ///
-    /// Some types skip a write that would change nothing now, such as the insertion of a present element into a
-    /// [`GSet`](crate::GSet). If an undo removed the element, it would take back the skipped write of a peer.
-    pub(crate) fn without_added(&self) -> Self {
-        Self { added: None, ..*self }
+    /// The added entries stay, unless they go [with their key or item](Self::drops_growth). Such types skip a write that would
+    /// change nothing, such as the insertion of a present element. An undo would take back the skipped write of a peer.
+    pub(crate) fn take_back_growth(
+        &self,
+        editor: &T::Editor<'_>,
+        tx: &Tx<'_>,
+        there: impl Iterator<Item = LocalDot>,
+    ) where
+        T: Crdt,
+    {
+        let is_own = |dot: Dot| self.is_writer(dot.replica) && !self.is_adopted(dot);
+        // If an undo has put the value of another user in place of the own one, its redo replaces that value again.
+        let is_substitute =
+            |dot: Dot| self.names.adopted.contains(&dot) && self.names.added_dots.contains(dot);
+        let goes = |dot| if self.drops_growth() { is_own(dot) } else { is_substitute(dot) };
+        if self.drops_growth() || self.removed.is_some_and(|removed| !removed.is_bottom()) {
+            for dot in there.filter(|dot| goes(tx.ids().dot(*dot))) {
+                tx.supersede(dot);
+            }
+        }
+        let earlier = self.names.renewed.borrow().entries.len();
+        T::take_back(editor, &Self { added: None, ..*self });
+        let Renewed { entries, runs, .. } = &mut *self.names.renewed.borrow_mut();
+        runs.extend(
+            entries[earlier..].iter().filter(|entry| !is_own(entry.old)).map(|entry| (entry.old, entry.new)),
+        );
     }
 
     /// Returns the change with all removed entries withheld.
@@ -205,6 +283,8 @@ impl<'a, T> Change<'a, T> {
             keeps_firsts,
             is_new_item: false,
             is_restored_item: false,
+            is_created: self.is_created,
+            needs_insertion: self.needs_insertion,
             names,
         }
     }

@@ -10,6 +10,7 @@
 //! of CRDT fields, `#[derive(Crdt)]` writes the code.
 
 mod change;
+mod container;
 mod features;
 mod frozen;
 mod ids;
@@ -31,6 +32,8 @@ mod vet;
 
 pub use change::{Change, Renames};
 pub(crate) use change::{Lineage, Names, Renewal, Renewed, Room};
+#[doc(hidden)]
+pub use container::Container;
 pub use frozen::Frozen;
 pub use ids::{Ids, LocalDot};
 pub(crate) use kept::Kept;
@@ -146,6 +149,10 @@ pub trait Crdt: Default + 'static {
     /// Whether ordinary edits never empty a value. As a list item it then needs no insertion, so an undo can keep its id.
     #[doc(hidden)]
     const KEEPS_CONTENT: bool = Self::HAS_REQUIRED;
+
+    /// Whether a part only grows. An undo removes such a part only with a key or an item that its step has created.
+    #[doc(hidden)]
+    const HAS_GROW_ONLY: bool = false;
 
     /// Whether editors of the type may [stamp](Tx::stamp) their writes. If false, an edit does not read the
     /// clock, which can take as long as the edit itself.
@@ -335,6 +342,12 @@ pub trait Crdt: Default + 'static {
     fn standing(view: Option<&Self>, entry: &Self::Entry, dot: Dot) -> Standing {
         let _ = (view, entry, dot);
         Standing::default()
+    }
+
+    /// Calls `each` with the values of the keys and items on the path of an entry, from the outermost one on.
+    #[doc(hidden)]
+    fn containers(&self, entry: &Self::Entry, dot: Dot, each: &mut dyn FnMut(Container)) {
+        let _ = (entry, dot, each);
     }
 
     /// Replaces the ids of list items in an entry by the ids that they got when an undo brought them back. A type

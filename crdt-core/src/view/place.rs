@@ -246,6 +246,14 @@ impl<E, O> PlaceEditor<'_, E, O> {
 }
 
 impl<E: Clone, O: Order<E>> PlaceEditor<'_, E, O> {
+    /// Takes back the change of a register that [only grows](Change::take_back_growth).
+    pub(crate) fn take_back_growth(&self, change: &Change<'_, Place<E, O>>)
+    where
+        E: 'static,
+    {
+        change.take_back_growth(self, self.tx, self.base.into_iter().flat_map(Place::dots));
+    }
+
     /// Removes the entries that the change wrote. The replaced entries come back with their old stamps.
     fn take_back(&self, change: &Change<'_, Place<E, O>>) {
         let added = change.added().into_iter().flat_map(Place::dots);

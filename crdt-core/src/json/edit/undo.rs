@@ -11,9 +11,10 @@ use crate::dot::Dot;
 use crate::json::node::lazy::Lazy;
 use crate::json::node::notes::MARKER;
 use crate::json::node::register::Atom;
-use crate::json::{Json, JsonEditor, JsonEntry, Kind};
+use crate::json::{Json, JsonEditor, JsonEntry, Kind, Value};
 use crate::map::OrMap;
 use crate::register::Stamped;
+use crate::sort;
 use crate::view::{Change, Crdt, Presence, Reset, Standing};
 
 /// Takes back the change of a node.
@@ -74,6 +75,19 @@ fn take_back_node(node: &JsonEditor<'_>, change: &Change<'_, Json>) {
     }
     if kept.is_none() || kept == kind_of_others(node, change) {
         take_back_part(node, rest, Kind::Value);
+    }
+    take_back_marker(node, change);
+}
+
+/// Removes the marker with the first value of a `Json` in an item that needs an insertion. The marker would pass for a leftover,
+/// so a redo would keep the id of the item and write no insertion.
+fn take_back_marker(node: &JsonEditor<'_>, change: &Change<'_, Json>) {
+    if change.needs_insertion()
+        && change.added().is_some_and(|added| added.note_place(MARKER).is_some())
+        && node.kind().is_none()
+        && node.base.is_some_and(|base| base.conflicts().is_empty())
+    {
+        node.note(MARKER).clear();
     }
 }
 
@@ -231,7 +245,7 @@ fn compare(node: &JsonEditor<'_>, change: &Change<'_, Json>) -> Option<Record> {
     if !is_record || node.value.inner.read(|seen| seen.len()) > 1 {
         return None;
     }
-    let (then, now) = (added.value(), node.value());
+    let (then, now) = (shown_value(added, node.hides_fragments()), node.value());
     if then == now {
         // If another user has removed and restored it, its kind would stay as an empty map.
         return Some(if kind_of_others(node, change).is_some() { Record::Edited } else { Record::Equal });
@@ -240,40 +254,67 @@ fn compare(node: &JsonEditor<'_>, change: &Change<'_, Json>) -> Option<Record> {
     (change.is_new_item() || added.keys().any(|key| then.get(key) != now.get(key))).then_some(Record::Edited)
 }
 
+/// Returns the value of added entries as their document shows it. Their view lacks the marker, so it shows restored leftovers.
+fn shown_value(added: &Json, hides_fragments: bool) -> Value {
+    fn shows(json: &Json) -> bool {
+        json.kind().is_none()
+            || !json.held().inner.is_empty()
+            || json.kind() == Some(Kind::List) && json.iter().any(shows)
+    }
+    match added.kind() {
+        Some(Kind::Map) if hides_fragments => {
+            let shown = added.entries().filter(|(_, child)| shows(child));
+            Value::Map(sort::map_of(shown.map(|(key, child)| (key.into(), shown_value(child, true)))))
+        }
+        Some(Kind::List) if hides_fragments => {
+            Value::List(added.iter().filter(|item| shows(item)).map(|item| shown_value(item, true)).collect())
+        }
+        _ => added.value(),
+    }
+}
+
 /// Returns whether the change has moved a record to another list, where others have since edited or removed it. The
 /// move is a removal and an equal copy, and the removed record must then stay away.
 fn is_move_overtaken(root: &JsonEditor<'_>, change: &Change<'_, Json>) -> bool {
     let (Some(added), Some(removed)) = (change.added(), change.removed()) else { return false };
     let (mut copies, mut is_overtaken) = (Vec::new(), false);
-    for_each_record(added, Some(*root), &mut |copy, now| {
+    for_each_record(added, Some(*root), root.base, &mut |copy, now, stored| {
+        // An undo can restore a hidden record. No other user has removed that one.
+        let is_hidden = now.is_none() && stored.is_some_and(|stored| !stored.held().inner.is_empty());
         let is_new = copy.held().inner.dots().next().is_some_and(|dot| change.is_first(dot, false));
-        if is_new && copies.len() < COPIES {
+        if is_new && !is_hidden && copies.len() < COPIES {
             copies.extend(Some(copy.value()).filter(|then| now.is_none_or(|now| now.value() != *then)));
         }
     });
     if !copies.is_empty() {
-        for_each_record(removed, Some(*root), &mut |original, now| {
+        for_each_record(removed, Some(*root), None, &mut |original, now, _| {
             is_overtaken |= now.is_none() && copies.contains(&original.value());
         });
     }
     is_overtaken
 }
 
+/// Takes a record of a view, its editor if it shows, and its node even if that is hidden.
+type EachRecord<'f, 'a> = dyn FnMut(&Json, Option<JsonEditor<'a>>, Option<&Json>) + 'f;
+
 /// Calls `each` with the list items of a view that have the entry of a map, and with their places in the document.
 fn for_each_record<'a>(
     view: &Json,
     node: Option<JsonEditor<'a>>,
-    each: &mut dyn FnMut(&Json, Option<JsonEditor<'a>>),
+    stored: Option<&Json>,
+    each: &mut EachRecord<'_, 'a>,
 ) {
     for (key, child) in view.entries() {
-        for_each_record(child, node.and_then(|node| node.get(key)), each);
+        let stored = stored.and_then(|stored| stored.stored_field(key));
+        for_each_record(child, node.and_then(|node| node.get(key)), stored, each);
     }
     for (id, item) in view.ids().zip(view.iter()) {
         let now = node.and_then(|node| node.item(node.index_of(id)?).ok());
+        let stored = stored.and_then(|stored| stored.stored_item(id));
         if item.kind() == Some(Kind::Map) && !item.held().inner.is_empty() {
-            each(item, now);
+            each(item, now, stored);
         } else {
-            for_each_record(item, now, each);
+            for_each_record(item, now, stored, each);
         }
     }
 }
