@@ -6,6 +6,7 @@ mod changes;
 mod conformance;
 mod conventional;
 mod derive;
+mod editing;
 mod files;
 mod forks;
 mod golden;

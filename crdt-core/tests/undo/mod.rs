@@ -54,7 +54,7 @@ struct Card {
     votes: PnCounter,
 }
 
-fn replica(id: u128) -> Replica {
+pub(crate) fn replica(id: u128) -> Replica {
     Replica::new(ReplicaId::from_u128(id))
 }
 
@@ -72,10 +72,10 @@ fn replica_at(id: u128, millis: u64) -> Replica {
 }
 
 /// Numbers that look random, the same in each run.
-struct Dice(u64);
+pub(crate) struct Dice(pub(crate) u64);
 
 impl Dice {
-    fn below(&mut self, end: usize) -> usize {
+    pub(crate) fn below(&mut self, end: usize) -> usize {
         self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         ((self.0 >> 33) % end as u64) as usize
     }
