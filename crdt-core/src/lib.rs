@@ -30,7 +30,8 @@
 //! # The parts
 //! - A [`Doc`] holds one value of a replicated type and merges deltas and other documents into it. A
 //!   [`Delta`] is the change of one [`update`](Doc::update). Deltas may be lost, duplicated, reordered and
-//!   grouped on their way.
+//!   grouped on their way. Replicas agree in any order. But an edit that arrives before its record is a
+//!   [leftover](OrMap::leftovers) until then, which `clear` or a new value in its place would drop.
 //! - A [`Replica`] is the right to write under one [`ReplicaId`]. A loaded state contains data but not that
 //!   right, so take a new one with [`Replica::random`] at every start.
 //! - The types are views of the document's live entries. They can be nested. Each type documents its
@@ -109,7 +110,8 @@
 //!
 //! > live = (L₁ ∩ L₂) ∪ (L₁ \ C₂) ∪ (L₂ \ C₁), context = C₁ ∪ C₂
 //!
-//! The merge reads no payload and calls no code of the value type. It is therefore commutative, associative
+//! The choice of live dots reads no payload and calls no code of the value type. Only the views do, such as the `Hash`
+//! of a key. The merge is therefore commutative, associative
 //! and idempotent for every type. Its cost depends on the delta and the entries that the delta removes, not
 //! on the document.
 //!

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use crdt_core::codec::{InitialError, Limits};
-use crdt_core::{Crdt, Delta, Digest, Doc, Fork, Journal, Replica, SetFrom, UndoLog, json};
+use crdt_core::{Crdt, Delta, Digest, Doc, Fork, IdGen, Journal, Replica, SetFrom, UndoLog, UniqueId, json};
 use crdt_core::{EwFlag, Json, List, LwwRegister, OrMap, PnCounter, Text};
 use crdt_sync::store::RedbStore;
 use crdt_sync::{Identity, Node, Replicated};
@@ -33,11 +33,13 @@ struct Task {
     #[crdt(tag = 2)]
     done: EwFlag, // enabling wins
     #[crdt(tag = 3)]
-    minutes: PnCounter, // all additions count
+    minutes: PnCounter, // each `add` and `sub` counts
     #[crdt(tag = 4)]
     details: LwwRegister<String>,
     #[crdt(tag = 5, required)]
     author: LwwRegister<String>, // written once
+    #[crdt(tag = 6)]
+    euros: LwwRegister<u64>,
 }
 
 fn create(task: &TaskEditor<'_>, author: &str, title: &str) {
@@ -104,8 +106,8 @@ async fn meet(laptop: &Node<impl Replicated>, phone: &Node<impl Replicated>) -> 
 
 async fn work_offline(laptop: &Node<Board>, phone: &Node<Board>) -> Result {
     phone.cut(None);
-    laptop.update(|board| board.tasks.entry(&1).minutes.add(60))?;
-    let written = phone.update(|board| board.tasks.entry(&1).minutes.add(40))?;
+    laptop.update(|board| board.tasks.entry(&1).minutes.add(140))?;
+    let written = phone.update(|board| board.tasks.entry(&1).minutes.sub(40))?;
     phone.durable(&written.token, LIMIT).await?; // survives a crash from here on
 
     meet(laptop, phone).await?;
@@ -129,6 +131,7 @@ async fn main() -> Result {
 
     save_a_form(&laptop, &phone).await?;
     remove_a_row(&laptop, &phone).await?;
+    rename_a_row()?;
     choose_a_variant()?;
     type_together(&laptop, &phone).await?;
     undo(&laptop, &phone).await?;
@@ -174,6 +177,35 @@ async fn remove_a_row(laptop: &Node<Board>, phone: &Node<Board>) -> Result {
     laptop.commit(screen)?;
     let rows: Vec<String> = laptop.read(|board| json::to_serde(&board.agenda))??;
     assert_eq!(rows, ["c", "d"]);
+    Ok(())
+}
+
+#[derive(Crdt, Serialize)]
+struct Purchase {
+    #[crdt(tag = 1, required)]
+    id: LwwRegister<UniqueId>,
+    #[crdt(tag = 2)]
+    name: LwwRegister<String>,
+    #[crdt(tag = 3)]
+    amount: PnCounter,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Row {
+    id: UniqueId,
+    name: String,
+}
+
+fn rename_a_row() -> Result {
+    let mut ids = IdGen::new(Replica::random());
+    let mut draft = Fork::of(&Doc::<List<Purchase>>::new());
+    draft.try_update(|list| list.push().set_from(&Row { id: ids.id(), name: "Nails".into() }))?;
+    draft.update(|list| list.entry(0).amount.add(50));
+
+    let mut rows: Vec<Row> = json::to_serde(&**draft)?;
+    rows[0].name = "Screws".into();
+    draft.try_update(|list| list.set_from(&rows))?;
+    assert_eq!(draft[0].amount.value(), 50);
     Ok(())
 }
 
@@ -291,87 +323,148 @@ struct BoardV2 {
 struct TaskV2 {
     #[crdt(tag = 1)]
     title: LwwRegister<String>,
-    #[crdt(tag = 2)]
-    done: EwFlag,
-    // Never use the tag 3 again.
+    // Never use the tag 2 again.
+    #[crdt(tag = 3)]
+    old_minutes: PnCounter,
     #[crdt(tag = 4)]
     old_details: LwwRegister<String>,
     #[crdt(tag = 5, required)]
     author: LwwRegister<String>,
     #[crdt(tag = 6)]
-    details: Text,
+    old_euros: LwwRegister<u64>,
     #[crdt(tag = 7)]
-    votes: PnCounter,
+    cents: LwwRegister<u64>,
+    #[crdt(tag = 8)]
+    seconds: PnCounter,
+    #[crdt(tag = 9)]
+    details: Text,
+    #[crdt(tag = 10)]
+    has_text: EwFlag, // tells a cleared text from one that was never copied
 }
 
-fn copy_details(id: u32, old: &BoardV2, new: &BoardV2Editor<'_>) -> std::result::Result<(), InitialError> {
-    // A task from the new release can have a text already.
-    let task = old.tasks.get(&id).filter(|task| task.details.is_empty());
-    if let Some(details) = task.and_then(|task| task.old_details.get()) {
-        new.tasks.entry(&id).details.push_str(details);
+impl TaskV2 {
+    fn cents(&self) -> Option<u64> {
+        if self.cents.stamp() >= self.old_euros.stamp() {
+            return self.cents.get().copied();
+        }
+        self.old_euros.get().map(|euros| euros * 100)
     }
+
+    fn seconds(&self) -> i128 {
+        self.old_minutes.value() * 60 + self.seconds.value()
+    }
+
+    fn details(&self) -> String {
+        if self.has_text.is_enabled() {
+            return self.details.to_string();
+        }
+        self.old_details.get().cloned().unwrap_or_default()
+    }
+}
+
+fn copy_details(id: u32, old: &BoardV2, new: &BoardV2Editor<'_>) {
+    if let Some(task) = old.tasks.get(&id).filter(|task| !task.has_text.is_enabled()) {
+        new.tasks.entry(&id).details.push_str(&task.details());
+        new.tasks.entry(&id).has_text.enable();
+    }
+}
+
+fn migrate(node: &Node<BoardV2>, id: u32) -> Result {
+    node.migrate(&format!("details/{id}"), |old, new| {
+        copy_details(id, old, &new);
+        Ok::<_, InitialError>(())
+    })?;
     Ok(())
 }
 
-fn migrate(node: &Node<BoardV2>) -> Result {
-    let ids: Vec<u32> = node.read(|board| board.tasks.keys().copied().collect())?;
-    for id in ids {
-        node.migrate(&format!("details/{id}"), |old, new| copy_details(id, old, &new))?;
+/// A name runs only once. But a task loses its text if the old release removes and restores it.
+fn ensure_text(task: &TaskV2Editor<'_>) {
+    if !task.has_text.is_enabled() {
+        task.details.set(&task.old_details.get().unwrap_or_default());
+        task.has_text.enable();
     }
+}
+
+fn add_details(node: &Node<BoardV2>, id: u32, typed: &str) -> Result {
+    migrate(node, id)?;
+    node.update(|board| {
+        ensure_text(&board.tasks.entry(&id));
+        board.tasks.entry(&id).details.push_str(typed);
+    })?;
     Ok(())
+}
+
+fn tasks_with_text(board: &BoardV2) -> Vec<u32> {
+    board.tasks.iter().filter(|(_, task)| task.has_text.is_enabled()).map(|(id, _)| *id).collect()
+}
+
+fn resume_migrations(node: &Node<BoardV2>) -> Result {
+    node.read(|board| tasks_with_text(board))?.into_iter().try_for_each(|id| migrate(node, id))
 }
 
 async fn upgrade(laptop: Node<Board>, phone: Node<Board>, secret: &str, folder: &Path) -> Result {
     laptop.update(|board| board.tasks.entry(&1).details.set("Ten tiles.".into()))?;
+    laptop.update(|board| board.tasks.entry(&3).done.enable())?;
     meet(&laptop, &phone).await?;
     let version = laptop.read(Doc::encode_named)??;
 
-    // The laptop upgrades first. The old phone follows its removal of a task with votes.
+    // The laptop upgrades first. The old phone follows its removal of a task with seconds.
     laptop.shutdown().await;
     let laptop = start::<BoardV2>("laptop", secret, folder).await?;
+    resume_migrations(&laptop)?;
     phone.add_peer(laptop.local_addr())?;
-    laptop.update(|board| board.tasks.entry(&3).votes.add(1))?;
+    laptop.update(|board| board.tasks.entry(&3).seconds.add(1))?;
     let mut log = UndoLog::new();
     laptop.update_undoable(&mut log, |board| board.tasks.remove(&3))?;
-    assert!(!log.undoes_all()); // warn the user: the task would return without its minutes
+    assert!(!log.undoes_all()); // warn the user: the task would return without `done`
     meet(&laptop, &phone).await?;
     assert_eq!(phone.read(|board| board.tasks.len())?, 1);
 
-    // Each release writes the details of a new task.
-    phone.update(|board| create(&board.tasks.entry(&4), "Bob", "Fence"))?;
-    phone.update(|board| board.tasks.entry(&4).details.set("Oak.".into()))?;
+    // Both releases write to a new task.
+    phone.update(|board| {
+        let task = board.tasks.entry(&4);
+        create(&task, "Bob", "Fence");
+        task.euros.set(7);
+        task.minutes.add(2);
+    })?;
     meet(&laptop, &phone).await?;
-    laptop.update(|board| board.tasks.entry(&4).details.push_str("Pine."))?;
-    meet(&laptop, &phone).await?;
+    laptop.update(|board| board.tasks.entry(&4).seconds.add(30))?;
+    assert_eq!(laptop.read(|board| (board.tasks[&4].cents(), board.tasks[&4].seconds()))?, (Some(700), 150));
 
-    // Both devices migrate offline, and one edits the result.
+    // The phone upgrades too. Both devices edit the details offline.
     laptop.cut(None);
     phone.shutdown().await;
     let phone = start::<BoardV2>("phone", secret, folder).await?;
-    migrate(&laptop)?;
-    migrate(&phone)?;
-    phone.update(|board| board.tasks.entry(&1).details.push_str(" Red."))?;
+    resume_migrations(&phone)?;
+    add_details(&laptop, 1, " Red.")?;
+    add_details(&phone, 1, " Flat.")?;
 
     laptop.heal();
     laptop.add_peer(phone.local_addr())?;
     meet(&laptop, &phone).await?;
-    assert_eq!(laptop.read(|board| board.tasks[&1].details.to_string())?, "Ten tiles. Red.");
-    assert_eq!(laptop.read(|board| board.tasks[&4].details.to_string())?, "Pine.");
+    let details = laptop.read(|board| board.tasks[&1].details())?;
+    assert!(details == "Ten tiles. Red. Flat." || details == "Ten tiles. Flat. Red.");
 
     restore(&laptop, &version)?;
-    assert_eq!(laptop.read(|board| board.tasks[&1].details.to_string())?, "Ten tiles.");
+    assert_eq!(laptop.read(|board| board.tasks[&1].details())?, "Ten tiles.");
     tokio::join!(laptop.shutdown(), phone.shutdown());
     Ok(())
 }
 
 fn restore(node: &Node<BoardV2>, version: &[u8]) -> Result {
     let mut old = Doc::<BoardV2>::decode(version, &Limits::TRUSTED)?;
-    let ids: Vec<u32> = old.tasks.keys().copied().collect();
-    for id in ids {
-        old.merge(Delta::migration(&old, &format!("details/{id}"), |new| copy_details(id, &old, &new))?);
-    }
     let mut present = node.read(Fork::of)?;
+    let _ = old.update(&mut Replica::random(), |board| {
+        for task in tasks_with_text(&present).iter().filter_map(|id| board.tasks.get(id)) {
+            ensure_text(&task);
+        }
+    });
     present.try_update(|board| board.set_from(&*old))?;
+    for (id, task) in old.tasks.iter() {
+        if let Some(cents) = task.cents().filter(|cents| present.tasks[id].cents() != Some(*cents)) {
+            present.update(|board| board.tasks.entry(id).cents.set(cents));
+        }
+    }
     node.commit(present)?;
     Ok(())
 }
@@ -463,3 +556,7 @@ fn this_program_is_the_code_of_the_guide() -> Result {
     assert!(include_str!("tasks.rs").contains(&format!("tasks`\n\n{}\n#[test]", blocks.join("\n"))));
     Ok(())
 }
+
+#[cfg(test)]
+#[path = "tasks/upgrades.rs"]
+mod upgrades;

@@ -24,42 +24,56 @@ const RUN_MASK: u128 = (1 << (SIZE_BITS + CONTENT_BITS)) - 1;
 impl<T: Wire> Delta<T> {
     /// Returns a change that fills new fields from old data. It counts once, however many replicas run it.
     ///
-    /// Call it after loading the document and after each merge from a peer. Merge the result, and send it like any delta.
+    /// **Copy as little as possible,** because the copy of a device with old data can win against newer data. Keep the old fields:
+    ///
+    /// | field | recipe |
+    /// |---|---|
+    /// | register | Do not copy. Read the field with the later `stamp`. |
+    /// | counter | Do not copy. Read the sum of both fields. |
+    /// | text, set or list | Show the old field. Migrate a record just before its first edit. |
+    ///
+    /// Merge the result, and send it like any delta. After loading the document and after each merge from a peer, call it again
+    /// for the migrated records, to remove losing runs.
     ///
     /// `write` gets an empty editor and the time 0, so it only adds data, and every writer with a clock wins against it. It
-    /// cannot edit existing items of a list. It is called twice and must do the same each time, so
-    /// read maps with `sorted`.
+    /// cannot edit existing items of a list. It is called twice and must do the same each time and on each replica, so
+    /// read sets and maps with `sorted`.
     ///
     /// ```
     /// use crdt_core::codec::InitialError;
-    /// use crdt_core::{Crdt, Delta, Doc, LwwRegister, OrMap, Replica, Text};
+    /// use crdt_core::{Crdt, Delta, Doc, EwFlag, LwwRegister, OrMap, Replica, Text};
     ///
     /// #[derive(Crdt)]
     /// struct Page {
     ///     old_body: LwwRegister<String>,
     ///     body: Text,
+    ///     has_body: EwFlag, // until then, show `old_body`
     /// }
     /// type Wiki = OrMap<u32, Page>;
     ///
-    /// fn migrate(wiki: &Doc<Wiki>) -> Result<Delta<Wiki>, InitialError> {
-    ///     let runs = wiki.iter().map(|(id, page)| {
-    ///         let body = page.old_body.get().map_or("", String::as_str);
-    ///         Delta::migration(wiki, &format!("body/{id}"), |new| Ok(new.entry(id).body.push_str(body)))
-    ///     });
-    ///     runs.collect()
+    /// fn insert(wiki: &mut Doc<Wiki>, id: u32, at: usize, typed: &str) -> Result<(), InitialError> {
+    ///     let run = Delta::migration(wiki, &format!("body/{id}"), |new| {
+    ///         new.entry(&id).body.push_str(wiki[&id].old_body.get().map_or("", String::as_str));
+    ///         new.entry(&id).has_body.enable();
+    ///         Ok::<_, InitialError>(())
+    ///     })?;
+    ///     wiki.merge(run);
+    ///     let _ = wiki.update(&mut Replica::random(), |wiki| wiki.entry(&id).body.insert(at, typed));
+    ///     Ok(())
     /// }
     ///
     /// let (mut laptop, mut phone) = (Doc::<Wiki>::new(), Doc::<Wiki>::new());
-    /// phone.merge(laptop.update(&mut Replica::random(), |wiki| wiki.entry(&1).old_body.set("Hello.".into())));
-    /// let _ = phone.update(&mut Replica::random(), |wiki| wiki.entry(&2).old_body.set("Offline.".into()));
-    /// laptop.merge(migrate(&laptop)?);
-    /// phone.merge(migrate(&phone)?);
-    ///
+    /// phone.merge(laptop.update(&mut Replica::random(), |wiki| wiki.entry(&1).old_body.set("Hello".into())));
+    /// insert(&mut laptop, 1, 0, "Ann: ")?;
+    /// insert(&mut phone, 1, 5, ", Bob")?;
     /// Doc::sync(&mut laptop, &mut phone);
-    /// laptop.merge(migrate(&laptop)?);
-    /// assert_eq!([1, 2].map(|id| laptop[&id].body.to_string()), ["Hello.", "Offline."]);
+    /// assert_eq!(laptop[&1].body, "Ann: Hello, Bob");
     /// # Ok::<(), InitialError>(())
     /// ```
+    ///
+    /// # A full copy
+    /// A copy of all records is safe only if no replica writes the old fields any more, and each copying replica has all their
+    /// writes. A node that has just started has not synced yet. Use one name for a full copy.
     ///
     /// # Several runs of one name
     /// | situation | result |
@@ -72,8 +86,8 @@ impl<T: Wire> Delta<T> {
     /// | The winner lacked some old data, or an old build writes later. | This data stays in the old fields only. |
     ///
     /// **Give each record its own name,** as above, if devices can migrate offline. A run then loses only if the devices
-    /// disagree about that record, and the next call also copies records that arrive late. Each name adds a replica id to the
-    /// document. [`Migrations::runs`] tells whether a run has lost.
+    /// disagree about that record. Each name adds a replica id to the document, and each call reads all
+    /// ids. [`Migrations::runs`] tells whether a run has lost.
     ///
     /// # Errors
     /// As [`Delta::initial`].
