@@ -153,7 +153,8 @@ pub struct Config {
 
     /// Mean time between two exchanges with a random peer while data changes, from 10 ms to 1 h. Each
     /// interval is random, from half to one and a half of this value. A loss stays unnoticed for at most
-    /// about this time. Each exchange costs two small packets. Default 1 s.
+    /// about this time. Each exchange costs two small packets. A mesh of six or more nodes finds losses by its confirmations,
+    /// and so keeps the idle interval. Default 1 s.
     #[doc(alias = "anti-entropy")]
     pub exchange_every: Duration,
 

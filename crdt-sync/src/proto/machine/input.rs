@@ -528,11 +528,13 @@ impl Machine {
             peer.share(self.state.applied());
             self.compare_states(id, digest.fingerprint, digest.partial);
         } else {
-            // Vectors often differ by updates in transit. In a mesh, the answer would name each active writer.
-            peer.waiting.ask |= !peer.is_confirmed_until(self.state.log(), settled);
             peer.transfers.diverged_reported = false;
             self.counters.differences += 1;
-            self.exchange.changed(&self.config, now.mono, &mut self.rng);
+            // Vectors often differ by updates in transit. In a mesh, the answer would name each active writer.
+            if !peer.is_confirmed_until(self.state.log(), settled) {
+                peer.waiting.ask = true;
+                self.exchange.changed(&self.config, now.mono, &mut self.rng);
+            }
         }
     }
 

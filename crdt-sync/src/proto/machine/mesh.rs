@@ -133,6 +133,11 @@ impl Machine {
         self.watch_confirmations();
     }
 
+    /// Returns whether a change must shorten the pause between exchanges. In a mesh, a missing confirmation shows a loss sooner.
+    pub(super) fn needs_exchange(&self) -> bool {
+        self.mesh.is_none() || self.peers.values().any(|peer| peer.mesh.is_none())
+    }
+
     fn mesh_peers(&self) -> impl Iterator<Item = &Peer> {
         self.peers.values().filter(|peer| peer.mesh_link().is_some())
     }

@@ -275,7 +275,9 @@ impl Machine {
 
     /// Schedules reports to peers after new updates, and trims the log if necessary.
     fn grown(&mut self, now: Now) {
-        self.exchange.changed(&self.config, now.mono, &mut self.rng);
+        if self.needs_exchange() {
+            self.exchange.changed(&self.config, now.mono, &mut self.rng);
+        }
         self.report_soon();
         self.mesh_after_change();
         self.escrow_after_change(now);
