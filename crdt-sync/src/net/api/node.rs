@@ -22,12 +22,11 @@ use crate::proto::{Machine, Now, Token, Typed, Written};
 
 /// A running node. All nodes of a cluster hold the same document.
 ///
-/// This type is a handle. Its clones refer to the same node, which stops when the last one is dropped. The
-/// port and the store file then become free a moment later. To use them again, or to send all data before the
-/// process ends, await [`shutdown`](Node::shutdown) first.
+/// This type is a handle. Its clones refer to the same node, which stops when the last one is dropped. That drop blocks until the
+/// store has all writes and is closed, for at most [`drain_timeout`](crate::NetConfig::drain_timeout) and three seconds. The port becomes
+/// free a moment later. [`shutdown`](Node::shutdown) blocks no thread, and also sends all data to the peers.
 ///
-/// The store gets all writes even without that call, for example if `main` returns early. The end of the runtime waits for
-/// the disk, for about [`drain_timeout`](crate::NetConfig::drain_timeout). A signal or `process::exit` is a crash.
+/// Rust never drops a static, so a node in a static needs `shutdown`. A signal or `process::exit` is a crash.
 ///
 /// Reads and writes are synchronous, wait for no peer, and work offline. A write is visible to every later
 /// read on this node. It is safe when other nodes have it, see [`replicated`](Node::replicated).
@@ -518,7 +517,7 @@ impl<T: Replicated> Node<T> {
 
     /// Stops the node after all its data is on every linked peer and in its store, or after
     /// [`NetConfig::drain_timeout`](crate::NetConfig::drain_timeout). A peer counts when it has reported the
-    /// data as applied.
+    /// data as applied. Updates that other members write meanwhile do not count.
     ///
     /// Returns `true` if no data depends on this process any more: all linked peers and the store have
     /// everything. Returns `false` if one of them lacks data, or if there is neither a linked peer nor a
