@@ -73,8 +73,10 @@ impl Registry for ChitchatNode {
         Ok(())
     }
 
-    fn stop(self) -> bool {
-        self.runtime.block_on(self.handle.shutdown()).is_ok()
+    fn stop(self) -> Figures {
+        // Its stop waits for no peer, so it has no such figures.
+        let _ = self.runtime.block_on(self.handle.shutdown());
+        Figures::new()
     }
 
     fn has(&self, key: &str) -> Result<bool> {

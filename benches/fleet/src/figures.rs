@@ -85,9 +85,12 @@ pub(crate) enum Figure {
     Present,
     Tombstones,
     TokenBytes,
+    ShortTokenBytes,
     StoreBytes,
     IncompleteStops,
+    UncopiedStops,
     ReplacementTime,
+    DetectionTime,
 }
 
 impl Figure {
@@ -106,7 +109,10 @@ impl Figure {
             Self::Tombstones => "tombstones, or entries of dead nodes",
             Self::TokenBytes => "token of all updates as JSON, B",
             Self::StoreBytes => "files of a store, kB",
-            Self::IncompleteStops => "orderly stops that report a failure",
+            Self::IncompleteStops => "orderly stops that a linked peer has not confirmed",
+            Self::UncopiedStops => "orderly stops whose data no peer has stored",
+            Self::ShortTokenBytes => "short token as JSON, B",
+            Self::DetectionTime => "time until no node lists a former member as present, s",
             Self::ReplacementTime => "time for all replacements, s",
         }
     }

@@ -1,7 +1,6 @@
 //! Real nodes on loopback, beside a plain map as their oracle.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread::{self, sleep};
 use std::time::{Duration, Instant};
 
@@ -80,7 +79,7 @@ impl<R: Registry> Fleet<'_, R> {
     /// Replaces the oldest node beside the seed, again and again. The next replacement does not wait for a stop.
     fn replace(&mut self) -> Result<Figures> {
         let begun = Instant::now();
-        let incomplete = AtomicUsize::new(0);
+        let stops = Mutex::new(Figures::new());
         let mut unretired = Vec::new();
         thread::scope(|scope| {
             for round in 1..=self.options.replacements {
@@ -94,7 +93,11 @@ impl<R: Registry> Fleet<'_, R> {
                     self.seed().deregister(&keys)?;
                 } else {
                     old.deregister(&keys)?;
-                    scope.spawn(|| incomplete.fetch_add(usize::from(!old.stop()), Ordering::Relaxed));
+                    scope.spawn(|| {
+                        for (figure, count) in old.stop() {
+                            *stops.lock().entry(figure).or_default() += count;
+                        }
+                    });
                 }
                 if self.options.retire {
                     unretired.push(name(number));
@@ -114,10 +117,22 @@ impl<R: Registry> Fleet<'_, R> {
         for name in unretired {
             retry(|| self.seed().retire(&name))?;
         }
-        Ok(Figures::from([
-            (Figure::IncompleteStops, incomplete.into_inner() as f64),
-            (Figure::ReplacementTime, begun.elapsed().as_secs_f64()),
-        ]))
+        let mut figures = stops.into_inner();
+        figures.insert(Figure::ReplacementTime, begun.elapsed().as_secs_f64());
+        figures.insert(Figure::DetectionTime, self.await_detection()?.as_secs_f64());
+        Ok(figures)
+    }
+
+    /// Waits until each node lists only the running ones as present.
+    fn await_detection(&self) -> Result<Duration> {
+        let begun = Instant::now();
+        for (number, node) in &self.nodes {
+            while node.sizes()?[&Figure::Present] >= self.nodes.len() as f64 {
+                ensure!(begun.elapsed() < 2 * PATIENCE, "{} lists former members as present", name(*number));
+                sleep(Duration::from_secs(1));
+            }
+        }
+        Ok(begun.elapsed())
     }
 
     /// Lets the nodes change their entries in turn. Returns the delay of each write at each other node.

@@ -23,6 +23,7 @@ pub(crate) struct Ours {
     runtime: Runtime,
     node: Node<LwwMap<String, String>>,
     folder: Option<TempDir>,
+    short_token_bytes: usize,
 }
 
 impl Registry for Ours {
@@ -37,9 +38,9 @@ impl Registry for Ours {
             builder = builder.store(RedbStore::open(folder.path().join("store"))?);
         }
         let runtime = runtime()?;
-        let started = Self { node: runtime.block_on(builder.start())?, runtime, folder };
-        started.node.update(|map| map.extend(start.entries))?;
-        Ok(started)
+        let node: Node<LwwMap<String, String>> = runtime.block_on(builder.start())?;
+        let token = node.update(|map| map.extend(start.entries))?.short_token();
+        Ok(Self { runtime, node, folder, short_token_bytes: serde_json::to_string(&token)?.len() })
     }
 
     fn address(&self) -> SocketAddr {
@@ -64,8 +65,12 @@ impl Registry for Ours {
         Ok(self.node.retire(name, GoneForGood)?)
     }
 
-    fn stop(self) -> bool {
-        self.runtime.block_on(self.node.shutdown())
+    fn stop(self) -> Figures {
+        let report = self.runtime.block_on(self.node.host().drain());
+        Figures::from([
+            (Figure::IncompleteStops, f64::from(!report.is_complete)),
+            (Figure::UncopiedStops, report.only_here as f64),
+        ])
     }
 
     fn has(&self, key: &str) -> Result<bool> {
@@ -100,6 +105,7 @@ impl Registry for Ours {
             (Figure::Listed, status.members.len() as f64),
             (Figure::Present, present as f64),
             (Figure::Tombstones, tombstones as f64),
+            (Figure::ShortTokenBytes, self.short_token_bytes as f64),
             (Figure::TokenBytes, serde_json::to_string(&self.node.token()?)?.len() as f64),
         ]);
         if let Some(folder) = &self.folder {

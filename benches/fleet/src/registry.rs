@@ -54,8 +54,8 @@ pub(crate) trait Registry: Sized + Send {
     fn deregister(&self, keys: &[String]) -> Result<()>;
     /// Ends the membership of a node. It fails while that node seems to run.
     fn retire(&self, name: &str) -> Result<()>;
-    /// Stops in order, and returns whether that succeeded.
-    fn stop(self) -> bool;
+    /// Stops in order, and returns the figures that count its failures.
+    fn stop(self) -> Figures;
     /// Returns whether the node has received an entry with this key.
     fn has(&self, key: &str) -> Result<bool>;
     /// Returns the entries that a client would get.
