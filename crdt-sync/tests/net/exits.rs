@@ -40,8 +40,10 @@ fn the_store_has_all_writes_after_the_runtime_has_ended() {
     }
 }
 
+type DropAll = fn(&Runtime, Vec<Node<Set>>);
+
 /// Drops the last handles in each kind of place. The runtime outlives them, as one in a static does.
-const DROPS: [fn(&Runtime, Vec<Node<Set>>); 5] = [
+const DROPS: [DropAll; 5] = [
     |_, nodes| drop(nodes),
     |_, nodes| std::thread::spawn(|| drop(nodes)).join().unwrap(),
     |runtime, nodes| runtime.block_on(async { drop(nodes) }),

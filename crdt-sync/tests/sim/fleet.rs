@@ -46,7 +46,7 @@ fn retired(fleet: &mut Fleet, time: Duration) -> BTreeSet<usize> {
 }
 
 fn leave_tombstone(fleet: &mut Fleet, node: usize, key: usize) {
-    fleet.write(node, |services| _ = services.insert(key, String::new())).unwrap();
+    fleet.write(node, |services| services.insert(key, String::new())).unwrap();
     fleet.write(node, |services| _ = services.remove(&key)).unwrap();
 }
 
@@ -148,7 +148,7 @@ fn a_short_token_names_one_start_and_covers_the_earlier_writes_of_its_node() {
         leave_tombstone(&mut fleet, 1, key);
         fleet.run_for(5 * SECOND);
     }
-    let written = fleet.write(1, |services| _ = services.insert(0, "up".to_owned())).unwrap();
+    let written = fleet.write(1, |services| services.insert(0, "up".to_owned())).unwrap();
     let token = written.short_token().unwrap();
     assert!(written.token.updates().replicas() >= 20);
     assert_eq!((token.updates().replicas(), token.updates().len()), (1, 3));

@@ -39,7 +39,7 @@ fn start(config: SimConfig, seed: u64) -> Registry {
 }
 
 fn register(cluster: &mut Registry, node: usize, port: usize) {
-    cluster.write(node, |services| _ = services.insert(node, format!("10.0.0.1:{port:05}"))).unwrap();
+    cluster.write(node, |services| services.insert(node, format!("10.0.0.1:{port:05}"))).unwrap();
 }
 
 fn shows(cluster: &Registry, reader: usize, node: usize, port: usize) -> bool {
@@ -70,11 +70,9 @@ fn a_write_costs_each_receiver_about_the_same_in_a_large_cluster() {
     let large = size(24, 100);
     for config in [SimConfig::quic, named, with_disks] {
         let costs = [3, large].map(|nodes| cost(config(nodes)));
-        println!("{costs:?}");
         assert!(2 * costs[1] <= 3 * costs[0], "{costs:?}");
     }
     let costs = [cost(named(3)), cost(with_broken_link(large))];
-    println!("{costs:?}");
     assert!(2 * costs[1] <= 5 * costs[0], "{costs:?}");
 }
 
