@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use crate::regions::cluster;
-use crate::{Dir, Host, expect, until};
+use crate::{Dir, Host, expect, run, until};
 
 const ALL: &str = "crdt-after: all\r\n";
 const LINKED: &str = "Prefer: host=linked\r\n";
@@ -191,4 +191,32 @@ fn mistakes_in_the_headers_of_waits_and_keys_are_refused() {
         let batch = host.ask_with("POST /batch", &headers, r#"[{"method": "PUT", "name": "e", "body": 1}]"#);
         assert_eq!(batch.0 == 200, status == 200, "{headers}");
     }
+}
+
+#[test]
+fn new_stock_sells_after_a_scale_in_with_retire_after() {
+    let dir = Dir::new();
+    let certs = dir.join("certs");
+    let names = ["a", "b", "c", "away", "spare"];
+    assert!(run(&[&["certs", "--dir", &certs], &names[..]].concat()).status.success());
+    let mut hosts: Vec<Host> = Vec::new();
+    for name in names {
+        let mut options =
+            vec!["--certs", &certs, "--name", name, "--retire-after", "2", "--missed-after", "2"];
+        options.extend(hosts.iter().flat_map(|peer| ["--peer", &peer.links]));
+        hosts.push(Host::start(&dir.0.join(name), &options));
+    }
+    for host in &hosts {
+        until("all are linked", || host.ask("PUT /documents/linked?copies=4", "1").0 == 200);
+    }
+    for host in hosts.split_off(3) {
+        host.change("POST /admin/cut", "");
+    }
+    let host = &hosts[0];
+    until("the retirement", || host.ask("POST /admin/retire/spare", "").0 == 200);
+    until("no member is away", || host.ask_with("GET /documents", ALL, "").0 == 200);
+    let delivery = format!("{STOCK}Idempotency-Key: delivery\r\n");
+    assert_eq!(host.ask_with("PUT /documents/event", &delivery, r#"{"n": 100}"#).0, 200);
+    until("all seats sell", || host.ask("POST /documents/event", &add(-100)).0 == 200);
+    assert_eq!(host.get("/documents/event"), json!({ "n": 0 }));
 }
