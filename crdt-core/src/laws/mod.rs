@@ -79,6 +79,22 @@ use history::History;
 use world::{Check, Merges, World};
 
 /// A property that every type must have.
+///
+/// The first three laws let replicas converge, whatever the order, grouping and repetition of their merges:
+///
+/// ```
+/// use crdt_core::laws::{Law, check};
+/// use crdt_core::{GCounter, LwwMap, LwwRegister, OrSet, PnCounter};
+///
+/// for law in [Law::Commutative, Law::Associative, Law::Idempotent] {
+///     check::<GCounter>(law)?;
+///     check::<PnCounter>(law)?;
+///     check::<LwwRegister<u8>>(law)?;
+///     check::<OrSet<u8>>(law)?;
+///     check::<LwwMap<u8, u8>>(law)?;
+/// }
+/// # Ok::<(), crdt_core::laws::Broken>(())
+/// ```
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Law {
