@@ -154,6 +154,8 @@ step_crossed() {
 step_api() {
     local version status=0 packages=(-p crdt-core -p crdt-sync)
     cargo_tool cargo-semver-checks
+    # Rustdoc hides most released paths at the roots of the libraries. The tool must see them to compare their items.
+    export RUSTDOCFLAGS='--cfg crdt_api_check'
     # The tool would compile all dependencies again for each package of each version.
     export CARGO_BUILD_BUILD_DIR="$ROOT/target/releases/api" CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=false
     for version in "${VERSIONS[@]}"; do

@@ -63,6 +63,9 @@
 //! only the entries that it showed. If no struct of these types fits, write a type by hand: [`view`] explains
 //! how, and `laws` checks it. The example `leaderboard` in the repository is such a type.
 //!
+//! The page of a type has its reads, and its [`editor`] has the writes. The names in [`editor`], [`entry`], [`error`],
+//! [`inspect`], [`transfer`] and [`value`] can also be imported from the root.
+//!
 //! # Calls that differ from `std`
 //! | you look for | use | because |
 //! |---|---|---|
@@ -140,12 +143,14 @@
 
 extern crate alloc;
 
+// Rustdoc lists the methods of `Doc` in the order of the modules, so the main ones come first.
+mod doc;
+
 mod changes;
 pub mod clock;
 #[cfg(feature = "codec")]
 pub mod codec;
 mod counter;
-mod doc;
 mod dot;
 mod equal;
 mod few;
@@ -301,34 +306,113 @@ pub mod view;
 pub use crdt_core_derive::Crdt;
 
 pub use changes::Changes;
-pub use counter::{
-    BoundedCounter, BoundedCounterEditor, GCounter, GCounterEditor, InsufficientRights, PnCounter,
-    PnCounterEditor, RightsEntry, RunEntry, Tally,
-};
-pub use doc::{
-    Conflict, Delta, Digest, Disagreement, Doc, Holder, Journal, Objection, Observed, Offered, Past, Span,
-    Stats, Walk, WalkOverflow,
-};
-pub use dot::{Dot, ParseDotError, ReplicaId};
-pub use flag::{DisabledFirst, DwFlag, DwFlagEditor, EwFlag, EwFlagEditor};
+pub use counter::{BoundedCounter, GCounter, PnCounter};
+pub use doc::{Delta, Doc, Observed};
+pub use dot::{Dot, ReplicaId};
+pub use flag::{DwFlag, EwFlag};
 #[cfg(feature = "std")]
 pub use fork::Fork;
-pub use id::{IdGen, ParseIdError, UniqueId};
+pub use id::{IdGen, UniqueId};
 #[cfg(feature = "derive")]
-pub use json::{Json, JsonEditor, JsonEntry, SetFrom};
-pub use list::{List, ListChange, ListEditor, ListEntry};
-pub use map::{LwwMap, LwwMapEditor, OrMap, OrMapEditor};
-pub use register::{
-    Highest, Latest, Listed, LwwRegister, LwwRegisterEditor, Max, MaxEditor, Min, MinEditor, MvRegister,
-    MvRegisterEditor, Ranked, RankedRegister, RankedRegisterEditor, Resolve, ResolvedRegister,
-    ResolvedRegisterEditor, Stamped, Until,
-};
+pub use json::{Json, SetFrom};
+pub use list::List;
+pub use map::{LwwMap, OrMap};
+pub use register::{LwwRegister, Max, Min, MvRegister, RankedRegister, ResolvedRegister};
 pub use replica::Replica;
-pub use set::{GSet, GSetEditor, OrSet, OrSetEditor, RwSet, RwSetEditor};
-pub use text::{Anchor, Side, Text, TextChange, TextEditor, TextEntry};
+pub use set::{GSet, OrSet, RwSet};
+pub use text::Text;
 pub use tree::Tree;
-pub use undo::{UndoLog, UndoStep};
+pub use undo::UndoLog;
 pub use view::Crdt;
+
+/// The methods that change each type. The closure of [`Doc::update`] gets one of these editors.
+pub mod editor {
+    pub use crate::counter::{BoundedCounterEditor, GCounterEditor, PnCounterEditor};
+    pub use crate::flag::{DwFlagEditor, EwFlagEditor};
+    #[cfg(feature = "derive")]
+    pub use crate::json::JsonEditor;
+    pub use crate::list::ListEditor;
+    pub use crate::map::{LwwMapEditor, OrMapEditor};
+    pub use crate::register::{
+        LwwRegisterEditor, MaxEditor, MinEditor, MvRegisterEditor, RankedRegisterEditor,
+        ResolvedRegisterEditor,
+    };
+    pub use crate::set::{GSetEditor, OrSetEditor, RwSetEditor};
+    pub use crate::text::TextEditor;
+}
+
+/// The entries that the types store under their dots, and the orders of concurrent entries.
+pub mod entry {
+    pub use crate::counter::{RightsEntry, RunEntry, Tally};
+    pub use crate::flag::DisabledFirst;
+    #[cfg(feature = "derive")]
+    pub use crate::json::JsonEntry;
+    pub use crate::list::ListEntry;
+    pub use crate::register::{Highest, Latest, Listed, Stamped};
+    pub use crate::text::TextEntry;
+}
+
+/// The errors of bounded counters, and of parsing ids.
+pub mod error {
+    pub use crate::counter::InsufficientRights;
+    pub use crate::dot::ParseDotError;
+    pub use crate::id::ParseIdError;
+}
+
+/// Descriptions of a document or a change: its conflicts, its size, and the parts that it adds and removes.
+pub mod inspect {
+    pub use crate::doc::{Conflict, Disagreement, Holder, Journal, Objection, Offered, Stats};
+    pub use crate::list::ListChange;
+    pub use crate::text::TextChange;
+    pub use crate::undo::UndoStep;
+}
+
+/// Digests and state transfers, for a program with its own sync protocol.
+pub mod transfer {
+    pub use crate::doc::{Digest, Past, Span, Walk, WalkOverflow};
+}
+
+/// Values with a rank, a resolver or a deadline, and positions in a text.
+pub mod value {
+    pub use crate::register::{Ranked, Resolve, Until};
+    pub use crate::text::{Anchor, Side};
+}
+
+// Versions up to 0.1.4 have these names at the root, so the paths stay. The API check skips all methods and fields behind a
+// hidden path, so it sets `crdt_api_check`.
+#[cfg_attr(not(crdt_api_check), doc(hidden))]
+pub use counter::{
+    BoundedCounterEditor, GCounterEditor, InsufficientRights, PnCounterEditor, RightsEntry, RunEntry, Tally,
+};
+#[cfg_attr(not(crdt_api_check), doc(hidden))]
+pub use doc::{
+    Conflict, Digest, Disagreement, Holder, Journal, Objection, Offered, Past, Span, Stats, Walk,
+    WalkOverflow,
+};
+#[cfg_attr(not(crdt_api_check), doc(hidden))]
+pub use dot::ParseDotError;
+#[cfg_attr(not(crdt_api_check), doc(hidden))]
+pub use flag::{DisabledFirst, DwFlagEditor, EwFlagEditor};
+#[cfg_attr(not(crdt_api_check), doc(hidden))]
+pub use id::ParseIdError;
+#[cfg(feature = "derive")]
+#[cfg_attr(not(crdt_api_check), doc(hidden))]
+pub use json::{JsonEditor, JsonEntry};
+#[cfg_attr(not(crdt_api_check), doc(hidden))]
+pub use list::{ListChange, ListEditor, ListEntry};
+#[cfg_attr(not(crdt_api_check), doc(hidden))]
+pub use map::{LwwMapEditor, OrMapEditor};
+#[cfg_attr(not(crdt_api_check), doc(hidden))]
+pub use register::{
+    Highest, Latest, Listed, LwwRegisterEditor, MaxEditor, MinEditor, MvRegisterEditor, Ranked,
+    RankedRegisterEditor, Resolve, ResolvedRegisterEditor, Stamped, Until,
+};
+#[cfg_attr(not(crdt_api_check), doc(hidden))]
+pub use set::{GSetEditor, OrSetEditor, RwSetEditor};
+#[cfg_attr(not(crdt_api_check), doc(hidden))]
+pub use text::{Anchor, Side, TextChange, TextEditor, TextEntry};
+#[cfg_attr(not(crdt_api_check), doc(hidden))]
+pub use undo::UndoStep;
 
 // Only implementations of `Crdt` need these names.
 #[doc(hidden)]

@@ -41,11 +41,14 @@
 //!
 //! # The modules
 //! - [`proto`] is the protocol without any I/O. Its state machine takes frames, datagrams and the time as
-//!   arguments, and returns the data to send. The driver behind `Node` makes no protocol decisions.
+//!   arguments, and returns the data to send. The driver behind `Node` leaves the decisions of replication to it.
+//!   Only the driver has the presence of guests, so the simulator lacks that.
 //! - [`store`] keeps the data that a node must not lose.
 //! - `sim`, with the feature of that name, runs clusters in virtual time, with loss, duplication, reordering,
 //!   partitions and crashes. One seed determines a whole run.
 //! - [`certs`] makes a certificate authority and node certificates.
+//! - [`status`], [`host`], [`pipe`], [`options`] and [`error`] have the types that fewer programs need. Each of these
+//!   types can also be imported from the root.
 //!
 //! # How updates travel
 //! A node pushes each update to its peers. Catch-up and state transfers repair all losses without a new write.
@@ -125,20 +128,72 @@ mod net;
 
 #[cfg(feature = "quic")]
 pub use net::{
-    Access, Builder, ChangeKind, ConflictCounts, ConflictKind, ConflictRecord, Congestion, Connections,
-    DeleteError, DeletionMark, DocumentCounts, DrainReport, Feed, FeedEntry, FeedError, FeedPage,
-    FeedPosition, Health, Host, HostBuilder, Identity, InboundStatus, KnownPeer, LinkError, LinkState,
-    LinkStatus, NetConfig, Node, NodeError, NodeStatus, Notice, OpenError, Pipe, PipeError, Presence,
-    PresenceChange, PresenceError, Readiness, Reason, ReclaimReport, ReloadError, Replicated, StartError,
-    Subscription, Traffic, TryError, WaitError, Watch, certs,
+    Builder, Host, HostBuilder, Identity, NetConfig, Node, NodeError, Pipe, Replicated, StartError,
+    Subscription, TryError, WaitError, Watch, certs,
 };
 #[cfg(all(fuzzing, feature = "quic"))]
 pub use net::{fuzz_encode, fuzz_next_frame, fuzz_presence};
-// The types in the signatures of `Node`. Without them, applications would need the module `proto`.
 #[cfg(feature = "quic")]
+pub use proto::{Config, Token, Written};
+
+/// The errors of links, certificates, retirement and updates. The common errors are at the root.
+#[cfg(feature = "quic")]
+pub mod error {
+    pub use crate::net::{LinkError, ReloadError};
+    pub use crate::proto::{RetireError, UpdateError};
+}
+
+/// Replicas outside the cluster, which attach through a [`Pipe`]: their checks and their presence.
+#[cfg(feature = "quic")]
+pub mod pipe {
+    pub use crate::net::{PipeError, Presence, PresenceChange, PresenceError};
+    pub use crate::proto::Checks;
+}
+
+/// The arguments, results and errors of a [`Host`]: access, placement, deletion and the feed of changes.
+#[cfg(feature = "quic")]
+pub mod host {
+    pub use crate::net::{
+        Access, ChangeKind, DeleteError, DeletionMark, DrainReport, Feed, FeedEntry, FeedError, FeedPage,
+        FeedPosition, OpenError, ReclaimReport,
+    };
+    pub use crate::proto::{Placement, PlacementError};
+}
+
+/// The choices for congestion control, the format of a store, and the retirement of a member.
+#[cfg(feature = "quic")]
+pub mod options {
+    pub use crate::net::Congestion;
+    pub use crate::proto::{GoneForGood, StoreFormat};
+}
+
+/// The results of [`Node::status`] and [`Node::readiness`], and the events of [`Node::subscribe`].
+#[cfg(feature = "quic")]
+pub mod status {
+    pub use crate::net::{
+        ConflictCounts, ConflictKind, ConflictRecord, Connections, DocumentCounts, Health, InboundStatus,
+        KnownPeer, LinkState, LinkStatus, NodeStatus, Notice, Readiness, Reason, Traffic,
+    };
+    pub use crate::proto::{
+        Blocker, Event, HostState, Member, MemberState, PeerState, PeerStatus, Silent, Status,
+    };
+}
+
+// Versions up to 0.1.4 have these names at the root, so the paths stay. The API check skips all methods and fields behind a
+// hidden path, so it sets `crdt_api_check`.
+#[cfg(feature = "quic")]
+#[cfg_attr(not(crdt_api_check), doc(hidden))]
+pub use net::{
+    Access, ChangeKind, ConflictCounts, ConflictKind, ConflictRecord, Congestion, Connections, DeleteError,
+    DeletionMark, DocumentCounts, DrainReport, Feed, FeedEntry, FeedError, FeedPage, FeedPosition, Health,
+    InboundStatus, KnownPeer, LinkError, LinkState, LinkStatus, NodeStatus, Notice, OpenError, PipeError,
+    Presence, PresenceChange, PresenceError, Readiness, Reason, ReclaimReport, ReloadError, Traffic,
+};
+#[cfg(feature = "quic")]
+#[cfg_attr(not(crdt_api_check), doc(hidden))]
 pub use proto::{
-    Blocker, Checks, Config, Event, GoneForGood, HostState, Member, MemberState, PeerState, PeerStatus,
-    Placement, PlacementError, RetireError, Silent, Status, StoreFormat, Token, UpdateError, Written,
+    Blocker, Checks, Event, GoneForGood, HostState, Member, MemberState, PeerState, PeerStatus, Placement,
+    PlacementError, RetireError, Silent, Status, StoreFormat, UpdateError,
 };
 
 #[cfg(doctest)]

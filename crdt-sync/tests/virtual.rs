@@ -3,6 +3,7 @@
 #[path = "layering.rs"]
 mod layering;
 mod proto;
+mod released_paths;
 mod sim;
 mod size;
 

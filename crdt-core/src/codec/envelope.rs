@@ -367,6 +367,7 @@ impl<T: Wire> Sink<T> for IntoDoc<'_, T> {
     }
 }
 
+/// # Saving and loading
 impl<T: Wire> Doc<T> {
     /// Encodes the whole document as a delta. Equal documents have equal bytes.
     ///

@@ -230,6 +230,7 @@ impl Shape {
     }
 }
 
+/// # Saving with the names of fields
 impl<T: Wire> Doc<T> {
     /// Encodes the whole document together with its [`Shape`] and a checksum. Use it for files.
     ///

@@ -90,6 +90,7 @@ impl fmt::Display for Unreadable {
     }
 }
 
+/// # Values of other builds
 impl<T: Wire> Doc<T> {
     /// Returns the live entries with a key or value that this build cannot read, ascending by dot.
     ///

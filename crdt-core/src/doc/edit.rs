@@ -12,6 +12,8 @@ const AT_ONCE: u64 = 64;
 /// A delta with this many entries gets room for all others. Growing step by step would take its memory three times.
 const LARGE: usize = 4096;
 
+/// # Writing
+/// Start with an empty document from [`Doc::new`], or load one with `Doc::decode`.
 impl<T: Crdt> Doc<T> {
     /// Edits the document and returns the changes as a delta for the other replicas.
     ///

@@ -90,6 +90,7 @@ pub struct Stats {
     pub bytes: usize,
 }
 
+/// # Conflicts, size and tombstones
 impl<T: Crdt> Doc<T> {
     /// Returns every conflict between concurrent writes, so that a user can choose.
     ///

@@ -16,6 +16,7 @@ use crate::sort;
 use crate::view::Look;
 use crate::view::{At, Crdt, LocalDot, runs};
 
+/// # Merging
 impl<T: Crdt> Doc<T> {
     /// Merges a delta into the document and returns whether anything changed. Use
     /// [`merge_from`](Doc::merge_from) to merge a document.

@@ -1,17 +1,19 @@
 //! The document: entries, causal context, index, and the merge.
 
+// Rustdoc lists the methods of `Doc` in the order of the modules, so the main ones come first.
+mod edit;
+mod merge;
+
 mod blocks;
 mod compare;
 mod delta;
 mod digest;
-mod edit;
 mod ended;
 #[cfg(feature = "codec")]
 mod fill;
 mod index;
 mod inspect;
 mod journal;
-mod merge;
 mod news;
 mod offered;
 #[cfg(feature = "codec")]
@@ -108,6 +110,7 @@ pub struct Doc<T: Crdt> {
     index: Index<T::Slot>,
 }
 
+/// # New documents, and the causal context
 impl<T: Crdt> Doc<T> {
     /// Creates an empty document, like [`Doc::default`].
     #[must_use]

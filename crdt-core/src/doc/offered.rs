@@ -34,6 +34,7 @@ pub struct Offered<'a, T: Crdt> {
     pub(crate) removed: Delta<T>,
 }
 
+/// # Previewing a change
 impl<T: Crdt> Doc<T> {
     /// Returns the entries that a delta would add and remove. The added entries must be new to this document.
     #[must_use]

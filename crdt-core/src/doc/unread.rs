@@ -118,6 +118,7 @@ impl Unread {
     }
 }
 
+/// # Counting unreadable entries
 impl<T: Crdt> Doc<T> {
     /// Returns whether one of these dots has a live entry that this build cannot read.
     #[inline(never)]

@@ -128,6 +128,7 @@ impl fmt::Display for WalkOverflow {
 
 impl core::error::Error for WalkOverflow {}
 
+/// # State transfer
 impl<T: Crdt> Doc<T> {
     /// Begins a state transfer to a receiver with this context.
     ///

@@ -72,6 +72,7 @@ impl<'a> Receipt<'a> {
     }
 }
 
+/// # Authors
 impl<T: Crdt> Doc<T> {
     /// Returns the users whose connections have handed in the entries of a replica, in alphabetical order. It takes time
     /// for each receipt.

@@ -58,6 +58,7 @@ impl<T: Wire> Screened<T> {
     }
 }
 
+/// # Checking the changes of guests
 impl<T: Wire> Doc<T> {
     /// Returns the part of a guest's change that cannot affect later writes of others.
     ///

@@ -347,6 +347,7 @@ struct Run {
 /// The characters of one run in each text, with their dots.
 type Inserted<'a> = BTreeMap<Vec<Step<'a>>, (String, CausalContext)>;
 
+/// # Repeated requests
 impl Doc<Json> {
     /// Returns a delta that removes the surplus writes of repeated [requests](JsonEditor::run_once). Merge and
     /// send it like any other delta. It repairs about `most` places, so call it until it is empty. Nodes do that themselves.

@@ -1,6 +1,8 @@
 //! The files that release 0.1.4 wrote keep their values and their effects. `make.rs` in the same folder describes the files.
 #![expect(clippy::unwrap_used, reason = "helpers of tests fail their test")]
 
+mod paths;
+
 use crdt_core::codec::{DecodeError, InitialError, Limits};
 use crdt_core::{Crdt, Delta, Doc, LwwRegister, PnCounter, Text};
 

@@ -54,6 +54,7 @@ pub enum Patch {
     },
 }
 
+/// # JSON patches
 impl Doc<Json> {
     /// Merges a delta. Returns for each JSON Pointer the patches that turn its earlier value into the present one.
     ///

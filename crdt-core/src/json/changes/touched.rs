@@ -39,6 +39,7 @@ pub(in crate::json) enum Before {
     Plain(Value),
 }
 
+/// # Changed JSON paths
 impl Doc<Json> {
     /// Returns the places that the merges of a journal have changed.
     ///

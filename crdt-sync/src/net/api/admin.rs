@@ -13,6 +13,7 @@ use crate::net::tasks::readiness;
 use crate::net::tls::certs::Identity;
 use crate::proto::Machine;
 
+/// # Status, peers and certificates
 impl<T: Replicated> Node<T> {
     /// Returns the state of the node, its connections, and all known peers.
     ///

@@ -21,6 +21,7 @@ use crate::store::{StoreError, StoreFault};
 /// The interval between two checks whether a host has the documents of its peers.
 const POLL: Duration = Duration::from_millis(25);
 
+/// # Backups
 impl<T: Replicated> Node<T> {
     /// Writes a backup of the store to a new file, while the node continues. It has all updates that were
     /// [durable](Node::durable) at the time of the call, and perhaps later ones.
@@ -68,6 +69,7 @@ impl<T: Replicated> Node<T> {
     }
 }
 
+/// # Backups
 impl Host {
     /// Copies all documents to a new file, while the host continues: see [`Node::back_up`].
     ///

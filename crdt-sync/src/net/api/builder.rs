@@ -51,6 +51,7 @@ pub struct Builder<T> {
     value: PhantomData<fn() -> T>,
 }
 
+/// # Starting
 impl<T: Replicated> Node<T> {
     /// Returns a builder for the settings of a node.
     pub fn builder() -> Builder<T> {

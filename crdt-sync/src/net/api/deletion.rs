@@ -21,6 +21,7 @@ use crate::proto::{DeletionMark, Machine, Silent, Terms, Token};
 /// The interval between two checks whether a deletion has arrived.
 const POLL: Duration = Duration::from_millis(5);
 
+/// # Deletion and expiry
 impl Host {
     /// Deletes a document on all hosts, also on those that are offline now. Returns whether this host had it.
     ///
@@ -205,6 +206,7 @@ impl Host {
     }
 }
 
+/// # Deletion
 impl<T: Replicated> Node<T> {
     /// Deletes this document like [`Host::delete`], if the condition holds. No change on this host comes between the check and
     /// the deletion. Returns whether this call has deleted it.

@@ -54,6 +54,7 @@ pub struct FeedEntry<R = ()> {
     pub value: Option<R>,
 }
 
+/// # The feed of changes
 impl Host {
     /// Returns a request for the changed documents whose names have this beginning. Without a
     /// [position](Feed::after), the feed begins with all documents.

@@ -68,6 +68,7 @@ impl fmt::Debug for Host {
     }
 }
 
+/// # Documents, peers and status
 impl Host {
     pub(in crate::net) fn new(running: Arc<Running>) -> Self {
         Self { running }
@@ -315,6 +316,7 @@ impl Host {
     }
 }
 
+/// # The host of a node
 impl<T: Replicated> Node<T> {
     /// Returns the host of this node. It opens more documents, on the same port and links.
     ///

@@ -27,6 +27,7 @@ pub struct HostBuilder {
     node: Builder<()>,
 }
 
+/// # Starting
 impl Host {
     /// Returns a builder for the settings of a host. They are those of a node.
     pub fn builder() -> HostBuilder {

@@ -8,6 +8,7 @@ use crate::net::error::{NodeError, TryError};
 use crate::net::replicated::Replicated;
 use crate::proto::Written;
 
+/// # Imports, forks and migrations
 /// Changes that were written outside the node.
 impl<T: Replicated> Node<T> {
     /// Merges data that came by another way than a peer, such as a saved file: `node.import(doc.to_delta())`. Its new part

@@ -10,6 +10,7 @@ use crate::proto::Silent;
 use crate::proto::keepers::absence::are_away;
 use crate::proto::keepers::barrier::SyncBarrier;
 
+/// # Waiting for other members
 impl Host {
     /// Waits until this host has all changes of a document that the other members had at the time of the call. This includes
     /// its creation and its deletion. Returns `false` if the limit passes first, for example because a member has no link.

@@ -21,17 +21,22 @@
 //! - `stream`: such a link over a stream of bytes
 //! - `presence`: the presence of guests
 
-pub(super) mod absence;
-pub(super) mod admin;
-pub(super) mod backup;
+// Rustdoc lists the methods of `Node` and `Host` in the order of the modules, so the main ones come first.
 pub(super) mod builder;
+pub(super) mod host_builder;
+pub(super) mod node;
+pub(super) mod watch;
+
+pub(super) mod admin;
+pub(super) mod host;
+pub(super) mod imports;
+pub(super) mod undo;
+
+pub(super) mod absence;
+pub(super) mod backup;
 pub(super) mod deletion;
 pub(super) mod feed;
-pub(super) mod host;
-pub(super) mod host_builder;
-pub(super) mod imports;
 pub(super) mod keepers;
-pub(super) mod node;
 pub(super) mod pipe;
 pub(super) mod placement;
 pub(super) mod prefixes;
@@ -39,5 +44,3 @@ pub(super) mod presence;
 pub(super) mod retire;
 pub(super) mod stream;
 pub(super) mod subscription;
-pub(super) mod undo;
-pub(super) mod watch;

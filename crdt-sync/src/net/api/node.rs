@@ -83,6 +83,7 @@ impl<T: Replicated> Drop for Inner<T> {
     }
 }
 
+/// # Writing, reading and waiting
 impl<T: Replicated> Node<T> {
     pub(in crate::net) fn new(
         running: Arc<Running>,
@@ -549,6 +550,7 @@ impl<T: Replicated> Node<T> {
     }
 }
 
+/// # Checked writes
 /// Writes for users, with the same rule as for the changes of guests: see [`Offered`].
 impl<T: Replicated> Node<T> {
     /// Edits the document like [`try_update`](Node::try_update), if a rule accepts the change.

@@ -111,6 +111,7 @@ impl PeerSink for End {
     }
 }
 
+/// # Guests
 impl<T: Replicated> Node<T> {
     /// Attaches a replica outside the cluster, for example a browser. `name` appears in status and logs.
     ///

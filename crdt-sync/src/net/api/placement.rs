@@ -3,6 +3,7 @@
 use super::host::Host;
 use crate::proto::{Placement, PlacementError, moves};
 
+/// # Placement
 impl Host {
     /// Replaces the setting of [`HostBuilder::placement`](crate::HostBuilder::placement). If it is another one, the host makes
     /// its links again.

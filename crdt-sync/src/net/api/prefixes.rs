@@ -10,6 +10,7 @@ use crate::net::tasks::keepers::until;
 use crate::proto::keepers::barrier::SyncBarrier;
 use crate::proto::{Machine, Silent};
 
+/// # Waiting for a prefix
 impl Host {
     /// Waits like [`try_catch_up`](Host::try_catch_up) for all names with this beginning, also for names that this host does not
     /// know yet. It asks only members that [keep all documents](crate::HostBuilder::keep_all), and takes two round trips or more.

@@ -54,6 +54,7 @@ pub struct Presence {
 #[derive(Clone, Debug)]
 pub struct PresenceChange(Arc<Record>);
 
+/// # Presence
 impl<T: Replicated> Node<T> {
     /// Adds a guest to the users of this document. Others see the first 255 bytes of `user` beside its value.
     #[doc(alias("awareness", "cursor", "caret"))]

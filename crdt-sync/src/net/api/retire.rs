@@ -13,6 +13,7 @@ use crate::net::status::report::ReclaimReport;
 use crate::net::tasks::stock;
 use crate::proto::{GoneForGood, Machine};
 
+/// # Retirement
 impl<T: Replicated> Node<T> {
     /// Retires a member that has stopped for good. All members refuse this name from now on, also after a restart of
     /// the whole cluster, and they tell the refused node why. That node then refuses writes. The name never returns: give the machine a new name and
@@ -92,6 +93,7 @@ impl<T: Replicated> Node<T> {
     }
 }
 
+/// # Retirement and stranded stock
 impl Host {
     /// Takes over the rights that earlier starts of this host have left: see [`Node::reclaim_rights`].
     ///

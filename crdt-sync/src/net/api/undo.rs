@@ -7,6 +7,7 @@ use crate::net::error::NodeError;
 use crate::net::replicated::Replicated;
 use crate::proto::Written;
 
+/// # Undo
 /// Undo and redo of a user's own changes: see [`UndoLog`].
 impl<T: Replicated> Node<T> {
     /// Edits the document like [`update`](Node::update), and keeps the change in `log`.

@@ -29,6 +29,7 @@ pub struct Watch<T: Replicated> {
     has_reported: bool,
 }
 
+/// # Watching changes
 impl<T: Replicated> Node<T> {
     /// Follows the changes of the document, by key. [`Changes`] tells how to match the entries of each type.
     ///

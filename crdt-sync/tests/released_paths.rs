@@ -1,0 +1,44 @@
+//! Each public path of release 0.1.4 still exists, even if rustdoc hides it. If one is lost, this file does not compile.
+#![expect(unused_imports, reason = "the imports are the check")]
+
+mod root {
+    use crdt_sync::{
+        Access, Blocker, Builder, ChangeKind, Checks, Config, ConflictCounts, ConflictKind, ConflictRecord,
+        Congestion, Connections, DeleteError, DeletionMark, DocumentCounts, DrainReport, Event, Feed,
+        FeedEntry, FeedError, FeedPage, FeedPosition, GoneForGood, Health, Host, HostBuilder, Identity,
+        InboundStatus, KnownPeer, LinkError, LinkState, LinkStatus, Member, MemberState, NetConfig, Node,
+        NodeError, NodeStatus, Notice, OpenError, PeerState, PeerStatus, Pipe, PipeError, Placement,
+        PlacementError, Presence, PresenceChange, PresenceError, Readiness, Reason, ReclaimReport,
+        ReloadError, Replicated, RetireError, Silent, StartError, Status, StoreFormat, Subscription, Token,
+        Traffic, TryError, UpdateError, WaitError, Watch, Written, certs,
+    };
+}
+
+mod certs {
+    use crdt_sync::certs::{Ca, CertError, Identity};
+}
+
+mod proto {
+    use crdt_sync::proto::{
+        AbsenceCheck, AbsentPeer, Answer, Batch, Blocker, Checks, Config, ConfigError, Counters,
+        DeletionMark, Engine, Event, Fault, FrameError, GoneForGood, GroupRoom, GuestKey, LimitUse,
+        MAX_UNANSWERED, Member, MemberState, Need, Now, Obstacle, PeerError, PeerId, PeerState, PeerStatus,
+        Placement, PlacementError, Record, RecoverError, RetireError, Silent, Snapshot, Status, StoreFormat,
+        Stored, Token, TryUpdateError, UpdateError, WalkOutcome, WalkRole, Written,
+    };
+}
+
+mod sim {
+    use crdt_sync::sim::{
+        Act, Cluster, Failure, HostDisk, HostEvent, Hosts, HostsConfig, LinkSpeed, Links, NameRecord,
+        NotConverged, Plan, Report, SimConfig, SimError, SimRng, Step, Traffic, explore, play, rand,
+    };
+}
+
+mod store {
+    use crdt_sync::store::{
+        Backup, ChangeKind, Compacted, DeletionBatch, Difference, DifferenceKind, DiskFault, DocumentCheck,
+        DocumentInfo, FaultyStore, MemoryStore, NamedBatch, PartFile, RedbOptions, RedbStore, Store,
+        StoreError, StoreFault, StoreFile, StoredChanges, TombstoneRow,
+    };
+}
