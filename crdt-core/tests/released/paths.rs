@@ -1,5 +1,6 @@
 //! Each public path of release 0.1.4 still exists, even if rustdoc hides it. If one is lost, this file does not compile.
 #![expect(unused_imports, reason = "the imports are the check")]
+#![expect(deprecated, reason = "deprecated paths must stay too")]
 
 mod root {
     use crdt_core::{
