@@ -39,7 +39,7 @@ pub(crate) struct Read {
 
 /// The last dot of each writer at a read.
 enum Writers {
-    /// By the beginning of the id. Up to version 0.1.4, it is empty if there were too many.
+    /// By the beginning of the id. It is empty if there were too many, and no sketch was possible.
     Listed(BTreeMap<[u8; 5], u64>),
     Sketched(Sketch),
 }
@@ -59,8 +59,13 @@ pub(crate) enum Dependence {
 pub(crate) fn writers(doc: &Doc<Json>, live: &Observed) -> Vec<u8> {
     let dots = live.dots();
     if dots.replicas() > MAX_WRITERS {
+        let context = doc.context();
+        // A sketch has only the last dot of each writer, so a change that fills a gap would count as read.
+        if dots.iter().filter_map(|(id, _)| context.get(id)).any(|seen| seen.len() < seen.max()) {
+            return Vec::new();
+        }
         // It includes the writers without live entries. Otherwise one removal could make many writers differ.
-        return Sketch::of(&doc.context()).encode();
+        return Sketch::of(&context).encode();
     }
     let mut bytes = Vec::new();
     for (id, _) in dots.iter() {
