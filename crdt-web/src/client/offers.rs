@@ -10,7 +10,8 @@
 //! After a failure, newer changes wait for the next pass. Otherwise an edit could arrive before the value that it edits.
 //!
 //! A host drops a group that arrives in part. So if a link has ended before the verdict on a large group, the next links have a
-//! *slow start*: they begin with a small group of changes that no host has taken, and double its size after each success.
+//! *slow start*: they begin with a small group of changes that no host has taken, and double its size after each success. A
+//! refusal ends it, because later changes can make the value valid again.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
@@ -181,7 +182,7 @@ impl Offers {
     /// Returns the number of offers that may wait for their verdicts.
     fn window(&self) -> usize {
         // Several offers would share a message, which also arrives whole or not at all.
-        if self.pass.has_skipped || self.slow_start.is_some() && self.answered == 0 {
+        if self.slow_start.is_some() {
             1
         } else if self.room.is_some() {
             (WINDOW + self.pass.failures).min(MAX_UNANSWERED)
@@ -327,6 +328,7 @@ impl Offers {
         self.has_dropped = self.open.values().any(|open| matches!(open, Open::Dropped(_)));
         if !self.has_dropped && (!self.pass.must_repeat || self.open.is_empty()) {
             (self.pass, self.repeats, self.next_pass, self.waiting) = (Pass::default(), 0, None, None);
+            self.slow_start.take_if(|_| self.open.is_empty());
             return self.advance(outbox);
         }
         if self.next_pass.is_none() {
@@ -353,6 +355,11 @@ impl Offers {
             // The verdict does not count, because this host may lack the skipped changes.
             _ if self.pass.has_skipped => {
                 debug_assert!(self.unanswered.is_empty(), "such a pass has one offer at a time");
+                self.pass = Pass::default();
+            }
+            _ if self.slow_start.is_some() && matches!(verdict, Answer::Refused(_)) => {
+                debug_assert!(self.unanswered.is_empty(), "a slow start has one offer at a time");
+                self.slow_start = None;
                 self.pass = Pass::default();
             }
             Offer::Run(names) => (self.pass.at, self.pass.stride) = (names[0] - 1, Some(names.len() / 2)),

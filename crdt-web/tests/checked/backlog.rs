@@ -81,3 +81,22 @@ fn another_host_gets_the_delivered_part_too_and_refuses_only_the_bad_change() {
     assert_eq!(world.pages[page].reasons(), ["/other is bad"]);
     world.assert_all(&serde_json::to_string(&world.doc(A).value()).unwrap());
 }
+
+#[test]
+fn a_value_between_two_groups_causes_no_refusal() {
+    let (mut world, page) = interrupted(100);
+    for step in 0..40 {
+        world.edit(page, &|doc| {
+            doc.set_at("/title", "bad")?;
+            doc.set_at(&format!("/steps/s{step}"), "x".repeat(1_000))
+        });
+    }
+    world.edit(page, &|doc| doc.set_at("/title", "good"));
+    short_link(&mut world, page, 6_000);
+    let before = world.pages[page].sent;
+    world.connect(page, A);
+    world.run(5);
+    assert!(world.pages[page].reasons().is_empty());
+    assert_eq!(world.doc(A).get("steps").map(Json::size), Some(40));
+    assert!(world.pages[page].sent - before < 80_000, "one small group, and then the whole rest");
+}
