@@ -15,13 +15,25 @@ pub(crate) fn set_from(of: &Struct) -> TokenStream {
     let texts: Vec<_> = fields.iter().map(|field| shown(field)).collect();
     let aliases = of.fields.iter().map(|field| &field.serde_name);
     let both = quote!([[#(#texts),*], [#(#aliases),*]]);
-    let types_of_fields = of.fields.iter().map(|field| &field.ty);
+    let types_of_fields: Vec<_> = of.fields.iter().map(|field| &field.ty).collect();
     let values: Vec<_> = (0..fields.len()).map(|at| format_ident!("__value{at}")).collect();
     let (value, error) = (quote!(#krate::json::Value), quote!(#krate::json::Error));
     quote! {
         #[automatically_derived]
         impl #impls #krate::json::SetFrom for #editor #types #bounds {
             fn set_value(&self, value: &#value) -> ::core::result::Result<(), #error> {
+                if false #(|| !<#types_of_fields as #krate::view::Crdt>::reads_empty(&self.#fields))* {
+                    return #krate::json::SetFrom::__set_part(self, value);
+                }
+                // A new record gets all its values, even `null`.
+                let [#(#values),*] = value.__to_fields(#both, #is_tuple)?;
+                #(if let ::core::option::Option::Some(value) = #values {
+                    #krate::json::SetFrom::set_value(&self.#fields, value).map_err(|error| error.below(#texts))?;
+                })*
+                ::core::result::Result::Ok(())
+            }
+
+            fn __set_part(&self, value: &#value) -> ::core::result::Result<(), #error> {
                 let [#(#values),*] = value.__to_fields(#both, #is_tuple)?;
                 #(if let ::core::option::Option::Some(value) = #values {
                     #krate::json::SetFrom::__set_part(&self.#fields, value).map_err(|error| error.below(#texts))?;

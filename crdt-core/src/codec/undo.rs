@@ -16,6 +16,9 @@ const VERSION: u32 = 1;
 /// Marks the creators among the standings, in place of `firm`. Version 0.1.4 can load them, because it looks up only removed
 /// entries there.
 const CREATORS: u8 = u8::MAX;
+/// Marks that the next standing, the last one of the first step, has the recorded dots of the log. That standing names no
+/// container, so version 0.1.4 withholds nothing for it.
+const RECORDED: u8 = u8::MAX - 1;
 
 /// A log. `D` is a delta, or a reference to one.
 #[derive(Serialize, Deserialize)]
@@ -41,7 +44,14 @@ struct SavedStep<D> {
 /// Writes all steps. They contain the removed data, so protect them like the document.
 impl<T: Wire> Serialize for UndoLog<T> {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        let [past, future] = [&self.past, &self.future].map(|stack| stack.steps.iter().map(save).collect());
+        let [mut past, mut future]: [Vec<_>; 2] =
+            [&self.past, &self.future].map(|stack| stack.steps.iter().map(save).collect());
+        if T::HAS_GROW_ONLY
+            && let Some(first) = past.first_mut().or(future.first_mut())
+        {
+            first.standings.push((0, RECORDED, false, CausalContext::default()));
+            first.standings.push((0, 0, false, self.lineage.recorded.clone()));
+        }
         let names = self.lineage.runs.names.iter().map(|(old, new)| (*old, *new)).collect();
         let writers = self.lineage.writers.iter().copied().collect();
         Saved { version: VERSION, steps: self.steps, past, future, names, writers }.serialize(to)
@@ -51,17 +61,28 @@ impl<T: Wire> Serialize for UndoLog<T> {
 /// Decodes the entries of each step with the default limits.
 impl<'de, T: Wire> Deserialize<'de> for UndoLog<T> {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        let Saved { version, steps, past, future, names, writers } = Saved::<Delta<T>>::deserialize(from)?;
+        let Saved { version, steps, mut past, mut future, names, writers } =
+            Saved::<Delta<T>>::deserialize(from)?;
         if version != VERSION {
             return Err(D::Error::custom(format_args!("unsupported version {version} of an undo log")));
         }
+        let recorded = past.first_mut().or(future.first_mut()).and_then(take_recorded).unwrap_or_else(|| {
+            let mut added = CausalContext::default();
+            past.iter().chain(&future).for_each(|step| _ = added.union_with(&step.added.live()));
+            added
+        });
         let mut log = Self::with_steps(steps);
         [log.past, log.future] =
             [past, future].map(|steps| Stack::new(steps.into_iter().map(load).collect()));
         let runs = Renames { names: names.into_iter().collect() };
-        log.lineage = Lineage { runs, writers: writers.into_iter().collect() };
+        log.lineage = Lineage { runs, recorded, writers: writers.into_iter().collect() };
         Ok(log)
     }
+}
+
+fn take_recorded<D>(first: &mut SavedStep<D>) -> Option<CausalContext> {
+    let mark = first.standings.iter().position(|saved| saved.1 == RECORDED)?;
+    first.standings.drain(mark..).nth(1).map(|saved| saved.3)
 }
 
 fn save<T: Wire>(step: &UndoStep<T>) -> SavedStep<&Delta<T>> {
@@ -90,6 +111,7 @@ fn load<T: Wire>(
         firsts,
         spared,
         creators,
+        minted: CausalContext::default(),
         standings: standings.into_iter().map(standing).collect(),
     }
 }

@@ -421,14 +421,16 @@ impl RunsEditor<'_> {
     }
 
     /// Supersedes the records of the open run, and all records about finished runs. The owner of a run knows all
-    /// of it, so no replica needs these records.
+    /// of it, so no replica needs these records. Only those that [mark a return](marks_return) stay, for the undos of others.
     fn supersede_old(self, own: &Lists, open: Option<&Record>) {
         let is_finished = |run: Dot| {
             let newest = last_about(&own.runs, run);
             newest.is_none_or(|record| record.tally.count <= own.longest_taken(run).count)
         };
-        for record in &own.taken {
-            if is_finished(record.run) {
+        if own.taken.iter().any(|record| is_finished(record.run)) {
+            let all = self.select(None, |dot| self.tx.has_superseded(dot));
+            let is_mark = marks_return(&all.runs, &all.taken);
+            for record in own.taken.iter().filter(|record| is_finished(record.run) && !is_mark(record)) {
                 self.supersede(record.dot);
             }
         }

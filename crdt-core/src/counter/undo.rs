@@ -13,11 +13,12 @@ impl RunsEditor<'_> {
     /// keeps its increments, unless they go with their key or item.
     pub(super) fn take_back(self, change: &Change<'_, Runs>, can_fall: bool) {
         let mut added = lists(change.added());
+        let mut removed = lists(change.removed());
         if !can_fall && change.drops_growth() {
-            self.take_own_runs(change, &added);
+            self.take_own_runs(change, &added, &removed);
+            removed.runs.retain(|old| last_about(&added.runs, old.run).is_none());
             added.runs.clear();
         }
-        let mut removed = lists(change.removed());
         let seen = self.seen();
         if let Some(withheld) = change.withheld().filter(|withheld| !withheld.is_bottom()) {
             // Removed increments stay away. A continued run still needs its old tally for the difference.
@@ -55,30 +56,48 @@ impl RunsEditor<'_> {
             Some(self.restore(&seen, steps, &rivals))
         };
         let Some(new) = new else { return };
+        if !can_fall && removed.newest().any(|old| !change.has_recorded(old.run, old.dot.seq())) {
+            self.share(change, new);
+        }
         for record in removed.newest().filter(|old| added.newest().all(|new| new.run != old.run)) {
             change.rename_run(record.run, new);
         }
     }
 
-    /// Takes away the increments of the log's user, as a removal does.
-    fn take_own_runs(self, change: &Change<'_, Runs>, added: &Lists) {
+    /// Takes away the increments that the log has recorded, as a removal does. A run that may include others loses only
+    /// the amount of this change.
+    fn take_own_runs(self, change: &Change<'_, Runs>, added: &Lists, removed: &Lists) {
         let seen = self.seen();
-        let mut adopted = Vec::new();
-        for Record { run, tally, .. } in seen.newest().filter(|record| change.is_writer(record.run.replica)) {
-            let (amount, _) = tally.without(seen.longest_taken(*run));
-            if amount > 0 {
+        let mut rests = Vec::new();
+        for Record { run, tally, dot } in seen.newest() {
+            let taken = seen.longest_taken(*run);
+            let (amount, _) = tally.without(taken);
+            let part = |side: &Lists| {
+                let records = side.runs.iter().filter(|record| change.name(record.run) == *run);
+                sum(records.map(|record| (record.tally.plus, 0))).0
+            };
+            let own = if change.has_recorded(*run, dot.seq()) {
+                amount
+            } else {
+                part(added).saturating_sub(part(removed)).saturating_sub(taken.plus).min(amount)
+            };
+            if own > 0 {
                 self.take(&seen, *run);
-            }
-            if change.is_adopted(*run) {
-                let own = added.newest().filter(|own| change.name(own.run) == *run);
-                adopted.push((*run, own.fold(amount, |rest, own| rest.saturating_sub(own.tally.plus))));
+                rests.push((*run, amount - own));
             }
         }
-        // A restored run also has the increments of others.
-        for (old, rest) in adopted {
+        for (old, rest) in rests {
             if let Some(new) = self.step_by(rest, 0) {
                 change.rename_run(old, new);
+                self.share(change, new);
             }
+        }
+    }
+
+    /// Records that this edit has written increments of others into a run.
+    fn share(self, change: &Change<'_, Runs>, run: Dot) {
+        if let Some(newest) = last_about(&self.seen().runs, run) {
+            change.share(Dot::new(run.replica, newest.dot.seq()));
         }
     }
 

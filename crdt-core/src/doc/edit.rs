@@ -269,6 +269,7 @@ impl<T: Crdt> Doc<T> {
         let mut scratch = T::Scratch::default();
         let seen = (observed.map(|observed| &observed.context), self.unread.latest());
         let mut tx = Tx::new::<T>(&self.ids, place, me, (last, next), seen);
+        tx.has_all_causes = self.has_all_causes;
         tx.keeps_leftovers = self.source().is_some_and(|source| source.shape.is_some());
         let is_made = edit(T::edit(Some(&self.root), &scratch, &tx));
         if T::HAS_RIGHTS || T::GAINS_RIGHTS {

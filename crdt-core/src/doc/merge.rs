@@ -27,17 +27,19 @@ impl<T: Crdt> Doc<T> {
     pub fn merge(&mut self, mut delta: Delta<T>) -> bool {
         let mut changed = delta.entries.carrier().is_some() && self.join_unread_of(&mut delta);
         if T::HAS_RUNS && delta.entries.windows(2).any(|pair| is_run::<T>(&pair[0], &pair[1])) {
-            return self.merge_ref(&delta) | changed;
+            return self.join_entries(&delta.entries) | self.join_dead(&delta.dead) | changed;
         }
         delta.entries.drain(|entry| changed |= self.join_owned(entry));
         self.join_dead(&delta.dead) | changed
     }
 
     /// Merges the delta of an edit, which is sent afterwards. It therefore copies the new entries.
-    pub(super) fn merge_ref(&mut self, delta: &Delta<T>) -> bool {
+    pub(crate) fn merge_ref(&mut self, delta: &Delta<T>) {
+        let has_all_causes = self.has_all_causes;
         // An edit writes no entry that its own build cannot read.
-        let changed = self.join_entries(&delta.entries);
-        self.join_dead(&delta.dead) | changed
+        self.join_entries(&delta.entries);
+        self.join_dead(&delta.dead);
+        self.has_all_causes = has_all_causes;
     }
 
     /// Adds copies of the entries whose dots have not been seen.
@@ -155,6 +157,7 @@ impl<T: Crdt> Doc<T> {
     /// If both documents know the same about a replica, that replica costs one step per run. Otherwise it
     /// costs a bitmap per 256 dots, plus the difference.
     pub fn merge_from(&mut self, other: &Self) -> bool {
+        let has_all_causes = self.has_all_causes && other.has_all_causes;
         let News { live, dead } = other.news_since(self);
         let mut changed = false;
         for (dot, kept) in other.unread.among(&other.ids, &live) {
@@ -182,7 +185,9 @@ impl<T: Crdt> Doc<T> {
                 });
             }
         }
-        self.join_dead(&dead) | changed
+        changed |= self.join_dead(&dead);
+        self.has_all_causes = has_all_causes;
+        changed
     }
 
     /// Merges two documents into each other, so that they are equal. Returns whether either one changed.
@@ -386,6 +391,8 @@ impl<T: Crdt> Doc<T> {
 
     /// Returns the position of `id` in the id table, and adds the id if necessary.
     pub(super) fn place(&mut self, id: ReplicaId) -> u32 {
+        // Each new dot passes here. A caller that knows its origin sets the flag again.
+        self.has_all_causes = false;
         let place = self.ids.intern(id);
         if self.index.replica(place).is_none() {
             self.index.push_replica(id);

@@ -108,6 +108,9 @@ pub struct Doc<T: Crdt> {
     unread: Unread,
     ids: Ids,
     index: Index<T::Slot>,
+    /// Whether the document certainly has all that the writers of its entries had seen. Own edits and merges of such documents
+    /// keep that. Deltas and files do not name their causes.
+    has_all_causes: bool,
 }
 
 /// # New documents, and the causal context
@@ -130,6 +133,7 @@ impl<T: Crdt> Doc<T> {
             unread: Unread::default(),
             ids: Ids::default(),
             index: Index::with_key(key),
+            has_all_causes: true,
         }
     }
 
@@ -340,6 +344,7 @@ impl<T: Crdt + Clone> Clone for Doc<T> {
             unread: self.unread.clone(),
             ids: self.ids.clone(),
             index: self.index.clone(),
+            has_all_causes: self.has_all_causes,
         }
     }
 }

@@ -92,7 +92,7 @@ pub const MAX_STRING_BYTES: usize = 1 << 24;
 /// | a plain value replaces a map, and an edit in that map | the plain value shows, and the edit is in [`others`](Json::others) |
 /// | a removal, and an edit inside the removed value | the value is removed, and the edit is in [`conflicts`](Json::conflicts) |
 /// | a removal, and a write of the whole value | the written value stays |
-/// | a new value in the place of a removed one, and an edit inside the old one | the edit shows in the new value; an edit that had arrived before is dropped |
+/// | a new value in the place of a removed one, and an edit inside the old one | the edit shows in the new value; `set`, or a `remove` first, drops an edit that had arrived before |
 /// | a list is removed, and an item is inserted | the list stays, with only that item |
 /// | one list item is written by two calls of `set` | one item |
 /// | a counter is set twice | the later number, plus the additions that neither call has seen |

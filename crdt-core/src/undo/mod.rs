@@ -44,7 +44,8 @@ const STEPS: usize = 100;
 /// A [`GCounter`](crate::GCounter), [`GSet`](crate::GSet), [`Max`](crate::Max) and [`Min`](crate::Min) do not
 /// change. Their writers skip a write that would change nothing, so an undo could take back the work of a
 /// peer. If such a value was removed from a map, an undo brings it back. The undo of a step that created or restored a
-/// key or an item removes all that the user's replicas have written to these types there.
+/// key or an item removes the writes to these types that the log has recorded there. A count or a value that includes
+/// the work of others can keep the user's later part.
 ///
 /// A list item comes back under its
 /// [id](crate::List::id) if it is a value in a `Json`, or a struct with a required field. Other items can get a new id.
@@ -330,16 +331,19 @@ impl<T: Crdt> UndoLog<T> {
             if !made.is_empty() {
                 made.spare(&renewed.spared, is_undo);
                 self.note_writer(&made);
+                self.lineage.disown(&renewed.shared);
                 self.rename(renewed, &made.added);
                 (if is_undo { &mut self.future } else { &mut self.past }).steps.push_back(made);
                 return Ok(true);
             }
+            self.lineage.disown(&renewed.shared);
         }
         Ok(false)
     }
 
     fn note_writer(&mut self, step: &UndoStep<T>) {
         self.lineage.writers.extend(step.added.first_dots().next().map(|dot| dot.replica));
+        self.lineage.recorded.union_with(&step.minted);
     }
 
     /// Uses the new names of an undo with these entries in all steps.
@@ -394,7 +398,7 @@ fn stage<T: Crdt>(doc: &Doc<T>, me: &mut Replica, edit: &dyn Fn(T::Editor<'_>)) 
 /// Merges a change, and returns its step.
 fn commit<T: Crdt>(doc: &mut Doc<T>, change: &Delta<T>) -> UndoStep<T> {
     let mut step = UndoStep::new(doc, change);
-    doc.merge(change.clone());
+    doc.merge_ref(change);
     step.observe(doc);
     step
 }

@@ -26,6 +26,8 @@ pub struct UndoStep<T: Crdt> {
     /// The added entries that created a key or an item, by the number of their containers that showed before. Only types with a
     /// [grow-only part](Crdt::HAS_GROW_ONLY) need them.
     pub(crate) creators: Vec<(u8, CausalContext)>,
+    /// The new dots of a change to such a type, including those that it superseded itself. The log reads them once.
+    pub(crate) minted: CausalContext,
 }
 
 /// A step that is ready to be taken back.
@@ -72,6 +74,7 @@ impl<T: Crdt> UndoStep<T> {
             spared: if reveals || removes_copy { before.context() } else { CausalContext::default() },
             standings: if loose.is_empty() { Vec::new() } else { vec![(cut, loose)] },
             creators,
+            minted: if T::HAS_GROW_ONLY { minted(before, change) } else { CausalContext::default() },
         }
     }
 
@@ -284,6 +287,7 @@ impl<T: Crdt> Clone for UndoStep<T> {
             spared: self.spared.clone(),
             standings: self.standings.clone(),
             creators: self.creators.clone(),
+            minted: self.minted.clone(),
         }
     }
 }
@@ -313,13 +317,21 @@ impl<T: Crdt> Views<'_, T> {
             tombstones: &self.tombstones,
             has_emptied: self.step.standings.iter().any(|(standing, _)| standing.is_cut),
             created: if T::HAS_GROW_ONLY { self.step.created(&self.added) } else { BTreeSet::new() },
-            adopted: if T::HAS_GROW_ONLY { self.lineage.adopted() } else { BTreeSet::new() },
             renewed: RefCell::default(),
         };
         let change = Change::<T>::new([&self.added, &self.removed, waiting, &self.withheld], &names);
         let result = write(&|editor| T::take_back(&editor, &change));
         (result, names.renewed.into_inner())
     }
+}
+
+/// Returns the dots that the writer of a change has used for it.
+fn minted<T: Crdt>(before: &Doc<T>, change: &Delta<T>) -> CausalContext {
+    let mut unseen = CausalContext::default();
+    if let Some(dot) = change.first_dots().next() {
+        unseen.insert_range(dot.replica, dot.seq.min(before.last_seen(dot.replica) + 1), Dot::MAX_SEQ);
+    }
+    change.context().intersection(&unseen)
 }
 
 /// Returns whether an undo had brought back one of the removed elements. Concurrent undos make two copies. If a change

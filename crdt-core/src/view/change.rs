@@ -54,29 +54,26 @@ pub(crate) struct Names<'a> {
     pub(crate) has_emptied: bool,
     /// The keys and items that the change created or restored, in the view of the added entries.
     pub(crate) created: BTreeSet<Container>,
-    /// The dots under which undos of the log have restored grow-only content of other users.
-    pub(crate) adopted: BTreeSet<Dot>,
     pub(crate) renewed: RefCell<Renewed>,
 }
 
 /// The data that all steps of a log share.
 #[derive(Default)]
 pub(crate) struct Lineage {
-    /// The present names of runs of increments, and of the grow-only entries of other users.
+    /// The present names of runs of increments.
     pub(crate) runs: Renames,
     /// The replica ids under which the user of the log has written.
     pub(crate) writers: BTreeSet<ReplicaId>,
+    /// The dots of the log's changes to a type with a grow-only part, except those that stand for content of others.
+    /// A replica id cannot tell that, because several users can share one.
+    pub(crate) recorded: CausalContext,
 }
 
 impl Lineage {
-    /// Returns the present names of the restored content of other users.
-    pub(crate) fn adopted(&self) -> BTreeSet<Dot> {
-        self.runs
-            .names
-            .iter()
-            .filter(|(old, _)| !self.writers.contains(&old.replica))
-            .map(|(_, new)| *new)
-            .collect()
+    pub(crate) fn disown(&mut self, shared: &CausalContext) {
+        if !shared.is_empty() {
+            self.recorded = self.recorded.difference(shared);
+        }
     }
 }
 
@@ -116,6 +113,8 @@ pub(crate) struct Renewed {
     pub(crate) runs: Vec<(Dot, Dot)>,
     /// The entries of others that the undo left at the places that it changed.
     pub(crate) spared: CausalContext,
+    /// The grow-only entries that stand for content of others.
+    pub(crate) shared: CausalContext,
 }
 
 /// Tells which of the removed entries of a place come back.
@@ -232,9 +231,19 @@ impl<'a, T> Change<'a, T> {
         self.is_created && !self.keeps_firsts
     }
 
-    /// Returns whether an undo has restored content of other users under this dot, and was not this change.
-    pub(crate) fn is_adopted(&self, dot: Dot) -> bool {
-        self.names.adopted.contains(&dot) && !self.names.added_dots.contains(dot)
+    /// Returns whether all dots from `first` to the number `last` have only content that the log has recorded.
+    pub(crate) fn has_recorded(&self, first: Dot, last: u64) -> bool {
+        self.names.lineage.recorded.get(first.replica).is_some_and(|seqs| seqs.covers(first.seq, last))
+    }
+
+    /// Records that a grow-only entry stands for content of others. The undos of earlier steps then leave it.
+    pub(crate) fn share(&self, dot: Dot) {
+        self.names.renewed.borrow_mut().shared.insert(dot);
+    }
+
+    /// Returns whether a removed grow-only entry had content of others.
+    pub(crate) fn was_shared(&self, removed: LocalDot) -> bool {
+        !self.names.lineage.recorded.contains(self.names.removed.dot(removed))
     }
 
     /// Takes back the change of a grow-only type that wraps `T`. `there` are its dots in the document.
@@ -249,11 +258,9 @@ impl<'a, T> Change<'a, T> {
     ) where
         T: Crdt,
     {
-        let is_own = |dot: Dot| self.is_writer(dot.replica) && !self.is_adopted(dot);
+        let is_own = |dot: Dot| self.names.lineage.recorded.contains(dot);
         // If an undo has put the value of another user in place of the own one, its redo replaces that value again.
-        let is_substitute =
-            |dot: Dot| self.names.adopted.contains(&dot) && self.names.added_dots.contains(dot);
-        let goes = |dot| if self.drops_growth() { is_own(dot) } else { is_substitute(dot) };
+        let goes = |dot| if is_own(dot) { self.drops_growth() } else { self.names.added_dots.contains(dot) };
         if self.drops_growth() || self.removed.is_some_and(|removed| !removed.is_bottom()) {
             for dot in there.filter(|dot| goes(tx.ids().dot(*dot))) {
                 tx.supersede(dot);
@@ -261,10 +268,10 @@ impl<'a, T> Change<'a, T> {
         }
         let earlier = self.names.renewed.borrow().entries.len();
         T::take_back(editor, &Self { added: None, ..*self });
-        let Renewed { entries, runs, .. } = &mut *self.names.renewed.borrow_mut();
-        runs.extend(
-            entries[earlier..].iter().filter(|entry| !is_own(entry.old)).map(|entry| (entry.old, entry.new)),
-        );
+        let Renewed { entries, shared, .. } = &mut *self.names.renewed.borrow_mut();
+        for entry in entries[earlier..].iter().filter(|entry| !is_own(entry.old)) {
+            shared.insert(entry.new);
+        }
     }
 
     /// Returns the change with all removed entries withheld.

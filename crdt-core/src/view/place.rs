@@ -251,7 +251,14 @@ impl<E: Clone, O: Order<E>> PlaceEditor<'_, E, O> {
     where
         E: 'static,
     {
-        change.take_back_growth(self, self.tx, self.base.into_iter().flat_map(Place::dots));
+        let there = || self.base.into_iter().flat_map(Place::dots);
+        change.take_back_growth(self, self.tx, there());
+        // A value that has replaced that of another user stands for it.
+        if change.removed().into_iter().flat_map(Place::dots).any(|dot| change.was_shared(dot)) {
+            there()
+                .filter(|dot| !self.tx.is_superseded(*dot))
+                .for_each(|dot| change.share(self.tx.ids().dot(dot)));
+        }
     }
 
     /// Removes the entries that the change wrote. The replaced entries come back with their old stamps.

@@ -34,6 +34,8 @@ pub struct Tx<'a> {
     pub(crate) closed: u64,
     /// Whether leftovers may be records from before a required field.
     pub(crate) keeps_leftovers: bool,
+    /// Whether no edit can have arrived before its value. A leftover then proves a removal.
+    pub(crate) has_all_causes: bool,
     superseded: RefCell<Few<(u32, Intervals)>>,
     /// How often the edit has superseded dots.
     removals: Cell<u64>,
@@ -99,6 +101,7 @@ impl<'a> Tx<'a> {
             is_behind,
             closed,
             keeps_leftovers: false,
+            has_all_causes: false,
             superseded,
             removals: Cell::new(0),
             in_runs: Cell::new(0),

@@ -1,6 +1,6 @@
 //! Forms with changed rows, and undos beside other users.
 
-use crdt_core::{Crdt, Doc, GCounter, GSet, Json, List, LwwRegister, PnCounter, SetFrom, UndoLog};
+use crdt_core::{Crdt, Doc, GCounter, GSet, Json, List, LwwRegister, OrMap, PnCounter, SetFrom, UndoLog};
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -54,6 +54,8 @@ fn a_form_needs_ids_if_it_could_erase_the_hidden_fields_of_the_wrong_item() {
     for (names, form) in [
         ("milk tea jam", rows("milk coffee jam")),
         ("milk tea jam", rows("coffee jam milk")),
+        ("tea teacups", rows("teacups(6)")),
+        ("tea", rows("teacups teas")),
         ("milk milk", rows("milk")),
         ("milk tea", json!([{"amount": 2}, {"amount": 3}])),
     ] {
@@ -115,4 +117,75 @@ fn a_redo_brings_back_an_item_whose_json_an_undo_has_emptied() {
         assert_eq!(json!(*list), value);
     }
     assert!(list[0].hides_fragments());
+}
+
+#[test]
+fn a_count_comes_back_once_if_it_has_grown_since_the_first_undo() {
+    let (mut laptop, mut ann, mut hers) = (Doc::<Json>::new(), replica(1), UndoLog::new());
+    let _ = laptop.update(&mut ann, |root| root.at("/n").unwrap().add(2));
+    let (mut phone, mut bob, mut his) = (laptop.clone(), replica(2), UndoLog::new());
+    let _ = hers.update(&mut laptop, &mut ann, |root| root.remove("n"));
+    let _ = his.update(&mut phone, &mut bob, |root| root.remove("n"));
+    hers.undo(&mut laptop, &mut ann);
+    let _ = hers.update(&mut laptop, &mut ann, |root| root.at("/n").unwrap().add(1));
+    phone.merge_from(&laptop);
+    his.undo(&mut phone, &mut bob);
+    assert_eq!(json!(*phone), json!({"n": 3}));
+}
+
+#[test]
+fn rows_give_their_first_ids_to_items() {
+    let mut list = Doc::new();
+    save(&mut list, 1, &json!([{"name": "tea", "amount": 1}, {"name": "jam", "amount": 2}])).unwrap();
+    let form = |name| json!([{"id": 7, "name": name}, {"id": 8, "name": "jam"}]);
+    assert!(save(&mut list, 2, &form("oil")).unwrap_err().contains("`id`"));
+    assert_eq!(save(&mut list, 2, &form("tea")), Ok(vec![1, 2]));
+    assert_eq!(save(&mut list, 3, &form("oil")), Ok(vec![1, 2]));
+}
+
+#[derive(Crdt, Serialize)]
+struct Expense {
+    name: LwwRegister<String>,
+    group: LwwRegister<String>,
+    data: Json,
+}
+
+#[derive(Serialize)]
+struct ExpenseRow {
+    name: &'static str,
+    group: &'static str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    data: Option<u8>,
+}
+
+fn replace_taxi(row: &impl Serialize) -> Result<Value, crdt_core::json::Error> {
+    let mut list = Doc::<List<Expense>>::new();
+    let taxi = ExpenseRow { name: "Taxi", group: "travel", data: Some(1) };
+    let _ = list.try_update(&mut replica(1), |list| list.set_from(&[taxi]))?;
+    let _ = list.try_update(&mut replica(2), |list| list.set_from(&[row]))?;
+    Ok(json!(list[0]))
+}
+
+#[test]
+fn a_common_group_passes_no_hidden_fields_on() {
+    let error = replace_taxi(&json!({"name": "Hotel", "group": "travel"})).unwrap_err();
+    assert!(error.to_string().contains("`id`"), "{error}");
+}
+
+#[test]
+fn a_complete_form_with_skipped_fields_needs_no_ids() {
+    for group in ["travel", "stay"] {
+        let row = ExpenseRow { name: "Hotel", group, data: None };
+        assert_eq!(replace_taxi(&row).unwrap(), json!({"name": "Hotel", "group": group, "data": null}));
+        let mut plain = Doc::<List<Json>>::new();
+        let _ = plain.try_update(&mut replica(1), |list| list.set_from(&[&row])).unwrap();
+        assert_eq!(json!(*plain), json!([row]));
+    }
+}
+
+#[test]
+fn a_null_in_a_json_field_creates_its_record() {
+    let mut map = Doc::<OrMap<String, Expense>>::new();
+    let _ = map.try_update(&mut replica(1), |map| map.set_from(&json!({"k": {"data": null}}))).unwrap();
+    assert!(map.contains_key("k"));
 }

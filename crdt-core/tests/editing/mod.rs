@@ -4,6 +4,7 @@
 mod examples;
 mod plain_tree;
 mod samples;
+mod shared_growth;
 
 use crdt_core::{Doc, List, OrMap, SetFrom, UndoLog};
 use serde_json::{Value, json};

@@ -65,22 +65,86 @@ fn an_edit_and_its_undo_reveal_no_hidden_edits() {
     }
 }
 
+type Edit = fn(JsonEditor<'_>, &str) -> Result<(), Error>;
+
 #[test]
-fn a_user_may_create_the_map_above_the_own_place_although_it_has_hidden_edits() {
-    let own: PathPattern = "/votes/{user}".parse().unwrap();
-    let permits = |doc: &Doc<Json>, edit: fn(JsonEditor<'_>) -> Result<(), Error>| {
-        let ((), change) = doc.stage(&mut replica(9), edit).unwrap();
-        doc.offered(&change).writes().all(|write| own.permits(&write, doc, "ann"))
-    };
+fn an_edit_that_arrives_before_its_value_survives_a_second_creation() {
+    let edits: [Edit; 3] = [
+        |root, user| root.at("/votes")?.entry(user)?.set(1),
+        |root, _| root.at("/count")?.add(1),
+        |root, user| root.at("/note")?.text().map(|text| text.push_str(user)),
+    ];
+    for (edit, expected) in
+        edits.into_iter().zip([r#"{"votes":{"a":1,"b":1,"c":1}}"#, r#"{"count":3}"#, r#"{"note":"abc"}"#])
+    {
+        let mut first = Doc::<Json>::new();
+        let _ = first.update(&mut replica(1), |root| root.set(json!({})).unwrap());
+        let (mut direct, mut synced) = (first.clone(), first.clone());
+        let _ = first.update(&mut replica(2), |root| edit(root, "a").unwrap());
+        direct.merge(first.update(&mut replica(3), |root| edit(root, "b").unwrap()));
+        synced.merge_from(&direct);
+        let loaded = rmp_serde::from_slice(&rmp_serde::to_vec(&direct).unwrap()).unwrap();
+        for mut second in [direct, synced, loaded] {
+            let _ = second.update(&mut replica(4), |root| edit(root, "c").unwrap());
+            second.merge_from(&first);
+            // The two texts can merge in either order.
+            assert_eq!(json!(*second).to_string().replace("cab", "abc"), expected);
+        }
+    }
+}
+
+/// Returns a document in which the votes of Bob and Carl are hidden.
+fn removed_votes() -> Doc<Json> {
     let mut doc = Doc::<Json>::new();
-    let _ = doc.update(&mut replica(1), |root| root.set(json!({"votes": {}, "other": {}})).unwrap());
-    let mut bob = doc.clone();
-    let _ = doc.update(&mut replica(2), |root| root.set(json!({})).unwrap());
-    doc.merge(bob.update(&mut replica(3), |root| {
-        ["/votes/bob", "/other/bob"].map(|place| root.at(place).unwrap().add(1).unwrap())
-    }));
-    assert!(permits(&doc, |root| root.at("/votes/ann")?.add(1)));
-    assert!(!permits(&doc, |root| root.at("/votes/bob")?.add(1)));
-    assert!(!permits(&doc, |root| root.remove_at("/other")));
-    assert!(!permits(&bob, |root| root.remove_at("/votes/bob")));
+    let _ = doc.update(&mut replica(1), |root| root.set(json!({"votes": {}})).unwrap());
+    let mut other = doc.clone();
+    let _ = doc.update(&mut replica(2), |root| root.remove("votes"));
+    let _ = other.update(&mut replica(3), |root| {
+        ["/votes/bob", "/votes/carl"].map(|place| root.at(place).unwrap().add(1).unwrap())
+    });
+    doc.merge_from(&other);
+    doc
+}
+
+#[test]
+fn a_page_may_vote_beside_hidden_votes_but_not_remove_them() {
+    let own: PathPattern = "/votes/{user}".parse().unwrap();
+    let mut page = Doc::<Json>::new();
+    page.merge(removed_votes().to_delta());
+    let permits = |edit: Edit, place| {
+        let ((), change) = page.stage(&mut replica(9), |root| edit(root, place)).unwrap();
+        page.offered(&change).writes().all(|write| own.permits(&write, &page, "ann"))
+    };
+    assert!(permits(|root, place| root.at(place)?.add(1), "/votes/ann"));
+    assert!(!permits(|root, place| root.at(place)?.add(1), "/votes/bob"));
+    assert!(!permits(|root, place| root.remove_at(place), "/votes/bob"));
+}
+
+#[test]
+fn the_removal_of_one_hidden_edit_keeps_the_others() {
+    let mut doc = removed_votes();
+    let _ = doc.update(&mut replica(4), |root| root.remove_at("/votes/bob").unwrap());
+    assert_eq!(json!(*doc), json!({"votes": {"carl": 1}}));
+}
+
+#[test]
+fn set_and_remove_drop_hidden_edits_that_came_as_deltas() {
+    let remedies: [Edit; 2] = [
+        |root, key| root.entry(key)?.set(json!({})),
+        |root, key| {
+            root.remove(key);
+            Ok(())
+        },
+    ];
+    for remedy in remedies {
+        let mut doc = Doc::<Json>::new();
+        doc.merge(removed_votes().to_delta());
+        let _ = doc
+            .try_update(&mut replica(4), |root| {
+                remedy(root, "votes")?;
+                root.at("/votes/ann")?.add(1)
+            })
+            .unwrap();
+        assert_eq!(json!(*doc), json!({"votes": {"ann": 1}}));
+    }
 }

@@ -264,10 +264,10 @@ fn pair_up(
 }
 
 /// A string counts as this many other values, because strings usually tell items apart.
-const STRING: usize = 3;
+pub(super) const STRING: usize = 3;
 
 /// Returns the weight of the plain values in an item.
-fn weight(value: &Value) -> usize {
+pub(super) fn weight(value: &Value) -> usize {
     match value {
         Value::Map(map) => map.values().map(weight).sum(),
         Value::List(items) => items.iter().map(weight).sum(),
@@ -277,7 +277,7 @@ fn weight(value: &Value) -> usize {
 }
 
 /// Returns the weight of the plain values that stay in their places. A string also stays if it only grows or shrinks at its ends.
-fn kept(old: &Value, new: &Value) -> usize {
+pub(super) fn kept(old: &Value, new: &Value) -> usize {
     match (old, new) {
         (Value::Map(old), Value::Map(new)) => {
             old.iter().filter_map(|(key, old)| Some(kept(old, new.get(key)?))).sum()

@@ -44,6 +44,33 @@ impl Layout {
         }
     }
 
+    /// Keeps the placeholders of [skipped fields](Value::from_form) only in derived structs, which never store them.
+    pub(super) fn drop_stray_placeholders(&self, value: &mut Value) {
+        match (self, value) {
+            (Self::Struct([names, aliases], fields), Value::Map(map)) => {
+                map.retain(|key, value| {
+                    !value.is_skipped() || names.iter().chain(aliases).any(|name| name == key)
+                });
+                let used = if uses_aliases(map, names, aliases) { aliases } else { names };
+                for (name, field) in used.iter().zip(fields) {
+                    if let Some(value) = map.get_mut(*name) {
+                        field.drop_stray_placeholders(value);
+                    }
+                }
+            }
+            (Self::Tuple(fields), Value::List(values)) => {
+                fields.iter().zip(values).for_each(|(field, value)| field.drop_stray_placeholders(value));
+            }
+            (_, value) => {
+                if let Value::Map(map) = value {
+                    map.retain(|_, value| !value.is_skipped());
+                }
+                let each = if let Self::Each(each) = self { each } else { &Self::Whole };
+                parts(value).for_each(|part| each.drop_stray_placeholders(part));
+            }
+        }
+    }
+
     /// Makes values equal that mean the same content. Returns the fields that the value lacks.
     pub(super) fn normalize(&self, value: &mut Value) -> Fields {
         let below = |at: usize, fields: Fields| fields.into_iter().map(move |path| [&[at], &*path].concat());

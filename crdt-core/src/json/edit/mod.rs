@@ -395,8 +395,10 @@ impl<'a> JsonEditor<'a> {
         match (self.kind(), self.declared_kind()) {
             (Some(found), _) if found != needed => return Err(Error::Kind { found, needed }),
             (None, Some(kind)) if kind != needed => return Err(Error::Declared { kind }),
-            _ => self.keep_kind(atom),
+            (None, _) => self.drop_hidden(needed),
+            (Some(_), _) => {}
         }
+        self.keep_kind(atom);
         Ok(())
     }
 
@@ -404,15 +406,17 @@ impl<'a> JsonEditor<'a> {
     /// written.
     pub(super) fn keep_kind(&self, atom: Atom) {
         if self.value.inner.is_empty() {
-            self.drop_hidden(atom.kind());
             self.write(atom);
         }
     }
 
     /// Removes the edits of a removed value that would show in a new one of this kind. All others stay conflicts.
+    ///
+    /// An edit that has arrived before its value looks the same, and must stay. So nodes and pages drop nothing here.
     fn drop_hidden(&self, kind: Kind) {
         // An observed edit can miss the kind of a value that shows, so the document decides.
-        if self.base.is_none_or(|base| base.kind().is_some()) {
+        if !self.tx.has_all_causes || self.base.is_none_or(|base| base.kind().is_some() || base.has_rights())
+        {
             return;
         }
         match kind {

@@ -17,6 +17,8 @@ struct Form<'a> {
     rows: Vec<Value>,
     /// The fields that each row lacks.
     missing: Vec<Fields>,
+    /// Those of them that the form does not show. Serde has skipped the others.
+    hidden: Vec<Fields>,
 }
 
 /// Returns the item of each row, and whether that is a guess that could erase fields that the rows lack.
@@ -25,24 +27,54 @@ pub(super) fn sources(layout: &Layout, mut items: Vec<Value>, rows: &[Value]) ->
         layout.normalize(item);
     }
     let mut rows = rows.to_vec();
+    let hidden: Vec<Fields> = rows.iter_mut().map(|row| layout.normalize(row)).collect();
+    let has_ids = rows.iter().any(has_id);
+    if hidden.iter().any(|fields| !fields.is_empty()) {
+        drop_new_ids(&items, &mut rows);
+    }
+    rows.iter_mut().for_each(|row| Layout::Whole.drop_stray_placeholders(row));
     let missing: Vec<Fields> = rows.iter_mut().map(|row| layout.normalize(row)).collect();
     if missing.iter().all(Fields::is_empty) {
         return (items::sources(&compared(&items), &compared(&rows)), false);
     }
     // A field that only some structs in a row have is not compared.
     let rows = rows.iter().zip(&missing).map(|(row, missing)| layout.without(row, missing).0).collect();
-    let form = Form { layout, items, rows, missing };
-    let shown = form.shown_items();
-    let sources = items::sources(&compared(&shown), &compared(&form.rows));
-    let is_ambiguous = form.is_ambiguous(&shown, &sources);
+    let form = Form { layout, items, rows, missing, hidden };
+    let shown = form.shown_items(has_ids);
+    let mut sources = items::sources(&compared(&shown), &compared(&form.rows));
+    let mut is_ambiguous = form.is_ambiguous(&shown, &sources);
+    for (at, to) in form.guesses(&shown, &sources) {
+        is_ambiguous |= layout.without(&form.items[at], &form.hidden[to]).1;
+        // The row must not inherit a skipped field of another item.
+        sources[to] = None;
+    }
     (sources, is_ambiguous)
+}
+
+/// Removes the ids that no item has, if an item has none yet. Such rows find their items by their other fields.
+fn drop_new_ids(items: &[Value], rows: &mut [Value]) {
+    if items.iter().all(has_id) {
+        return;
+    }
+    let id_of = |value: &Value| items::id_of(value, "id").map(Value::stable_hash);
+    let known: BTreeSet<u64> = items.iter().filter_map(id_of).collect();
+    for row in rows {
+        if id_of(row).is_some_and(|id| !known.contains(&id))
+            && let Value::Map(fields) = row
+        {
+            fields.remove("id");
+        }
+    }
 }
 
 impl Form<'_> {
     /// Returns each item with the fields of a row that equals it, or else with those of most rows.
-    fn shown_items(&self) -> Vec<Value> {
+    fn shown_items(&self, has_ids: bool) -> Vec<Value> {
         let show = |item, missing| self.layout.without(item, missing).0;
-        let is_unchanged = |at: usize| show(&self.items[at], &self.missing[at]) == self.rows[at];
+        let is_unchanged = |at: usize| {
+            let (item, row) = (&self.items[at], &self.rows[at]);
+            show(item, &self.missing[at]) == *row && !(has_id(item) && self.has_other_id(at))
+        };
         if self.items.len() == self.rows.len() && (0..self.rows.len()).all(is_unchanged) {
             return self.rows.clone();
         }
@@ -55,7 +87,6 @@ impl Form<'_> {
         let usual =
             variants.iter().copied().max_by_key(|missing| counts[missing]).expect("the form has a row");
         let rows: BTreeSet<u64> = self.rows.iter().map(Value::stable_hash).collect();
-        let has_ids = self.rows.iter().any(has_id);
         let shown = self.items.iter().map(|item| {
             if has_ids && has_id(item) {
                 return item.clone();
@@ -66,8 +97,40 @@ impl Form<'_> {
         shown.collect()
     }
 
+    /// Returns whether the form shows the id of a row, and that is new or skipped.
+    fn has_other_id(&self, to: usize) -> bool {
+        let id = Value::from([("id", 0)]);
+        let has = |fields| has_id(&self.layout.without(&id, fields).0);
+        has(&self.hidden[to]) && !has(&self.missing[to])
+    }
+
+    /// Returns the indices of items and changed rows whose likeness is too weak to pass on the content of missing fields.
+    fn guesses(&self, shown: &[Value], sources: &[Option<Source>]) -> Vec<(usize, usize)> {
+        let used: BTreeSet<usize> = sources.iter().flatten().map(|source| source.at).collect();
+        let is_guess = |&(at, to): &(usize, usize)| {
+            let (item, row) = (&shown[at], &self.rows[to]);
+            if item == row || has_id(row) || !self.layout.without(&self.items[at], &self.missing[to]).1 {
+                return false;
+            }
+            let kept = items::kept(item, row);
+            let changed = items::weight(item).saturating_sub(kept);
+            // A changed string can name another thing, unless half of the whole item stays.
+            let is_close = changed < items::STRING.min(kept) || 2 * kept >= items::weight(&self.items[at]);
+            let mut other_items = beside(at, shown.len(), |at| !used.contains(at));
+            let mut other_rows = beside(to, sources.len(), |to| sources[*to].is_none());
+            !is_close
+                || other_items.any(|at| items::kept(&shown[at], row) >= kept)
+                || other_rows.any(|to| items::kept(item, &self.rows[to]) >= kept)
+        };
+        let pairs = sources.iter().enumerate().filter_map(|(to, source)| Some((source.as_ref()?.at, to)));
+        pairs.filter(is_guess).collect()
+    }
+
     /// Returns whether an item would go although a row may stand for it: a new row in its place, or that of an equal neighbour.
     fn is_ambiguous(&self, shown: &[Value], sources: &[Option<Source>]) -> bool {
+        if self.hidden.iter().all(Fields::is_empty) {
+            return false;
+        }
         let kept: BTreeSet<usize> = sources.iter().flatten().map(|source| source.at).collect();
         // Rows have no certain place after a move. Rows of numbers and flags often equal another item by chance.
         let has_places =
@@ -75,7 +138,7 @@ impl Form<'_> {
         // The missing fields of the new rows, by the item before them.
         let mut new: BTreeMap<Option<usize>, BTreeSet<&Fields>> = BTreeMap::new();
         let mut last = None;
-        for ((source, row), missing) in sources.iter().zip(&self.rows).zip(&self.missing) {
+        for ((source, row), missing) in sources.iter().zip(&self.rows).zip(&self.hidden) {
             match source {
                 Some(source) if has_places => last = Some(source.at),
                 None if !has_id(row) => _ = new.entry(last).or_default().insert(missing),
@@ -91,6 +154,11 @@ impl Form<'_> {
                 || rivals.any(|missing| self.layout.without(item, missing).1)
         })
     }
+}
+
+/// Returns the indices on both sides of one, as far as they are free.
+fn beside(at: usize, len: usize, is_free: impl Fn(&usize) -> bool + Copy) -> impl Iterator<Item = usize> {
+    (0..at).rev().take_while(is_free).chain((at + 1..len).take_while(is_free))
 }
 
 fn compared(values: &[Value]) -> Vec<Item<'_>> {

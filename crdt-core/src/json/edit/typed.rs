@@ -52,6 +52,7 @@ use crate::view::Reset;
 /// **If the rows of a `List` lack fields, give items and rows a field `id`,** with a unique string or number. Without it, a
 /// renamed row looks like a new one in the place of a removed item. That is an error if the item has content in the missing
 /// fields. So is the removal of one of two equal neighbours. A row that is both renamed and moved can count as a new item.
+/// A field that `skip_serializing_if` leaves out stays too, but `set_from` returns no error for it.
 ///
 /// In a `Json`, the fields of a tagged or untagged enum merge one by one. Two concurrent variants can then give a mixture that
 /// is neither. So [declare](crate::json::Kinds) such a place as a [whole value](crate::json::Kind::Value).
@@ -85,7 +86,9 @@ pub trait SetFrom {
     /// If the value does not fit the type. The error names the place. Other parts may be written then, so return the error
     /// from [`try_update`](crate::Doc::try_update).
     fn set_from<T: Serialize + ?Sized>(&self, value: &T) -> Result<(), Error> {
-        self.set_value(&Value::from_serde(value)?)
+        let mut form = Value::from_form(value)?;
+        Self::__layout().drop_stray_placeholders(&mut form);
+        self.set_value(&form)
     }
 
     /// Does the same with a JSON value.
@@ -326,13 +329,13 @@ impl Value {
             _ if is_tuple && N == 1 => Ok([Some(self); N]),
             Self::List(items) if is_tuple && items.len() == N => Ok(core::array::from_fn(|at| items.get(at))),
             Self::Map(map) if !is_tuple && uses_aliases(map, &names, &aliases) => {
-                Ok(aliases.map(|name| map.get(name)))
+                Ok(aliases.map(|name| map.get(name).filter(|value| !value.is_skipped())))
             }
             Self::Map(map) if !is_tuple => match map.keys().find(|key| !names.contains(&key.as_str())) {
                 Some(key) => {
                     Err(Error::mismatch(format_args!("unknown field `{key}`, expected one of {names:?}")))
                 }
-                None => Ok(names.map(|name| map.get(name))),
+                None => Ok(names.map(|name| map.get(name).filter(|value| !value.is_skipped()))),
             },
             _ => Err(Error::mismatch(format_args!("expected a struct with the fields {names:?}"))),
         }

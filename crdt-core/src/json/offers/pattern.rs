@@ -27,20 +27,19 @@ impl PathPattern {
     ///
     /// A first write also creates the maps above its place. The pattern permits that, unless a map would hide a value of
     /// another kind. A pattern that ends with `*` permits a new list in the same way. Nothing above the places of the pattern
-    /// may be removed, because everything below would go with it. If such a map was removed, the user may drop the hidden edits in
-    /// it, because the new map would show them.
+    /// may be removed, because everything below would go with it.
     #[must_use]
     pub fn permits(&self, write: &Write<'_>, doc: &Json, user: &str) -> bool {
         let steps = write.path.steps();
-        if let Some(fork) = self.steps.iter().zip(steps).position(|(own, step)| !matches(own, *step, user)) {
-            return (write.is_removal || write.content == Content::Reset) && is_removed(doc, &steps[..fork]);
+        if !self.steps.iter().zip(steps).all(|(own, step)| matches(own, *step, user)) {
+            return false;
         }
         if let Some(above) = steps.get(..self.steps.len()) {
             return write.is_removal || hides_nothing(doc, above, None);
         }
         match write.content {
             Content::Note => true,
-            _ if write.is_removal => steps.split_last().is_some_and(|(_, above)| is_removed(doc, above)),
+            _ if write.is_removal => false,
             // In a document of version 0.1.1, the marker hides fragments everywhere.
             Content::Marker => steps.is_empty() && (doc.hides_fragments() || doc.kind().is_none()),
             // A value makes an item show, so it is an insertion.
@@ -69,12 +68,6 @@ fn matches(pattern: &str, step: Step<'_>, user: &str) -> bool {
         Step::Key(key) => pattern.replace("{user}", user) == key,
         Step::Item(_) => false,
     }
-}
-
-/// Returns whether a place on the way has only hidden edits.
-fn is_removed(json: &Json, steps: &[Step<'_>]) -> bool {
-    let below = || Some((json.stored_at(*steps.first()?)?, &steps[1..]));
-    json.kind().is_none() || below().is_some_and(|(json, steps)| is_removed(json, steps))
 }
 
 /// Returns whether each place on the way has no value, or the kind that its step needs. `last` is the kind for the end.

@@ -10,13 +10,25 @@ use serde::ser::{self, Serialize, Serializer};
 
 use crate::json::{Error, Number, Value, escape_key};
 
+/// The placeholder for a skipped field. Unicode reserves its first character for internal use.
+const SKIPPED: &str = "\u{fdd0}crdt-core: skipped field";
+
 impl Value {
     /// Converts any value that serde can write. Structs, enums and keys get the forms that `serde_json` gives them.
     ///
     /// # Errors
     /// If JSON has no form for a part: infinity, NaN, an integer beyond 64 bits, or a key that is no plain value.
     pub fn from_serde<T: Serialize + ?Sized>(value: &T) -> Result<Self, Error> {
-        value.serialize(ToValue)
+        value.serialize(ToValue { marks_skipped: false })
+    }
+
+    /// Does the same, with a placeholder for each field that `skip_serializing_if` leaves out.
+    pub(in crate::json) fn from_form<T: Serialize + ?Sized>(value: &T) -> Result<Self, Error> {
+        value.serialize(ToValue { marks_skipped: true })
+    }
+
+    pub(in crate::json) fn is_skipped(&self) -> bool {
+        self.as_str() == Some(SKIPPED)
     }
 }
 
@@ -51,10 +63,14 @@ pub(in crate::json) fn key_text<K: Serialize + ?Sized>(key: &K) -> Result<String
     }
 }
 
-struct ToValue;
+#[derive(Clone, Copy)]
+struct ToValue {
+    marks_skipped: bool,
+}
 
 /// A list or a map so far.
 struct Collected<C> {
+    serializer: ToValue,
     content: C,
     /// The key of the next value of a map.
     key: String,
@@ -66,12 +82,14 @@ type Items = Collected<Vec<Value>>;
 type Fields = Collected<BTreeMap<String, Value>>;
 
 impl<C: Default + Into<Value>> Collected<C> {
-    fn new(variant: Option<&'static str>) -> Self {
-        Self { content: C::default(), key: String::new(), variant }
+    fn new(serializer: ToValue, variant: Option<&'static str>) -> Self {
+        Self { serializer, content: C::default(), key: String::new(), variant }
     }
 
     fn convert<T: Serialize + ?Sized>(&self, step: impl fmt::Display, value: &T) -> Result<Value, Error> {
-        Value::from_serde(value).map_err(|error| self.variant.iter().fold(error.below(step), Error::below))
+        value
+            .serialize(self.serializer)
+            .map_err(|error| self.variant.iter().fold(error.below(step), Error::below))
     }
 
     fn finish(self) -> Value {
@@ -173,15 +191,15 @@ impl Serializer for ToValue {
     }
 
     fn serialize_seq(self, _: Option<usize>) -> Result<Items, Error> {
-        Ok(Items::new(None))
+        Ok(Items::new(self, None))
     }
 
     fn serialize_tuple(self, _: usize) -> Result<Items, Error> {
-        Ok(Items::new(None))
+        Ok(Items::new(self, None))
     }
 
     fn serialize_tuple_struct(self, _: &'static str, _: usize) -> Result<Items, Error> {
-        Ok(Items::new(None))
+        Ok(Items::new(self, None))
     }
 
     fn serialize_tuple_variant(
@@ -191,15 +209,15 @@ impl Serializer for ToValue {
         variant: &'static str,
         _: usize,
     ) -> Result<Items, Error> {
-        Ok(Items::new(Some(variant)))
+        Ok(Items::new(self, Some(variant)))
     }
 
     fn serialize_map(self, _: Option<usize>) -> Result<Fields, Error> {
-        Ok(Fields::new(None))
+        Ok(Fields::new(self, None))
     }
 
     fn serialize_struct(self, _: &'static str, _: usize) -> Result<Fields, Error> {
-        Ok(Fields::new(None))
+        Ok(Fields::new(self, None))
     }
 
     fn serialize_struct_variant(
@@ -209,7 +227,7 @@ impl Serializer for ToValue {
         variant: &'static str,
         _: usize,
     ) -> Result<Fields, Error> {
-        Ok(Fields::new(Some(variant)))
+        Ok(Fields::new(self, Some(variant)))
     }
 }
 
@@ -223,6 +241,10 @@ macro_rules! collect {
             fn $method<T: Serialize + ?Sized>(&mut self, $($key: &'static str,)? value: &T) -> Result<(), Error> {
                 self.add($($key.to_owned(),)? value)
             }
+
+            $(fn skip_field(&mut self, $key: &'static str) -> Result<(), Error> {
+                if self.serializer.marks_skipped { self.add($key.to_owned(), SKIPPED) } else { Ok(()) }
+            })?
 
             fn end(self) -> Result<Value, Error> {
                 Ok(self.finish())
