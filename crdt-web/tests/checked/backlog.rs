@@ -100,3 +100,19 @@ fn a_value_between_two_groups_causes_no_refusal() {
     assert_eq!(world.doc(A).get("steps").map(Json::size), Some(40));
     assert!(world.pages[page].sent - before < 80_000, "one small group, and then the whole rest");
 }
+
+#[test]
+fn short_links_deliver_the_backlog_of_an_unchecked_page() {
+    let mut world = World::new();
+    world.hosts[A].checks = None;
+    world.write(A, &|doc| doc.set_at("/title", "day"));
+    let page = world.visit("ann", A);
+    world.disconnect(page);
+    for record in 0..100 {
+        world.edit(page, &|doc| doc.set_at(&format!("/rows/r{record}"), format!("{record:04}").repeat(250)));
+    }
+    for _ in 0..30 {
+        short_link(&mut world, page, 10_000);
+    }
+    assert_eq!(arrived(&world, A), 100);
+}

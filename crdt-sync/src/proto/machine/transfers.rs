@@ -230,6 +230,9 @@ impl Machine {
     }
 }
 
+/// A receiver keeps only whole chunks, and the link of a page can end after a few kilobytes.
+const FIRST_CHUNK_OF_PAGE: usize = 4 << 10;
+
 /// The donor's side.
 impl Machine {
     /// Decides whether a peer that has just told its updates gets the state, although the log would do.
@@ -324,7 +327,8 @@ impl Machine {
         if self.peers.get(&id)?.transfers.undurable_until > stored {
             return None;
         }
-        let piece = self.state.next_piece(id, budget, now, &self.config);
+        let first_chunk = if self.offering.is_some() { FIRST_CHUNK_OF_PAGE } else { usize::MAX };
+        let piece = self.state.next_piece(id, budget, first_chunk, now, &self.config);
         let outgoing = self.state.outgoing(id)?;
         if piece.is_some() {
             self.peers.get_mut(&id)?.transfers.sent_at = now.mono;

@@ -425,11 +425,12 @@ impl State {
         &mut self,
         peer: PeerId,
         budget: usize,
+        first_chunk: usize,
         now: Now,
         config: &Config,
     ) -> Option<Vec<u8>> {
         let (_, outgoing) = self.outgoing_transfers.iter_mut().find(|(to, _)| *to == peer)?;
-        let frame = outgoing.next_frame(&mut self.doc, budget, config)?;
+        let frame = outgoing.next_frame(&mut self.doc, budget, first_chunk, config)?;
         self.largest_chunk = self.largest_chunk.max(outgoing.largest);
         outgoing.deadline = now.mono + config.walk_timeout;
         Some(frame)

@@ -134,11 +134,12 @@ impl OutgoingTransfer {
     }
 
     /// Returns the next frame, of about `budget` bytes. Returns `None` while it waits for the receiver's
-    /// answer, or if the transfer has failed.
+    /// answer, or if the transfer has failed. Chunks begin with `first_chunk` bytes, and double up to `batch_bytes`.
     pub(in crate::proto) fn next_frame(
         &mut self,
         doc: &mut dyn Document,
         budget: usize,
+        first_chunk: usize,
         config: &Config,
     ) -> Option<Vec<u8>> {
         let id = self.id;
@@ -151,7 +152,7 @@ impl OutgoingTransfer {
         if !self.questions.is_empty() {
             return Some(self.ask());
         }
-        if self.out == self.chunk.len() && !self.next_chunk(doc, config) {
+        if self.out == self.chunk.len() && !self.next_chunk(doc, first_chunk, config) {
             if doc.is_comparing(self.transfer) {
                 return None;
             }
@@ -192,11 +193,12 @@ impl OutgoingTransfer {
     }
 
     /// Reads the next chunk from the document. Returns false if there is no more data.
-    fn next_chunk(&mut self, doc: &mut dyn Document, config: &Config) -> bool {
+    fn next_chunk(&mut self, doc: &mut dyn Document, first_chunk: usize, config: &Config) -> bool {
         // The dot of a removed entry takes one or two bytes. Frames with only a few of them would be slow.
         let is_bare = self.is_bare && !self.most.is_compact;
         let most = if is_bare { config.walk_entries.saturating_mul(BARE) } else { config.walk_entries };
-        let next = doc.next_chunk(self.transfer, most, config.batch_bytes);
+        let bytes = first_chunk.max(self.largest.saturating_mul(2)).min(config.batch_bytes);
+        let next = doc.next_chunk(self.transfer, most, bytes);
         let Some(chunk) = next else { return false };
         self.is_bare = chunk.as_ref().is_ok_and(|chunk| chunk.entries == 0);
         if !chunk.as_ref().is_ok_and(|chunk| self.most.fits(chunk)) {
