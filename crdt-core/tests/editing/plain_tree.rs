@@ -148,3 +148,17 @@ fn set_and_remove_drop_hidden_edits_that_came_as_deltas() {
         assert_eq!(json!(*doc), json!({"votes": {"ann": 1}}));
     }
 }
+
+#[test]
+fn the_undo_of_a_new_map_over_a_deep_hidden_edit_leaves_no_empty_map() {
+    let (mut doc, mut ann, mut log) = (Doc::<Json>::new(), replica(1), UndoLog::new());
+    let _ = doc.update(&mut ann, |root| root.set(json!({"card": {"due": {"day": 1}}})).unwrap());
+    let edit = doc.clone().update(&mut replica(2), |root| root.set_at("/card/due/hour", 9).unwrap());
+    let _ = doc.update(&mut ann, |root| root.remove("card"));
+    doc.merge(edit);
+    let _ = log.update(&mut doc, &mut ann, |root| root.set_at("/card", json!({"title": "new"})).unwrap());
+    log.undo(&mut doc, &mut ann);
+    assert_eq!(json!(*doc), json!({}));
+    log.redo(&mut doc, &mut ann);
+    assert_eq!(json!(*doc), json!({"card": {"title": "new"}}));
+}

@@ -66,7 +66,8 @@ fn take_back_node(node: &JsonEditor<'_>, change: &Change<'_, Json>) {
         // Others have written the same values again.
         Lazy::<OrMap<_, _>>::reset(&node.map);
     }
-    let kept = created.filter(|kind| node.has(*kind));
+    let may_have_leftovers = node.hides_fragments() && change.removed().is_some();
+    let kept = created.filter(|kind| node.has(*kind) && (!may_have_leftovers || will_show(node, *kind)));
     // The replaced value would hide the content of the others.
     let only_added = change.without_removed();
     let rest = if kept.is_some() { &only_added } else { change };
@@ -77,6 +78,13 @@ fn take_back_node(node: &JsonEditor<'_>, change: &Change<'_, Json>) {
         take_back_part(node, rest, Kind::Value);
     }
     take_back_marker(node, change);
+}
+
+/// Returns whether the content of a container shows after the edit. The editor of a restored leftover has no stored node that
+/// would tell it to hide.
+fn will_show(node: &JsonEditor<'_>, kind: Kind) -> bool {
+    let shows = |child: JsonEditor<'_>| !child.value.inner.is_empty() || child.has(Kind::List);
+    kind != Kind::Map || node.map.open().keys().iter().any(|key| shows(node.key(key)))
 }
 
 /// Removes the marker with the first value of a `Json` in an item that needs an insertion. The marker would pass for a leftover,
