@@ -35,6 +35,12 @@ export const clusterOf = (entries) => text(find(entries, CLUSTER));
 export const oldestMark = (marks) => marks.filter(Boolean).sort()[0] ?? "";
 
 /**
+ * Whether the server knew of a deletion of the name. A mark begins with the time of the last one, in 12 digits.
+ * @param {string} [mark]
+ */
+export const hasDeletion = (mark = "") => /[^0]/.test(mark.slice(0, 12));
+
+/**
  * Returns the owner, or "". A copy up to version 0.1.2 names its user only if its server checks changes.
  * @param {Copy} copy
  */

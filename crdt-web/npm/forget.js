@@ -5,11 +5,12 @@ import { visit } from "./database.js";
 import { isSameDocument } from "./options.js";
 import { rescued, rescuedNames } from "./rescue.js";
 import { areasOf, below, hasStore, isBlocked, notesName, readArea, storedNames } from "./storage.js";
+import { hurry, sweptNames } from "./sweep.js";
 import { closeTabs, lockArea, openNames, stillOpen } from "./tabs.js";
 import { USERS } from "./tokens.js";
 import { known } from "./values.js";
 
-/** The milliseconds in which open documents can still send their last edits, and between two checks. */
+/** The milliseconds in which open documents and sweeps can still send their last edits, and between two checks. */
 const [PATIENCE, REPEAT] = [2_000, 100];
 
 /** @typedef {{ address: string, user: string | undefined }} Unsent */
@@ -76,10 +77,12 @@ async function withNames(work) {
   return names ? work(names) : true;
 }
 
-/** Waits a moment for the server to confirm the edits of open documents. */
+/** Waits a moment for the server to confirm the edits of open documents and sweeps. */
 async function lastEdits() {
   const end = performance.now() + PATIENCE;
-  while (performance.now() < end && (await unsentIn(await openNames())).size > 0) {
+  const sending = async () => [...new Set([...(await openNames()), ...sweptNames()])];
+  hurry();
+  while (performance.now() < end && (await unsentIn(await sending())).size > 0) {
     await new Promise((resolve) => setTimeout(resolve, REPEAT));
   }
 }

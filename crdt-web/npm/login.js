@@ -167,7 +167,11 @@ export class Login {
       channel.close();
     }
     const expected = before.user || (name && this.#inherited);
-    return !expected || expected === this.user || (!before.isNamed && expected === shown.subject);
+    if (!expected) {
+      // An open document goes to its first user. A sweep needs the lender's own token as proof, which a cookie is not.
+      return !this.isBorrowed || !this.user || (before.key !== "" && before.key === shown.key);
+    }
+    return expected === this.user || (!before.isNamed && expected === shown.subject);
   }
 
   /**

@@ -1,6 +1,6 @@
 // A document in this page: its link to a server, its local store, and its subscribers.
 
-import { CLUSTER, clusterOf, content, entriesOf, hasUnsent, oldestMark } from "./copies.js";
+import { CLUSTER, clusterOf, content, entriesOf, hasDeletion, hasUnsent, oldestMark } from "./copies.js";
 import { Dialer, isRefusal } from "./dialer.js";
 import { deliver } from "./draft.js";
 import { Listeners, call } from "./listeners.js";
@@ -501,6 +501,9 @@ export class Replica {
     this.#dialer.accepted();
     if (!this.#login.accepted(user) && this.cluster) {
       this.#closeFor(userChanged());
+    } else if (this.#login.isBorrowed && !this.#deletions && hasDeletion(deletions)) {
+      // The server would take a copy without a mark for a new document. Only an `open` may ask for that.
+      this.#closeFor(new Error("the copy may be older than a deletion of its name"));
     } else if (this.#isLocal && access === "read") {
       this.#closed({ code: 4403, reason: "this token may only read the document, so the server would refuse this copy" });
     } else if (!this.#core && hidesCopies && this.#storage) {

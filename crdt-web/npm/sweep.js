@@ -142,12 +142,22 @@ function split({ origin, pathname }) {
   return [origin + base, document];
 }
 
+/**
+ * A copy of version 0.1.1 has neither note. It may have no edits at all, and could bring a deleted document back.
+ * @param {Copy} copy
+ */
+const needsSweep = (copy) => hasUnsent(copy) && Boolean(copy.notes.unsent || copy.notes.deletions);
+
+/** Returns the names of the documents whose copies this tab still tries to send. */
+export const sweptNames = () => [...jobs].filter(([, { state }]) => state !== "refused").map(([name]) => name);
+
 async function findAll() {
   const stored = (await unconfirmedAreas()).map(({ name }) => name);
   new Set([...stored, ...rescuedNames()]).forEach((name) => jobs.has(name) || schedule(name, 0));
 }
 
-function hurry() {
+/** Ends the pauses of all sweeps. */
+export function hurry() {
   jobs.forEach((_, name) => schedule(name, 0));
 }
 
@@ -219,7 +229,7 @@ async function sweep(name, job) {
   const areas = (await unconfirmedAreas(name)).map(({ area }) => area);
   const open = await openAreas(name, areas);
   const stored = await Promise.all(areas.filter((area) => !open.includes(area)).map((area) => readArea(name, area)));
-  const copies = [...stored, ...rescued(name)].filter(hasUnsent);
+  const copies = [...stored, ...rescued(name)].filter(needsSweep);
   const able = senders.filter((sender) => copies.some((copy) => sender.maySend(name, copy)));
   // An application can have a token for each document. But that of a closed one may have expired, so the newest gets a turn too.
   const own = able.findLast((sender) => sender.name === name);

@@ -7,14 +7,14 @@ import { chromium } from "playwright-core";
 import { startHost, until } from "../host.mjs";
 import { signed, startSignedHost } from "../signed.mjs";
 
-const checked = await startSignedHost({ after });
+const checked = await startSignedHost({ after }, { users: { eve: "*=write", joe: "*=write" } });
 const plain = await startHost({ after });
 const [ann, dan] = [signed("ann"), signed("dan")];
 const args = ["--disable-gpu", "--no-first-run", "--disable-background-networking"];
 const browser = await chromium.launch({ executablePath: process.env.CHROMIUM, args });
 after(() => browser.close());
 
-/** Gives a page `note`, `tick`, and the settings `net` of its sockets. A socket breaks after `net.bytes`. */
+/** Gives a page `note`, `draft`, `tick`, and the settings `net` of its sockets. A socket breaks after `net.bytes`. */
 function prepare(token) {
   window.net = { token, isOffline: false, bytes: Infinity };
   class Socket extends WebSocket {
@@ -32,6 +32,13 @@ function prepare(token) {
     }
   }
   window.note = (name, options) => crdt.open(name.includes(":") ? name : url(`shared/${name}`), { token: () => net.token, WebSocket: Socket, ...options });
+  /** Edits and closes a document that has never had a link, and stays offline. */
+  window.draft = async (name, options) => {
+    net.isOffline = true;
+    const doc = await window.note(name, { cluster: "crdt-host", ...options });
+    doc.add("/ticks", 1);
+    await doc.close();
+  };
   /** Edits a document offline, and stays offline. */
   window.tick = async (name, options) => {
     net.isOffline = false;
@@ -64,9 +71,17 @@ const run = (page, code) => page.evaluate(`(async () => { ${code} })()`);
 const ticks = async (host, name) => (await host.read(`shared/${name}`, host === plain ? undefined : ann))?.ticks ?? 0;
 const arrives = (host, name) => until(async () => (await ticks(host, name)) === 1, 120_000);
 const unsent = async (page) => (await page.evaluate("crdt.unsentCopies()")).map(({ address, user }) => `${user} ${address.split("/").pop()}`);
+const isSweeping = async (page) => JSON.stringify(await page.evaluate("navigator.locks.query()")).includes("#sweep");
 /** Waits until the browser has this many unsent copies, and no sweep runs. */
-const rests = (page, count) =>
-  until(async () => (await unsent(page)).length === count && !JSON.stringify(await page.evaluate("navigator.locks.query()")).includes("#sweep"));
+const rests = (page, count) => until(async () => (await unsent(page)).length === count && !(await isSweeping(page)));
+
+/** Runs code, and waits until a server has welcomed a sweep and that sweep has ended. */
+async function sweepAfter(page, code) {
+  let isWelcome = false;
+  page.on("websocket", (socket) => socket.on("framereceived", ({ payload }) => (isWelcome ||= payload.includes('"cluster"'))));
+  await run(page, code);
+  await until(async () => isWelcome && !(await isSweeping(page)));
+}
 
 async function leaveTab(page, code) {
   await run(page, code);
@@ -124,6 +139,59 @@ test("a closed document sends nothing after another user has signed in", async (
     await rests(page, 1);
     assert.deepEqual([await unsent(page), await ticks(checked, name)], [[`ann ${name}`], 0]);
   }
+});
+
+const { eve, joe } = checked.tokens;
+/** Like a cookie, this names a user without a token of the page. */
+const cookie = `const { send } = WebSocket.prototype;
+  WebSocket.prototype.send = function (message) { send.call(this, message.replace?.('"token":""', '"token":"${joe}"') ?? message) }`;
+for (const [name, token, signIn, expected] of [
+  ["same-token", eve, "", [1, []]],
+  ["other-token", eve, `net.token = "${joe}"`, [0, ["undefined other-token"]]],
+  ["signed-token", eve, `net.token = "${dan}"`, [0, ["undefined signed-token"]]],
+  ["cookie", "", cookie, [0, ["undefined cookie"]]],
+]) {
+  test(`a copy without an owner is sent only with the token of its writer: ${name}`, async (t) => {
+    const page = await (await tabs(t, checked))(token);
+    await sweepAfter(page, `await draft("${name}"); ${signIn}; net.isOffline = false`);
+    assert.deepEqual([await ticks(checked, name), await unsent(page)], expected);
+  });
+}
+
+test("a copy that has never synced brings a deleted name back only at an `open`", async (t) => {
+  const page = await (await tabs(t, checked))(ann);
+  await checked.ask("PUT", "shared/deleted", { title: "old" }, ann);
+  await run(page, `await draft("deleted")`);
+  assert.equal((await checked.ask("DELETE", "shared/deleted", undefined, ann)).status, 200);
+  await sweepAfter(page, "net.isOffline = false");
+  assert.deepEqual([await checked.read("shared/deleted", ann), await unsent(page)], [undefined, ["ann deleted"]]);
+  await run(page, `await (await tick("deleted")).close(); net.isOffline = false`);
+  await until(async () => (await ticks(checked, "deleted")) === 2);
+});
+
+test("a copy of version 0.1.1 waits for an `open`", async (t) => {
+  const tab = await tabs(t, plain);
+  await leaveTab(await tab(""), `await draft("early"); await draft("late")`);
+  const page = await tab("");
+  await page.evaluate(async () => {
+    const { visit } = await import("./crdt-web/database.js");
+    const { below, notesName } = await import("./crdt-web/storage.js");
+    await visit("readwrite", (store) => store.delete(below(notesName(url("shared/early")))));
+  });
+  await run(page, `await note("list")`);
+  await arrives(plain, "late");
+  await until(async () => !(await isSweeping(page)));
+  assert.deepEqual([await ticks(plain, "early"), await unsent(page)], [0, ["undefined early"]]);
+  await run(page, `await note("early")`);
+  await arrives(plain, "early");
+});
+
+test("`forgetAll` waits for the edits of a document that has just closed", { timeout: 120_000 }, async (t) => {
+  const page = await (await tabs(t, checked))(ann);
+  // The clock of `forgetAll` stands still, so that a slow machine has enough time.
+  await run(page, `const now = performance.now.bind(performance); performance.now = () => (new Error().stack.includes("forget.js") ? 0 : now())`);
+  assert.equal(await run(page, `await (await tick("last")).close(); net.isOffline = false; return crdt.forgetAll()`), true);
+  assert.equal(await ticks(checked, "last"), 1);
 });
 
 test("a copy stays until a token has the right", async (t) => {
