@@ -31,7 +31,7 @@
 //! - A [`Doc`] holds one value of a replicated type and merges deltas and other documents into it. A
 //!   [`Delta`] is the change of one [`update`](Doc::update). Deltas may be lost, duplicated, reordered and
 //!   grouped on their way. Replicas agree in any order. But an edit that arrives before its record is a
-//!   [leftover](OrMap::leftovers) until then, which `clear` or a new value in its place would drop.
+//!   [leftover](OrMap::leftovers) until then, which `clear` or `set` would drop.
 //! - A [`Replica`] is the right to write under one [`ReplicaId`]. A loaded state contains data but not that
 //!   right, so take a new one with [`Replica::random`] at every start.
 //! - The types are views of the document's live entries. They can be nested. Each type documents its

@@ -121,6 +121,12 @@ impl<T: Crdt> Doc<T> {
         Self::default()
     }
 
+    /// Says whether each edit has arrived after the value that it edits. It holds until the next merge of a delta.
+    #[doc(hidden)]
+    pub fn assume_order(&mut self, is_ordered: bool) {
+        self.has_all_causes = is_ordered;
+    }
+
     /// Creates an empty document whose fingerprints are keyed with `key`.
     ///
     /// Fingerprints are comparable only under the same key. An attacker without the key cannot construct two

@@ -229,6 +229,13 @@ impl Ledger {
         Some((Delta::new(Vec::new(), forked), users))
     }
 
+    /// Returns whether the document is known to have no receipt.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_blank(&self) -> bool {
+        self.is_current && self.index.is_none()
+    }
+
     /// Returns whether an agreement of all members would make a receipt [spare](Ledger::spare).
     #[must_use]
     pub fn has_spare(&self) -> bool {

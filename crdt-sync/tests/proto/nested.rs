@@ -69,3 +69,22 @@ fn an_undo_of_a_delivery_waits_for_the_units_that_have_spread() {
     lab.settle();
     assert_eq!(lab.engine("c").doc().get("units").unwrap().value(), 3.into());
 }
+
+#[test]
+fn a_new_value_on_a_node_shows_no_hidden_edit_of_a_removed_one() {
+    let mut cluster = Cluster::<Json>::new(SimConfig::quic(2), 1).expect("a configuration that works");
+    let write = |cluster: &mut Cluster<Json>, node, text: &str| {
+        cluster.write(node, |json| json.at("/card/note").unwrap().text().unwrap().push_str(text)).unwrap();
+        cluster.converge(Duration::from_secs(10)).unwrap();
+    };
+    write(&mut cluster, 0, "Old note.");
+    cluster.write(0, |json| json.remove("card")).unwrap();
+    write(&mut cluster, 1, " Door code.");
+    write(&mut cluster, 0, "New note.");
+    for (_, engine) in cluster.engines() {
+        assert_eq!(
+            engine.doc().get("card").and_then(|card| card.get("note")).map(Json::value),
+            Some("New note.".into())
+        );
+    }
+}

@@ -412,7 +412,7 @@ impl<'a> JsonEditor<'a> {
 
     /// Removes the edits of a removed value that would show in a new one of this kind. All others stay conflicts.
     ///
-    /// An edit that has arrived before its value looks the same, and must stay. So nodes and pages drop nothing here.
+    /// An edit that has arrived before its value looks the same, and must stay. So nothing goes unless the order is known.
     fn drop_hidden(&self, kind: Kind) {
         // An observed edit can miss the kind of a value that shows, so the document decides.
         if !self.tx.has_all_causes || self.base.is_none_or(|base| base.kind().is_some() || base.has_rights())

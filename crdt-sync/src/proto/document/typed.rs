@@ -188,6 +188,10 @@ impl<T: Wire> Parts<T> {
         if is_refused { Vec::new() } else { drawn }
     }
 
+    pub(crate) fn assume_order(&mut self, is_ordered: bool) {
+        self.doc.assume_order(is_ordered);
+    }
+
     /// Returns the number of current state transfers.
     #[cfg(test)]
     pub(crate) fn transfers(&self) -> usize {

@@ -3,6 +3,7 @@
 use std::convert::Infallible;
 
 use crdt_core::codec::Wire;
+use crdt_core::guest::Ledger;
 use crdt_core::{Delta, Doc, Dot, Journal, Observed, Offered, ReplicaId, UndoLog, UndoStep};
 use rand::Rng;
 
@@ -41,6 +42,7 @@ impl<T: Wire> Machine<Typed<T>> {
         observed: Option<&Observed>,
         edit: impl FnOnce(T::Editor<'_>) -> Result<R, E>,
     ) -> Result<Written<R>, TryUpdateError<E>> {
+        self.assume_order(true);
         self.write_if(now, observed, edit, |_, _| Ok(()))
     }
 
@@ -51,6 +53,8 @@ impl<T: Wire> Machine<Typed<T>> {
         edit: impl FnOnce(T::Editor<'_>) -> Result<R, E>,
         rule: impl FnOnce(&Offered<'_, T>, &Doc<T>) -> Result<(), E>,
     ) -> Result<Written<R>, TryUpdateError<E>> {
+        // A rule would take the hidden edits of other users for a part of this change.
+        self.assume_order(false);
         self.write_if(now, observed, edit, |delta, doc| rule(&doc.offered(delta), doc))
     }
 
@@ -82,6 +86,16 @@ impl<T: Wire> Machine<Typed<T>> {
     #[cfg(feature = "quic")]
     pub(crate) fn take_watched(&mut self, watcher: &crate::proto::document::Watcher) -> Journal<T> {
         self.state.doc_mut().take_watched(watcher)
+    }
+
+    /// Lets the next edit drop the hidden edits in the place of a new value, if they cannot be early ones. Links keep the order (I15),
+    /// but a checked guest can bring an edit from another host. A page cannot tell whether there are such guests.
+    fn assume_order(&mut self, is_wanted: bool) {
+        let machine = self.any();
+        let has_no_guests =
+            machine.offering.is_none() && machine.state.doc().ledger().is_none_or(Ledger::is_blank);
+        let is_ordered = T::NEEDS_ORDER && is_wanted && has_no_guests && !machine.is_partial();
+        self.state.doc_mut().assume_order(is_ordered);
     }
 
     /// Writes the change of a closure, unless the closure or the rule fails.
@@ -310,6 +324,7 @@ impl<T: Wire> Machine<Typed<T>> {
         is_undo: bool,
         edit: &mut dyn FnMut(T::Editor<'_>) -> bool,
     ) -> Result<(UndoStep<T>, Option<Dot>), UpdateError> {
+        self.assume_order(true);
         let mut step = None;
         let update = self.write(now, None, is_undo, edit, &mut |delta, doc| {
             step = Some(UndoStep::new(doc, delta));
