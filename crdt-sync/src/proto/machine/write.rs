@@ -92,8 +92,9 @@ impl<T: Wire> Machine<Typed<T>> {
     /// but a checked guest can bring an edit from another host. A page cannot tell whether there are such guests.
     fn assume_order(&mut self, is_wanted: bool) {
         let machine = self.any();
-        let has_no_guests =
-            machine.offering.is_none() && machine.state.doc().ledger().is_none_or(Ledger::is_blank);
+        let has_no_guests = machine.offering.is_none()
+            && !machine.has_guest_receipts()
+            && machine.state.doc().ledger().is_none_or(Ledger::is_blank);
         let is_ordered = T::NEEDS_ORDER && is_wanted && has_no_guests && !machine.is_partial();
         self.state.doc_mut().assume_order(is_ordered);
     }
