@@ -206,12 +206,15 @@ fn removed_keys_of_a_named_document_free_their_memory() {
     }
     hosts.cut(0, 2);
     hosts.write(1, "a", |map| (0..50).for_each(|key| _ = map.remove(&key))).unwrap();
+    hosts.run_for(SECOND);
+    hosts.cut(1, 2);
     hosts.run_for(60 * SECOND);
     let live = |hosts: &Hosts<LwwMap<u32, u32>>| {
         [0, 1, 2].map(|host| hosts.doc(host, "a").map(|map| map.live_len()))
     };
     assert_eq!(live(&hosts), [Some(50); 3], "a host that cannot ask all others keeps the tombstones");
-    hosts.link(0, 2);
+    // Host 1 now has all links, although it lacks the lowest name.
+    hosts.link(1, 2);
     hosts.run_for(60 * SECOND);
     assert_eq!(live(&hosts), [Some(0); 3]);
 }
