@@ -71,7 +71,7 @@ pub(crate) const ALL: &[Command] = &[
     .options(&["force"]),
     Command::new(Kind::Running, &["recover"], "FILE PATTERN...", "bring single documents back from a backup")
         .details(RECOVER)
-        .options(&["write"]),
+        .options(&["write", "kinds", "prefix"]),
     Command::new(Kind::Running, &["export"], "", "print the documents as JSON Lines")
         .options(&["prefix", "plain", "force"]),
     Command::new(Kind::Running, &["import"], "FILE", "create documents from an export, JSON or CSV")
@@ -122,6 +122,8 @@ all documents, or those with one of the prefixes. Documents that were deleted af
 const RECOVER: &str = "\
 A PATTERN is a name, or a prefix such as 'orders/*'. The command lists the missing and the different documents, and
 changes them only with --write. A stock keeps its present number, and a deleted one returns with 0.
+--kinds names the id field of list items with stock, such as {\"/items\": {\"id\": \"sku\"}}.
+--prefix goes before each name, as in an import, so the documents return under a new name.
 ";
 
 const IMPORT: &str = "\
