@@ -1,5 +1,5 @@
 <?php
-// Makes one call of the recipe in docs/http/php.md for each line of JSON. `run.py` describes the lines.
+// Makes one call of the client in crdt-host/clients/php for each line of JSON. `run.py` describes the lines.
 
 require $argv[1];
 

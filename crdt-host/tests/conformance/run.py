@@ -36,9 +36,8 @@ def adapter(language, folder):
         (folder / "package.json").write_text('{"type": "module"}')
         return ["node", HERE / "adapter.mjs", folder / "dist/index.js"]
     if language == "php":
-        recipe = re.search(r"```php\n(<\?php.*?)```", (ROOT / "docs/http/php.md").read_text(), re.DOTALL)[1]
-        (folder / "Crdt.php").write_text(recipe)
-        return ["php", "-d", "curl.cainfo=cert.pem", "-d", "display_errors=stderr", HERE / "adapter.php", "Crdt.php"]
+        client = ROOT / "crdt-host/clients/php/Crdt.php"
+        return ["php", "-d", "curl.cainfo=cert.pem", "-d", "display_errors=stderr", HERE / "adapter.php", client]
     return {"python": [sys.executable, "-B", HERE / "adapter.py"]}[language]
 
 
