@@ -1,4 +1,8 @@
-"""Checks that each relative link in the Markdown files leads to a file, and to a heading if it names one."""
+"""Checks that each relative link in the Markdown files leads to a file, and to a heading if it names one.
+
+If the text of a link to a Rust file is a name in backquotes, the file must have or define that name. So a page cannot
+keep a function that was renamed or moved.
+"""
 
 import re
 import subprocess
@@ -33,6 +37,20 @@ def links(page: Path) -> Iterator[tuple[Path, str]]:
             yield (page.parent / path).resolve() if path else page, anchor
 
 
+def rust_names(page: Path) -> Iterator[tuple[Path, str]]:
+    """Yields the file and each part of the name for links such as [`Doc::merge`](merge.rs)."""
+    for name, path in re.findall(r"\[`([\w:]+)`\]\(([^):\s]+\.rs)\)", prose(page)):
+        for part in name.split("::"):
+            yield (page.parent / path).resolve(), part
+
+
+def defines(source: Path, name: str) -> bool:
+    """Returns whether a Rust file has an item, a public field or an `impl` block of this name outside its tests."""
+    code = re.sub(r"//.*", "", source.read_text(encoding="utf-8")).partition("\nmod tests {")[0]
+    item = rf"\b(fn|struct|enum|trait|type|const) {name}\b"
+    return re.search(rf"{item}|\bpub {name}:|^impl(<.*>)? {name}\b", code, re.M) is not None
+
+
 def faults(pages: list[Path]) -> Iterator[str]:
     for page in pages:
         for target, anchor in links(page):
@@ -40,6 +58,9 @@ def faults(pages: list[Path]) -> Iterator[str]:
                 yield f"{page}: {target} does not exist"
             elif anchor and target.suffix == ".md" and anchor not in anchors(target):
                 yield f"{page}: {target} has no heading #{anchor}"
+        for source, name in rust_names(page):
+            if source.exists() and name != source.stem and not defines(source, name):
+                yield f"{page}: {source} does not define `{name}`"
     listed = {INDEX, *(target for target, _ in links(INDEX))}
     for page in pages:
         if INDEX.parent in page.parents and page not in listed:
