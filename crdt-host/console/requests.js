@@ -6,6 +6,12 @@
 /** @typedef {{status: number, headers: Record<string, string>, body: {value: Json, kinds: Kinds, yjs?: true} & Problem}} Read */
 
 const TIMEOUT_MS = 60_000;
+/** The limits of one search for prefixes. */
+const SEARCH = { requests: 25, prefixes: 50, documents: 10 };
+/** The names in one answer. A search must read all names without a further slash, so it takes them in larger steps. */
+const STEP = { usual: "1000", flat: "10000" };
+/** A prefix with this end sorts behind all of its names, because the host compares UTF-8, and a name has at most 255 bytes. */
+const LAST = "\u{10FFFF}".repeat(64);
 
 /** The token stays in memory, because the pages of `--pages` share the browser's storage. */
 export const session = { token: "" };
@@ -56,6 +62,62 @@ export async function ask(path, signal, body) {
   const json = JSON.parse(text, /\d{16}/.test(text) ? keepDigits : undefined);
   if (status !== 200 && !json.results) throw new Failure(status, json);
   return { json, text, headers };
+}
+
+/** Returns a page of names in the host's order. @param {Record<"prefix" | "after" | "limit", string>} page @param {AbortSignal} signal */
+export async function list(page, signal) {
+  /** @type {{json: string[], headers: Headers}} */
+  const { json: names, headers } = await ask(`documents?${new URLSearchParams(page)}`, signal);
+  return { names, hasMore: headers.has("link"), elsewhere: new URLSearchParams(headers.get("crdt-elsewhere") ?? "").getAll("prefix") };
+}
+
+/** Finds the prefixes that continue a prefix up to the next slash. It skips the names below each of them. */
+export class PrefixSearch {
+  /** @type {string[]} */
+  prefixes = [];
+  /** The first names without a further slash. @type {string[]} */
+  documents = [];
+  /** The last prefix or name that the search has passed, or `null` at the end. @type {string | null} */
+  position;
+  #prefix;
+  #requests = 0;
+
+  /** @param {string} prefix @param {string} position */
+  constructor(prefix, position) {
+    this.#prefix = prefix;
+    this.position = position;
+  }
+
+  /** Searches up to the end or a limit. After a `Failure`, the next call continues. @param {AbortSignal} signal */
+  async run(signal) {
+    while (this.position !== null && this.#requests < SEARCH.requests && this.prefixes.length < SEARCH.prefixes) {
+      const isPrefix = this.#prefixOf(this.position) === this.position;
+      const limit = isPrefix || !this.position ? STEP.usual : STEP.flat;
+      const page = await list({ prefix: this.#prefix, after: isPrefix ? this.position + LAST : this.position, limit }, signal);
+      this.#requests += 1;
+      this.#add(page);
+    }
+  }
+
+  /** @param {{names: string[], hasMore: boolean}} page */
+  #add({ names, hasMore }) {
+    for (const name of names) {
+      const prefix = this.#prefixOf(name);
+      if (prefix && prefix !== this.position) {
+        if (this.prefixes.length === SEARCH.prefixes) return;
+        this.prefixes.push(prefix);
+      }
+      if (!prefix && this.documents.length < SEARCH.documents) this.documents.push(name);
+      this.position = prefix ?? name;
+    }
+    if (!hasMore) this.position = null;
+  }
+
+  /** @param {string} name */
+  #prefixOf(name) {
+    const slash = name.indexOf("/", this.#prefix.length);
+    return slash < 0 ? null : name.slice(0, slash + 1);
+  }
 }
 
 /**

@@ -1,7 +1,7 @@
 // The views. The fragment of the address has the name of a view and all its parameters.
 
 import { badge, counted, element, form, notice, replace, table } from "./elements.js";
-import { ask, pathOf, read } from "./requests.js";
+import { PrefixSearch, ask, list, pathOf, read } from "./requests.js";
 import { Tree } from "./tree.js";
 
 /** @import { Json } from "./requests.js" */
@@ -25,6 +25,9 @@ const address = (view, parameters) => `#${view}?${new URLSearchParams(parameters
 /** @param {string} name */
 const documentLink = (name) => element("a", { href: address("document", { name }), className: "name" }, name);
 
+/** @param {string} prefix @param {string} href */
+const prefixLink = (prefix, href) => element("a", { href, className: "name" }, `${prefix}*`);
+
 /** Opens an address, also if it is the current one. @param {string} fragment */
 function go(fragment) {
   if (fragment === location.hash) dispatchEvent(new Event("hashchange"));
@@ -39,28 +42,57 @@ function pager(summary, first, next) {
 
 /** Names the parts of a divided prefix that a result lacks. @param {string} text @param {string[]} parts @param {(part: string) => string} target */
 function partsNotice(text, parts, target) {
-  const links = parts.flatMap((part, index) => [index ? ", " : " ", element("a", { href: target(part), className: "name" }, `${part}*`)]);
+  const links = parts.flatMap((part, index) => [index ? ", " : " ", prefixLink(part, target(part))]);
   return parts.length > 0 ? element("p", "notice warning", text, ...links) : "";
 }
 
-/** @type {View} */
-export function listView({ prefix = "", after = "" }, content, signal) {
+/**
+ * Shows the result of a search, with the documents that the prefixes would hide on later pages.
+ * @param {PrefixSearch} search @param {string} prefix @param {string} from @param {string[]} shown The names in the table.
+ */
+function prefixCard({ prefixes, documents, position }, prefix, from, shown) {
+  if (prefixes.length === 0 && position === null && !from) return "";
+  const links = prefixes.map((prefix) => prefixLink(prefix, address("documents", { prefix })));
+  const hidden = from ? [] : documents.filter((name) => !shown.includes(name)).map(documentLink);
+  const none = element("span", "muted", position === null ? "No further prefixes." : `No prefixes up to ${position}`);
+  const steps = [
+    ...(from ? [element("a", { href: address("documents", { prefix }) }, "First prefixes")] : []),
+    ...(position === null ? [] : [element("a", { href: address("documents", { prefix, from: position }) }, "More prefixes")]),
+  ];
+  const title = element("div", "row", element("span", "muted", "Prefixes"), ...steps);
+  const found = element("div", "row found", ...(links.length > 0 ? links : [none]), ...hidden);
+  return element("nav", { className: "card prefixes", ariaLabel: "Prefixes" }, title, found);
+}
+
+/** @param {Awaited<ReturnType<typeof list>>} page @param {string} prefix @param {string} after */
+function nameTable({ names, hasMore }, prefix, after) {
+  if (names.length === 0) {
+    return [notice(`This host has no ${after && "further "}documents ${prefix && "with this prefix "}that you may read.`)];
+  }
+  const next = hasMore ? address("documents", { prefix, after: names[names.length - 1] }) : null;
+  const pages = pager(`${counted(names.length, "document")} on this page`, after && address("documents", { prefix }), next);
+  return [pages, table(["Name"], names.map((name) => [documentLink(name)]))];
+}
+
+/** The table of names starts behind `after`, and the prefixes above its first page start behind `from`. @type {View} */
+export function listView({ prefix = "", after = "", from = "" }, content, signal) {
   const field = element("input", { value: prefix, placeholder: "for example orders/" });
   const controls = form("Name begins with", field, "List", (prefix) => go(address("documents", { prefix })));
+  const search = new PrefixSearch(prefix, from);
+  /** @type {Awaited<ReturnType<typeof list>> | undefined} */
+  let page;
   async function load() {
-    /** @type {{json: string[], headers: Headers}} */
-    const { json: names, headers } = await ask(`documents?${new URLSearchParams({ prefix, after, limit: PAGE_SIZE })}`, signal);
-    const parts = new URLSearchParams(headers.get("crdt-elsewhere") ?? "").getAll("prefix");
+    // A new attempt repeats no answered request, so that it also ends under a low rate limit.
+    page ??= await list({ prefix, after, limit: PAGE_SIZE }, signal);
     // A link to this same list would lead nowhere, but a query for the part names its holder.
-    const elsewhere = partsNotice("This list lacks the names that only other hosts hold:", parts, (part) =>
+    const elsewhere = partsNotice("This list lacks the names that only other hosts hold:", page.elsewhere, (part) =>
       part === prefix ? address("query", { q: JSON.stringify({ prefix, part: true }) }) : address("documents", { prefix: part }),
     );
-    if (names.length === 0) {
-      return replace(content, elsewhere, notice(`This host has no ${after && "further "}documents ${prefix && "with this prefix "}that you may read.`));
-    }
-    const next = headers.has("link") ? address("documents", { prefix, after: names[names.length - 1] }) : null;
-    const pages = pager(`${counted(names.length, "document")} on this page`, after && address("documents", { prefix }), next);
-    replace(content, elsewhere, pages, table(["Name"], names.map((name) => [documentLink(name)])));
+    const waiting = element("p", { className: "muted", role: "status" }, "Searching for prefixes…");
+    replace(content, elsewhere, after ? "" : waiting, ...nameTable(page, prefix, after));
+    if (after) return;
+    await search.run(signal);
+    waiting.replaceWith(prefixCard(search, prefix, from, page.names));
   }
   return { title: "Documents", controls, load };
 }

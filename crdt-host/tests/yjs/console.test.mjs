@@ -33,6 +33,8 @@ async function visit(t, address, fragment = "") {
 const open = (page, view, parameters) => page.evaluate((hash) => (location.hash = hash), `#${view}?${new URLSearchParams(parameters)}`);
 const texts = (page, selector) => page.locator(selector).allTextContents();
 const names = (page) => texts(page, "td a");
+const prefixes = (page) => texts(page, ".prefixes .found a");
+const follow = (page, name) => page.getByRole("link", { name, exact: true }).press("Enter");
 const press = (page, text) => page.getByText(text).press("Enter");
 const putAll = (host, entries) => host.must("POST", "/batch", { body: JSON.stringify(entries.map(([name, body]) => ({ method: "PUT", name, body }))) });
 
@@ -59,6 +61,27 @@ async function fitsWindows(page, name) {
       await page.screenshot({ path: join(SCREENSHOTS, `${name}-${width}.png`) });
     }
   }
+}
+
+const numbered = (start, count) => Array.from({ length: count }, (_, index) => `${start}${1000 + index}`);
+const starred = (prefixes) => prefixes.map((prefix) => `${prefix}*`);
+
+async function create(host, names) {
+  for (let at = 0; at < names.length; at += 100) {
+    await putAll(host, names.slice(at, at + 100).map((name) => [name, 1]));
+  }
+}
+
+/** Divides the pages of a search for prefixes by 500, so that few documents act like many. Returns the list of its requests. */
+async function shrinkSearch(page, isRefused = () => false) {
+  const requests = [];
+  await page.route(/\/documents\?.*limit=\d+000$/, (route) => {
+    const url = new URL(route.request().url());
+    url.searchParams.set("limit", url.searchParams.get("limit") / 500);
+    requests.push(url);
+    return isRefused(requests.length) ? route.fulfill({ status: 429, json: { error: "too many requests" } }) : route.continue({ url: url.href });
+  });
+  return requests;
 }
 
 /** Serves a host only below `/data/`. */
@@ -100,7 +123,7 @@ describe("the console", { concurrency: 3 }, () => {
     await becomes(() => names(page), odd);
     await fitsWindows(page, "list");
     for (const name of odd) {
-      await page.getByRole("link", { name, exact: true }).press("Enter");
+      await follow(page, name);
       await shows(page, `${MARKUP}: "in ${name}"`, "No conflicts");
       assert.deepEqual(await texts(page, "h1"), [name]);
       await page.goBack();
@@ -159,6 +182,79 @@ describe("the console", { concurrency: 3 }, () => {
     assert.deepEqual(await page.evaluate(() => [localStorage.length, sessionStorage.length, document.cookie]), [0, 0, ""]);
     await press(page, "Sign out");
     await shows(page, "Sign in");
+  });
+
+  test("lists the prefixes behind many names, level by level, as far as the token may read", async (t) => {
+    const host = await startSigned(t);
+    await create(host, [...numbered("orders/", 1100), "settings", "users/", "users/ann/cart", "users/ann/keys/1", "users/bo/cart", "wages/ann"]);
+    const page = await visit(t, await startProxy(t, host));
+    const lists = [];
+    page.on("response", (answer) => answer.ok() && answer.url().includes("/documents?") && lists.push(answer.url()));
+    await submit(page, "Token", host.token);
+    await becomes(() => prefixes(page), ["orders/*", "users/*", "wages/*", "settings"]);
+    assert.equal(lists.length, 3);
+    assert.deepEqual(await names(page), numbered("orders/", 50));
+    await fitsWindows(page, "prefixes");
+    await follow(page, "users/*");
+    await becomes(() => prefixes(page), ["users/ann/*", "users/bo/*"]);
+    await follow(page, "users/ann/*");
+    await becomes(() => prefixes(page), ["users/ann/keys/*"]);
+    assert.deepEqual(await names(page), ["users/ann/cart", "users/ann/keys/1"]);
+    await submit(page, "Name begins with", "users/b");
+    await becomes(() => prefixes(page), ["users/bo/*"]);
+
+    await press(page, "Sign out");
+    await open(page, "documents", {});
+    await submit(page, "Token", sign("bo", "orders/=read users/{user}/=read"));
+    await becomes(() => prefixes(page), ["orders/*", "users/*"]);
+    await follow(page, "users/*");
+    await becomes(() => prefixes(page), ["users/bo/*"]);
+  });
+
+  test("skips exactly the names of a prefix, in the order of their bytes", async (t) => {
+    const host = await startHost(t);
+    const last = "\u{10FFFF}";
+    // In UTF-16, the last three sort before U+FF5E. The neighbours of the slash are the dot and the zero.
+    const odd = ["/", `${MARKUP}/`, "a b+%2F&#?/", "a./", "a/", "a0/", "ä/", "～/", "🌱/", "🌲/", `${last}/`];
+    const ends = ["", "/", "1", "～", "🌱", last, `${last}${last}x`, last.repeat(55)];
+    await create(host, [...odd.flatMap((prefix) => ends.map((end) => prefix + end)), `a/${last.repeat(63)}x`, "～"]);
+    const page = await visit(t, host.address, "#query");
+    const requests = await shrinkSearch(page, (count) => count === 4);
+    await open(page, "documents", {});
+    await becomes(() => prefixes(page), [...starred(odd), "～"]);
+    // One request for each prefix, one that finds the end, and the refused one.
+    assert.equal(requests.length, odd.length + 2);
+    await shows(page, `${MARKUP}/*`);
+    await fitsWindows(page, "odd-prefixes");
+    for (const prefix of odd) {
+      await follow(page, `${prefix}*`);
+      await becomes(() => prefixes(page), [`${prefix}/*`]);
+      await page.goBack();
+    }
+  });
+
+  test("limits a search for prefixes, and continues it", async (t) => {
+    const host = await startHost(t);
+    const [small, large] = [numbered("small/", 51), numbered("large/", 30)].map((all) => all.map((name) => `${name}/`));
+    await create(host, [...small, ...large.flatMap((prefix) => numbered(prefix, 2)), ...numbered("flat/", 500), "flat/users/1"]);
+    const page = await visit(t, host.address, "#documents?prefix=small/");
+    await becomes(() => prefixes(page), starred(small.slice(0, 50)));
+    await fitsWindows(page, "many-prefixes");
+    await press(page, "More prefixes");
+    await becomes(() => prefixes(page), starred(small.slice(50)));
+    await press(page, "First prefixes");
+    await becomes(() => prefixes(page), starred(small.slice(0, 50)));
+
+    const requests = await shrinkSearch(page);
+    await open(page, "documents", { prefix: "large/" });
+    await becomes(() => prefixes(page), starred(large.slice(0, 25)));
+    assert.equal(requests.length, 25);
+    await press(page, "More prefixes");
+    await becomes(() => prefixes(page), starred(large.slice(25)));
+    await open(page, "documents", { prefix: "flat/" });
+    await shows(page, "No prefixes up to flat/1481");
+    await press(page, "More prefixes");
+    await becomes(() => prefixes(page), ["flat/users/*"]);
   });
 
   test("shows members, kinds, deadlines and conflicts, and leads to the holder of a name", async (t) => {
