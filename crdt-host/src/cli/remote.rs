@@ -139,13 +139,17 @@ pub(crate) fn url(settings: &Settings) -> String {
     settings.url.clone().unwrap_or_else(|| format!("{scheme}://{address}"))
 }
 
+/// `CRDT_HOST_TOKEN` wins over `CRDT_HOST_TOKEN_FILE`, because the settings of an installed host always name a file.
 fn token(settings: &Settings) -> Result<Option<String>, String> {
+    let is_variable = |token: &str| std::env::var_os("CRDT_HOST_TOKEN").is_some_and(|value| value == token);
     match (&settings.token, &settings.token_file) {
-        (Some(_), Some(_)) => Err("a token and a token file are both set; use one of them".to_owned()),
+        (Some(token), Some(_)) if !is_variable(token) => {
+            Err("--token and --token-file are both set; use one of them".to_owned())
+        }
         (None, Some(file)) => {
             read_text(file).map(Some).map_err(|error| format!("cannot read {}: {error}", file.display()))
         }
-        (token, None) => Ok(token.clone()),
+        (token, _) => Ok(token.clone()),
     }
 }
 
