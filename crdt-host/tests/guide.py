@@ -30,6 +30,19 @@ HOSTS = {"tokyo": 1, "oslo": 2, "lima": 3}
 FOLDERS = ["etc/systemd/system", "etc/ssl/private", "etc/prometheus", "usr/local/bin", "var/lib", "var/backups"]
 SITE = "app.example.org"
 GARDEN = {"title": "Garden"}
+# Lines of a settings file, and the values that systemd 252 reads from them.
+SETTINGS = {
+    "CRDT_HOST_YJS=pages/, notes/": "pages/, notes/",
+    "  SPACES = a  b \t\r": "a  b",
+    "CODE=$(touch ran) `touch ran`; touch ran & $HOME ~ # *": "$(touch ran) `touch ran`; touch ran & $HOME ~ # *",
+    "INNER=it's \"so\" 🌱": "it's \"so\" 🌱",
+    r"BARE=a\\b\c\ ": "a\\bc ",
+    r"""SINGLE=' a\"$b '""": r' a\"$b ',
+    r'DOUBLE="a\"\\\$\n$b"': r'a"\$\n$b',
+    "CONTINUED=a, \\\n b": "a,  b",
+    "LINES='a\n\n#b=c'": "a\n\n#b=c",
+    "EMPTY=": "",
+}
 
 # Paths in a remote command or target already have the folder of their machine.
 STAND_INS = """
@@ -51,7 +64,8 @@ systemctl() {
     start)
         mkdir -p "$machine/var/lib/$(unit StateDirectory)"
         (
-            export $(unit Environment) $(cat "$(unit EnvironmentFile | sed 's/^-//')")
+            export $(unit Environment)
+            set -a; source "$(unit EnvironmentFile | sed 's/^-//')"
             $(unit ExecStart) & echo $! > "$machine/pid"
             code=0; wait $! || code=$?
             rm "$machine/pid"; echo $code > "$machine/exit"
@@ -276,6 +290,41 @@ def check_files(cluster):
         print("systemd-analyze is missing, so the unit is not verified")
 
 
+def check_settings(cluster):
+    """The installer and the shell of an operator take the settings as systemd does, and run none of them."""
+    cluster.follow("Prepare")
+    machine, settings = cluster.root / "tokyo", cluster.root / "own/secrets/settings"
+    copy, start = blocks("Start", "sh")[:2]
+    settings.write_text("A='open\n")
+    assert cluster.shell(copy + start, "tokyo", True).wait() == 1
+    assert not (machine / "usr/local/bin/crdt-host").exists()
+
+    settings.write_text("\n".join(["\ufeff# it's a comment", "; touch ran", "touch ran", *SETTINGS]))
+    assert cluster.shell(f"{copy}exec 2>warnings\n{start}", "tokyo", True).wait() == 0
+    warnings = (cluster.root / "own/warnings").read_text()
+    assert re.findall(r"line (\d+) of settings has no effect", warnings) == ["3"], warnings
+    assert cluster.shell("env -0 > variables", "tokyo", False).wait() == 0
+    variables = dict(pair.split("=", 1) for pair in (machine / "variables").read_text().split("\0")[:-1])
+    for line, value in SETTINGS.items():
+        assert variables[line.split("=")[0].strip()] == value, line
+    assert not (machine / "ran").exists()
+
+    # The installed token only reads. Another one replaces it, but two options contradict each other.
+    (machine / "one.json").write_text('{"id": 1}')
+    script = f"""
+        if crdt-host import one.json; then exit 1; fi
+        CRDT_HOST_TOKEN={cluster.token("app")} crdt-host import one.json
+        crdt-host status --token other --token-file one.json 2>&1 | grep 'both set'
+    """
+    assert cluster.shell(script, "tokyo", False).wait() == 0
+
+
+def check_restarts():
+    """By default, systemd gives up after five starts in ten seconds."""
+    [pause] = re.findall(r"^RestartSec=(\d+)$", UNIT, re.MULTILINE)
+    assert 5 * int(pause) > 10
+
+
 def check_new_cluster(cluster):
     """Three empty hosts become ready. Afterwards, not even the first one takes itself for a new cluster."""
     cluster.follow("Prepare")
@@ -334,7 +383,8 @@ def main():
     signal.signal(signal.SIGALRM, lambda *_: sys.exit("the guide did not finish in five minutes"))
     signal.signal(signal.SIGTERM, lambda *_: sys.exit("stopped"))
     signal.alarm(300)
-    for story in (check_new_cluster, check):
+    check_restarts()
+    for story in (check_settings, check_new_cluster, check):
         with tempfile.TemporaryDirectory() as root, contextlib.ExitStack() as cleanup:
             try:
                 story(Cluster(Path(root), Path(sys.argv[1]).resolve(), cleanup))
