@@ -1,30 +1,51 @@
 //! The command `recover`. It opens the backup as a private host, and copies its values with ordinary writes.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use crdt_core::Json;
 use crdt_core::json::Value;
 use crdt_host::documents::Documents;
 use crdt_host::figures::Figures;
 use crdt_host::health::one_line;
 use crdt_host::http::{self, App, Backups, Options};
 use crdt_host::signals::{Signal, Signals};
-use crdt_sync::store::{RedbStore, StoreFile};
+use crdt_sync::store::{DeletionBatch, MemoryStore, RedbStore, Store, StoreFile};
 use crdt_sync::{Host, Identity};
 
 use super::client::{BATCH_ITEMS, Client, Found};
-use super::record::{Kinds, Record, raw};
+use super::record::{Fields, Kinds, Record, raw, unquoted};
 use super::stocks::Stocks;
 use super::write::{self, Outcome, Write};
 use crate::cli::settings::{CLUSTER, Settings};
 use crate::cli::{counted, print, text};
 
-struct Recovery {
+/// A Yjs update without content, in base64.
+const EMPTY_UPDATE: &str = "AAA=";
+
+/// The documents of a backup that the patterns match.
+struct Chosen {
+    names: Vec<String>,
+    /// The names of the others, with the reason why this command cannot read them.
+    unreadable: Vec<(String, String)>,
+    /// In Unix seconds.
+    deadlines: BTreeMap<String, u64>,
+}
+
+struct Recovery<'a> {
     backup: Client,
     /// The backup without the removed content of Yjs documents. Only the cluster knows whether it keeps that.
     compacted: Client,
     cluster: Client,
     writes: bool,
+    prefix: &'a str,
+    /// The names that the user has given one by one. To leave one out is a failure.
+    named: BTreeSet<&'a str>,
+    /// The id fields of `--kinds`, and the pointers among them that have named no list so far.
+    ids: Kinds,
+    unused: BTreeSet<String>,
     /// Makes the idempotency keys new, because a document can need the same recovery twice.
     run: String,
     totals: Totals,
@@ -35,6 +56,7 @@ struct Totals {
     missing: usize,
     different: usize,
     equal: usize,
+    left_out: usize,
     written: usize,
     failed: usize,
 }
@@ -52,24 +74,46 @@ pub(crate) fn run(settings: &Settings, file: &Path, patterns: &[String]) -> Resu
     let totals = runtime.block_on(async {
         let mut cluster = Client::new(settings, None);
         cluster.check_ready().await?;
-        let (host, names) = open(&private, file, patterns).await?;
-        let (backup, compacted) =
-            (client_of(&host, private.clone(), true)?, client_of(&host, private, false)?);
-        let (writes, run) = (settings.transfer.writes, Identity::new_secret());
-        let totals =
-            Recovery { backup, compacted, cluster, writes, run, totals: Totals::default() }.run(&names).await;
+        let (host, chosen) = open(&private, file, patterns).await?;
+        let ids = id_fields(&settings.transfer.kinds);
+        let exact = patterns.iter().map(|pattern| parse_pattern(pattern)).filter(|(_, is_exact)| *is_exact);
+        let recovery = Recovery {
+            backup: client_of(&host, private.clone(), true)?,
+            compacted: client_of(&host, private, false)?,
+            cluster,
+            writes: settings.transfer.writes,
+            prefix: &settings.prefix,
+            named: exact.map(|(name, _)| name).collect(),
+            unused: ids.keys().cloned().collect(),
+            ids,
+            run: Identity::new_secret(),
+            totals: Totals::default(),
+        };
+        let totals = recovery.run(&chosen).await;
         host.shutdown().await;
         totals
     });
     // The store must be closed before its directory is removed.
     drop(runtime);
-    let Totals { missing, different, equal, written, failed } = totals?;
+    let Totals { missing, different, equal, left_out, written, failed } = totals?;
     let result = match settings.transfer.writes {
         true => format!("{written} written, {failed} failed"),
         false => "nothing is written without --write".to_owned(),
     };
-    print(&format!("{missing} missing, {different} different, {equal} equal; {result}\n"))?;
+    let rest = if left_out == 0 { String::new() } else { format!("; {left_out} left out") };
+    print(&format!("{missing} missing, {different} different, {equal} equal; {result}{rest}\n"))?;
     if failed == 0 { Ok(()) } else { Err(format!("{} could not be recovered", counted(failed, "document"))) }
+}
+
+/// Returns the declarations of id fields. Any other one could turn an old number into units on sale.
+fn id_fields(declared: &Kinds) -> Kinds {
+    let (ids, others): (Kinds, Kinds) = declared.clone().into_iter().partition(|(_, kind)| kind.is_object());
+    for pointer in others.keys() {
+        eprintln!(
+            "crdt-host: warning: {pointer:?} keeps the kind of the backup; --kinds only names id fields"
+        );
+    }
+    ids
 }
 
 /// Removes the copy of the backup, and exits. It needs its own task, because reading a backup blocks the main one.
@@ -91,34 +135,70 @@ fn parse_pattern(pattern: &str) -> (&str, bool) {
     }
 }
 
-/// Starts a host with the chosen documents of a backup. Also returns their names.
-async fn open(private: &Settings, file: &Path, patterns: &[String]) -> Result<(Host, Vec<String>), String> {
-    let store = private.store_file();
+/// Starts a host with the chosen documents of a backup. None of them expires there.
+async fn open(private: &Settings, file: &Path, patterns: &[String]) -> Result<(Host, Chosen), String> {
+    let path = private.store_file();
     let starts: Vec<_> = patterns.iter().map(|pattern| parse_pattern(pattern).0).collect();
     let backup = StoreFile::open(file).map_err(text)?.into_backup();
     eprintln!("reading {}", file.display());
-    backup.restore_as_new(&store, &starts).map_err(text)?;
-    let documents = StoreFile::open(&store).and_then(|mut store| store.check()).map_err(text)?;
-    let cluster = documents.into_iter().find_map(|document| document.cluster);
-    let identity =
-        Identity::from_secret(cluster.as_deref().unwrap_or(CLUSTER), "recovery", &Identity::new_secret());
-    let builder = private.builder(identity.map_err(text)?)?.listen(private.listen);
-    let host = builder.store(RedbStore::open(&store).map_err(text)?).start().await.map_err(text)?;
-    let mut names = Vec::new();
-    for pattern in patterns {
-        let (start, is_exact) = parse_pattern(pattern);
-        let mut matching = host.documents_after(start, "", host.document_count());
-        matching.retain(|name| !is_exact || name == start);
-        if matching.is_empty() {
-            return Err(format!(
-                "the backup has no document {pattern:?}, or it has expired; a prefix ends with `*`"
-            ));
-        }
-        names.append(&mut matching);
+    backup.restore_as_new(&path, &starts).map_err(text)?;
+    let documents = StoreFile::open(&path).and_then(|mut store| store.check()).map_err(text)?;
+    let cluster =
+        documents.iter().find_map(|document| document.cluster.clone()).unwrap_or_else(|| CLUSTER.to_owned());
+    let identity = || Identity::from_secret(&cluster, "recovery", &Identity::new_secret()).map_err(text);
+    let matches = |pattern: &str, name: &str| match parse_pattern(pattern) {
+        (whole, true) => name == whole,
+        (start, false) => name.starts_with(start),
+    };
+    if let Some(pattern) = patterns.iter().find(|it| !documents.iter().any(|found| matches(it, &found.name)))
+    {
+        return Err(format!("the backup has no document {pattern:?}; a prefix ends with `*`"));
     }
+    let mut names = Vec::from_iter(documents.into_iter().map(|document| document.name));
+    names.retain(|name| patterns.iter().any(|pattern| matches(pattern, name)));
     names.sort();
-    names.dedup();
-    Ok((host, names))
+    let deadlines = take_deadlines(private, identity()?, &names).await?;
+    let builder = private.builder(identity()?)?.listen(private.listen);
+    let host = builder.store(RedbStore::open(&path).map_err(text)?).start().await.map_err(text)?;
+    let mut chosen = Chosen { names: Vec::new(), unreadable: Vec::new(), deadlines };
+    for name in names {
+        match host.open_draft::<Json>(&name).await {
+            Ok(_) => chosen.names.push(name),
+            Err(_) if name.is_empty() => chosen.unreadable.push((name, "it has no name".to_owned())),
+            Err(error) => chosen.unreadable.push((name, format!("cannot read it as JSON: {error}"))),
+        }
+    }
+    Ok((host, chosen))
+}
+
+/// Takes the deadlines out of the private store, because a host would delete documents whose life the cluster has extended.
+async fn take_deadlines(
+    private: &Settings,
+    identity: Identity,
+    names: &[String],
+) -> Result<BTreeMap<String, u64>, String> {
+    let mut store = RedbStore::open(private.store_file()).map_err(text)?;
+    store.load().map_err(text)?;
+    let rows = store.tombstones().map_err(text)?.unwrap_or_default();
+    let mut batch = DeletionBatch::default();
+    batch.tombstones = rows.iter().map(|(key, _)| (*key, None)).collect();
+    store.commit_deletions(&batch).map_err(text)?;
+    // Only a host can read the rows. This one has no documents, and keeps old rows, so it changes none.
+    let mut only_rows = MemoryStore::default();
+    batch.tombstones = rows.into_iter().map(|(key, row)| (key, Some(row))).collect();
+    only_rows.commit_deletions(&batch).map_err(text)?;
+    let mut settings = private.clone();
+    settings.net.keep_tombstones = Duration::from_secs(u32::MAX.into());
+    let host =
+        settings.builder(identity)?.listen(private.listen).store(only_rows).start().await.map_err(text)?;
+    let deadlines =
+        names.iter().filter_map(|name| Some((name.clone(), seconds(host.expires_at(name)?)))).collect();
+    host.shutdown().await;
+    Ok(deadlines)
+}
+
+fn seconds(time: SystemTime) -> u64 {
+    time.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs()
 }
 
 /// Returns a client that calls the routes of a host directly, so that no port shows the backup.
@@ -145,30 +225,60 @@ fn client_of(host: &Host, mut settings: Settings, keeps_removed: bool) -> Result
     Ok(Client::new(&settings, Some(http::router(Arc::new(app.with_options(options))))))
 }
 
-impl Recovery {
-    async fn run(mut self, mut names: &[String]) -> Result<Totals, String> {
+impl Recovery<'_> {
+    async fn run(mut self, chosen: &Chosen) -> Result<Totals, String> {
+        for (name, reason) in &chosen.unreadable {
+            self.leave_out(name, reason, !name.is_empty())?;
+        }
         let mut planned = Vec::new();
+        let mut names = &chosen.names[..];
         while !names.is_empty() {
             let old = self.backup.read_whole(names).await?;
-            let present = self.cluster.read_first(&names[..old.len()]).await?;
-            names = &names[present.len()..];
-            for (old, present) in old.into_iter().zip(present) {
-                let Some(Found { mut record, .. }) = old else { continue };
+            let targets =
+                Vec::from_iter(names[..old.len()].iter().map(|name| format!("{}{name}", self.prefix)));
+            let present = self.cluster.read_first(&targets).await?;
+            let read;
+            (read, names) = names.split_at(present.len());
+            for ((name, old), present) in read.iter().zip(old).zip(present) {
+                let Some(Found { mut record, .. }) = old else {
+                    self.leave_out(name, "the backup has no value for it", false)?;
+                    continue;
+                };
+                // The old deadline could delete a document whose life was extended.
+                if let (Some(deadline), None) = (chosen.deadlines.get(name), &present) {
+                    record.expires = self.deadline_of_missing(name, *deadline).await?;
+                }
+                if record.expires.is_some_and(|deadline| deadline <= seconds(SystemTime::now())) {
+                    self.leave_out(name, "it has expired", false)?;
+                    continue;
+                }
+                record.name.insert_str(0, self.prefix);
                 if self.plan(&mut record, present.as_ref()).await? && self.writes {
                     planned.push((record, present.map(|found| found.etag)));
                 }
             }
         }
-        for batch in planned.chunks(BATCH_ITEMS) {
-            let writes = batch
-                .iter()
-                .map(|(record, etag)| Write::new(record, &Kinds::new(), &self.run, etag.as_deref()));
-            let writes = writes.collect::<Result<Vec<_>, _>>()?;
-            for ((record, _), outcome) in batch.iter().zip(write::send(&mut self.cluster, &writes).await?) {
-                self.finish(record, outcome).await?;
-            }
+        for pointer in &self.unused {
+            eprintln!("crdt-host: warning: --kinds names {pointer:?}, but no document has a list there");
         }
+        self.write(planned).await?;
         Ok(self.totals)
+    }
+
+    fn leave_out(&mut self, name: &str, reason: &str, is_failure: bool) -> Result<(), String> {
+        self.totals.left_out += 1;
+        self.totals.failed += usize::from(is_failure || self.named.contains(name));
+        let name = if name.is_empty() { "\"\"" } else { name };
+        print(&format!("left out {}\n", one_line(&format!("{name}: {reason}"))))
+    }
+
+    /// Returns the old deadline, or for a copy that of its original, if the original still exists.
+    async fn deadline_of_missing(&mut self, name: &str, old: u64) -> Result<Option<u64>, String> {
+        if self.prefix.is_empty() {
+            return Ok(Some(old));
+        }
+        let original = self.cluster.read_first(&[name.to_owned()]).await?.pop().flatten();
+        Ok(original.map_or(Some(old), |found| found.record.expires))
     }
 
     /// Prints the plan for a document, and makes `old` the record to write. Returns whether it needs a write.
@@ -177,25 +287,30 @@ impl Recovery {
         if let Some(Found { is_yjs: true, record, .. }) = present {
             if record.content() == old.content() || self.has_same_yjs(old).await? {
                 self.totals.equal += 1;
-            } else {
-                self.totals.different += 1;
-                self.totals.failed += usize::from(self.writes);
-                print(&format!(
-                    "different {name}\n  an old update undoes nothing in a Yjs document; delete the document first\n"
-                ))?;
+                return Ok(false);
             }
-            return Ok(false);
+            let cause =
+                "an old update undoes nothing in a Yjs document; write a copy under a new name with --prefix";
+            return self.refuse(&name, cause).map(|()| false);
         }
         let parse = |record: &Record| serde_json::from_str::<Value>(record.content()).map_err(text);
-        let mut value = parse(old)?;
+        let root = parse(old)?;
         let now = present.map(|found| parse(&found.record)).transpose()?;
         let none = Kinds::new();
         let mut stocks = Stocks {
+            root: &root,
             old: &mut old.kinds,
             present: present.map_or(&none, |found| &found.record.kinds),
+            ids: &self.ids,
+            unused: &mut self.unused,
             notes: String::new(),
+            doubt: None,
         };
+        let mut value = root.clone();
         stocks.keep(&mut value, "", now.as_ref().map(|now| (now, String::new())));
+        if let Some(cause) = stocks.doubt {
+            return self.refuse(&name, &cause).map(|()| false);
+        }
         let has_kinds = stocks.old.iter().all(|(at, kind)| stocks.present.get(at) == Some(kind));
         let (state, count, needs_write) = match now {
             None => ("missing", &mut self.totals.missing, true),
@@ -207,24 +322,65 @@ impl Recovery {
             print(&format!("{state} {name}\n{}", stocks.notes))?;
         }
         old.value = Some(raw(&value));
-        if present.is_some() {
-            // The old deadline could delete a document whose life was extended.
-            old.expires = None;
-        }
         Ok(needs_write)
+    }
+
+    /// Lists a different document that stays as it is.
+    fn refuse(&mut self, name: &str, cause: &str) -> Result<(), String> {
+        self.totals.different += 1;
+        self.totals.failed += usize::from(self.writes);
+        print(&format!("different {name}\n  {}\n", one_line(cause)))
+    }
+
+    /// Returns the Yjs update of the backup for a record, which can have a new name.
+    async fn old_yjs(&mut self, record: &Record, is_compacted: bool) -> Result<Option<Record>, String> {
+        let original = Record { name: record.name[self.prefix.len()..].to_owned(), ..Record::default() };
+        let source = if is_compacted { &mut self.compacted } else { &mut self.backup };
+        let found = source.read_yjs(&original).await?;
+        Ok(found.map(|found| Record { name: record.name.clone(), expires: record.expires, ..found }))
+    }
+
+    /// Returns whether a value has the stored parts of a Yjs document. Their keys have 12 characters.
+    async fn is_yjs(&mut self, old: &Record) -> Result<bool, String> {
+        let fields: Fields<'_> = serde_json::from_str(old.content()).unwrap_or_default();
+        let Some((_, part)) = fields.iter().find(|(key, _)| key.len() == 12) else { return Ok(false) };
+        let update = self.old_yjs(old, false).await?.and_then(|record| record.yjs);
+        Ok(update.is_some_and(|update| update != EMPTY_UPDATE || update == unquoted(part)))
     }
 
     async fn has_same_yjs(&mut self, old: &Record) -> Result<bool, String> {
         let update = |found: Option<Record>| found.and_then(|record| record.yjs);
         let present = update(self.cluster.read_yjs(old).await?);
-        Ok(present == update(self.backup.read_yjs(old).await?)
-            || present == update(self.compacted.read_yjs(old).await?))
+        Ok(self.is_yjs(old).await?
+            && (present == update(self.old_yjs(old, false).await?)
+                || present == update(self.old_yjs(old, true).await?)))
+    }
+
+    async fn write(&mut self, planned: Vec<(Record, Option<String>)>) -> Result<(), String> {
+        let mut json = Vec::new();
+        for (record, etag) in planned {
+            // If `--yjs` does not cover the new name, the host would take the stored parts for JSON.
+            if !self.prefix.is_empty() && self.is_yjs(&record).await? {
+                self.finish(&record, Outcome::NeedsYjs).await?;
+            } else {
+                json.push((record, etag));
+            }
+        }
+        for batch in json.chunks(BATCH_ITEMS) {
+            let writes =
+                batch.iter().map(|(record, etag)| Write::new(record, &self.ids, &self.run, etag.as_deref()));
+            let writes = writes.collect::<Result<Vec<_>, _>>()?;
+            for ((record, _), outcome) in batch.iter().zip(write::send(&mut self.cluster, &writes).await?) {
+                self.finish(record, outcome).await?;
+            }
+        }
+        Ok(())
     }
 
     async fn finish(&mut self, record: &Record, mut outcome: Outcome) -> Result<(), String> {
-        if matches!(outcome, Outcome::NeedsYjs) {
-            for source in [&mut self.backup, &mut self.compacted] {
-                let Some(record) = source.read_yjs(record).await? else { break };
+        if matches!(outcome, Outcome::NeedsYjs) && self.is_yjs(record).await? {
+            for is_compacted in [false, true] {
+                let Some(record) = self.old_yjs(record, is_compacted).await? else { break };
                 let write = Write::new(&record, &Kinds::new(), &self.run, None)?;
                 outcome = write::send(&mut self.cluster, &[write]).await?.pop().unwrap_or(outcome);
                 if !matches!(outcome, Outcome::TooLarge(_)) {
@@ -239,7 +395,7 @@ impl Recovery {
             }
             Outcome::Taken => "somebody has changed the document meanwhile; run the command again".to_owned(),
             Outcome::Expired => "the document has expired".to_owned(),
-            Outcome::NeedsYjs => "cannot read this Yjs document from the backup".to_owned(),
+            Outcome::NeedsYjs => "--yjs of the host reserves this name, but the backup has JSON".to_owned(),
             Outcome::Refused(cause) | Outcome::TooLarge(cause) | Outcome::Full(cause) => cause,
         };
         self.totals.failed += 1;

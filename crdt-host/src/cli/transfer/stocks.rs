@@ -1,19 +1,39 @@
 //! Gives each stock of an old value its present number, or 0, because the old units may be sold.
+//!
+//! The host creates a new list item with any number that the write has. So an item gets the number of a present one only if
+//! both are certainly the same.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 
 use crdt_core::json::{Value, escape_key};
 
 use super::record::Kinds;
 
 pub(super) struct Stocks<'a> {
+    /// The whole old value.
+    pub(super) root: &'a Value,
     pub(super) old: &'a mut Kinds,
     pub(super) present: &'a Kinds,
+    /// The id fields of `--kinds`, and the pointers among them that have named no list so far.
+    pub(super) ids: &'a Kinds,
+    pub(super) unused: &'a mut BTreeSet<String>,
     /// A line for each number that is not recovered.
     pub(super) notes: String,
+    /// The cause and its remedy, if a number would be a guess. The value must not be written then.
+    pub(super) doubt: Option<String>,
 }
 
-impl Stocks<'_> {
+/// The parts by which a list item is recognised.
+struct Item {
+    id: Option<String>,
+    /// Its value without the numbers of its stocks.
+    content: String,
+    /// The same without the keys and inner lists that have stock, because these are matched on their own.
+    outline: String,
+    has_stock: bool,
+}
+
+impl<'a> Stocks<'a> {
     /// `now` is the same place in the present document, with its pointer there.
     pub(super) fn keep(&mut self, value: &mut Value, at: &str, now: Option<(&Value, String)>) {
         let units =
@@ -32,65 +52,129 @@ impl Stocks<'_> {
             Value::Map(map) => {
                 for (key, child) in map {
                     let step = escape_key(key);
-                    self.keep(
-                        child,
-                        &format!("{at}/{step}"),
-                        now.get(key).map(|now| (now, format!("{now_at}/{step}"))),
-                    );
+                    let now = now.get(key).map(|now| (now, format!("{now_at}/{step}")));
+                    self.keep(child, &format!("{at}/{step}"), now);
                 }
             }
             Value::List(items) => {
-                let partners = pair(
-                    &identities(items, at, self.old),
-                    &identities(now.as_list().unwrap_or_default(), &now_at, self.present),
-                );
-                for ((index, item), partner) in items.iter_mut().enumerate().zip(partners) {
-                    self.keep(
-                        item,
-                        &format!("{at}/{index}"),
-                        partner.map(|index| (&now[index], format!("{now_at}/{index}"))),
-                    );
+                let field = self.id_field(at);
+                let mut partners = BTreeMap::new();
+                if let Some(present) = now.as_list().filter(|_| has_stock(self.present, &now_at)) {
+                    let present = describe(present, &now_at, self.present, field);
+                    match pair(&describe(items, at, self.old, field), &present) {
+                        Some(pairs) => partners = pairs,
+                        None => self.doubt = Some(doubt(at)),
+                    }
+                }
+                for (index, item) in items.iter_mut().enumerate() {
+                    let now = partners.get(&index).map(|index| (&now[*index], format!("{now_at}/{index}")));
+                    self.keep(item, &format!("{at}/{index}"), now);
                 }
             }
             _ => {}
         }
     }
+
+    /// Returns the field that identifies the items of a list. As on the host, the pointer with the fewest `*` counts.
+    fn id_field(&mut self, at: &str) -> &'a str {
+        let declared = Vec::from_iter(self.ids.iter().filter(|(pointer, _)| names(pointer, at, self.root)));
+        for (pointer, _) in &declared {
+            self.unused.remove(*pointer);
+        }
+        let stars = |pointer: &str| pointer.split('/').filter(|step| *step == "*").count();
+        let closest = declared.into_iter().min_by_key(|(pointer, _)| stars(pointer));
+        closest.and_then(|(_, kind)| kind["id"].as_str()).unwrap_or("id")
+    }
+}
+
+/// Returns whether a pointer with steps such as `*` and `id=7` names a place.
+fn names(pointer: &str, at: &str, root: &Value) -> bool {
+    let (Some((before, step)), Some((parent, key))) = (pointer.rsplit_once('/'), at.rsplit_once('/')) else {
+        return pointer == at;
+    };
+    let is_selected = || step.contains('=') && root.pointer(&format!("{parent}/{step}")) == root.pointer(at);
+    names(before, parent, root) && (step == "*" || step == key || is_selected())
+}
+
+fn doubt(at: &str) -> String {
+    let example = serde_json::json!({at: {"id": "FIELD"}});
+    format!(
+        "the list {at:?} has changed, and no unique id tells which item has which stock; name such a field with \
+         --kinds '{example}', or write a copy with --prefix"
+    )
 }
 
 fn is_stock(kinds: &Kinds, at: &str) -> bool {
     kinds.get(at).is_some_and(|kind| kind == "stock")
 }
 
-/// Returns the fields that can identify each list item: its `id`, or else each plain field that is no stock.
-fn identities(items: &[Value], at: &str, kinds: &Kinds) -> Vec<Vec<String>> {
+/// Returns whether there is a stock at or below a place.
+fn has_stock(kinds: &Kinds, at: &str) -> bool {
+    // `0` is the character after `/`.
+    is_stock(kinds, at) || kinds.range(format!("{at}/")..format!("{at}0")).any(|(_, kind)| kind == "stock")
+}
+
+fn describe(items: &[Value], at: &str, kinds: &Kinds, field: &str) -> Vec<Item> {
     let of_item = |(index, item): (usize, &Value)| {
-        let fields = item.as_map().into_iter().flatten().filter(|(key, value)| match item.get("id") {
-            Some(_) => *key == "id",
-            None => {
-                !matches!(value, Value::Map(_) | Value::List(_))
-                    && !is_stock(kinds, &format!("{at}/{index}/{}", escape_key(key)))
-            }
-        });
-        fields.map(|(key, value)| format!("{key:?}{value}")).collect()
+        let at = format!("{at}/{index}");
+        let [content, outline] = [false, true].map(|is_outline| without_stock(item, &at, kinds, is_outline));
+        Item {
+            id: item
+                .get(field)
+                .filter(|id| matches!(id, Value::String(_) | Value::Number(_)))
+                .map(Value::to_string),
+            content: content.unwrap_or_default().to_string(),
+            outline: outline.unwrap_or_default().to_string(),
+            has_stock: has_stock(kinds, &at),
+        }
     };
     items.iter().enumerate().map(of_item).collect()
 }
 
-/// Returns the present index of each old item. That item has the same identity, or the same index and a part of it.
-fn pair(old: &[Vec<String>], present: &[Vec<String>]) -> Vec<Option<usize>> {
-    let mut free: BTreeMap<_, VecDeque<_>> = BTreeMap::new();
-    for (index, identity) in present.iter().enumerate() {
-        free.entry(identity).or_default().push_back(index);
+fn without_stock(value: &Value, at: &str, kinds: &Kinds, is_outline: bool) -> Option<Value> {
+    let below = |step: String, child| without_stock(child, &format!("{at}/{step}"), kinds, is_outline);
+    match value {
+        _ if is_stock(kinds, at) => (!is_outline).then(|| 0.into()),
+        Value::List(items) if is_outline && (items.is_empty() || has_stock(kinds, at)) => None,
+        Value::List(items) => Some(Value::List(
+            (0_usize..).zip(items).filter_map(|(index, item)| below(index.to_string(), item)).collect(),
+        )),
+        Value::Map(map) => Some(Value::Map(
+            map.iter()
+                .filter_map(|(key, child)| Some((key.clone(), below(escape_key(key), child)?)))
+                .collect(),
+        )),
+        _ => Some(value.clone()),
     }
-    let equal: Vec<_> = old.iter().map(|identity| free.get_mut(identity)?.pop_front()).collect();
-    let is_edited = |index: usize| {
-        present.get(index).is_some_and(|now| {
-            free[now].contains(&index) && now.iter().any(|field| old[index].contains(field))
-        })
-    };
-    equal
-        .into_iter()
-        .enumerate()
-        .map(|(index, equal)| equal.or_else(|| is_edited(index).then_some(index)))
-        .collect()
+}
+
+/// Returns the present index of each old item that still exists, or `None` if that is uncertain for a stock.
+fn pair(old: &[Item], present: &[Item]) -> Option<BTreeMap<usize, usize>> {
+    let mut partners = BTreeMap::new();
+    let mut open = [old, present].map(|items| BTreeMap::from_iter(items.iter().enumerate()));
+    for by_outline in [false, true] {
+        let mut groups: BTreeMap<_, [Vec<usize>; 2]> = BTreeMap::new();
+        for (side, items) in open.iter().enumerate() {
+            for (index, item) in items {
+                let key = item.id.as_ref().ok_or(if by_outline { &item.outline } else { &item.content });
+                groups.entry(key).or_default()[side].push(*index);
+            }
+        }
+        for [before, now] in groups.into_values() {
+            // Only their order tells equal items apart, so none of them may have changed.
+            let is_unchanged =
+                before.iter().map(|at| &old[*at].content).eq(now.iter().map(|at| &present[*at].content));
+            if is_unchanged || (before.len(), now.len()) == (1, 1) {
+                for (before, now) in before.into_iter().zip(now) {
+                    partners.insert(before, now);
+                    open[0].remove(&before);
+                    open[1].remove(&now);
+                }
+            }
+        }
+    }
+    // An item that is left can be an edit of an old one or its replacement, unless their ids differ.
+    let lost = BTreeSet::from_iter(open[0].values().map(|item| &item.id));
+    let is_uncertain = open[1].values().any(|item| item.has_stock && lost.contains(&item.id));
+    (!is_uncertain).then_some(partners)
 }

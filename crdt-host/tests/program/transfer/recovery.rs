@@ -1,5 +1,8 @@
 //! Single documents from a backup.
 
+mod left_out;
+mod lists;
+
 use std::fs;
 use std::net::TcpListener;
 use std::process::Command;
@@ -53,7 +56,7 @@ fn a_recovery_shows_its_plan_and_then_writes_only_the_chosen_documents() {
     site.expect(&command, 0, "0 missing, 1 different, 4 equal; 1 written");
     assert_eq!(site.get("o/2"), json!({"note": "old"}));
     host.change("POST /yjs/pages/a", &UPDATE.replacen("\x01\0", "\x02\0", 1));
-    site.expect(&command, 1, "delete the document first");
+    site.expect(&command, 1, "write a copy under a new name with --prefix");
     site.expect(&["recover", &file, "o/"], 1, "a prefix ends with `*`");
 }
 
@@ -87,6 +90,48 @@ fn a_yjs_document_returns_without_its_removed_text_if_that_is_too_large() {
     let page = new.host.get("/yjs/page");
     assert!(page.as_str().is_some_and(|page| page.contains("t\x02hi") && !page.contains('x')), "{page}");
     new.expect(&["recover", &file, "page", "--write"], 0, "1 equal");
+}
+
+#[test]
+fn a_copy_of_a_yjs_document_keeps_its_text_when_an_editor_returns() {
+    let site = Site::new(&["--yjs", "page", "--yjs", "old/*"]);
+    let (host, file) = (&site.host, site.dir.join("backup"));
+    let erasure = "\0\x01\x01\x01\0\x02";
+    host.change("POST /yjs/page?expires=3600", UPDATE);
+    // The key and its value look like a stored part.
+    host.change("PUT /documents/user", r#"{"display_name": "Anna"}"#);
+    site.expect(&["backup", &file], 0, "");
+    host.change("POST /yjs/page?expires=7200", erasure);
+    let command = ["recover", &file, "page", "--write", "--prefix", "old/"];
+    site.expect(&command, 0, "missing old/page\n1 missing, 0 different, 0 equal; 1 written");
+    host.change("POST /yjs/page", erasure);
+    assert_eq!(host.get("/yjs/old/page"), UPDATE);
+    assert!(site.deadline("old/page").abs_diff(site.deadline("page")) < 60);
+    site.expect(&command, 0, "1 equal; 0 written");
+
+    site.expect(
+        &["recover", &file, "*", "--write", "--prefix", "json/"],
+        1,
+        "json/page: this Yjs document needs",
+    );
+    site.expect(&["recover", &file, "user", "--write", "--prefix", "old/"], 1, "but the backup has JSON");
+    assert_eq!(host.get("/documents"), json!(["json/user", "old/page", "page", "user"]));
+    assert_eq!(site.get("json/user"), site.get("user"));
+}
+
+#[test]
+fn a_copy_has_no_units_of_its_original() {
+    let site = Site::new(&[]);
+    let file = site.dir.join("backup");
+    site.put("event", &json!({"seats": 5, "title": "old"}), &json!({"/seats": "stock"}));
+    site.expect(&["backup", &file], 0, "");
+    site.host.change("POST /documents/event", SALE);
+    let command = ["recover", &file, "event", "--write", "--prefix", "old/"];
+    site.expect(&command, 0, "missing old/event\n  the stock \"/seats\" was 5, and will be 0");
+    site.expect(&command, 0, "1 equal; 0 written");
+    assert_eq!(site.get("event")["seats"], 4);
+    assert_eq!(site.get("old/event"), json!({"seats": 0, "title": "old"}));
+    assert_eq!(site.host.ask("POST /documents/old/event", SALE).0, 409);
 }
 
 #[test]
