@@ -144,7 +144,7 @@ impl Outcome {
             200 => Self::Written,
             412 => Self::Taken,
             404 => Self::Refused("the token has no right to this name".to_owned()),
-            409 if answer.cause().contains("this is a Yjs document") => Self::NeedsYjs,
+            409 if answer.field("reason") == "yjs" => Self::NeedsYjs,
             413 => Self::TooLarge(answer.cause()),
             507 => Self::Full(answer.cause()),
             _ => Self::Refused(answer.cause()),
@@ -152,10 +152,15 @@ impl Outcome {
     }
 }
 
-/// Returns the refusal of an empty change, if the name takes no JSON from this token.
-async fn refusal_of_name(client: &mut Client, name: &str) -> Result<Option<Answer>, String> {
+/// Tries an empty change. Returns its refusal, if the name takes no JSON from this token.
+async fn refusal_of_name(client: &mut Client, name: &str) -> Result<Option<Outcome>, String> {
     let answers = client.batch(&[json!({"method": "POST", "name": name, "body": []}).to_string()]).await?;
-    Ok(answers.into_iter().find(|answer| matches!(answer.status, 403 | 404 | 409)))
+    Ok(answers.first().and_then(|answer| match answer.status {
+        403 | 404 => Some(Outcome::of(answer)),
+        // An empty change conflicts with nothing else.
+        409 => Some(Outcome::NeedsYjs),
+        _ => None,
+    }))
 }
 
 /// Returns the outcome of each write.
@@ -178,11 +183,14 @@ pub(super) async fn send(client: &mut Client, writes: &[Write]) -> Result<Vec<Ou
                         .find(|later| later.status != 200)
                         .unwrap_or(answer);
                 }
-                if answer.status == 413 {
-                    // The host has not read the name, which can be one of a Yjs document with a higher limit.
-                    answer = refusal_of_name(client, &write.name).await?.unwrap_or(answer);
+                let outcome = Outcome::of(&answer);
+                // After 413, the host has not read the name, which can be one of a Yjs document with a higher limit. A
+                // host of version 0.1.4 gives no reason with 409.
+                if matches!((answer.status, &outcome), (413, _) | (409, Outcome::Refused(_))) {
+                    refusal_of_name(client, &write.name).await?.unwrap_or(outcome)
+                } else {
+                    outcome
                 }
-                Outcome::of(&answer)
             }
         });
     }

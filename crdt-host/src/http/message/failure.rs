@@ -1,4 +1,4 @@
-//! The reason of a 503 or a 202, from which a client chooses its next step.
+//! The reason of a 503, a 202 or a 409, from which a client chooses its next step.
 
 use std::ops::Not;
 
@@ -12,7 +12,7 @@ use super::problem::{Problem, json_response};
 #[derive(Debug)]
 pub(crate) struct Failure {
     pub(crate) problem: Problem,
-    /// Only a 503 shows it.
+    /// Only a 503 shows the default.
     pub(crate) advice: Advice,
     /// Whether other hosts can know more. A 503 has declined the request, and another status lacks a document or units.
     pub(crate) isolated: bool,
@@ -41,6 +41,8 @@ pub(crate) enum Reason {
     Away { members: Vec<String> },
     /// The change is applied, but a later step has failed.
     Written,
+    /// The name is one of a Yjs document, and takes no JSON.
+    Yjs,
 }
 
 #[derive(Serialize)]
@@ -63,10 +65,11 @@ impl Failure {
     }
 
     pub(crate) fn body(&self) -> impl Serialize {
-        let is_unavailable = self.problem.status == StatusCode::SERVICE_UNAVAILABLE;
+        let has_reason = self.problem.status == StatusCode::SERVICE_UNAVAILABLE
+            || matches!(self.advice.reason, Reason::Yjs);
         Body {
             error: &self.problem.text,
-            advice: is_unavailable.then_some(&self.advice),
+            advice: has_reason.then_some(&self.advice),
             isolated: self.isolated,
         }
     }

@@ -15,6 +15,7 @@ use crate::documents::check_name;
 use crate::http::limits::heavy::{self, Measured};
 use crate::http::limits::memory::{self, Share};
 use crate::http::message::conditions::Conditions;
+use crate::http::message::failure::{Failure, Reason};
 use crate::http::message::problem::Problem;
 use crate::http::request::call::Call;
 use crate::http::request::seen::{SEEN, Seen};
@@ -90,7 +91,7 @@ fn check_yjs(
     Call { app, name, parameters, .. }: &Call,
     action: &Action,
     has_seen: bool,
-) -> Result<(), Problem> {
+) -> Result<(), Failure> {
     let keeps_parts = match action {
         Action::Remove => !has_seen,
         Action::Operations(all) => all.is_empty() && parameters.expires.is_some(),
@@ -100,7 +101,7 @@ fn check_yjs(
         return Ok(());
     }
     let text = "nothing was written: this is a Yjs document; POST an update to /yjs/NAME, or delete all of it without crdt-seen";
-    Err(Problem::new(StatusCode::CONFLICT, text))
+    Err(Failure::new(Problem::new(StatusCode::CONFLICT, text), Reason::Yjs))
 }
 
 fn invalid(text: String) -> Problem {
@@ -170,7 +171,7 @@ impl Head {
     }
 
     /// Parses the body, which is UTF-8, and counts it for the limits of the user. `share` grows by the memory for the change.
-    pub(crate) async fn with_body<'a>(self, body: &[u8], share: &'a Share) -> Result<Change<'a>, Problem> {
+    pub(crate) async fn with_body<'a>(self, body: &[u8], share: &'a Share) -> Result<Change<'a>, Failure> {
         let Self {
             mut call,
             method,
