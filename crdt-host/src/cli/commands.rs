@@ -76,7 +76,7 @@ pub(crate) const ALL: &[Command] = &[
         .options(&["prefix", "plain", "force"]),
     Command::new(Kind::Running, &["import"], "FILE", "create documents from an export, JSON or CSV")
         .details(IMPORT)
-        .options(&["prefix", "id", "kinds", "numbers", "format"]),
+        .options(&["prefix", "id", "kinds", "numbers", "null", "format"]),
     Command::new(
         Kind::Running,
         &["mirror"],
@@ -127,7 +127,8 @@ changes them only with --write. A stock keeps its present number, and a deleted 
 ";
 
 const IMPORT: &str = "\
-FILE is an export, JSON Lines, a JSON array, the output of mongoexport, a dump of CouchDB, or CSV. - is the standard input.
+FILE is an export, JSON Lines, a JSON array, GeoJSON, CSV, or the JSON of mongoexport, CouchDB or phpMyAdmin. - is the
+standard input. The output of `mysql --batch` needs --format mysql, and the text of COPY --format postgresql.
 The name of a document is --prefix and the id of its record. Existing documents stay, so a repeat continues an import.
 ";
 

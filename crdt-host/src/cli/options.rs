@@ -173,10 +173,11 @@ pub(crate) const COMMANDS: &[Opt] = options! {
     "table" "NAME", mirror.table = text, "the table, or SCHEMA.TABLE; default documents";
     "prefix" "START", prefix = text, "the beginning of the names of the documents";
     "plain" "", transfer.is_plain = flag, "print only the values, each with its name as _id, for other databases";
-    "id" "FIELD", transfer.id = text, "the field or column that names a record; default _id or id";
+    "id" "FIELD", transfer.id = text, "the field that names a record, or several with commas, or # to number the records; default _id or id";
     "kinds" "JSON", transfer.kinds = kinds, r#"the kinds of each document, such as {"/seats": "stock"}"#;
-    "numbers" "COLUMN...", transfer.numbers += text, "these columns of CSV are numbers; all others are strings";
-    "format" "FORMAT", transfer.format = format, "export, json, mongoexport, couchdb or csv; by default the file shows it";
+    "numbers" "COLUMN...", transfer.numbers += text, "these columns of a table are numbers; all others are strings";
+    "null" "TEXT", transfer.null = text, r"the unquoted cell that stands for null, or none; default NULL and \N";
+    "format" "FORMAT", transfer.format = format, "export, json, mongoexport, couchdb, csv, mysql or postgresql; the file shows all but the last two";
     "write" "", transfer.writes = flag, "make the listed changes";
     "force" "", is_forced = flag, "copy a host even if it may lack data";
     "as-new" "", is_new = flag, "take the documents without the identity and the age of the old store";
@@ -319,7 +320,9 @@ fn format(value: &OsStr) -> Result<Format, String> {
         "mongoexport" => Ok(Format::Mongo),
         "couchdb" => Ok(Format::Couchdb),
         "csv" => Ok(Format::Csv),
-        _ => Err("use export, json, mongoexport, couchdb or csv".to_owned()),
+        "mysql" => Ok(Format::Mysql),
+        "postgresql" => Ok(Format::Postgresql),
+        _ => Err("use export, json, mongoexport, couchdb, csv, mysql or postgresql".to_owned()),
     }
 }
 

@@ -86,6 +86,7 @@ pub(crate) struct TransferOptions {
     pub(crate) id: Option<String>,
     pub(crate) kinds: BTreeMap<String, serde_json::Value>,
     pub(crate) numbers: Vec<String>,
+    pub(crate) null: Option<String>,
     pub(crate) format: Option<Format>,
     pub(crate) writes: bool,
 }
@@ -98,6 +99,8 @@ pub(crate) enum Format {
     Mongo,
     Couchdb,
     Csv,
+    Mysql,
+    Postgresql,
 }
 
 /// The options of a mirror.

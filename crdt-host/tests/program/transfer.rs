@@ -3,6 +3,8 @@
 mod formats;
 mod partial;
 mod recovery;
+mod repeats;
+mod tables;
 
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
@@ -55,6 +57,15 @@ impl Site {
 
     fn get(&self, name: &str) -> Value {
         self.host.get(&format!("/documents/{name}"))
+    }
+
+    /// Returns the values of the documents with a prefix, in the order of their names.
+    fn values(&self, prefix: &str) -> Value {
+        let lines = self.export(&["--prefix", prefix]);
+        lines
+            .lines()
+            .filter_map(|line| serde_json::from_str::<Value>(line).unwrap().get("value").cloned())
+            .collect()
     }
 
     fn deadline(&self, name: &str) -> u64 {

@@ -1,131 +1,234 @@
-//! Turns the rows of a table (RFC 4180) into records.
-//!
-//! The parser refuses a quote that is not closed properly. A lenient one would put the following rows into that cell.
+//! Turns the rows of a table into records.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::Cursor;
 
 use serde_json::value::RawValue;
 
-use super::input::{Fault, Input, is_line_end, utf8};
+use super::header::Header;
+use super::id::{Id, find_column};
+use super::input::{Fault, Input, utf8};
+use super::lookalike::{Lookalike, with_advice};
 use super::record::raw;
+use super::rows::{Cell, Dialect, ESCAPED_NULL, Rows};
+use crate::cli::counted;
+use crate::cli::settings::{Format, TransferOptions};
 
-const DELIMITERS: [u8; 4] = *b"|\t;,";
-/// The most rows above the header.
-const MAX_TITLE: usize = 50;
 /// The labels that spreadsheets and their users give to a row of totals.
 const TOTALS: &str =
     "total,totals,grand total,subtotal,sum,summe,gesamt,ergebnis,gesamtergebnis,totale,totaal";
 
 pub(super) struct Table {
-    dialect: Dialect,
+    rows: Rows,
+    /// Only without `--format`.
+    lookalike: Option<Lookalike>,
     keys: Vec<String>,
-    /// The key of the column with the ids.
-    pub(super) id: String,
-    /// The number of rows above the header.
-    pub(super) title_rows: usize,
+    /// Whether `--id` lists all columns. Version 0.1.4 took such a header for one column.
+    is_all_id: bool,
     numbers: Vec<String>,
     /// The decimal mark, if the beginning of the file shows it.
     mark: Option<char>,
+    nulls: Nulls,
 }
 
-#[derive(Clone, Copy)]
-struct Dialect {
-    delimiter: u8,
-    /// Whether spaces follow each delimiter.
-    is_padded: bool,
+/// The value of a row, and the value that version 0.1.4 gave to it, if that is another one.
+pub(super) type Values = (Box<RawValue>, Option<Box<RawValue>>);
+
+/// The cells that stand for `null`.
+#[derive(Default)]
+struct Nulls {
+    marks: Vec<String>,
+    /// Whether a mark can also be a text, and no option has decided.
+    is_guessed: bool,
+    count: u64,
+    first_line: Option<u64>,
+    /// The first line with an empty cell without quotes, and the first with `""`.
+    empty_lines: [Option<u64>; 2],
 }
 
 impl Table {
-    /// Reads up to the header. That is the first row with one of `ids`, if it is wider than the rows above it.
+    /// Reads up to the header, and gives `id` the spelling of its columns.
     pub(super) fn open(
         input: &mut Input,
         head: &str,
-        ids: &[String],
-        numbers: &[String],
+        id: &mut Id,
+        options: &TransferOptions,
+        warnings: &mut Vec<(u64, String)>,
     ) -> Result<Self, Fault> {
-        let first = head.trim_start().split(['\r', '\n']).next().unwrap_or_default();
-        let declared = first.trim_matches('"').strip_prefix("sep=").and_then(|rest| rest.bytes().next());
-        let found =
-            declared.map_or(DELIMITERS.to_vec(), |byte| vec![byte]).into_iter().filter_map(|delimiter| {
-                let rows = Dialect { delimiter, is_padded: true }.sample(head);
-                let at = rows.iter().take(MAX_TITLE).position(|row| find_column(row, ids).is_some())?;
-                let width = |row: &Vec<String>| row.iter().filter(|cell| !cell.is_empty()).count();
-                let is_widest =
-                    rows[..at].iter().skip(declared.iter().len()).all(|row| width(row) < width(&rows[at]));
-                is_widest.then_some((delimiter, at, rows))
-            });
-        let Some((delimiter, title_rows, rows)) = found.max_by_key(|(_, at, rows)| rows[*at].len()) else {
-            return Err(Fault::File(format!(
-                "found no header with the column `{}`; name the column of the ids with --id, and remove any title above the header; the first row is: {first:.200}",
-                ids.join("` or `")
-            )));
-        };
-        let mut dialect = Dialect { delimiter, is_padded: false };
-        let unpadded = dialect.sample(head);
-        dialect.is_padded = unpadded
-            .get(title_rows)
-            .is_some_and(|row| row.len() > 1 && row[1..].iter().all(|cell| cell.starts_with(' ')));
-        for _ in 0..title_rows {
-            if let Err(fault @ Fault::File(_)) = dialect.row(input) {
+        let is_escaped = matches!(options.format, Some(Format::Mysql | Format::Postgresql));
+        let header = Header::find(head, id, is_escaped)?;
+        let mut rows = Rows::new(header.dialect);
+        for _ in 0..header.title_rows {
+            if let Err(fault @ Fault::File(_)) = rows.next(input) {
                 return Err(fault);
             }
         }
-        let header = Dialect { delimiter, is_padded: true }.row(input)?.unwrap_or_default();
-        let keys =
-            header.iter().map(|cell| Ok(utf8(cell)?.trim().to_owned())).collect::<Result<Vec<_>, _>>()?;
+        // The header is read as in its sample, where spaces can precede a quote.
+        let padded = match header.dialect {
+            Dialect::Quoted { delimiter, .. } => Dialect::Quoted { delimiter, is_padded: true },
+            escaped @ Dialect::Escaped { .. } => escaped,
+        };
+        let cells = Rows::new(padded).next(input)?.unwrap_or_default();
+        let keys = cells.iter().map(|cell| Ok(utf8(&cell.bytes)?.trim().to_owned()));
+        let keys = keys.collect::<Result<Vec<_>, _>>()?;
         let mut seen = BTreeSet::new();
         if let Some(key) = keys.iter().find(|key| !key.is_empty() && !seen.insert(*key)) {
             return Err(Fault::File(format!("the header has the column {key:?} twice; rename one of them")));
         }
         // A comma separates columns, unless it is a part of a column's name.
-        let numbers = numbers.iter().flat_map(|list| list.split(|mark| mark == ',' && !keys.contains(list)));
+        let numbers =
+            options.numbers.iter().flat_map(|list| list.split(|mark| mark == ',' && !keys.contains(list)));
         let column = |name: &str| {
             let missing = || Fault::File(format!("--numbers names {name:?}, but the columns are {keys:?}"));
             find_column(&keys, &[name.trim().to_owned()]).cloned().ok_or_else(missing)
         };
         let numbers = numbers.map(column).collect::<Result<Vec<_>, _>>()?;
-        let cells = rows[title_rows + 1..].iter().flat_map(|row| keys.iter().zip(row));
-        let cells = cells.filter(|(key, cell)| numbers.contains(key) && number(cell, None).is_ok());
-        let marks: BTreeSet<_> = cells.flat_map(|(_, cell)| cell.chars()).collect();
-        let mark = match (marks.contains(&'.'), marks.contains(&',')) {
-            (false, true) => Some(','),
-            (has_point, false) if has_point || delimiter != b';' => Some('.'),
-            _ => None,
-        };
-        let id = find_column(&keys, ids).cloned().unwrap_or_default();
-        Ok(Self { dialect, keys, id, title_rows, numbers, mark })
+        if header.title_rows > 0 {
+            warnings.push((
+                input.start,
+                format!("skipped {} above this header", counted(header.title_rows, "row")),
+            ));
+        }
+        match id.in_header(&keys) {
+            Some(columns) => *id = columns,
+            // No name confirms the header, so a doubtful one is shown.
+            None if header.title_rows > 0
+                || keys.iter().any(|key| !key.is_empty() && number(key, Some('.')).is_ok()) =>
+            {
+                let text = format!(
+                    "this row is the header; if it is a record, add a header or use --format: {keys:?}"
+                );
+                warnings.push((input.start, format!("{text:.300}")));
+            }
+            None => {}
+        }
+        Ok(Self {
+            rows,
+            lookalike: if options.format.is_none() { Lookalike::of(head, &header) } else { None },
+            is_all_id: keys.len() > 1 && id.names == [keys.join(",")],
+            mark: decimal_mark(&header, &keys, &numbers),
+            nulls: Nulls::new(options, is_escaped),
+            keys,
+            numbers,
+        })
     }
 
-    pub(super) fn next(&self, input: &mut Input) -> Result<Option<Box<RawValue>>, Fault> {
-        let Some(row) = self.dialect.row(input)? else { return Ok(None) };
-        let cells = row.iter().map(|cell| utf8(cell)).collect::<Result<Vec<_>, _>>()?;
+    pub(super) fn next(&mut self, input: &mut Input) -> Result<Option<Values>, Fault> {
+        let Some(row) = self.row(input)? else { return Ok(None) };
+        let cells = row.iter().map(|cell| utf8(&cell.bytes)).collect::<Result<Vec<_>, _>>()?;
         if cells.iter().map(|cell| cell.trim_start_matches('\u{feff}').trim()).eq(&self.keys) {
             return Err(Fault::Record("the row repeats the header".to_owned()));
         }
-        if self.keys.iter().skip(cells.len()).any(|key| !key.is_empty())
-            || cells.iter().skip(self.keys.len()).any(|cell| !cell.trim().is_empty())
-        {
-            return Err(Fault::Record(format!(
-                "the header has {} cells, but this row has {}",
-                self.keys.len(),
-                cells.len()
-            )));
-        }
-        let mut fields = BTreeMap::new();
-        for (key, cell) in
-            self.keys.iter().zip(cells).filter(|(key, cell)| !key.is_empty() || !cell.is_empty())
-        {
-            let value = if self.numbers.contains(key) { number(cell, self.mark) } else { Ok(raw(&cell)) };
-            let value = value
-                .map_err(|cause| Fault::Record(format!("`{cell:.40}` in the column {key:?} {cause}")))?;
+        let (mut fields, mut marks) = (BTreeMap::new(), Vec::new());
+        for ((key, cell), Cell { is_literal, .. }) in self.keys.iter().zip(&cells).zip(&row) {
+            let value = if key.is_empty() && cell.is_empty() {
+                continue;
+            } else if self.numbers.contains(key) && !self.nulls.has(cell, *is_literal) {
+                let fault = |cause| Fault::Record(format!("`{cell:.40}` in the column {key:?} {cause}"));
+                number(cell, self.mark).map_err(fault)?
+            } else if self.numbers.contains(key) {
+                raw(&())
+            } else if self.nulls.take(cell, *is_literal, input.start) {
+                marks.push((key, raw(cell)));
+                raw(&())
+            } else {
+                raw(cell)
+            };
             if fields.insert(key, value).is_some() {
                 return Err(Fault::Record(
                     "several columns have a value but an empty header; name them".to_owned(),
                 ));
             }
         }
-        Ok(Some(raw(&fields)))
+        let value = raw(&fields);
+        let former = if self.is_all_id {
+            Some(raw(&BTreeMap::from([(self.keys.join(","), cells.join(","))])))
+        } else {
+            (!marks.is_empty()).then(|| raw(&fields.into_iter().chain(marks).collect::<BTreeMap<_, _>>()))
+        };
+        Ok(Some((value, former)))
+    }
+
+    /// Returns the warnings about all rows.
+    pub(super) fn warnings(&self) -> Vec<(u64, String)> {
+        let Nulls { is_guessed: true, count, first_line, empty_lines, .. } = self.nulls else {
+            return Vec::new();
+        };
+        let cells = counted(count, "cell");
+        let marks = format!(
+            "read {cells} with NULL or \\N as null, from this line on; --null none keeps them as text, and --null TEXT names the only mark"
+        );
+        let empty = "an empty cell without quotes became \"\"; if it stands for NULL, as in PostgreSQL's CSV, use --null ''";
+        // A writer that quotes some empty cells means something else by the others.
+        let empty_line = empty_lines[1].and(empty_lines[0]);
+        first_line.zip(Some(marks)).into_iter().chain(empty_line.zip(Some(empty.to_owned()))).collect()
+    }
+
+    /// Returns the next row, if it has a cell for each named column.
+    fn row(&mut self, input: &mut Input) -> Result<Option<Vec<Cell>>, Fault> {
+        let advise = |fault| if self.lookalike.is_some() { with_advice(fault) } else { fault };
+        let row = loop {
+            match self.rows.next(input).map_err(advise)? {
+                None => return Ok(None),
+                // An empty line is a row only in a table with one column.
+                Some(row) if self.keys.len() > 1 && row.len() == 1 && row[0].bytes.is_empty() => {}
+                Some(row) => break row,
+            }
+        };
+        if let Some(lookalike) = &self.lookalike {
+            lookalike.check(&row, input)?;
+        }
+        if self.keys.iter().skip(row.len()).any(|key| !key.is_empty())
+            || row
+                .iter()
+                .skip(self.keys.len())
+                .any(|cell| !String::from_utf8_lossy(&cell.bytes).trim().is_empty())
+        {
+            let cause = format!("the header has {} cells, but this row has {}", self.keys.len(), row.len());
+            return Err(advise(Fault::Record(cause)));
+        }
+        Ok(Some(row))
+    }
+}
+
+impl Nulls {
+    fn new(options: &TransferOptions, is_escaped: bool) -> Self {
+        let is_guessed = options.null.is_none() && options.format != Some(Format::Postgresql);
+        let given = options.null.as_deref().filter(|mark| *mark != "none");
+        // With escapes, the text `\N` has a second backslash, so the mark is certain.
+        let marks = [given, is_guessed.then_some("NULL"), (is_guessed || is_escaped).then_some(ESCAPED_NULL)];
+        Self {
+            marks: marks.into_iter().flatten().map(str::to_owned).collect(),
+            is_guessed,
+            ..Self::default()
+        }
+    }
+
+    fn has(&self, cell: &str, is_literal: bool) -> bool {
+        !is_literal && self.marks.iter().any(|mark| mark == cell)
+    }
+
+    /// Works like `has`, and notes the cell for the warnings.
+    fn take(&mut self, cell: &str, is_literal: bool, line: u64) -> bool {
+        let is_null = self.has(cell, is_literal);
+        if is_null {
+            self.count += 1;
+            self.first_line.get_or_insert(line);
+        } else if cell.is_empty() {
+            self.empty_lines[usize::from(is_literal)].get_or_insert(line);
+        }
+        is_null
+    }
+}
+
+fn decimal_mark(header: &Header, keys: &[String], numbers: &[String]) -> Option<char> {
+    let cells = header.sample[header.title_rows + 1..].iter().flat_map(|row| keys.iter().zip(row));
+    let cells = cells.filter(|(key, cell)| numbers.contains(key) && number(cell, None).is_ok());
+    let marks: BTreeSet<_> = cells.flat_map(|(_, cell)| cell.chars()).collect();
+    let has_semicolons = matches!(header.dialect, Dialect::Quoted { delimiter: b';', .. });
+    match (marks.contains(&'.'), marks.contains(&',')) {
+        (false, true) => Some(','),
+        (has_point, false) if has_point || !has_semicolons => Some('.'),
+        _ => None,
     }
 }
 
@@ -133,72 +236,6 @@ impl Table {
 pub(super) fn warning_of_totals(id: &str) -> Option<String> {
     let is_label = TOTALS.split(',').any(|label| id.trim_matches([' ', ':']).eq_ignore_ascii_case(label));
     is_label.then(|| format!("`{id:.40}` looks like a row of totals; if it is one, delete its document"))
-}
-
-/// Returns the cell of a header with one of these names. An exact match comes before one in another case.
-fn find_column<'a>(row: &'a [String], names: &[String]) -> Option<&'a String> {
-    let exact = names.iter().find_map(|name| row.iter().find(|cell| cell.trim() == name));
-    exact.or_else(|| row.iter().find(|cell| names.iter().any(|name| cell.trim().eq_ignore_ascii_case(name))))
-}
-
-impl Dialect {
-    /// Returns the rows at the beginning of a file. A bad row has no cells.
-    fn sample(self, head: &str) -> Vec<Vec<String>> {
-        let mut input = Input::new(Box::new(Cursor::new(head.to_owned())));
-        let rows = std::iter::from_fn(|| self.row(&mut input).unwrap_or(Some(Vec::new())));
-        rows.map(|row| row.iter().map(|cell| String::from_utf8_lossy(cell).into_owned()).collect()).collect()
-    }
-
-    /// Returns the cells of the next row that is not empty.
-    fn row(self, input: &mut Input) -> Result<Option<Vec<Vec<u8>>>, Fault> {
-        loop {
-            input.skip(is_line_end)?;
-            input.start = input.line;
-            if input.peek()?.is_none() {
-                return Ok(None);
-            }
-            let mut cells = vec![self.cell(input)?];
-            while input.eat(self.delimiter)? {
-                cells.push(self.cell(input)?);
-            }
-            if cells.iter().any(|cell| !cell.trim_ascii().is_empty()) {
-                return Ok(Some(cells));
-            }
-        }
-    }
-
-    fn cell(self, input: &mut Input) -> Result<Vec<u8>, Fault> {
-        let is_content = |byte| byte != self.delimiter && !is_line_end(byte);
-        let is_space = |byte| byte == b' ' && is_content(byte);
-        let mut cell = Vec::new();
-        if self.is_padded {
-            input.skip(is_space)?;
-        }
-        if !input.eat(b'"')? {
-            input.copy(&mut cell, is_content)?;
-            return Ok(cell);
-        }
-        loop {
-            input.copy(&mut cell, |byte| byte != b'"')?;
-            if !input.eat(b'"')? {
-                return Err(Fault::File("a quote in this row is never closed".to_owned()));
-            }
-            if !input.eat(b'"')? {
-                break;
-            }
-            cell.push(b'"');
-        }
-        input.skip(is_space)?;
-        if !input.peek()?.is_some_and(is_content) {
-            return Ok(cell);
-        }
-        input.skip(|byte| !is_line_end(byte))?;
-        let cause = format!(
-            "text follows a closing quote on line {}; a quote inside a cell must be doubled",
-            input.line
-        );
-        Err(if input.line == input.start { Fault::Record(cause) } else { Fault::File(cause) })
-    }
 }
 
 /// Returns a cell as a JSON number with the same digits, or `null` if it marks a missing value.

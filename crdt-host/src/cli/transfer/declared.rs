@@ -1,11 +1,10 @@
 //! Fits the records of an import to `--kinds`, and finds the declarations without an effect.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use crdt_core::json::{Value, escape_key};
 use serde_json::value::RawValue;
 
-use super::record::{Fields, Kinds};
+use super::record::{Kinds, places};
 
 pub(super) struct Declared {
     pub(super) kinds: Kinds,
@@ -22,14 +21,12 @@ impl Declared {
     pub(super) fn fit(&mut self, value: Box<RawValue>) -> Box<RawValue> {
         let mut fractions = Vec::new();
         for (pointer, kind) in &self.kinds {
-            let places = pointer.split('/').skip(1).fold(vec![&*value], |places, step| {
-                places.into_iter().flat_map(|place| children(place, step)).collect()
-            });
+            let places = places(&value, pointer);
             if !places.is_empty() {
                 self.unused.remove(pointer);
             }
             if kind == "stock" || kind == "counter" {
-                fractions.extend(places.into_iter().filter_map(zero_fraction));
+                fractions.extend(places.into_iter().filter_map(|(_, place)| zero_fraction(place)));
             }
         }
         if fractions.is_empty() {
@@ -45,22 +42,29 @@ impl Declared {
     }
 }
 
-/// Returns the children that one step of a pointer names.
-fn children<'a>(value: &'a RawValue, step: &str) -> Vec<&'a RawValue> {
-    let fields: Fields<'_> = serde_json::from_str(value.get()).unwrap_or_default();
-    let items: Vec<&RawValue> = serde_json::from_str(value.get()).unwrap_or_default();
-    let fields = fields.into_iter().filter(|(key, _)| step == "*" || escape_key(key) == step);
-    // An import appends all items.
-    let items = items.into_iter().enumerate().filter(|(index, item)| {
-        step == "*" || step == "-" || index.to_string() == step || is_selected(item, step)
-    });
-    fields.map(|(_, field)| field).chain(items.map(|(_, item)| item)).collect()
-}
-
-/// Returns whether a step such as `id=7` selects this list item.
-fn is_selected(item: &RawValue, step: &str) -> bool {
-    let is_found = |item| Value::List(vec![item]).pointer(&format!("/{step}")).is_some();
-    step.contains('=') && serde_json::from_str(item.get()).is_ok_and(is_found)
+/// Returns a place in a document that lacks its declared kind. Rules can add further kinds, so those do not count.
+pub(super) fn lacking_kind<'a>(
+    declared: &'a Kinds,
+    value: &RawValue,
+    present: &Kinds,
+) -> Option<(String, &'a serde_json::Value)> {
+    let mut wanted = BTreeMap::<_, Vec<_>>::new();
+    for (pointer, kind) in declared {
+        for (at, place) in places(value, pointer) {
+            let has_effect = match place.get().bytes().next() {
+                Some(b'"') => kind == "text",
+                Some(b'{' | b'[') => kind == "whole",
+                Some(b'-' | b'0'..=b'9') => kind == "stock" || kind == "counter",
+                _ => false,
+            };
+            let is_in_whole = at.match_indices('/').any(|(end, _)| present.contains_key(&at[..end]));
+            if has_effect && !is_in_whole {
+                wanted.entry(at).or_default().push(kind);
+            }
+        }
+    }
+    wanted.retain(|at, kinds| !present.get(at).is_some_and(|kind| kinds.contains(&kind)));
+    wanted.pop_first().map(|(at, kinds)| (at, kinds[0]))
 }
 
 /// Returns the end of a number such as `5.00`, from its point on.

@@ -11,20 +11,22 @@ use tokio::sync::mpsc::{Receiver, Sender, channel};
 
 use super::client::{BATCH_BYTES, BATCH_ITEMS, Client};
 use super::declared::Declared;
+use super::existing::{self, Likeness};
 use super::input::{Fault, Input};
-use super::record::Record;
-use super::source::{Entry, Source};
+use super::record::Kinds;
+use super::source::{Document, Entry, Source};
 use super::write::{self, Outcome, Write};
 use crate::cli::progress::Progress;
 use crate::cli::settings::Settings;
 use crate::cli::{block_on, counted, print};
 
+/// The number of different records that get a message. After a day of work, all of them can differ.
+const MAX_LISTED: u64 = 10;
+
 /// The records for one request, and the results of reading those between them.
 #[derive(Default)]
 struct Batch {
-    writes: Vec<Write>,
-    /// The line of each write.
-    lines: Vec<u64>,
+    writes: Vec<(Write, Document)>,
     bytes: usize,
     skipped: u64,
     failures: Vec<(u64, String)>,
@@ -37,6 +39,11 @@ struct Totals {
     existing: u64,
     skipped: u64,
     failed: usize,
+    different: u64,
+    /// The existing documents with a name or values from version 0.1.4.
+    former: u64,
+    /// The messages of the present batch, with their lines.
+    notes: Vec<(u64, String)>,
 }
 
 /// Counts the bytes of the file, before they are unpacked or decoded.
@@ -67,13 +74,23 @@ pub(crate) fn run(settings: &Settings, file: &str) -> Result<(), String> {
         sender,
         batch: Batch::default(),
         seen: BTreeMap::new(),
+        held: None,
         declared: Declared::new(settings.transfer.kinds.clone()),
     };
     let reader = std::thread::spawn(move || reader.run(stream));
     let mut totals = Totals::default();
-    let sent = block_on(totals.send(Client::new(settings, None), batches, file, (&position, size)));
-    let Totals { created, existing, skipped, failed } = totals;
-    print(&format!("{created} created, {existing} existing, {skipped} skipped, {failed} failed\n"))?;
+    let kinds = &settings.transfer.kinds;
+    let sent = block_on(totals.send(Client::new(settings, None), kinds, batches, file, (&position, size)));
+    let Totals { created, existing, skipped, failed, different, former, .. } = totals;
+    if former > 0 {
+        eprintln!(
+            "crdt-host: warning: version 0.1.4 read {} in another way; to correct dates, UUIDs, NULL or columns, delete those documents and repeat",
+            counted(former, "existing record")
+        );
+    }
+    // Scripts read the first four numbers.
+    let rest = if different > 0 { format!(", {different} different") } else { String::new() };
+    print(&format!("{created} created, {existing} existing, {skipped} skipped, {failed} failed{rest}\n"))?;
     sent.map_err(|error| format!("the import has stopped: {error}; a repeat continues it"))?;
     reader.join().map_err(|_| "reading the file failed")??;
     match failed {
@@ -89,39 +106,111 @@ impl Totals {
     async fn send(
         &mut self,
         mut client: Client,
+        kinds: &Kinds,
         mut batches: Receiver<Batch>,
         file: &str,
         (position, size): (&AtomicU64, u64),
     ) -> Result<(), String> {
         let mut progress = Progress::new("read", size);
-        while let Some(Batch { writes, lines, skipped, mut failures, warnings, .. }) = batches.recv().await {
-            let outcomes = write::send(&mut client, &writes).await?;
-            let mut room = Ok(());
-            for ((Write { name, .. }, line), outcome) in writes.iter().zip(lines).zip(outcomes) {
-                match outcome {
-                    Outcome::Written => self.created += 1,
-                    Outcome::Repeated | Outcome::Taken => self.existing += 1,
-                    Outcome::Expired => self.skipped += 1,
-                    Outcome::NeedsYjs => {
-                        failures.push((line, format!("{name}: --yjs of the host reserves this name")))
-                    }
-                    Outcome::Refused(cause) | Outcome::TooLarge(cause) => {
-                        failures.push((line, format!("{name:.255}: {cause}")))
-                    }
-                    Outcome::Full(cause) => room = room.and(Err(format!("{file}:{line}: {cause}"))),
-                }
-            }
+        while let Some(Batch { writes, skipped, failures, warnings, .. }) = batches.recv().await {
             self.skipped += skipped;
             self.failed += failures.len();
-            failures.extend(warnings);
-            failures.sort_by_key(|(line, _)| *line);
-            for (line, cause) in failures {
-                progress.note(&one_line(&format!("{file}:{line}: {cause}")));
+            self.notes = [failures, warnings].concat();
+            let writes = self.without_renamed(&mut client, kinds, writes).await?;
+            let full = self.write(&mut client, kinds, writes).await?;
+            self.notes.sort_by_key(|(line, _)| *line);
+            for (line, text) in &self.notes {
+                progress.note(&one_line(&format!("{file}:{line}: {text}")));
             }
-            room?;
+            if let Some((line, cause)) = full {
+                return Err(format!("{file}:{line}: {cause}"));
+            }
             progress.show(position.load(Ordering::Relaxed));
         }
         Ok(())
+    }
+
+    /// Counts and removes the records that version 0.1.4 has imported under another name.
+    async fn without_renamed(
+        &mut self,
+        client: &mut Client,
+        kinds: &Kinds,
+        writes: Vec<(Write, Document)>,
+    ) -> Result<Vec<(Write, Document)>, String> {
+        let names = writes.iter().filter_map(|(_, document)| document.former_name()).collect();
+        let mut found = existing::read(client, names).await?.into_iter();
+        let mut rest = Vec::new();
+        for (write, document) in writes {
+            match document.former_name().and_then(|name| Some((name, found.next()??))) {
+                Some((name, stored)) => {
+                    self.count(name, document.line, existing::compare(&document, &stored, kinds, false))
+                }
+                None => rest.push((write, document)),
+            }
+        }
+        Ok(rest)
+    }
+
+    /// Sends the records, and counts their outcomes. Returns the line and the cause if the host is full.
+    async fn write(
+        &mut self,
+        client: &mut Client,
+        kinds: &Kinds,
+        writes: Vec<(Write, Document)>,
+    ) -> Result<Option<(u64, String)>, String> {
+        let (writes, documents): (Vec<_>, Vec<_>) = writes.into_iter().unzip();
+        let (mut full, mut present) = (None, Vec::new());
+        for (document, outcome) in documents.iter().zip(write::send(client, &writes).await?) {
+            let Document { record, line, .. } = document;
+            let name = &record.name;
+            match outcome {
+                Outcome::Written => self.created += 1,
+                Outcome::Repeated if record.yjs.is_some() => self.existing += 1,
+                Outcome::Taken if record.yjs.is_some() => {
+                    self.count(name, *line, existing::compare_yjs(client, record).await)
+                }
+                Outcome::Repeated => present.push((document, true)),
+                Outcome::Taken => present.push((document, false)),
+                Outcome::Expired => self.skipped += 1,
+                Outcome::NeedsYjs => {
+                    self.fail(*line, format!("{name}: --yjs of the host reserves this name"))
+                }
+                Outcome::Refused(cause) | Outcome::TooLarge(cause) => {
+                    self.fail(*line, format!("{name:.255}: {cause}"))
+                }
+                Outcome::Full(cause) => full = full.or(Some((*line, cause))),
+            }
+        }
+        let names = present.iter().map(|(document, _)| document.record.name.as_str()).collect();
+        for ((document, is_repeated), stored) in present.iter().zip(existing::read(client, names).await?) {
+            let likeness = match stored {
+                Some(stored) => existing::compare(document, &stored, kinds, *is_repeated),
+                None if *is_repeated => Likeness::Same,
+                None => Likeness::Different("cannot be read".to_owned()),
+            };
+            self.count(&document.record.name, document.line, likeness);
+        }
+        Ok(full)
+    }
+
+    fn fail(&mut self, line: u64, cause: String) {
+        self.failed += 1;
+        self.notes.push((line, cause));
+    }
+
+    /// Counts a record whose document exists.
+    fn count(&mut self, name: &str, line: u64, likeness: Likeness) {
+        self.former += u64::from(matches!(likeness, Likeness::Former));
+        let Likeness::Different(how) = likeness else {
+            self.existing += 1;
+            return;
+        };
+        self.different += 1;
+        if self.different <= MAX_LISTED {
+            let advice = "to import this record, delete the document or use another --prefix";
+            self.notes
+                .push((line, format!("warning: the document `{name}` {how}, and stays as it is; {advice}")));
+        }
     }
 }
 
@@ -132,6 +221,8 @@ struct Reader {
     batch: Batch,
     /// The line of each name, by its hash.
     seen: BTreeMap<[u8; 16], u64>,
+    /// A document of CouchDB, until a record with another id shows that no better revision follows.
+    held: Option<Document>,
     declared: Declared,
 }
 
@@ -149,25 +240,25 @@ impl Reader {
     fn read(&mut self, input: &mut Input, head: &str) -> Result<(), Fault> {
         let mut source = Source::open(input, &self.file, head, &self.settings.transfer)?;
         while !self.sender.is_closed() {
-            self.batch
-                .warnings
-                .extend(source.warning.take().map(|text| (input.start, format!("warning: {text}"))));
-            match source.next(input) {
+            let entry = source.next(input);
+            for (line, text) in source.warnings.drain(..) {
+                self.warn(line, &text);
+            }
+            match entry {
                 Ok(None) => break,
                 Ok(Some(Entry::Frame)) => {}
                 Ok(Some(Entry::Skipped)) => self.batch.skipped += 1,
-                Ok(Some(Entry::Document(record))) => {
-                    if let Err(cause) = self.add(record, input.start) {
-                        self.batch.failures.push((input.start, cause));
-                    }
-                }
+                Ok(Some(Entry::Document(document))) => self.choose(*document),
                 Err(Fault::Record(cause)) => self.batch.failures.push((input.start, cause)),
                 Err(fault) => return Err(fault),
             }
-            if self.batch.writes.len().max(self.batch.failures.len()) == BATCH_ITEMS {
+            if self.batch.writes.len().max(self.batch.failures.len() + self.batch.warnings.len())
+                >= BATCH_ITEMS
+            {
                 self.flush();
             }
         }
+        self.release();
         for pointer in self.declared.unused.iter().filter(|_| !self.seen.is_empty()) {
             let warning = format!("warning: --kinds names {pointer:?}, but no record has that place");
             self.batch.warnings.push((input.start, warning));
@@ -175,27 +266,60 @@ impl Reader {
         Ok(())
     }
 
-    fn add(&mut self, mut record: Record, line: u64) -> Result<(), String> {
+    fn warn(&mut self, line: u64, text: &str) {
+        self.batch.warnings.push((line, format!("warning: {text}")));
+    }
+
+    /// Keeps CouchDB's winner of adjacent revisions. A full backup has all revisions that are in conflict.
+    fn choose(&mut self, mut document: Document) {
+        let is_rival =
+            |held: &mut Document| held.record.name == document.record.name && document.revision.is_some();
+        if let Some(mut loser) = self.held.take_if(is_rival) {
+            if loser.revision > document.revision {
+                std::mem::swap(&mut loser, &mut document);
+            }
+            self.batch.skipped += 1;
+            self.warn(loser.line, &format!("skipped a losing revision of {}", loser.record.name));
+        }
+        self.release();
+        let has_revision = document.revision.is_some();
+        self.held = Some(document);
+        if !has_revision {
+            self.release();
+        }
+    }
+
+    fn release(&mut self) {
+        let Some(document) = self.held.take() else { return };
+        let line = document.line;
+        if let Err(cause) = self.add(document) {
+            self.batch.failures.push((line, cause));
+        }
+    }
+
+    fn add(&mut self, mut document: Document) -> Result<(), String> {
+        let Document { record, former, line, .. } = &mut document;
         let hash = write::hash(&[&record.name]);
         if let Some(first) = self.seen.get(&hash) {
             return Err(format!(
-                "the id `{:.255}` is repeated; the record on line {first} has it too",
+                "the id `{:.255}` is repeated; the record on line {first} has it too; --id can name several fields",
                 record.name
             ));
         }
-        self.seen.insert(hash, line);
-        record.name.insert_str(0, &self.settings.prefix);
+        self.seen.insert(hash, *line);
+        for record in former.iter_mut().chain([&mut *record]) {
+            record.name.insert_str(0, &self.settings.prefix);
+            record.value = record.value.take().map(|value| self.declared.fit(value));
+        }
         if record.name.starts_with("volatile/") {
             return Err("no host stores a name that begins with volatile/; use another --prefix".to_owned());
         }
-        record.value = record.value.map(|value| self.declared.fit(value));
-        let write = Write::new(&record, &self.declared.kinds, "import", None)?;
+        let write = Write::new(record, &self.declared.kinds, "import", None)?;
         if self.batch.bytes + write.bytes() >= BATCH_BYTES {
             self.flush();
         }
         self.batch.bytes += write.bytes();
-        self.batch.writes.push(write);
-        self.batch.lines.push(line);
+        self.batch.writes.push((write, document));
         Ok(())
     }
 

@@ -38,6 +38,8 @@ pub(super) struct Input {
     /// The line of the next byte, and the line on which the present record begins.
     pub(super) line: u64,
     pub(super) start: u64,
+    /// Whether a CR alone ends a line.
+    pub(super) counts_cr: bool,
     previous: u8,
 }
 
@@ -67,7 +69,8 @@ impl Input {
         if head.trim_ascii().is_empty() {
             return Err("the file is empty".to_owned());
         }
-        if head.iter().take(256).filter(|byte| **byte < b'\t').count() > 2 {
+        // Other control bytes are no sign, because MySQL prints them for a column of bits.
+        if head.iter().take(256).filter(|byte| **byte == 0).count() > 2 {
             return Err(
                 "the file is binary; a backup needs `crdt-host recover`, and BSON needs `bsondump` first"
                     .to_owned(),
@@ -76,21 +79,33 @@ impl Input {
         Ok((Self::new(stream), String::from_utf8_lossy(&head).into_owned()))
     }
 
-    pub(super) fn new(stream: Stream) -> Self {
-        Self { reader: BufReader::with_capacity(HEAD, stream), line: 1, start: 1, previous: 0 }
+    pub(super) fn of_text(text: &str) -> Self {
+        Self::new(Box::new(Cursor::new(text.to_owned())))
+    }
+
+    fn new(stream: Stream) -> Self {
+        let reader = BufReader::with_capacity(HEAD, stream);
+        Self { reader, line: 1, start: 1, counts_cr: true, previous: 0 }
+    }
+
+    /// Returns the next bytes without taking them. They are empty only at the end.
+    pub(super) fn buffer(&mut self) -> Result<&[u8], Fault> {
+        self.reader.fill_buf().map_err(|error| Fault::File(format!("cannot read further: {error}")))
     }
 
     pub(super) fn peek(&mut self) -> Result<Option<u8>, Fault> {
-        match self.reader.fill_buf() {
-            Ok(bytes) => Ok(bytes.first().copied()),
-            Err(error) => Err(Fault::File(format!("cannot read further: {error}"))),
-        }
+        Ok(self.buffer()?.first().copied())
+    }
+
+    pub(super) fn is_after_lone_cr(&mut self) -> Result<bool, Fault> {
+        Ok(self.previous == b'\r' && self.peek()?.is_some_and(|byte| byte != b'\n'))
     }
 
     /// Takes the next byte if it is wanted.
     pub(super) fn take_if(&mut self, is_wanted: impl FnOnce(u8) -> bool) -> Result<Option<u8>, Fault> {
         let Some(byte) = self.peek()?.filter(|byte| is_wanted(*byte)) else { return Ok(None) };
-        self.line += u64::from(byte == b'\r' || byte == b'\n' && self.previous != b'\r');
+        let is_cr = |byte| self.counts_cr && byte == b'\r';
+        self.line += u64::from(is_cr(byte) || byte == b'\n' && !is_cr(self.previous));
         self.previous = byte;
         self.reader.consume(1);
         Ok(Some(byte))
@@ -103,6 +118,12 @@ impl Input {
     pub(super) fn skip(&mut self, is_wanted: impl Fn(u8) -> bool) -> Result<(), Fault> {
         while self.take_if(&is_wanted)?.is_some() {}
         Ok(())
+    }
+
+    /// Appends the next `count` bytes.
+    pub(super) fn copy_count(&mut self, to: &mut Vec<u8>, count: usize) -> Result<(), Fault> {
+        let mut left = 0..count;
+        self.copy(to, |_| left.next().is_some())
     }
 
     /// Appends the next bytes, as long as they are wanted.
@@ -129,7 +150,7 @@ pub(super) fn is_line_end(byte: u8) -> bool {
 pub(super) fn utf8(bytes: &[u8]) -> Result<&str, Fault> {
     str::from_utf8(bytes).map_err(|error| {
         let byte = bytes[error.valid_up_to()];
-        Fault::Record(format!("the byte 0x{byte:02X} is not UTF-8; if the encoding is another one, such as Windows-1252, save the file as UTF-8"))
+        Fault::Record(format!("the byte 0x{byte:02X} is not UTF-8; if the encoding is another one, such as Windows-1252, save the file as UTF-8; mysql needs --default-character-set=utf8mb4 and --binary-as-hex"))
     })
 }
 

@@ -5,10 +5,16 @@ use serde::de::IgnoredAny;
 use serde_json::value::RawValue;
 
 use super::input::{Fault, HEAD, Input, is_line_end, utf8};
-use super::record::Fields;
+use super::record::{Fields, raw};
 
 /// An answer of CouchDB or a body for `_bulk_docs`, up to its array.
 const COUCHDB: &str = r#"^\s*\{(?:\s*"(?:total_rows|offset|update_seq|new_edits|bookmark|warning)"\s*:\s*(?:"[^"]*"|[0-9a-z]+)\s*,)*\s*"(rows|docs)"\s*:\s*\["#;
+/// The first item of phpMyAdmin's array.
+const PHPMYADMIN: &str = r#"^\[\s*\{\s*"type"\s*:\s*"header"[^}]*(?i)phpmyadmin"#;
+/// The start of a value in each line that `couchbackup` writes about itself.
+const COUCHBACKUP: &[u8] = br#""@cloudant/couchbackup"#;
+/// Tells GeoJSON from a record with a list `features`. The type can follow the list.
+const GEOJSON: &str = r#""FeatureCollection"|"geometry"\s*:"#;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Layout {
@@ -16,16 +22,23 @@ pub(super) enum Layout {
     Lines,
     /// Records with line breaks, one after the other.
     Sequence,
-    /// One array, or several.
+    /// One array, or several, with the lines of `couchbackup` between them.
     Array,
     /// The array `rows` or `docs` in an object of CouchDB.
     Rows,
     Docs,
+    /// The array `features` in an object of GeoJSON.
+    Features,
+    /// The array `data` in an item of phpMyAdmin's array.
+    Tables,
 }
 
 pub(super) struct Splitter {
     pub(super) layout: Layout,
     is_in_array: bool,
+    /// Whether phpMyAdmin's outer array is open.
+    is_in_list: bool,
+    has_items: bool,
 }
 
 impl Splitter {
@@ -42,19 +55,31 @@ impl Splitter {
             }
             _ => values.byte_offset() > line.len(),
         };
-        let layout = match Regex::new(COUCHDB).expect("the pattern is valid").captures(start) {
-            Some(found) if allows_couchdb && !has_id => {
-                if &found[1] == "rows" {
-                    Layout::Rows
-                } else {
-                    Layout::Docs
-                }
-            }
+        let find = |pattern| Regex::new(pattern).expect("the pattern is valid").captures(start);
+        let mut input = Input::of_text(start);
+        let (mut is_record, mut is_backup) = (has_id, false);
+        let has_features = matches!(input.eat(b'{'), Ok(true))
+            && enter(&mut input, "features", |key, value| {
+                // A record can be longer than the head.
+                is_record |= ids.iter().any(|id| raw(id).get().as_bytes() == key);
+                is_backup |= value.starts_with(COUCHBACKUP);
+            })
+            .unwrap_or(false);
+        let layout = match find(COUCHDB) {
+            Some(found) if allows_couchdb && !has_id && &found[1] == "rows" => Layout::Rows,
+            Some(_) if allows_couchdb && !has_id => Layout::Docs,
+            _ if has_features && !is_record && find(GEOJSON).is_some() => Layout::Features,
+            _ if find(PHPMYADMIN).is_some() => Layout::Tables,
             _ if start.starts_with('[') => Layout::Array,
+            _ if is_backup
+                && start[line.len()..].trim_ascii_start().bytes().next().is_none_or(|byte| byte == b'[') =>
+            {
+                Layout::Array
+            }
             _ if has_breaks => Layout::Sequence,
             _ => Layout::Lines,
         };
-        Self { layout, is_in_array: false }
+        Self { layout, is_in_array: false, is_in_list: false, has_items: false }
     }
 
     pub(super) fn next(&mut self, input: &mut Input) -> Result<Option<Box<RawValue>>, Fault> {
@@ -82,37 +107,87 @@ impl Splitter {
 
     /// Moves to the next item of an array. Returns whether there is one.
     fn find_item(&mut self, input: &mut Input) -> Result<bool, Fault> {
-        let is_wrapped = self.layout != Layout::Array;
-        let expected = |what| Err(Fault::File(format!("invalid JSON: expected {what}")));
         while skip_space(input)? {
             if !self.is_in_array {
-                if is_wrapped && input.eat(b'{')? {
-                    input.skip(|byte| byte != b'[' && byte != b'}')?;
+                self.is_in_array = self.open_array(input)?;
+                if !self.is_in_array {
+                    continue;
                 }
-                if !input.eat(b'[')? {
-                    return expected("the end of the file");
-                }
-                self.is_in_array = true;
             } else if input.peek()? != Some(b']') && !input.eat(b',')? {
-                return expected("`,` or `]`");
+                return Err(expected("`,` or `]`"));
             }
             if !skip_space(input)? {
                 break;
             }
             if !input.eat(b']')? {
+                self.has_items = true;
                 return Ok(true);
             }
             self.is_in_array = false;
-            if is_wrapped {
+            if self.layout != Layout::Array {
                 let mut rest = br#"{"":[]"#.to_vec();
                 copy_value(input, &mut rest, 1)?;
                 if serde_json::from_slice::<IgnoredAny>(&rest).is_err() {
-                    return expected("the end of the object around the array");
+                    return Err(expected("the end of the object around the array"));
                 }
             }
         }
-        if self.is_in_array { Err(truncated()) } else { Ok(false) }
+        if self.is_in_array || self.is_in_list { Err(truncated()) } else { Ok(false) }
     }
+
+    /// Reads the next thing outside the arrays of records. Returns whether that has opened such an array.
+    fn open_array(&mut self, input: &mut Input) -> Result<bool, Fault> {
+        let key = match self.layout {
+            Layout::Rows => "rows",
+            Layout::Docs => "docs",
+            Layout::Features => "features",
+            _ => "data",
+        };
+        let is_list = self.layout == Layout::Tables;
+        let mut is_remark = is_list;
+        match input.take_if(|_| true)? {
+            Some(byte @ (b'[' | b',' | b']')) if is_list => self.is_in_list = byte != b']',
+            Some(b'[') => return Ok(true),
+            Some(b'{') => {
+                let has_array = enter(input, key, |_, value| is_remark |= value.starts_with(COUCHBACKUP))?;
+                if has_array && is_list && self.has_items {
+                    return Err(Fault::File(
+                        "a second table begins here, and its ids could be those of the first; export each table alone, and give it its own --prefix".to_owned(),
+                    ));
+                }
+                if has_array && self.layout != Layout::Array {
+                    return input.eat(b'[');
+                }
+                if has_array || !is_remark {
+                    return Err(expected("the end of the file"));
+                }
+            }
+            _ => return Err(expected("the end of the file")),
+        }
+        Ok(false)
+    }
+}
+
+/// Reads the members of an open object up to an array with this key, or to its end. Returns whether the array follows.
+fn enter(input: &mut Input, wanted: &str, mut visit: impl FnMut(&[u8], &[u8])) -> Result<bool, Fault> {
+    loop {
+        let (mut key, mut value) = (Vec::new(), Vec::new());
+        input.skip(|byte| byte.is_ascii_whitespace() || byte == b',')?;
+        if input.eat(b'}')? {
+            return Ok(false);
+        }
+        copy_value(input, &mut key, 0)?;
+        input.skip(|byte| byte.is_ascii_whitespace() || byte == b':')?;
+        if key == raw(&wanted).get().as_bytes() && input.peek()? == Some(b'[') {
+            return Ok(true);
+        }
+        copy_value(input, &mut value, 0)?;
+        visit(&key, &value);
+    }
+}
+
+fn expected(what: &str) -> Fault {
+    Fault::File(format!("invalid JSON: expected {what}"))
 }
 
 /// Returns whether anything follows the white space.

@@ -1,16 +1,21 @@
 //! The commands `export`, `import` and `recover`. They use the ordinary routes of a host.
 
 // The layers. Each one uses only those above it.
-// - `record`: a document in an export
+// - `record`: a document in an export, and the parts of JSON text
 // - `client`: requests and batches, with retries and redirects
 // - `kinds`: turns the kinds of a read into declarations for a write
 // - `write`: writes records, so that a repeat counts once
 // - `input`: a file as UTF-8, with line numbers
+// - `id`: the fields or columns that name a record
 // - `json`: splits JSON into records
+// - `rows`: splits a table into rows and cells
+// - `header`: finds the dialect and the header of a table
+// - `lookalike`: notices a table of MySQL or PostgreSQL that is read as CSV
 // - `csv`: turns the rows of a table into records
 // - `mongo`: MongoDB's Extended JSON
 // - `source`: recognises the format of a file, and names its records
 // - `declared`: fits the records of an import to `--kinds`
+// - `existing`: tells a repeat from a record that differs
 // - `export`: the command `export`
 // - `import`: the command `import`
 // - `stocks`: keeps sold units out of a recovery
@@ -19,14 +24,19 @@
 mod client;
 mod csv;
 mod declared;
+mod existing;
 pub(crate) mod export;
+mod header;
+mod id;
 pub(crate) mod import;
 mod input;
 mod json;
 mod kinds;
+mod lookalike;
 mod mongo;
 mod record;
 pub(crate) mod recover;
+mod rows;
 mod source;
 mod stocks;
 mod write;

@@ -2,32 +2,53 @@
 
 use std::collections::BTreeMap;
 
+use base64::prelude::{BASE64_STANDARD, Engine};
 use crdt_core::json::MAX_DEPTH;
 use serde_json::value::RawValue;
-use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
+use time::{OffsetDateTime, UtcOffset};
 
-use super::record::{Fields, raw, unquoted};
+use super::record::{Fields, fields, raw, unquoted};
 
-pub(super) fn plain(value: &RawValue, depth: usize) -> Box<RawValue> {
+/// The rules of a conversion.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Rules {
+    Present,
+    /// Version 0.1.4 kept UUIDs in their wrappers, and dates with their offsets and without trailing zeros.
+    Former,
+}
+
+pub(super) fn plain(value: &RawValue) -> Box<RawValue> {
+    convert(value, 0, Rules::Present)
+}
+
+/// Returns the value that version 0.1.4 gave to a record, if that can be another one.
+pub(super) fn former(value: &RawValue) -> Option<Box<RawValue>> {
+    let is_affected =
+        [r#""$date""#, r#""$binary""#, r#""$uuid""#].iter().any(|key| value.get().contains(key));
+    is_affected.then(|| convert(value, 0, Rules::Former))
+}
+
+fn convert(value: &RawValue, depth: usize, rules: Rules) -> Box<RawValue> {
     let json = value.get();
     if depth > MAX_DEPTH || !json.contains("\"$") {
         return value.to_owned();
     }
     if let Ok(items) = serde_json::from_str::<Vec<&RawValue>>(json) {
-        return raw(&items.into_iter().map(|item| plain(item, depth + 1)).collect::<Vec<_>>());
+        return raw(&items.into_iter().map(|item| convert(item, depth + 1, rules)).collect::<Vec<_>>());
     }
     let Ok(fields) = serde_json::from_str::<Fields<'_>>(json) else { return value.to_owned() };
     let fields: BTreeMap<_, _> =
-        fields.into_iter().map(|(key, value)| (key, plain(value, depth + 1))).collect();
+        fields.into_iter().map(|(key, value)| (key, convert(value, depth + 1, rules))).collect();
     let content = match fields.first_key_value() {
-        Some((key, inner)) if fields.len() == 1 => content(key, inner),
+        Some((key, _)) if rules == Rules::Present && (key == "$binary" || key == "$uuid") => uuid(&fields),
+        Some((key, inner)) if fields.len() == 1 => content(key, inner, rules),
         _ => None,
     };
     content.unwrap_or_else(|| raw(&fields))
 }
 
-fn content(wrapper: &str, inner: &RawValue) -> Option<Box<RawValue>> {
+fn content(wrapper: &str, inner: &RawValue, rules: Rules) -> Option<Box<RawValue>> {
     let mut text = unquoted(inner);
     match (wrapper, inner.get().starts_with('"')) {
         ("$oid" | "$numberDecimal", true) => Some(inner.to_owned()),
@@ -42,12 +63,42 @@ fn content(wrapper: &str, inner: &RawValue) -> Option<Box<RawValue>> {
             {
                 text.insert(text.len() - 2, ':');
             }
-            Some(raw(&text))
+            let date = OffsetDateTime::parse(&text, &Rfc3339).ok().and_then(|date| sortable(date, rules));
+            Some(raw(&date.unwrap_or(text)))
         }
         ("$date", false) => {
             let nanoseconds = i128::from(text.parse::<i64>().ok()?) * 1_000_000;
-            Some(raw(&OffsetDateTime::from_unix_timestamp_nanos(nanoseconds).ok()?.format(&Rfc3339).ok()?))
+            let date = OffsetDateTime::from_unix_timestamp_nanos(nanoseconds).ok()?;
+            Some(raw(&sortable(date, rules).or_else(|| date.format(&Rfc3339).ok())?))
         }
         _ => None,
     }
+}
+
+/// Returns a date in UTC with three decimals, because such texts sort by time. A finer date would lose digits.
+fn sortable(date: OffsetDateTime, rules: Rules) -> Option<String> {
+    if rules == Rules::Former || !date.nanosecond().is_multiple_of(1_000_000) {
+        return None;
+    }
+    let text = date.checked_to_offset(UtcOffset::UTC)?.format(&Rfc3339).ok()?;
+    Some(format!("{text:.19}.{:03}Z", date.millisecond()))
+}
+
+/// Returns the usual text of a UUID. The old subtype 3 stays, because each driver has its own order of the bytes.
+fn uuid(wrapper: &BTreeMap<String, Box<RawValue>>) -> Option<Box<RawValue>> {
+    let inner = wrapper.values().next()?;
+    let (bytes, subtype) = match wrapper.keys().map(String::as_str).collect::<Vec<_>>()[..] {
+        ["$uuid"] => {
+            return Some(raw(&serde_json::from_str::<String>(inner.get()).ok()?.to_ascii_lowercase()));
+        }
+        ["$binary", "$type"] => (unquoted(inner), unquoted(wrapper.get("$type")?)),
+        ["$binary"] => {
+            let inner = fields(inner).ok()?;
+            (unquoted(inner.get("base64")?), unquoted(inner.get("subType")?))
+        }
+        _ => return None,
+    };
+    let hex = format!("{:032x}", u128::from_be_bytes(BASE64_STANDARD.decode(bytes).ok()?.try_into().ok()?));
+    let groups = [&hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..]];
+    matches!(subtype.as_str(), "4" | "04").then(|| raw(&groups.join("-")))
 }

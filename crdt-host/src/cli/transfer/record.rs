@@ -1,7 +1,8 @@
-//! A document in an export.
+//! A document in an export, and the parts of JSON text.
 
 use std::collections::BTreeMap;
 
+use crdt_core::json::{Value, escape_key};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::value::RawValue;
 
@@ -49,4 +50,39 @@ pub(super) fn raw(value: &impl Serialize) -> Box<RawValue> {
 /// Returns the content of a string, and the JSON of any other value.
 pub(super) fn unquoted(value: &RawValue) -> String {
     serde_json::from_str(value.get()).unwrap_or_else(|_| value.get().to_owned())
+}
+
+pub(super) fn fields(value: &RawValue) -> Result<Fields<'_>, String> {
+    if !value.get().starts_with('{') {
+        return Err(format!("a record must be an object, and not `{:.40}`", value.get()));
+    }
+    serde_json::from_str(value.get()).map_err(|error| format!("invalid JSON: {error}"))
+}
+
+/// Returns the places that a pointer of `--kinds` names, each with its plain pointer.
+pub(super) fn places<'a>(value: &'a RawValue, pointer: &str) -> Vec<(String, &'a RawValue)> {
+    pointer.split('/').skip(1).fold(vec![(String::new(), value)], |places, step| {
+        let below = |(at, place): (String, _)| {
+            children(place, step).into_iter().map(move |(key, child)| (format!("{at}/{key}"), child))
+        };
+        places.into_iter().flat_map(below).collect()
+    })
+}
+
+/// Returns the children that one step of a pointer names.
+fn children<'a>(value: &'a RawValue, step: &str) -> Vec<(String, &'a RawValue)> {
+    let fields: Fields<'_> = serde_json::from_str(value.get()).unwrap_or_default();
+    let items: Vec<&RawValue> = serde_json::from_str(value.get()).unwrap_or_default();
+    let fields = fields.into_iter().map(|(key, field)| (escape_key(&key), field));
+    // An import appends all items.
+    let items = (0_usize..).map(|index| index.to_string()).zip(items);
+    let items =
+        items.filter(|(index, item)| step == "*" || step == "-" || index == step || is_selected(item, step));
+    fields.filter(|(key, _)| step == "*" || key == step).chain(items).collect()
+}
+
+/// Returns whether a step such as `id=7` selects this list item.
+fn is_selected(item: &RawValue, step: &str) -> bool {
+    let is_found = |item| Value::List(vec![item]).pointer(&format!("/{step}")).is_some();
+    step.contains('=') && serde_json::from_str(item.get()).is_ok_and(is_found)
 }

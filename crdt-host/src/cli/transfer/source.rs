@@ -3,15 +3,33 @@
 use serde_json::value::RawValue;
 
 use super::csv::{Table, warning_of_totals};
+use super::id::Id;
 use super::input::{Fault, Input};
 use super::json::{Layout, Splitter};
 use super::mongo;
-use super::record::{END, Fields, Record, START, raw, unquoted};
+use super::record::{END, Fields, Record, START, fields, raw, unquoted};
+use crate::cli::counted;
 use crate::cli::settings::{Format, TransferOptions};
-use crate::cli::{counted, text};
+
+#[derive(Default)]
+pub(super) struct Document {
+    pub(super) record: Record,
+    /// The record as version 0.1.4 read it, if that can differ. A repeat of such an import must find its document.
+    pub(super) former: Option<Record>,
+    pub(super) line: u64,
+    /// The number and the hash of CouchDB's revision. Of two live revisions, the greater one wins.
+    pub(super) revision: Option<(u64, String)>,
+}
+
+impl Document {
+    /// Returns the name that version 0.1.4 gave to the record, if that is another one.
+    pub(super) fn former_name(&self) -> Option<&str> {
+        self.former.as_ref().map(|former| former.name.as_str()).filter(|name| *name != self.record.name)
+    }
+}
 
 pub(super) enum Entry {
-    Document(Record),
+    Document(Box<Document>),
     /// A deleted document or a design document of CouchDB.
     Skipped,
     /// The first or the last line of an export.
@@ -20,7 +38,7 @@ pub(super) enum Entry {
 
 enum Parser {
     Json(Splitter),
-    Csv(Table),
+    Table(Box<Table>),
 }
 
 pub(super) struct Source {
@@ -28,12 +46,13 @@ pub(super) struct Source {
     format: Format,
     /// Whether `--format` is absent.
     is_guessed: bool,
-    /// The first of these fields that a record has is its id.
-    ids: Vec<String>,
+    id: Id,
+    /// The records so far, with the bad ones, so that a repair does not change the numbers of the others.
+    number: u64,
     /// The records since the first line of an export, until its last line.
     count: Option<u64>,
-    /// A remark about the header, or about the last record.
-    pub(super) warning: Option<String>,
+    /// Remarks with their lines, until the caller takes them.
+    pub(super) warnings: Vec<(u64, String)>,
 }
 
 impl Source {
@@ -43,51 +62,62 @@ impl Source {
         head: &str,
         options: &TransferOptions,
     ) -> Result<Self, Fault> {
-        let ids = options.id.clone().map_or_else(|| vec!["_id".to_owned(), "id".to_owned()], |id| vec![id]);
-        let splitter = Splitter::new(head, &ids, matches!(options.format, None | Some(Format::Couchdb)));
+        let (mut id, mut warnings) = (Id::new(options.id.as_deref()), Vec::new());
+        let splitter = Splitter::new(head, &id.names, matches!(options.format, None | Some(Format::Couchdb)));
         let format = options.format.unwrap_or_else(|| recognise(file, head, splitter.layout));
-        let is_guessed = options.format.is_none();
-        if format == Format::Csv {
-            let table = Table::open(input, head, &ids, &options.numbers)?;
-            let warning = (table.title_rows > 0)
-                .then(|| format!("skipped {} above this header", counted(table.title_rows, "row")));
-            return Ok(Self {
-                ids: vec![table.id.clone()],
-                parser: Parser::Csv(table),
-                format,
-                is_guessed,
-                count: None,
-                warning,
-            });
-        }
-        if !options.numbers.is_empty() {
-            return Err(Fault::File("--numbers is only for CSV, and this file is JSON".to_owned()));
-        }
-        if format == Format::Export && options.id.is_some() {
+        let parser = if matches!(format, Format::Csv | Format::Mysql | Format::Postgresql) {
+            Parser::Table(Box::new(Table::open(input, head, &mut id, options, &mut warnings)?))
+        } else if !options.numbers.is_empty() || options.null.is_some() {
+            return Err(Fault::File(
+                "--numbers and --null are only for CSV and other tables, and this file is JSON".to_owned(),
+            ));
+        } else if format == Format::Export && options.id.is_some() {
             return Err(Fault::File("an export has its own names; leave out --id".to_owned()));
-        }
-        Ok(Self { parser: Parser::Json(splitter), format, is_guessed, ids, count: None, warning: None })
+        } else {
+            Parser::Json(splitter)
+        };
+        Ok(Self {
+            parser,
+            format,
+            is_guessed: options.format.is_none(),
+            id,
+            number: 0,
+            count: None,
+            warnings,
+        })
     }
 
     pub(super) fn next(&mut self, input: &mut Input) -> Result<Option<Entry>, Fault> {
-        let (value, is_row) = match &mut self.parser {
-            Parser::Json(splitter) => (splitter.next(input), splitter.layout == Layout::Rows),
-            Parser::Csv(table) => (table.next(input), false),
-        };
+        self.number += 1;
         self.count = self.count.map(|count| count + 1);
-        let Some(value) = value? else { return self.check_end().map(|()| None) };
-        let entry = match self.format {
-            Format::Export => return self.of_export(&value).map(Some),
-            Format::Couchdb => self.of_couchdb(&value, is_row),
-            Format::Mongo if self.is_guessed && has_revision(&value) => {
-                self.of_couchdb(&mongo::plain(&value, 0), false)
+        let entry = match &mut self.parser {
+            Parser::Table(table) => {
+                let Some((value, former)) = table.next(input)? else {
+                    self.warnings.extend(table.warnings());
+                    return Ok(None);
+                };
+                let document = self.named(value, former, input.start).map_err(Fault::Record)?;
+                self.warnings
+                    .extend(warning_of_totals(&document.record.name).map(|text| (input.start, text)));
+                Ok(Entry::Document(document))
             }
-            Format::Mongo => self.named(mongo::plain(&value, 0)),
-            Format::Json | Format::Csv => self.named(value),
+            Parser::Json(splitter) => {
+                let is_row = splitter.layout == Layout::Rows;
+                let Some(value) = splitter.next(input)? else { return self.check_end().map(|()| None) };
+                let line = input.start;
+                match self.format {
+                    Format::Export => return self.of_export(&value, line).map(Some),
+                    Format::Couchdb => self.of_couchdb(&value, None, is_row, line),
+                    Format::Mongo if self.is_guessed && has_revision(&value) => {
+                        self.of_couchdb(&mongo::plain(&value), mongo::former(&value), false, line)
+                    }
+                    Format::Mongo => {
+                        self.named(mongo::plain(&value), mongo::former(&value), line).map(Entry::Document)
+                    }
+                    _ => self.named(value, None, line).map(Entry::Document),
+                }
+            }
         };
-        if let (Format::Csv, Ok(Entry::Document(record))) = (self.format, &entry) {
-            self.warning = warning_of_totals(&record.name);
-        }
         entry.map(Some).map_err(Fault::Record)
     }
 
@@ -100,9 +130,11 @@ impl Source {
         }
     }
 
-    fn of_export(&mut self, value: &RawValue) -> Result<Entry, Fault> {
+    fn of_export(&mut self, value: &RawValue, line: u64) -> Result<Entry, Fault> {
         let error = match serde_json::from_str(value.get()) {
-            Ok(record) => return Ok(Entry::Document(record)),
+            Ok(record) => {
+                return Ok(Entry::Document(Box::new(Document { record, line, ..Document::default() })));
+            }
             Err(error) => error,
         };
         let fields = fields(value).map_err(Fault::Record)?;
@@ -128,7 +160,13 @@ impl Source {
         Ok(Entry::Frame)
     }
 
-    fn of_couchdb(&mut self, value: &RawValue, is_row: bool) -> Result<Entry, String> {
+    fn of_couchdb(
+        &mut self,
+        value: &RawValue,
+        former: Option<Box<RawValue>>,
+        is_row: bool,
+        line: u64,
+    ) -> Result<Entry, String> {
         let mut doc = fields(value)?;
         if is_row {
             doc = match (doc.get("doc"), doc.get("error")) {
@@ -144,41 +182,42 @@ impl Source {
         if id.starts_with("_design/") || doc.get("_deleted").is_some_and(|flag| flag.get() == "true") {
             return Ok(Entry::Skipped);
         }
-        doc.remove("_rev");
-        doc.remove("_revisions");
         if doc.contains_key("_attachments") {
-            self.warning = Some(format!("{id} has attachments; only the JSON of `_attachments` is imported"));
+            self.warnings
+                .push((line, format!("{id} has attachments; only the JSON of `_attachments` is imported")));
         }
-        self.named(raw(&doc))
+        let revision = revision(&doc);
+        let former = former.and_then(|former| fields(&former).map(without_revision).ok());
+        let mut document = self.named(without_revision(doc), former, line)?;
+        document.revision = revision;
+        Ok(Entry::Document(document))
     }
 
-    fn named(&self, value: Box<RawValue>) -> Result<Entry, String> {
-        let fields = fields(&value)?;
-        let Some((key, id)) = self.ids.iter().find_map(|id| fields.get_key_value(id)) else {
-            let keys = format!("{:?}", fields.keys());
-            return Err(format!(
-                "the record has no `{}`; --id names another field, of {keys:.200}",
-                self.ids.join("` or `")
-            ));
+    fn named(
+        &self,
+        value: Box<RawValue>,
+        former: Option<Box<RawValue>>,
+        line: u64,
+    ) -> Result<Box<Document>, String> {
+        let record = |value: Box<RawValue>| {
+            let name = self.id.name(&value, self.number)?;
+            Ok::<_, String>(Record { name, value: Some(value), ..Record::default() })
         };
-        let name = if id.get().starts_with(['{', '[']) {
-            // The name must not depend on white space, or on the order of the keys.
-            raw(&serde_json::from_str::<crdt_core::json::Value>(id.get()).map_err(text)?).to_string()
-        } else {
-            unquoted(id)
-        };
-        if id.get() == "null" || name.trim().is_empty() {
-            return Err(format!("the id in `{key}` is empty"));
-        }
-        Ok(Entry::Document(Record { name, value: Some(value), ..Record::default() }))
+        let former = former.and_then(|former| record(former).ok());
+        Ok(Box::new(Document { record: record(value)?, former, line, revision: None }))
     }
 }
 
-fn fields(value: &RawValue) -> Result<Fields<'_>, String> {
-    if !value.get().starts_with('{') {
-        return Err(format!("a record must be an object, and not `{:.40}`", value.get()));
-    }
-    serde_json::from_str(value.get()).map_err(|error| format!("invalid JSON: {error}"))
+fn without_revision(mut doc: Fields<'_>) -> Box<RawValue> {
+    doc.remove("_rev");
+    doc.remove("_revisions");
+    raw(&doc)
+}
+
+fn revision(doc: &Fields<'_>) -> Option<(u64, String)> {
+    let text = unquoted(doc.get("_rev")?);
+    let (number, hash) = text.split_once('-')?;
+    Some((number.parse().ok()?, hash.to_owned()))
 }
 
 /// Returns whether `_rev` is a revision of CouchDB: a number, a hyphen, and 32 hexadecimal digits.
@@ -186,10 +225,8 @@ fn has_revision(value: &RawValue) -> bool {
     if !value.get().contains(r#""_rev""#) {
         return false;
     }
-    let revision = fields(value).ok().and_then(|doc| doc.get("_rev").map(|revision| unquoted(revision)));
-    revision.unwrap_or_default().split_once('-').is_some_and(|(number, hash)| {
-        number.parse::<u64>().is_ok() && hash.len() == 32 && hash.bytes().all(|byte| byte.is_ascii_hexdigit())
-    })
+    let revision = fields(value).ok().and_then(|doc| revision(&doc));
+    revision.is_some_and(|(_, hash)| hash.len() == 32 && hash.bytes().all(|byte| byte.is_ascii_hexdigit()))
 }
 
 fn recognise(file: &str, head: &str, layout: Layout) -> Format {

@@ -61,8 +61,8 @@ fn wrappers_of_mongodb_become_plain_values() {
         1.5,
         "0.10",
         "1969-12-31T23:59:59.999Z",
-        "1970-01-02T00:00:00Z",
-        "2014-03-01T08:00:00.000-05:00",
+        "1970-01-02T00:00:00.000Z",
+        "2014-03-01T13:00:00.000Z",
         nan
     ]);
     assert_eq!(site.get("5ca4"), json!({"_id": "5ca4", "all": all}));
@@ -75,6 +75,76 @@ fn wrappers_of_mongodb_become_plain_values() {
         "",
     );
     assert_eq!(site.get("k?kinds=true"), json!({"value": own, "kinds": {"/n": "stock"}}));
+}
+
+#[test]
+fn a_uuid_of_mongodb_becomes_text_and_a_date_loses_no_digit() {
+    let site = Site::new(&[]);
+    let (text, base64) = ("00112233-4455-4677-8899-aabbccddeeff", "ABEiM0RVRneImaq7zN3u/w==");
+    let other = json!({"$binary": {"base64": base64, "subType": "03"}});
+    let dates = ["2020-01-01T00:00:00.1234Z", "9999-12-31T23:00:00-05:00", "soon"];
+    let record = json!({
+        "_id": {"$binary": {"base64": base64, "subType": "04"}},
+        "all": [{"$binary": base64, "$type": "4"}, {"$uuid": text.to_uppercase()}, other, {"$date": "2020-01-01T00:00:00.12Z"}],
+        "dates": dates.map(|date| json!({"$date": date})),
+    });
+    site.import(record.to_string(), &[], 0, "1 created");
+    let all = json!([text, text, other, "2020-01-01T00:00:00.120Z"]);
+    assert_eq!(site.get(text), json!({"_id": text, "all": all, "dates": dates}));
+}
+
+#[test]
+fn a_file_of_couchbackup_gives_the_winning_revisions() {
+    let site = Site::new(&[]);
+    let doc = |id: &str, number: u8, hash: &str| json!({"_id": id, "_rev": format!("{number}-{}", hash.repeat(32)), "is": format!("{number}{hash}")});
+    let mut deleted = doc("a", 11, "0");
+    deleted["_deleted"] = true.into();
+    let lines = [
+        json!({"name": "@cloudant/couchbackup", "version": "2.11.0", "mode": "full"}),
+        json!([doc("a", 9, "f"), deleted, doc("a", 10, "0"), doc("b", 2, "c")]),
+        json!({"marker": "@cloudant/couchbackup:resume"}),
+        json!([doc("b", 2, "a"), doc("c", 1, "0")]),
+    ];
+    let file = lines.map(|line| format!("{line}\n")).concat();
+    let output = site.import(&file, &[], 0, "3 created, 0 existing, 3 skipped, 0 failed");
+    assert!(output.contains("in:4: warning: skipped a losing revision of b"), "{output}");
+    let winners = json!([{"_id": "a", "is": "100"}, {"_id": "b", "is": "2c"}, {"_id": "c", "is": "10"}]);
+    assert_eq!(site.values(""), winners);
+    site.import(file + "{\"_id\":\"d\"}", &[], 1, "in:5: invalid JSON");
+}
+
+#[test]
+fn the_json_of_phpmyadmin_gives_the_rows_of_one_table() {
+    let site = Site::new(&[]);
+    let start = r#"[{"type":"header","version":"5.2.1","comment":"Export to JSON plugin for PHPMyAdmin"},
+        {"type":"database","name":"shop"},
+        {"type":"table","name":"items","database":"shop","data":
+        [{"id":"1","data":null},{"id":"2","data":"]"}]
+        }"#;
+    site.import(format!("{start}\n]\n"), &[], 0, "2 created, 0 existing, 0 skipped, 0 failed");
+    site.import(start, &[], 1, "truncated");
+    let second = r#",{"type":"table","name":"users","data":[{"id":"3"}]}]"#;
+    site.import(format!("{start}\n{second}"), &[], 1, "in:6: a second table");
+    assert_eq!(site.values(""), json!([{"id": "1", "data": null}, {"id": "2", "data": "]"}]));
+}
+
+#[test]
+fn geojson_gives_one_document_for_each_feature() {
+    let site = Site::new(&[]);
+    let feature = json!({"type": "Feature", "properties": {"iso": "NO"}, "geometry": null});
+    let files = [
+        format!(
+            r#"{{"type":"FeatureCollection","crs":{{"features":[]}},"bbox":[0,1],"features":[{feature}],"n":1}}"#
+        ),
+        format!("{:#}", json!({"features": [feature], "type": "FeatureCollection"})),
+    ];
+    site.import(&files[0], &[], 1, "--id '#'");
+    site.import(&files[0], &["--id", "#"], 0, "1 created");
+    site.import(&files[1], &["--id", "/properties/iso"], 0, "1 created");
+    assert_eq!([site.get("1"), site.get("NO")], [feature.clone(), feature.clone()]);
+    let own = json!({"id": "own", "type": "FeatureCollection", "features": [feature]});
+    site.import(own.to_string(), &[], 0, "1 created");
+    assert_eq!(site.get("own"), own);
 }
 
 #[test]
@@ -117,7 +187,7 @@ fn a_revision_shows_that_a_record_comes_from_couchdb() {
 fn a_missing_number_becomes_null_and_the_same_text_stays() {
     let site = Site::new(&[]);
     for (id, mark) in ["NA", "#N/A", "null", r"\N"].into_iter().enumerate() {
-        site.import(format!("id,n,text\n{id},{mark},{mark}"), &["--numbers", "n"], 0, "1 created");
+        site.import(format!("id,n,text\n{id},{mark},\"{mark}\""), &["--numbers", "n"], 0, "1 created");
         assert_eq!(site.get(&id.to_string()), json!({"id": id.to_string(), "n": null, "text": mark}));
     }
 }

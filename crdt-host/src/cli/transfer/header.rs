@@ -1,0 +1,85 @@
+//! Finds the dialect and the header of a table in the beginning of its file.
+
+use super::id::Id;
+use super::input::Fault;
+use super::rows::{Dialect, Rows};
+
+const DELIMITERS: [u8; 4] = *b"|\t;,";
+/// The most rows above the header.
+const MAX_TITLE: usize = 50;
+
+pub(super) struct Header {
+    pub(super) dialect: Dialect,
+    /// The number of rows above the header.
+    pub(super) title_rows: usize,
+    /// The first rows of the file.
+    pub(super) sample: Vec<Vec<String>>,
+}
+
+impl Header {
+    /// Finds the first row with the columns of `id`, if it is wider than the rows above it.
+    pub(super) fn find(head: &str, id: &Id, is_escaped: bool) -> Result<Self, Fault> {
+        let first = head.trim_start().split(['\r', '\n']).next().unwrap_or_default();
+        let declared = first.trim_matches('"').strip_prefix("sep=").and_then(|rest| rest.bytes().next());
+        let padded = |delimiter| Dialect::Quoted { delimiter, is_padded: true };
+        let dialects = match declared {
+            _ if is_escaped => vec![Dialect::Escaped { has_crlf: line_end(head) == "\r\n" }],
+            Some(delimiter) => vec![padded(delimiter)],
+            None => DELIMITERS.map(padded).to_vec(),
+        };
+        let samples = dialects.into_iter().map(|dialect| Self {
+            dialect,
+            title_rows: declared.iter().len(),
+            sample: Rows::sample(dialect, head),
+        });
+        let mut found = samples.clone().filter_map(|table| table.with_id(id)).max_by_key(Self::width);
+        if found.is_none() && id.is_numbered {
+            // No name confirms the delimiter, so the rows must.
+            let tables = samples.filter_map(Self::without_id);
+            found = tables.max_by_key(|table| (table.width() > 1, table.fit(), table.width()));
+        }
+        let Some(mut found) = found else {
+            return Err(Fault::File(format!(
+                "found no header with the column `{}`; name the columns of the ids with --id, or number the rows with --id '#', and remove any title above the header; the first row is: {first:.200}",
+                id.names.join("` or `")
+            )));
+        };
+        if let Dialect::Quoted { delimiter, is_padded } = &mut found.dialect {
+            let unpadded = Rows::sample(Dialect::Quoted { delimiter: *delimiter, is_padded: false }, head);
+            *is_padded = unpadded
+                .get(found.title_rows)
+                .is_some_and(|row| row.len() > 1 && row[1..].iter().all(|cell| cell.starts_with(' ')));
+        }
+        Ok(found)
+    }
+
+    fn width(&self) -> usize {
+        self.sample[self.title_rows].len()
+    }
+
+    /// Returns the number of rows with the width of the header, minus that of the other rows below it.
+    fn fit(&self) -> i64 {
+        self.sample[self.title_rows..].iter().map(|row| if row.len() == self.width() { 1 } else { -1 }).sum()
+    }
+
+    fn with_id(self, id: &Id) -> Option<Self> {
+        let at = self.sample.iter().take(MAX_TITLE).position(|row| id.in_header(row).is_some())?;
+        let filled = |row: &Vec<String>| row.iter().filter(|cell| !cell.is_empty()).count();
+        let mut title = self.sample[..at].iter().skip(self.title_rows);
+        title.all(|row| filled(row) < filled(&self.sample[at])).then_some(Self { title_rows: at, ..self })
+    }
+
+    /// Takes the first row that reaches as far to the right as half of all rows.
+    fn without_id(self) -> Option<Self> {
+        let rows = self.sample.iter().skip(self.title_rows).take(MAX_TITLE);
+        let ends: Vec<_> = rows.map(|row| row.iter().rposition(|cell| !cell.is_empty())).collect();
+        let is_wide = |end| ends.iter().filter(|other| *other > end).count() * 2 < ends.len();
+        Some(Self { title_rows: self.title_rows + ends.iter().position(is_wide)?, ..self })
+    }
+}
+
+/// Returns the end of the first line.
+pub(super) fn line_end(head: &str) -> &str {
+    let rest = &head[head.find(['\r', '\n']).unwrap_or(head.len())..];
+    ["\r\n", "\r"].into_iter().find(|end| rest.starts_with(end)).unwrap_or("\n")
+}

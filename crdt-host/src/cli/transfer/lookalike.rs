@@ -1,0 +1,62 @@
+//! Notices a table of MySQL or PostgreSQL that is read as CSV.
+//!
+//! Both can have tabs, and most rows mean the same in both. The first row that does not stops the import.
+
+use super::header::{Header, line_end};
+use super::input::{Fault, Input};
+use super::rows::{Cell, Dialect, Rows, unescape};
+
+const ADVICE: &str = "use --format mysql for `mysql --batch`, --format postgresql for the text of COPY, or --format csv for a spreadsheet";
+
+pub(super) struct Lookalike {
+    delimiter: u8,
+    has_crlf: bool,
+}
+
+impl Lookalike {
+    /// Returns `None` if the beginning of the file shows that no database has written it with escapes.
+    pub(super) fn of(head: &str, header: &Header) -> Option<Self> {
+        let Dialect::Quoted { delimiter, .. } = header.dialect else { return None };
+        let has_tabs = delimiter == b'\t' || header.sample[header.title_rows].len() == 1;
+        let has_crlf = line_end(head) == "\r\n";
+        // The head can end inside an escape.
+        let rows = Rows::sample(Dialect::Escaped { has_crlf }, head.trim_end_matches('\\'));
+        let has_quotes = rows.get(header.title_rows)?.iter().any(|key| key.starts_with('"'));
+        let is_possible = line_end(head) != "\r" && !has_quotes && rows.iter().all(|row| !row.is_empty());
+        (has_tabs && is_possible).then_some(Self { delimiter, has_crlf })
+    }
+
+    /// Refuses the row that `input` has just given, if it has another meaning with escapes.
+    pub(super) fn check(&self, row: &[Cell], input: &mut Input) -> Result<(), Fault> {
+        let contents: Option<Vec<_>> = row.iter().map(|cell| unescape(&cell.bytes)).collect();
+        let Some(contents) = contents else { return Ok(()) };
+        let sign = if contents.iter().zip(row).any(|(content, cell)| *content != cell.bytes) {
+            "a backslash that can be an escape"
+        } else if input.is_after_lone_cr()? {
+            "a CR that can be a part of a cell"
+        } else if row.iter().any(|cell| cell.is_literal && !self.needs_quotes(&cell.bytes, row.len())) {
+            "quotes that can be a part of a cell"
+        } else {
+            return Ok(());
+        };
+        Err(Fault::File(format!("the row has {sign}; {ADVICE}")))
+    }
+
+    /// Returns whether a writer of CSV has a reason to quote this text.
+    fn needs_quotes(&self, text: &[u8], width: usize) -> bool {
+        let count = |wanted| text.iter().filter(|byte| **byte == wanted).count();
+        // A quote at the start of a value and one at the end of a later value enclose whole rows.
+        let has_rows = width > 1 && count(b'\n') > 0 && count(b'\t') == count(b'\n') * (width - 1);
+        // Excel also quotes a comma between tabs.
+        let has_comma = self.has_crlf && count(b',') + count(b';') > 0;
+        let has_syntax = [b'"', b'\r', b'\n', self.delimiter].into_iter().any(|byte| count(byte) > 0);
+        !has_rows && (has_syntax || has_comma || matches!(text, b"" | b"NULL"))
+    }
+}
+
+/// Adds the other formats to the cause of a bad row.
+pub(super) fn with_advice(mut fault: Fault) -> Fault {
+    let (Fault::File(cause) | Fault::Record(cause)) = &mut fault;
+    *cause += &format!("; {ADVICE}");
+    fault
+}

@@ -1,0 +1,82 @@
+//! An import that meets existing documents.
+
+use serde_json::json;
+
+use super::{SALE, Site};
+
+const STOCK: [&str; 2] = ["--kinds", r#"{"/seats": "stock"}"#];
+
+#[test]
+fn the_summary_tells_a_repeat_from_a_record_that_differs() {
+    let site = Site::new(&[]);
+    // This document has no idempotency key, like one from an import of yesterday.
+    site.put("old", &json!({"id": "old", "seats": 2}), &json!({"/seats": "stock"}));
+    let file = "{\"seats\": 2, \"id\": \"old\"}\n{\"id\":\"new\",\"seats\":5}";
+    site.import(file, &STOCK, 0, "1 created, 1 existing, 0 skipped, 0 failed\n");
+    site.host.change("POST /documents/new", SALE);
+    let output = site.import(file, &STOCK, 0, "0 created, 2 existing, 0 skipped, 0 failed\n");
+    assert!(!output.contains("warning"), "{output}");
+    let output =
+        site.import(file.replace('5', "7"), &STOCK, 0, "1 existing, 0 skipped, 0 failed, 1 different");
+    assert!(output.contains("in:2: warning: the document `new` has another value"), "{output}");
+    assert_eq!(site.get("new")["seats"], 4);
+}
+
+#[test]
+fn a_repeat_names_a_kind_that_the_document_lacks() {
+    let site = Site::new(&[]);
+    let file = r#"{"id":"a","seats":1,"none":null,"box":{"n":1}}"#;
+    let others = ["--kinds", r#"{"/none": "stock", "/box": "whole", "/box/n": "counter"}"#];
+    site.import(file, &others, 0, "1 created");
+    site.import(file, &others, 0, "1 existing");
+    let output = site.import(file, &STOCK, 0, "0 existing, 0 skipped, 0 failed, 1 different");
+    assert!(output.contains(r#"lacks the kind "stock" at "/seats""#), "{output}");
+    let line = format!(r#"{{"name":"a","value":{file},"kinds":{{"/seats":"stock"}}}}"#);
+    site.import(line, &["--format", "export"], 0, "1 different");
+}
+
+#[test]
+fn a_yjs_document_differs_only_with_other_content() {
+    let site = Site::new(&["--yjs", "*"]);
+    site.host.change("POST /yjs/a", super::UPDATE);
+    let export = site.export(&[]);
+    site.import(&export, &[], 0, "1 existing");
+    site.import(export.replace("aGkA", "aG8A"), &[], 0, "1 different");
+}
+
+#[test]
+fn a_repeat_finds_the_documents_of_version_0_1_4() {
+    let site = Site::new(&[]);
+    let uuid = json!({"$uuid": "00112233-4455-4677-8899-aabbccddeeff"});
+    let documents = [
+        (uuid.to_string(), json!({"_id": uuid})),
+        ("1970-01-01T00:00:00.1Z".to_owned(), json!({"_id": "1970-01-01T00:00:00.1Z"})),
+        ("at".to_owned(), json!({"_id": "at", "at": "2014-03-01T08:00:00-05:00"})),
+        ("null".to_owned(), json!({"id": "null", "a": "NULL"})),
+        ("1,12".to_owned(), json!({"post,tag": "1,12"})),
+    ];
+    let export: String = documents
+        .iter()
+        .map(|(name, value)| format!("{}\n", json!({"name": name, "value": value})))
+        .collect();
+    site.import(export, &["--format", "export", "--prefix", "p/"], 0, "5 created");
+    let before = site.export(&[]);
+    let records = json!([{"_id": uuid}, {"_id": {"$date": 100}}, {"_id": "at", "at": {"$date": "2014-03-01T08:00:00-0500"}}]);
+    for (file, id, count) in
+        [(&*records.to_string(), "_id", 3), ("id,a\nnull,NULL", "id", 1), ("post,tag\n1,12", "post,tag", 1)]
+    {
+        let summary = format!("0 created, {count} existing, 0 skipped, 0 failed\n");
+        let output = site.import(file, &["--id", id, "--prefix", "p/"], 0, &summary);
+        assert!(output.contains(&format!("version 0.1.4 read {count} existing record")), "{output}");
+    }
+    site.import(json!({"_id": uuid, "n": 1}).to_string(), &["--prefix", "p/"], 0, "1 different");
+    assert_eq!(site.export(&[]), before);
+}
+
+#[test]
+fn the_name_of_a_yjs_document_refuses_json_with_a_reason() {
+    let site = Site::new(&["--yjs", "pages/*"]);
+    let (status, answer) = site.host.ask("PUT /documents/pages/a", "1");
+    assert_eq!((status, &answer["reason"]), (409, &json!("yjs")));
+    site.import("id\npages/a", &[], 1, "--yjs of the host reserves this name");
+}

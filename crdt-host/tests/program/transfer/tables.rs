@@ -1,0 +1,147 @@
+//! Tables as databases and spreadsheets write them, and their keys.
+
+use serde_json::{Value, json};
+
+use super::Site;
+
+#[test]
+fn the_text_of_mysql_and_postgresql_gives_the_values_of_the_source() {
+    let site = Site::new(&[]);
+    let batch = "ID\ta\tb\n1\tx\\ny\\tC:\\\\new\\0\t\"Quoted\"\n2\tNULL\tfrom\r\\na form\r\n3\t\\\\N\t\u{1}\u{1}\u{1}\n4\t\t\n";
+    let rows = json!([
+        {"ID": "1", "a": "x\ny\tC:\\new\0", "b": "\"Quoted\""},
+        {"ID": "2", "a": null, "b": "from\r\na form\r"},
+        {"ID": "3", "a": "\\N", "b": "\u{1}\u{1}\u{1}"},
+        {"ID": "4", "a": "", "b": ""},
+    ]);
+    for (prefix, file) in [("unix/", batch.to_owned()), ("windows/", batch.replace('\n', "\r\n"))] {
+        site.import(
+            file,
+            &["--format", "mysql", "--prefix", prefix],
+            0,
+            "in:3: warning: read 1 cell with NULL",
+        );
+        assert_eq!(site.values(prefix), rows);
+    }
+    let copy = "id\ta\tb\n1\t\\N\tNULL\n2\t\\r\\b\\f\\v\t\\\\\n";
+    let output = site.import(copy, &["--format", "postgresql", "--prefix", "copy/"], 0, "2 created");
+    assert!(!output.contains("warning"), "{output}");
+    let rows = json!([{"id": "1", "a": null, "b": "NULL"}, {"id": "2", "a": "\r\u{8}\u{c}\u{b}", "b": "\\"}]);
+    assert_eq!(site.values("copy/"), rows);
+
+    let column = ["--format", "mysql", "--id", "#", "--prefix", "one/"];
+    site.import("name\na, b\n\n\"c\"\n", &column, 0, "3 created");
+    assert_eq!(site.values("one/"), json!([{"name": "a, b"}, {"name": ""}, {"name": "\"c\""}]));
+    site.import(
+        "id\ta\n1\tx\ry\n2\tC:\\Users\n",
+        &column[..2],
+        1,
+        "in:3: a backslash begins no known escape",
+    );
+    site.import(b"id\ta\n5\t\xff\\0\n", &column[..2], 1, "--binary-as-hex");
+}
+
+#[test]
+fn a_row_that_means_something_else_with_escapes_needs_a_format() {
+    let site = Site::new(&[]);
+    let files = [
+        "id\ta\n1\tx\\ny\n",
+        "id\ta\r\n1\tx\\\\y\r\n",
+        "id\ta\n1\t\"Hello, world\"\n",
+        "id\ta\n1\t\"a\" and \"b\"\n",
+        "id\ta\n1\t\"open\n2\tclosed\"\n",
+        "id\ta\n1\tfrom\ra form\n",
+        "id\nx\\ty\n",
+        "id\nx, y\n",
+    ];
+    for file in files {
+        let output = site.import(file, &[], 1, "--format mysql");
+        assert!(output.starts_with("0 created") && output.contains("--format csv"), "{file:?}: {output}");
+    }
+    let spreadsheets = [
+        ("id\ta\n1\tC:\\new\n2\tC:\\Users\n", "C:\\new"),
+        ("\"id\"\t\"a\"\n\"1\"\t\"C:\\new\"\n", "C:\\new"),
+        ("id,a\n1,C:\\new\n", "C:\\new"),
+        ("id\ta\r\n1\t\"x, y\"\r\n", "x, y"),
+        ("id\ta\n1\t\"5\"\" \n\"  \n", "5\" \n"),
+    ];
+    for (index, (file, text)) in spreadsheets.into_iter().enumerate() {
+        site.import(file, &["--prefix", &format!("{index}/")], 0, "0 failed");
+        assert_eq!(site.get(&format!("{index}/1"))["a"], text);
+    }
+    site.import(files[0], &["--format", "csv"], 0, "1 created");
+    assert_eq!(site.get("1")["a"], "x\\ny");
+}
+
+#[test]
+fn only_a_mark_without_quotes_is_null() {
+    let site = Site::new(&[]);
+    let file = "id,a,b,c,d,e\n1,NULL,\"NULL\",\\N,,\"\"\n";
+    let cases: [(&[&str], Value); 3] = [
+        (&[], json!({"id": "1", "a": null, "b": "NULL", "c": null, "d": "", "e": ""})),
+        (&["--null", "none"], json!({"id": "1", "a": "NULL", "b": "NULL", "c": "\\N", "d": "", "e": ""})),
+        (&["--null", ""], json!({"id": "1", "a": "NULL", "b": "NULL", "c": "\\N", "d": null, "e": ""})),
+    ];
+    for (index, (options, value)) in cases.into_iter().enumerate() {
+        let output =
+            site.import(file, &[options, &["--prefix", &format!("{index}/")]].concat(), 0, "1 created");
+        assert_eq!(site.get(&format!("{index}/1")), value);
+        for warning in ["read 2 cells with NULL", "--null none", "use --null ''"] {
+            assert_eq!(output.contains(warning), options.is_empty(), "{output}");
+        }
+    }
+    site.import("{\"id\":1}", &["--null", ""], 1, "this file is JSON");
+}
+
+#[test]
+fn a_cell_can_be_longer_than_each_buffer() {
+    let site = Site::new(&[]);
+    let text = "ü\"\r\n,".repeat(30_000);
+    let file = format!("id,a\n1,\"{}\"\n2,\"x\"y\n3,\u{feff}", text.replace('"', "\"\""));
+    site.import(file, &[], 1, "in:30003: text follows a closing quote on line 30003");
+    assert_eq!(site.values(""), json!([{"id": "1", "a": text}, {"id": "3", "a": "\u{feff}"}]));
+    site.import("id,a\n4,\"b\n5,\"c\"\n6,d", &[], 1, "0 created, 0 existing, 0 skipped, 0 failed");
+}
+
+#[test]
+fn several_fields_give_names_that_never_collide() {
+    let site = Site::new(&[]);
+    site.import("Post,Tag\na/b,c\na,b/c\na~1b,c\n1,\n", &["--id", "post,tag"], 0, "4 created");
+    assert_eq!(site.host.get("/documents"), json!(["1/", "a/b~1c", "a~01b/c", "a~1b/c"]));
+    assert_eq!(site.get("a/b~1c"), json!({"Post": "a", "Tag": "b/c"}));
+    let records = "{\"a\":1,\"b\":2}\n{\"a\":1,\"b\":null}\n{\"a\":1}\n{\"a,b\":\"own\",\"a\":3,\"b\":4}";
+    site.import(
+        records,
+        &["--id", "a,b", "--prefix", "json/"],
+        1,
+        "2 created, 0 existing, 0 skipped, 2 failed",
+    );
+    assert_eq!(site.host.get("/documents?prefix=json/"), json!(["json/1/2", "json/own"]));
+    for (name, file) in [("x", "last,first;n\nx;1"), ("y", "\"last,first\",last,first\ny,1,2")] {
+        site.import(file, &["--id", "last,first"], 0, "1 created");
+        assert_eq!(site.get(name)["last,first"], name);
+    }
+}
+
+#[test]
+fn records_without_a_key_get_their_numbers() {
+    let site = Site::new(&[]);
+    let rows = json!([{"day": "Mon", "rain": "0,5"}, {"day": "Mon", "rain": "0,5"}]);
+    let files = [
+        "day;rain\nMon;0,5\nMon;0,5\n",
+        "Rain, May\n\nday\train\nMon\t0,5\nMon\t0,5\n",
+        "Rain,\nday,rain\nMon,\"0,5\"\n,\nMon,\"0,5\"\n",
+        &rows.to_string(),
+    ];
+    for (index, file) in files.into_iter().enumerate() {
+        let prefix = format!("{index}/");
+        site.import(file, &["--id", "#", "--prefix", &prefix], 0, "2 created");
+        assert_eq!(site.values(&prefix), rows, "{file}");
+        assert_eq!(site.get(&format!("{index}/2")), rows[1]);
+    }
+    site.import("a,b\nbad\n3,4\n5,6", &["--id", "#"], 1, "2 created");
+    assert_eq!(site.get("2"), json!({"a": "3", "b": "4"}));
+    site.import("#,a\n7,b", &["--id", "#"], 0, "1 created");
+    assert_eq!(site.get("7")["a"], "b");
+    site.import("8\tx\n9\ty", &["--id", "#"], 0, "in:1: warning: this row is the header");
+}
