@@ -14,9 +14,9 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from urllib.parse import quote
 
@@ -362,16 +362,15 @@ def token(*words: str) -> str:
     return subprocess.check_output(command, text=True).strip()
 
 
-def run(checks: Callable[[Database, Host], None]) -> None:
-    """Runs checks with a database and a host, and ends all processes."""
-    global database, writer_token, reader_token
+@contextmanager
+def running() -> Iterator[None]:
+    """Makes the certificates and tokens of the hosts, and ends all processes afterwards."""
+    global writer_token, reader_token
     try:
         names = ["main", "paris", "oslo", "empty", "restored", "lima", "quito"]
         subprocess.run([options.program, "certs", "--dir", folder / "certs", *names], check=True, capture_output=True)
         writer_token, reader_token = token("writer", "*=write"), token("mirror", "*=read")
-        database = Database()
-        checks(database, Host("main"))
-        assert not any("s3cret" in log.read_text() for log in folder.glob("*.log"))
+        yield
     except BaseException:
         for log in sorted(folder.glob("*.log"), key=lambda log: int(log.stem)):
             print(f"--- {log.name}", *log.read_text().splitlines()[-8:], sep="\n", file=sys.stderr)
@@ -382,6 +381,16 @@ def run(checks: Callable[[Database, Host], None]) -> None:
                 started.send_signal(signal.SIGQUIT if Path(started.args[0]).name == "postgres" else signal.SIGKILL)
             started.wait()
         temporary.cleanup()
+
+
+def run(checks: Callable[[Database, Host], None]) -> None:
+    """Runs checks with a database and a host."""
+    global database
+    parser.parse_args()
+    with running():
+        database = Database()
+        checks(database, Host("main"))
+        assert not any("s3cret" in log.read_text() for log in folder.glob("*.log"))
 
 
 def check_all(_: Database, main: Host) -> None:
@@ -399,7 +408,8 @@ parser.add_argument("--documents", type=int, default=600, help="the number of do
 parser.add_argument("--rate", type=int, default=0, help="only measure the delay, at this many writes per second")
 parser.add_argument("--seconds", type=int, default=30, help="the duration of that measurement")
 parser.add_argument("--commit", choices=["now", "gathered"], default="now", help="the commit of its writes")
-options = parser.parse_args()
+# A test that imports this file can add arguments, so unknown ones are refused later.
+options, _ = parser.parse_known_args()
 signal.signal(signal.SIGTERM, lambda *_: sys.exit("terminated"))
 temporary = tempfile.TemporaryDirectory()
 folder = Path(temporary.name)
