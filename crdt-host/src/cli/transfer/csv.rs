@@ -22,6 +22,8 @@ pub(super) struct Table {
     /// Only without `--format`.
     lookalike: Option<Lookalike>,
     keys: Vec<String>,
+    /// The column in which a row of totals has its label: the first of the id, or of the table.
+    label: usize,
     /// Whether `--id` lists all columns. Version 0.1.4 took such a header for one column.
     is_all_id: bool,
     numbers: Vec<String>,
@@ -103,7 +105,8 @@ impl Table {
         }
         Ok(Self {
             rows,
-            lookalike: if options.format.is_none() { Lookalike::of(head, &header) } else { None },
+            lookalike: if options.format.is_none() { Lookalike::of(head, &header, input)? } else { None },
+            label: keys.iter().position(|key| id.parts.first() == Some(key)).unwrap_or(0),
             is_all_id: keys.len() > 1 && id.names == [keys.join(",")],
             mark: decimal_mark(&header, &keys, &numbers),
             nulls: Nulls::new(options, is_escaped),
@@ -112,8 +115,15 @@ impl Table {
         })
     }
 
-    pub(super) fn next(&mut self, input: &mut Input) -> Result<Option<Values>, Fault> {
-        let Some(row) = self.row(input)? else { return Ok(None) };
+    pub(super) fn next(
+        &mut self,
+        input: &mut Input,
+        warnings: &mut Vec<(u64, String)>,
+    ) -> Result<Option<Values>, Fault> {
+        let Some(row) = self.row(input)? else {
+            warnings.extend(self.nulls.warnings());
+            return Ok(None);
+        };
         let cells = row.iter().map(|cell| utf8(&cell.bytes)).collect::<Result<Vec<_>, _>>()?;
         if cells.iter().map(|cell| cell.trim_start_matches('\u{feff}').trim()).eq(&self.keys) {
             return Err(Fault::Record("the row repeats the header".to_owned()));
@@ -139,6 +149,8 @@ impl Table {
                 ));
             }
         }
+        let totals = cells.get(self.label).and_then(|label| warning_of_totals(label));
+        warnings.extend(totals.map(|text| (input.start, text)));
         let value = raw(&fields);
         let former = if self.is_all_id {
             Some(raw(&BTreeMap::from([(self.keys.join(","), cells.join(","))])))
@@ -146,21 +158,6 @@ impl Table {
             (!marks.is_empty()).then(|| raw(&fields.into_iter().chain(marks).collect::<BTreeMap<_, _>>()))
         };
         Ok(Some((value, former)))
-    }
-
-    /// Returns the warnings about all rows.
-    pub(super) fn warnings(&self) -> Vec<(u64, String)> {
-        let Nulls { is_guessed: true, count, first_line, empty_lines, .. } = self.nulls else {
-            return Vec::new();
-        };
-        let cells = counted(count, "cell");
-        let marks = format!(
-            "read {cells} with NULL or \\N as null, from this line on; --null none keeps them as text, and --null TEXT names the only mark"
-        );
-        let empty = "an empty cell without quotes became \"\"; if it stands for NULL, as in PostgreSQL's CSV, use --null ''";
-        // A writer that quotes some empty cells means something else by the others.
-        let empty_line = empty_lines[1].and(empty_lines[0]);
-        first_line.zip(Some(marks)).into_iter().chain(empty_line.zip(Some(empty.to_owned()))).collect()
     }
 
     /// Returns the next row, if it has a cell for each named column.
@@ -203,6 +200,21 @@ impl Nulls {
         }
     }
 
+    /// Returns the warnings about all rows.
+    fn warnings(&self) -> Vec<(u64, String)> {
+        let Nulls { is_guessed: true, count, first_line, empty_lines, .. } = *self else {
+            return Vec::new();
+        };
+        let cells = counted(count, "cell");
+        let marks = format!(
+            "read {cells} with NULL or \\N as null, from this line on; --null none keeps them as text, and --null TEXT names the only mark"
+        );
+        let empty = "an empty cell without quotes became \"\"; if it stands for NULL, as in PostgreSQL's CSV, use --null ''";
+        // A writer that quotes some empty cells means something else by the others.
+        let empty_line = empty_lines[1].and(empty_lines[0]);
+        first_line.zip(Some(marks)).into_iter().chain(empty_line.zip(Some(empty.to_owned()))).collect()
+    }
+
     fn has(&self, cell: &str, is_literal: bool) -> bool {
         !is_literal && self.marks.iter().any(|mark| mark == cell)
     }
@@ -233,7 +245,7 @@ fn decimal_mark(header: &Header, keys: &[String], numbers: &[String]) -> Option<
 }
 
 /// Returns a warning if this id is a label for totals. The row stays a record, because a real id can be such a word.
-pub(super) fn warning_of_totals(id: &str) -> Option<String> {
+fn warning_of_totals(id: &str) -> Option<String> {
     let is_label = TOTALS.split(',').any(|label| id.trim_matches([' ', ':']).eq_ignore_ascii_case(label));
     is_label.then(|| format!("`{id:.40}` looks like a row of totals; if it is one, delete its document"))
 }

@@ -13,7 +13,7 @@ pub(super) struct Id {
     /// The first of these fields that a record has is its id. They come first, because a field can have any name.
     pub(super) names: Vec<String>,
     /// Otherwise, these fields or pointers are the id together.
-    parts: Vec<String>,
+    pub(super) parts: Vec<String>,
     /// Otherwise, the number of the record is its id.
     pub(super) is_numbered: bool,
 }

@@ -1,12 +1,14 @@
 //! Notices a table of MySQL or PostgreSQL that is read as CSV.
 //!
-//! Both can have tabs, and most rows mean the same in both. The first row that does not stops the import.
+//! Both can have tabs, and most rows mean the same in both. A row that does not stops the import.
 
 use super::header::{Header, line_end};
 use super::input::{Fault, Input};
-use super::rows::{Cell, Dialect, Rows, unescape};
+use super::rows::{Cell, Dialect, ESCAPED_NULL, Rows, unescape};
 
 const ADVICE: &str = "use --format mysql for `mysql --batch`, --format postgresql for the text of COPY, or --format csv for a spreadsheet";
+
+const BACKSLASH: &str = "a backslash that can be an escape";
 
 pub(super) struct Lookalike {
     delimiter: u8,
@@ -15,15 +17,26 @@ pub(super) struct Lookalike {
 
 impl Lookalike {
     /// Returns `None` if the beginning of the file shows that no database has written it with escapes.
-    pub(super) fn of(head: &str, header: &Header) -> Option<Self> {
-        let Dialect::Quoted { delimiter, .. } = header.dialect else { return None };
+    pub(super) fn of(head: &str, header: &Header, input: &mut Input) -> Result<Option<Self>, Fault> {
+        let Dialect::Quoted { delimiter, .. } = header.dialect else { return Ok(None) };
         let has_tabs = delimiter == b'\t' || header.sample[header.title_rows].len() == 1;
         let has_crlf = line_end(head) == "\r\n";
         // The head can end inside an escape.
-        let rows = Rows::sample(Dialect::Escaped { has_crlf }, head.trim_end_matches('\\'));
-        let has_quotes = rows.get(header.title_rows)?.iter().any(|key| key.starts_with('"'));
+        let head = head.trim_end_matches('\\');
+        let rows = Rows::sample(Dialect::Escaped { has_crlf }, head);
+        let has_quotes = rows.get(header.title_rows).into_iter().flatten().any(|key| key.starts_with('"'));
         let is_possible = line_end(head) != "\r" && !has_quotes && rows.iter().all(|row| !row.is_empty());
-        (has_tabs && is_possible).then_some(Self { delimiter, has_crlf })
+        if !has_tabs || !is_possible {
+            return Ok(None);
+        }
+        // An early refusal also protects the rows that show no sign, such as one whose last value ends with a CR.
+        let has_escape =
+            |line: &str| line.split('\t').any(|cell| cell.contains('\\') && cell != ESCAPED_NULL);
+        if let Some(index) = head.lines().position(has_escape) {
+            input.start = index as u64 + 1;
+            return Err(ambiguous(BACKSLASH));
+        }
+        Ok(Some(Self { delimiter, has_crlf }))
     }
 
     /// Refuses the row that `input` has just given, if it has another meaning with escapes.
@@ -31,7 +44,7 @@ impl Lookalike {
         let contents: Option<Vec<_>> = row.iter().map(|cell| unescape(&cell.bytes)).collect();
         let Some(contents) = contents else { return Ok(()) };
         let sign = if contents.iter().zip(row).any(|(content, cell)| *content != cell.bytes) {
-            "a backslash that can be an escape"
+            BACKSLASH
         } else if input.is_after_lone_cr()? {
             "a CR that can be a part of a cell"
         } else if row.iter().any(|cell| cell.is_literal && !self.needs_quotes(&cell.bytes, row.len())) {
@@ -39,7 +52,7 @@ impl Lookalike {
         } else {
             return Ok(());
         };
-        Err(Fault::File(format!("the row has {sign}; {ADVICE}")))
+        Err(ambiguous(sign))
     }
 
     /// Returns whether a writer of CSV has a reason to quote this text.
@@ -52,6 +65,10 @@ impl Lookalike {
         let has_syntax = [b'"', b'\r', b'\n', self.delimiter].into_iter().any(|byte| count(byte) > 0);
         !has_rows && (has_syntax || has_comma || matches!(text, b"" | b"NULL"))
     }
+}
+
+fn ambiguous(sign: &str) -> Fault {
+    Fault::File(format!("the row has {sign}; {ADVICE}"))
 }
 
 /// Adds the other formats to the cause of a bad row.

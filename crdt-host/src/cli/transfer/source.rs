@@ -2,7 +2,7 @@
 
 use serde_json::value::RawValue;
 
-use super::csv::{Table, warning_of_totals};
+use super::csv::Table;
 use super::id::Id;
 use super::input::{Fault, Input};
 use super::json::{Layout, Splitter};
@@ -92,14 +92,8 @@ impl Source {
         self.count = self.count.map(|count| count + 1);
         let entry = match &mut self.parser {
             Parser::Table(table) => {
-                let Some((value, former)) = table.next(input)? else {
-                    self.warnings.extend(table.warnings());
-                    return Ok(None);
-                };
-                let document = self.named(value, former, input.start).map_err(Fault::Record)?;
-                self.warnings
-                    .extend(warning_of_totals(&document.record.name).map(|text| (input.start, text)));
-                Ok(Entry::Document(document))
+                let Some((value, former)) = table.next(input, &mut self.warnings)? else { return Ok(None) };
+                self.named(value, former, input.start).map(Entry::Document)
             }
             Parser::Json(splitter) => {
                 let is_row = splitter.layout == Layout::Rows;

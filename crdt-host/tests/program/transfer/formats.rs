@@ -167,6 +167,7 @@ fn a_row_of_totals_gets_a_warning() {
     let output = site.import("id,n\nsummer,1\ntotal-2,2\nTOTAL:,3", &[], 0, "3 created");
     assert!(output.contains("in:4: warning: `TOTAL:` looks like a row of totals"), "{output}");
     assert_eq!(output.matches("warning").count(), 1, "{output}");
+    site.import("day,n\nMon,1\nSum,1", &["--id", "#"], 0, "in:3: warning: `Sum` looks like a row of totals");
 }
 
 #[test]

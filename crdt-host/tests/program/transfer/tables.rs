@@ -51,6 +51,7 @@ fn a_row_that_means_something_else_with_escapes_needs_a_format() {
         "id\ta\n1\t\"a\" and \"b\"\n",
         "id\ta\n1\t\"open\n2\tclosed\"\n",
         "id\ta\n1\tfrom\ra form\n",
+        "id\ta\n1\tend\r\n2\t\\0\n",
         "id\nx\\ty\n",
         "id\nx, y\n",
     ];
@@ -58,6 +59,8 @@ fn a_row_that_means_something_else_with_escapes_needs_a_format() {
         let output = site.import(file, &[], 1, "--format mysql");
         assert!(output.starts_with("0 created") && output.contains("--format csv"), "{file:?}: {output}");
     }
+    let late = format!("id\ta\nlong\t{}\nlate\tx\\ny\n", "x".repeat(70_000));
+    site.import(late, &[], 1, "in:3: the row has a backslash");
     let spreadsheets = [
         ("id\ta\n1\tC:\\new\n2\tC:\\Users\n", "C:\\new"),
         ("\"id\"\t\"a\"\n\"1\"\t\"C:\\new\"\n", "C:\\new"),
