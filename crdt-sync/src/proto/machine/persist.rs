@@ -212,7 +212,13 @@ impl Machine {
         let first = !state.is_saving() && disk.wants_snapshot(state.log(), state.claims(), &self.config);
         if first {
             disk.begins_snapshot();
-            state.save(&self.config);
+            // A checked guest also has changes without an update.
+            let has_history = CAN_BE_MEMBER && self.offering.is_none() && state.is_all_in_log();
+            if has_history && disk.can_begin_empty(state.log(), &self.config) {
+                state.save_empty(&self.config);
+            } else {
+                state.save(&self.config);
+            }
         }
         let records = disk.begin(state.log(), state.claims(), &self.config);
         let snapshot = state.is_saving().then(|| Snapshot { first, ..Snapshot::default() });

@@ -381,6 +381,13 @@ impl Disk {
         }
     }
 
+    /// Returns whether the first state of this store can be the empty one, if the log has the whole history. The records
+    /// would stay beside a full state, which would then store the same content a second time.
+    pub(super) fn can_begin_empty(&self, log: &Log, config: &Config) -> bool {
+        let is_new = self.snapshot_bytes == 0 && self.cursor == 0;
+        is_new && keep_from(log, log.end(), config) == 0
+    }
+
     /// Notes that a state starts to go to the store.
     pub(super) fn begins_snapshot(&mut self) {
         self.logged_before = self.logged;
@@ -449,7 +456,7 @@ impl Disk {
         }
         flight.whole = Some((state.claims, state.bytes, state.head.is_compact));
         let changes_format = self.is_compact && !state.head.is_compact;
-        let keep_from = if changes_format { state.head.end } else { keep_from(log, state, config) };
+        let keep_from = if changes_format { state.head.end } else { keep_from(log, state.head.end, config) };
         flight.skips_records = keep_from > self.cursor;
         Some((records, keep_from))
     }
@@ -482,13 +489,13 @@ impl Disk {
     }
 }
 
-/// Returns the index of the first record that stays beside a new state.
+/// Returns the index of the first record that stays beside a new state, which ends at `end`.
 ///
 /// Records from before the state only serve peers after a restart. The store keeps the latest few, for peers that
 /// were just behind. Others get a state transfer.
-fn keep_from(log: &Log, state: &Whole, config: &Config) -> Position {
+fn keep_from(log: &Log, end: Position, config: &Config) -> Position {
     let mut room = (config.store_log_bytes / OLD_RECORDS_SHARE).max(MIN_OLD_RECORDS_BYTES);
-    let mut first = state.head.end;
+    let mut first = end;
     // Merged updates can reach back further. The store has or had their original updates.
     while first > log.start_as_came()
         && let Some(left) = log.get(first - 1).and_then(|(update, _)| room.checked_sub(update.cost()))

@@ -153,6 +153,22 @@ impl State {
         self.saving = Some(Saving::begin(&mut self.doc, (head, encoded), self.claims, config));
     }
 
+    /// Returns whether the updates in the log alone give this state.
+    pub(super) fn is_all_in_log(&self) -> bool {
+        let has_all = self.log.start_as_came() == 0 && self.lost.is_empty() && self.parts.is_empty();
+        has_all && self.claims == 0 && self.frozen.is_none()
+    }
+
+    /// Starts to save the state before the first update. The log then follows it as records.
+    pub(super) fn save_empty(&mut self, config: &Config) {
+        debug_assert!(self.is_all_in_log());
+        let nothing = CausalContext::default;
+        let head = Head { end: 0, updates: nothing(), parts: nothing(), is_compact: self.doc.is_compact() };
+        self.stop_saving();
+        self.take_only_update();
+        self.saving = Some(Saving::begin(&mut self.doc, (head, Some(Vec::new())), self.claims, config));
+    }
+
     fn take_only_update(&mut self) -> Option<Vec<u8>> {
         if CAN_BE_MEMBER { self.only_update.take() } else { None }
     }
