@@ -81,8 +81,13 @@ impl Documents {
             return Ok(node);
         }
         let node = self.host.open(name).await.map_err(Refused::Host)?;
-        self.created.notify_waiters();
+        self.announce_creation();
         Ok(node)
+    }
+
+    /// Wakes the followers that wait for their document.
+    pub(crate) fn announce_creation(&self) {
+        self.created.notify_waiters();
     }
 
     /// Returns the node of a document, or a draft that its first change makes a document. A draft or a document without a

@@ -167,23 +167,9 @@ impl Change<'_> {
         let Call { app, name, until, .. } = &self.call;
         let (host, end) = (app.documents.host(), until.within(RIGHTS.0));
         let mut absence = None;
-        // Without its key in the document, a repeat would run after the later changes of its batch.
-        let needs_key = self.once.is_some() && self.is_followed;
+        let is_new = !host.contains(name);
         let (node, Written { value: outcome, token, .. }) = loop {
-            let node = if let Some(node) = app.documents.open_listed(name).await? {
-                node
-            } else if self.is_heavy {
-                self.call.wait_for_name().await?;
-                // A trial would take as long as the change.
-                app.documents.open_draft(name).await?
-            } else if host.contains(name) || self.changes_empty_document()? || needs_key {
-                self.call.wait_for_name().await?;
-                app.documents.open(name).await?
-            } else if self.call.parameters.expires.is_some() {
-                return Err(Problem::absent().into());
-            } else {
-                return Ok(None);
-            };
+            let Some(node) = self.open().await? else { return Ok(None) };
             // A small request can remove or compare much.
             let is_heavy = self.is_heavy || node.read(|doc| doc.live_len() > heavy::ENTRIES)?;
             if let Some(check) = &mut absence {
@@ -218,6 +204,9 @@ impl Change<'_> {
                 written => break (node, written.map_err(refusal)?),
             }
         };
+        if is_new {
+            app.documents.announce_creation();
+        }
         let has_tombstone = expiry::set_expiry(&self.call, &node, outcome.is_repeated).await?;
         let Outcome { is_repeated, digest, value } = outcome;
         Ok(Some(Applied {
@@ -228,6 +217,26 @@ impl Change<'_> {
             digest,
             value,
         }))
+    }
+
+    /// Returns the node for the change, or `None` if the document is absent and stays so.
+    async fn open(&self) -> Result<Option<Node<Json>>, Failure> {
+        let Call { app, name, parameters, .. } = &self.call;
+        if let Some(node) = app.documents.open_listed(name).await? {
+            return Ok(Some(node));
+        }
+        // A trial would take as long as the change, and a failed change leaves no trace in a draft.
+        if self.is_heavy || self.puts_document() {
+            self.call.wait_for_name().await?;
+            return Ok(Some(app.documents.open_draft(name).await?));
+        }
+        // Without its key in the document, a repeat would run after the later changes of its batch.
+        let needs_key = self.once.is_some() && self.is_followed;
+        if app.documents.host().contains(name) || self.changes_empty_document()? || needs_key {
+            self.call.wait_for_name().await?;
+            return Ok(Some(app.documents.open(name).await?));
+        }
+        if parameters.expires.is_some() { Err(Problem::absent().into()) } else { Ok(None) }
     }
 
     fn update(&self, node: &Node<Json>) -> Result<Written<Outcome>, TryError<EditError>> {
@@ -311,6 +320,14 @@ impl Change<'_> {
 
     fn request(&self) -> Option<Request> {
         Some(self.once.as_ref()?.request(self.call.app.documents.host()))
+    }
+
+    /// Returns whether the request is a `PUT` of a whole document that needs no earlier value. It always has an effect.
+    fn puts_document(&self) -> bool {
+        matches!(self.action, Action::Replace(_))
+            && self.call.parameters.at.is_empty()
+            && self.seen.is_none()
+            && self.conditions.check(None, "").is_ok()
     }
 
     /// Tries an edit on an empty document outside the host. All hosts keep a name once it was opened, so a change that fails
