@@ -11,6 +11,7 @@
 //! - `backup`: copies of the store
 //! - `deletion`: deletion and expiry of named documents
 //! - `feed`: the feed of changed documents
+//! - `pass`: one pass over many documents
 //! - `placement`: placement of named documents on some of the hosts
 //! - `keepers`: the waits for the answers of other members
 //! - `absence`: the members that are away
@@ -37,6 +38,7 @@ pub(super) mod backup;
 pub(super) mod deletion;
 pub(super) mod feed;
 pub(super) mod keepers;
+pub(super) mod pass;
 pub(super) mod pipe;
 pub(super) mod placement;
 pub(super) mod prefixes;

@@ -58,6 +58,8 @@ pub(in crate::net) struct Loaded {
     handles: AtomicUsize,
     /// The number of these handles since the document is in memory.
     opened: AtomicU64,
+    /// That number at the end of the last single use.
+    opened_once: AtomicU64,
     /// The state hash at the last time when a peer had the same document, or 0.
     compared: AtomicU64,
     /// Whether a peer that has the document may have no substream for it. The next change then opens one.
@@ -133,6 +135,7 @@ impl Loaded {
             uses: AtomicUsize::new(0),
             handles: AtomicUsize::new(0),
             opened: AtomicU64::new(0),
+            opened_once: AtomicU64::new(0),
             compared: AtomicU64::new(0),
             is_quiet: AtomicBool::new(true),
             is_draft: AtomicBool::new(false),
@@ -189,6 +192,17 @@ impl Loaded {
     /// Returns the number of handles so far.
     pub(in crate::net) fn opened(&self) -> u64 {
         self.opened.load(Ordering::Acquire)
+    }
+
+    /// Notes that all handles so far belonged to single uses.
+    pub(in crate::net) fn end_single_use(&self) {
+        self.opened_once.store(self.opened(), Ordering::Release);
+        self.alarm.ring();
+    }
+
+    /// Returns whether the application had no handle, except for single uses.
+    pub(in crate::net) fn has_only_single_uses(&self) -> bool {
+        self.opened_once.load(Ordering::Acquire) == self.opened()
     }
 
     /// Returns whether this is the first handle since the document is in memory.

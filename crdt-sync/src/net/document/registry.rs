@@ -406,12 +406,15 @@ impl Documents {
         table.drafts.iter().filter_map(|key| Some(table.loaded.get(key)?.loaded.name.clone())).collect()
     }
 
-    /// Returns the names of the drafts, and of the documents without a value that have a handle.
+    /// Returns the names of the drafts in use, and of the documents without a value that have a handle.
     pub(in crate::net) fn unlisted(&self) -> Vec<String> {
         let table = self.table();
         let loaded =
             table.drafts.union(&table.valueless).filter_map(|key| Some((key, table.loaded.get(key)?)));
-        let open = loaded.filter(|(key, entry)| table.drafts.contains(*key) || entry.loaded.has_handles());
+        // An unused draft only waits for the next sweep, for example after a refused write.
+        let open = loaded.filter(|(key, Entry { loaded, .. })| {
+            if table.drafts.contains(*key) { loaded.is_used() } else { loaded.has_handles() }
+        });
         open.map(|(_, entry)| entry.loaded.name.clone()).collect()
     }
 
@@ -471,6 +474,11 @@ impl Documents {
         let table = self.table();
         let entry = table.loaded.get(key).filter(|entry| !entry.is_untyped)?;
         Some((DocumentGuard::new(entry.loaded.clone()), entry.typed.clone()))
+    }
+
+    /// Returns the description of a document that is only in the store.
+    pub(in crate::net) fn at_rest(&self, key: &Key) -> Option<DocumentInfo> {
+        self.table().evicted.get(key).map(|evicted| evicted.info)
     }
 
     /// Returns whether a document is loaded without its type.

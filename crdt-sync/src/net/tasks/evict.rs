@@ -121,6 +121,7 @@ fn evict_if_idle(hub: &mut Driver, document: DocumentGuard, rest_after: Duration
         idle: document.idle(),
         rest_after,
         was_visited: document.visits() > 0,
+        was_used_once: document.opened() > 0 && document.has_only_single_uses(),
         has_handles: document.has_handles(),
         has_peers: document.has_peers(),
         is_settled: document.has_peers() && document.read(Machine::is_settled),
@@ -159,7 +160,7 @@ fn as_dormant(hub: &Hub, document: &DocumentGuard, usage: &Usage) -> Option<Dorm
     }
     let (totals, status) = document.survey(Duration::ZERO, hub.started.elapsed());
     let figures = Figures::of(totals, &status?)?;
-    let rest = usage.rest_after.checked_sub(usage.idle);
+    let rest = usage.patience().checked_sub(usage.idle);
     let keepers = document.read(Machine::needs_keepers).then_some(KEEPERS_AGAIN);
     let until = rest.into_iter().chain(keepers).min().and_then(|wait| env::instant().checked_add(wait));
     Some(Dormant { figures, until })

@@ -11,7 +11,8 @@ use crate::proto::config::Config;
 pub(crate) const SWEEP: Duration = Duration::from_millis(200);
 /// A substream of a document that no program uses ends after this time without changes.
 const COMPARED_IDLE: Duration = Duration::from_secs(1);
-/// If the memory is full, a document without a handle leaves it after this time without a use.
+/// If the memory is full, a document without a handle leaves it after this time without a use. So does one that the program
+/// needed only once.
 pub(crate) const FULL_IDLE: Duration = Duration::from_secs(1);
 /// A substream stays open for this long until both stores have the document. Its end then confirms a stored copy.
 const STORE_PATIENCE: Duration = Duration::from_secs(10);
@@ -49,6 +50,8 @@ pub(crate) struct Usage {
     pub(crate) rest_after: Duration,
     /// Whether a program has read or written it since it was loaded.
     pub(crate) was_visited: bool,
+    /// Whether the program has opened it only for single uses, such as an import.
+    pub(crate) was_used_once: bool,
     pub(crate) has_handles: bool,
     pub(crate) has_peers: bool,
     /// Whether it has peers, and they all have the same updates.
@@ -93,8 +96,10 @@ impl Usage {
         self.has_pending_chunks && !self.is_full
     }
 
-    fn patience(&self) -> Duration {
-        if self.is_full && !self.has_handles { self.rest_after.min(FULL_IDLE) } else { self.rest_after }
+    /// Returns the idle time for which the document waits for its next use.
+    pub(crate) fn patience(&self) -> Duration {
+        let leaves_early = (self.is_full || self.was_used_once) && !self.has_handles;
+        if leaves_early { self.rest_after.min(FULL_IDLE) } else { self.rest_after }
     }
 }
 
@@ -191,6 +196,28 @@ mod tests {
 
     use super::*;
     use crate::proto::{Engine, Now, PeerError, PeerId};
+
+    #[test]
+    fn a_document_for_a_single_use_leaves_early_unless_it_is_open() {
+        let usual = Usage {
+            idle: FULL_IDLE,
+            rest_after: 30 * FULL_IDLE,
+            was_visited: true,
+            was_used_once: false,
+            has_handles: false,
+            has_peers: false,
+            is_settled: true,
+            is_stored: true,
+            is_only_copy: false,
+            has_pending_chunks: false,
+            is_full: false,
+        };
+        let once = Usage { was_used_once: true, ..usual };
+        assert!(!usual.evicts() && !usual.closes(true));
+        assert!(once.evicts() && once.closes(true));
+        assert!(!Usage { has_handles: true, ..once }.closes(true));
+        assert!(!Usage { is_only_copy: true, ..once }.evicts());
+    }
 
     #[test]
     fn only_the_hello_of_a_named_document_may_wait_for_minutes() {

@@ -523,6 +523,7 @@ impl<T: Wire> Host<T> {
             idle: self.now.mono - loaded.active.1,
             rest_after: self.settings.rest_after,
             was_visited: loaded.visits > 0,
+            was_used_once: false,
             has_handles: loaded.is_open || is_shared(&loaded.guard),
             has_peers: peers > 0,
             is_settled: peers > 0 && engine.is_settled(),
