@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use crdt_core::{Doc, Dot, Json, ReplicaId};
-use crdt_sync::{DeletionMark, Node, NodeError};
+use crdt_sync::{DeletionMark, Node, NodeError, Token};
 
 /// A token lists at most this many writers, and so has less than 200 characters.
 const MAX_WRITERS: usize = 5;
@@ -95,11 +95,21 @@ impl Issued {
     }
 }
 
-/// Returns the writers above the floor, and all writers.
+/// Returns the writers of a token for a stored copy, unless the floor needs a raise.
+pub(crate) fn writers_of_copy(doc: &Doc<Json>, token: &Token) -> Option<Vector> {
+    let (writers, _) = split(doc.floor(), token);
+    (writers.len() <= MAX_WRITERS).then_some(writers)
+}
+
 fn above_floor(node: &Node<Json>) -> Result<(Vector, Vector), NodeError> {
     // The vector is read second, so it has the updates that wrote this floor.
-    let floor: HashMap<ReplicaId, u64> = node.read(|doc| doc.floor())?.into_iter().collect();
-    let token = node.token()?;
+    let floor = node.read(|doc| doc.floor())?;
+    Ok(split(floor, &node.token()?))
+}
+
+/// Returns the writers above the floor, and all writers.
+fn split(floor: Vec<(ReplicaId, u64)>, token: &Token) -> (Vector, Vector) {
+    let floor: HashMap<ReplicaId, u64> = floor.into_iter().collect();
     // Updates behind a gap are left out, because the missing one may never arrive.
     let without_gaps = token.updates().iter().filter_map(|(id, numbers)| match numbers.iter().next()? {
         (1, last) => Some((id, last)),
@@ -107,7 +117,7 @@ fn above_floor(node: &Node<Json>) -> Result<(Vector, Vector), NodeError> {
     });
     let vector: Vector = without_gaps.collect();
     let above = vector.iter().map(|(id, last)| (*id, *last)).filter(|(id, last)| floor.get(id) < Some(last));
-    Ok((above.collect(), vector))
+    (above.collect(), vector)
 }
 
 /// Returns whether an update has only raised the floor. One that has left the log counts as a change.

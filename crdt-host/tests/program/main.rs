@@ -23,6 +23,7 @@ mod monitoring;
 mod names;
 mod overviews;
 mod pages;
+mod passes;
 mod patches;
 mod placement;
 mod places;

@@ -27,6 +27,8 @@ pub(super) const BATCH_BYTES: usize = 1 << 20;
 /// The time for which a host may be unavailable.
 const OUTAGE: Duration = Duration::from_secs(30);
 const MAX_REDIRECTS: usize = 8;
+/// The commands visit each document once, so the hosts need not keep it in memory.
+const SINGLE_USE: (&str, &str) = ("prefer", "use=once");
 /// The status that stands for a failed connection. The body has the cause.
 const NO_ANSWER: u16 = 0;
 
@@ -215,8 +217,9 @@ impl Client {
             ));
         }
         let method = if body.is_some() { Method::POST } else { Method::GET };
+        let headers = [headers, &[SINGLE_USE]].concat();
         let (uri, request) =
-            remote::prepare(&self.settings, url, method, path, headers, body.unwrap_or_default().into())?;
+            remote::prepare(&self.settings, url, method, path, &headers, body.unwrap_or_default().into())?;
         let response = if let Some(router) = &self.local {
             let (head, body) =
                 TowerToHyperService::new(router.clone()).call(request).await.map_err(text)?.into_parts();

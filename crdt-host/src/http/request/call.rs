@@ -9,12 +9,14 @@ use axum::http::{HeaderMap, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use crdt_core::Json;
 use crdt_core::json::pointer_steps;
+use crdt_sync::host::SingleUse;
 use crdt_sync::proto::Need;
 use crdt_sync::{OpenError, Silent};
 use serde::Deserialize;
 
 use super::isolation::HostPreference;
 use super::placement::{Detour, joining};
+use super::reuse::Reuse;
 use super::session::{After, LIMIT, REPEAT};
 use super::wait::{Deadline, for_arrival, unless_away};
 use crate::access::Right;
@@ -42,6 +44,8 @@ pub(crate) struct Call {
     is_blind: bool,
     /// Keeps a change in the usage of its user until the answer.
     pub(crate) hold: Option<Hold>,
+    /// Set by `Prefer: use=once`. It ends with the request.
+    pub(crate) single_use: Option<SingleUse>,
 }
 
 /// The parameters of a request.
@@ -177,7 +181,8 @@ impl Call {
         let is_blind = method == Method::PUT && parameters.at.is_empty() && !has_condition;
         let until = Deadline::from_headers(headers)?;
         let preference = HostPreference::from_headers(headers)?;
-        Ok(Self {
+        let reuse = Reuse::from_headers(headers)?;
+        let mut call = Self {
             app: app.clone(),
             caller,
             name,
@@ -187,7 +192,17 @@ impl Call {
             preference,
             is_blind,
             hold: None,
-        })
+            single_use: None,
+        };
+        call.expect_reuse(reuse);
+        Ok(call)
+    }
+
+    /// Applies the preference of the request, or of its batch.
+    pub(crate) fn expect_reuse(&mut self, reuse: Reuse) {
+        if reuse == Reuse::Unlikely && self.single_use.is_none() {
+            self.single_use = Some(self.app.documents.host().use_once(&self.name));
+        }
     }
 
     /// Leaves the request to a linked host. A user without a right learns nothing about the holders.

@@ -8,6 +8,7 @@
 // - `seen`: the header `crdt-seen`
 // - `placement`: redirects to a host that holds the document
 // - `isolation`: the requests that an isolated host leaves to a linked one
+// - `reuse`: the requests that keep no document in memory
 // - `call`: the name, the user and the parameters
 // - `reply`: the answer, also as a result in a batch
 // - `kinds`: the kinds of the places in a document
@@ -20,6 +21,7 @@ pub(super) mod overview;
 pub(super) mod placement;
 pub(super) mod read;
 pub(super) mod reply;
+pub(super) mod reuse;
 pub(super) mod seen;
 pub(super) mod session;
 mod sketch;

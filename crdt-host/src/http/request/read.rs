@@ -3,11 +3,13 @@
 use axum::http::StatusCode;
 use crdt_core::json::pointer_steps;
 use crdt_core::{Doc, Json, Observed};
+use crdt_sync::Token;
 
 use super::call::{Call, Parameters};
 use super::reply::Reply;
 use super::session::After;
 use super::{kinds, seen};
+use crate::http::floor;
 use crate::http::limits::heavy;
 use crate::http::limits::memory::Share;
 use crate::http::message::conditions::{self, Conditions, Digest};
@@ -31,19 +33,11 @@ pub(crate) async fn read(call: &Call, conditions: &Conditions, share: &Share) ->
     let Call { app, name, parameters, .. } = call;
     pointer_steps(&parameters.at)?;
     call.wait_for_session().await?;
-    let (node, reserved) = (app.documents.find(name).await?, share.bytes());
-    let found = loop {
-        let Some(node) = &node else { break None };
-        let found = node.read_with_partial(|doc, is_partial| look(doc, call, is_partial))?;
-        let bytes = reserved + found.as_ref().map_or(0, |found| found.body.len());
-        if share.try_resize(bytes).is_ok() {
-            break found;
-        }
-        // The wait must not keep the answer.
-        drop(found);
-        share.resize(bytes).await?;
+    let (found, state) = match look_at_rest(call, share).await {
+        Some(result) => result,
+        None => look_in_memory(call, share).await?,
     };
-    let token = After::now(app, name, node).await.encode(name);
+    let token = state.encode(name);
     let Some(Found { body, digest, observed, writers, items }) = found else {
         return Ok(Reply { session: Some(token), ..call.mark_if_missing(Problem::absent().into()).into() });
     };
@@ -67,6 +61,47 @@ pub(crate) async fn read(call: &Call, conditions: &Conditions, share: &Share) ->
         expires: call.deadline(),
         ..reply
     })
+}
+
+/// Reads the stored copy of a resting document for a single use. Returns `None` if the read needs the document itself.
+async fn look_at_rest(call: &Call, share: &Share) -> Option<(Option<Found>, After)> {
+    call.single_use.as_ref()?;
+    let host = call.app.documents.host();
+    let mark = host.deletion_mark(&call.name);
+    let read = |doc: &Doc<Json>, token: &Token| {
+        let writers = floor::writers_of_copy(doc, token)?;
+        Some((look(doc, call, false), writers))
+    };
+    let (found, writers) = host.read_resting(&call.name, read).await??;
+    // The mark must be that of the document which was read.
+    if host.compare_deletions(&call.name, mark).is_ne() {
+        return None;
+    }
+    share.try_resize(share.bytes() + size_of_answer(found.as_ref())).ok()?;
+    let deletions = mark.has_deletion().then_some(mark);
+    Some((found, After::State { deletions, writers: writers.into_iter().collect() }))
+}
+
+async fn look_in_memory(call: &Call, share: &Share) -> Result<(Option<Found>, After), Failure> {
+    let Call { app, name, .. } = call;
+    let node = app.documents.find(name).await?;
+    let reserved = share.bytes();
+    let found = loop {
+        let Some(node) = &node else { break None };
+        let found = node.read_with_partial(|doc, is_partial| look(doc, call, is_partial))?;
+        let bytes = reserved + size_of_answer(found.as_ref());
+        if share.try_resize(bytes).is_ok() {
+            break found;
+        }
+        // The wait must not keep the answer.
+        drop(found);
+        share.resize(bytes).await?;
+    };
+    Ok((found, After::now(app, name, node).await))
+}
+
+fn size_of_answer(found: Option<&Found>) -> usize {
+    found.map_or(0, |found| found.body.len())
 }
 
 fn look(doc: &Doc<Json>, call: &Call, is_partial: bool) -> Option<Found> {

@@ -28,6 +28,7 @@ use crate::http::options::Commit;
 use crate::http::request::call::{Call, Expires, Parameters};
 use crate::http::request::placement::{Detour, later};
 use crate::http::request::reply::Reply;
+use crate::http::request::reuse::Reuse;
 use crate::http::request::session::{AFTER, REPEAT, SESSION};
 use crate::http::request::wait::Deadline;
 use crate::http::request::{read, seen};
@@ -141,6 +142,7 @@ struct Batch {
     headers: HeaderMap,
     key: Option<Key>,
     until: Deadline,
+    reuse: Reuse,
 }
 
 /// An item with a valid form, and what it gets from its batch.
@@ -177,12 +179,13 @@ pub(crate) async fn perform(
     let key = Key::from_headers(&headers)?;
     headers.remove(KEY);
     let until = Deadline::from_headers(&headers)?;
+    let reuse = Reuse::from_headers(&headers)?;
     let share = app.memory.share(&caller.0.name);
     let bytes = body::decoded(request, app.limits.request_bytes, &share).await?;
     share.resize(bytes.len().saturating_mul(PARSING)).await?;
     let is_large = bytes.len() > 4 * heavy::BYTES;
     let key = key.map(|key| heavy::run(is_large, || key.of_batch(&bytes)));
-    let batch = Batch { app, caller, shared, headers, key, until };
+    let batch = Batch { app, caller, shared, headers, key, until, reuse };
     let mut changes = heavy::run(is_large, || batch.read(&bytes))?;
     changes.iter().try_for_each(|entry| entry.call.check_preference())?;
     share.shrink_to(2 * bytes.len() + changes.len() * ENTRY_BYTES);
@@ -248,6 +251,7 @@ impl Batch {
         }
         let mut call = Call::new(&self.app, self.caller.clone(), item.name, parameters, (&method, &headers))?;
         call.until = call.until.min(self.until);
+        call.expect_reuse(self.reuse);
         Ok(Entry { call, method, headers, body, key: self.key.clone(), is_followed: false })
     }
 }

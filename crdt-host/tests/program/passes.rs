@@ -1,0 +1,113 @@
+//! One pass over all documents, with `Prefer: use=once`.
+
+use std::fs;
+
+use serde_json::{Value, json};
+
+use crate::{Dir, Host, expect, header, run, until};
+
+const ONCE: &str = "Prefer: use=once\r\n";
+/// Only a single use lets a document leave memory during a test.
+const OPTIONS: [&str; 4] = ["--rest-after", "3600", "--yjs", "pages/*"];
+
+fn loaded(host: &Host) -> u64 {
+    let status = host.get("/status");
+    status["documents"].as_u64().unwrap() - status["documents_resting"].as_u64().unwrap()
+}
+
+fn export(host: &Host) -> String {
+    let output = run(&["export", "--url", &host.url()]);
+    assert!(output.status.success(), "{output:?}");
+    String::from_utf8(output.stdout).unwrap()
+}
+
+#[test]
+fn an_import_and_an_export_leave_no_document_in_memory_on_any_host() {
+    let dir = Dir::new();
+    let certs = dir.join("certs");
+    assert!(run(&["certs", "--dir", &certs, "tokyo", "oslo"]).status.success());
+    let start = |name: &str, more: &[&str]| {
+        Host::start(&dir.0.join(name), &[&["--certs", &certs, "--name", name], &OPTIONS[..], more].concat())
+    };
+    let tokyo = start("tokyo", &[]);
+    let oslo = start("oslo", &["--peer", &tokyo.links]);
+    until("the link", || oslo.ask("GET /ready", "").0 == 200);
+    let mut lines = vec![r#"{"crdt-export":1}"#.to_owned()];
+    lines.extend((10..40).map(|n| format!(r#"{{"name":"n{n}","value":{{"a":[{n}]}}}}"#)));
+    lines.push(r#"{"name":"odd","value":{"*":"a","b":"c"},"kinds":{"/*":"text"}}"#.to_owned());
+    lines.push(r#"{"name":"pages/a","yjs":"AQEBAAQBAXQCaGkA"}"#.to_owned());
+    lines.push(r#"{"name":"stock","value":{"seats":5},"kinds":{"/seats":"stock"}}"#.to_owned());
+    lines.push(r#"{"end":33}"#.to_owned());
+    let (file, content) = (dir.join("in"), lines.join("\n") + "\n");
+    fs::write(&file, &content).unwrap();
+
+    let all_rest = || [&tokyo, &oslo].iter().all(|host| host.get("/status")["documents_resting"] == 33);
+    for summary in ["33 created", "33 existing"] {
+        expect(&["import", &file, "--url", &tokyo.url()], 0, summary);
+        until("the rest after an import", all_rest);
+    }
+    assert_eq!(export(&oslo), content);
+    until("the rest after an export", all_rest);
+}
+
+#[test]
+fn a_single_read_of_a_resting_document_gives_the_usual_answer_and_does_not_load_it() {
+    let dir = Dir::new();
+    let host = Host::start(&dir.0, &OPTIONS);
+    host.change("PUT /documents/a?expires=3600", r#"{"list": [{"id": 1, "n": 2}]}"#);
+    host.change("POST /documents/a", r#"[{"op": "text", "at": "/note", "insert": "hi"}]"#);
+    host.change("PUT /documents/second", "1");
+    host.change("DELETE /documents/second", "");
+    host.change("PUT /documents/second", "2");
+    assert!(host.stop());
+
+    let host = Host::start(&dir.0, &OPTIONS);
+    let paths = ["a", "a?kinds=true", "a?at=/list/id=1/n", "a?at=/missing", "a?conflicts=true", "missing"];
+    let answers = |prefer: &str| {
+        paths.map(|path| {
+            let (head, body) = host.exchange(&format!("GET /documents/{path}"), prefer, "");
+            let headers = ["crdt-session", "crdt-seen", "crdt-expires", "etag"];
+            (head[9..12].to_owned(), headers.map(|name| header(&head, name).map(str::to_owned)), body)
+        })
+    };
+    let of_copies = answers(ONCE);
+    // The token of a name with a deletion contains the time.
+    let session = host.header("GET /documents/second", ONCE, "", ("crdt-session", "crdt-after"));
+    assert_eq!(loaded(&host), 0);
+    assert_eq!(of_copies[2].2, "2\n");
+    assert_eq!(host.ask_with("GET /documents/second", &session, ""), (200, json!(2)));
+    assert_eq!(of_copies, answers(""));
+    assert_eq!(loaded(&host), 2);
+    assert_eq!(host.ask_with("GET /documents/a", "Prefer: use=twice\r\n", "").0, 400);
+}
+
+#[test]
+fn a_pass_does_not_evict_a_document_that_others_use() {
+    let dir = Dir::new();
+    let host = Host::start(&dir.0, &OPTIONS);
+    host.change("PUT /documents/before", "1");
+    let batch = |names: &[&str]| {
+        let items = names.iter().map(|name| json!({"method": "PUT", "name": name, "body": 2}));
+        assert_eq!(host.ask_with("POST /batch", ONCE, &Value::from_iter(items).to_string()).0, 200);
+    };
+    batch(&["before", "after"]);
+    assert_eq!(host.get("/documents/after"), 2);
+    // When this later document has left memory, the others have had their turn.
+    batch(&["last"]);
+    until("the rest", || host.get("/status")["documents_resting"] != 0);
+    batch(&["very last"]);
+    until("the next rest", || host.get("/status")["documents_resting"].as_u64() >= Some(2));
+    assert_eq!(loaded(&host), 2);
+}
+
+#[test]
+fn a_refused_first_put_leaves_no_document() {
+    let dir = Dir::new();
+    let host = Host::start(&dir.0, &["--max-documents", "1"]);
+    let kinds = "crdt-kinds: {\"/seats\": \"stock\"}\r\n";
+    assert_eq!(host.ask_with("PUT /documents/a", kinds, r#"{"seats": "many"}"#).0, 422);
+    assert_eq!(host.ask_with("PUT /documents/b", "If-Match: *\r\n", "1").0, 412);
+    assert_eq!(host.get("/documents"), json!([]));
+    host.change("PUT /documents/c", "null");
+    assert_eq!(host.get("/documents"), json!(["c"]));
+}
