@@ -1,4 +1,4 @@
-"""Measures `import` and `export`, beside a script that sends the same batches. It needs Linux."""
+"""Measures `import` and `export`, beside a script that sends the same batches, and beside an earlier release. It needs Linux."""
 
 import argparse
 import hashlib
@@ -11,8 +11,10 @@ import subprocess
 import sys
 import tempfile
 import time
+import urllib.request
 from collections.abc import Iterator
 from contextlib import contextmanager
+from dataclasses import dataclass
 from pathlib import Path
 
 # This many records fill a request of 1 MiB.
@@ -29,26 +31,75 @@ def write_records(file: Path, count: int) -> None:
             print(json.dumps(record), file=out)
 
 
+@dataclass
+class Host:
+    """A running host."""
+
+    url: str
+    pid: int
+
+    def cpu(self) -> float:
+        """Returns its processor time so far, in seconds."""
+        fields = Path(f"/proc/{self.pid}/stat").read_text().rpartition(")")[2].split()
+        return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+
+    def loaded(self) -> int:
+        """Returns the number of documents in its memory."""
+        with urllib.request.urlopen(f"{self.url}/status") as answer:
+            status = json.load(answer)
+        return int(status["documents"] - status["documents_resting"])
+
+
+@dataclass
+class Cost:
+    """The figures of one command."""
+
+    seconds: float
+    peak_mb: float
+    # Of the command and the host, until all documents have left memory.
+    cpu: float
+    # Five seconds after the command.
+    loaded: int
+
+
 @contextmanager
-def host(program: str) -> Iterator[str]:
-    """Runs an empty host whose rate limit has no effect, and yields its URL."""
-    with tempfile.TemporaryDirectory() as data:
-        command = [program, "--data", data, "--http", "127.0.0.1:0", "--max-rate", "1000000"]
-        with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True) as process:
-            try:
-                assert process.stdout
-                yield process.stdout.readline().split()[2]
-            finally:
-                process.kill()
+def start(program: str, data: Path) -> Iterator[Host]:
+    """Runs a host whose rate limit has no effect."""
+    command = [program, "--data", str(data), "--http", "127.0.0.1:0", "--max-rate", "1000000", "--stop-notice", "0"]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True) as process:
+        try:
+            assert process.stdout
+            yield Host(process.stdout.readline().split()[2], process.pid)
+        finally:
+            process.terminate()
 
 
-def measure(command: list[str], output: Path) -> tuple[float, float]:
-    """Returns the seconds and the peak megabytes of a command. The peak is at least the size of this script."""
-    start = time.monotonic()
-    with output.open("w") as out, subprocess.Popen(command, stdout=out) as process:
+def measure(host: Host, command: list[str], output: Path) -> Cost:
+    """Runs a command against a host. The peak is at least the size of this script."""
+    begin, cpu_before = time.monotonic(), host.cpu()
+    with output.open("w") as out, subprocess.Popen([*command, "--url", host.url], stdout=out) as process:
         _, status, usage = os.wait4(process.pid, 0)
     assert status == 0, command
-    return time.monotonic() - start, usage.ru_maxrss * 1024 / 1e6
+    seconds = time.monotonic() - begin
+    time.sleep(5)
+    loaded = host.loaded()
+    while host.loaded():
+        time.sleep(2)
+    cpu = usage.ru_utime + usage.ru_stime + host.cpu() - cpu_before
+    return Cost(seconds, usage.ru_maxrss * 1024 / 1e6, cpu, loaded)
+
+
+def round_trip(program: str, file: Path, count: int) -> tuple[Cost, Cost, float]:
+    """Returns the costs of an import and an export, and the size of the store over that of the file."""
+    with tempfile.TemporaryDirectory() as scratch:
+        data, output = Path(scratch, "data"), Path(scratch, "output")
+        with start(program, data) as host:
+            imported = measure(host, [program, "import", str(file)], output)
+            exported = measure(host, [program, "export"], output)
+        with output.open() as lines:
+            assert sum(1 for _ in lines) == count + 2
+        store = sum(part.stat().st_blocks * 512 for part in data.iterdir())
+    return imported, exported, store / file.stat().st_size
 
 
 def item(line: str) -> dict[str, object]:
@@ -61,7 +112,7 @@ def item(line: str) -> dict[str, object]:
 
 def plain_script(url: str, file: Path) -> float:
     """Returns the seconds for one batch after the other."""
-    start = time.monotonic()
+    begin = time.monotonic()
     connection = http.client.HTTPConnection(url.removeprefix("http://"))
     with file.open() as lines:
         while items := [item(line) for line in itertools.islice(lines, BATCH)]:
@@ -69,7 +120,7 @@ def plain_script(url: str, file: Path) -> float:
             answer = connection.getresponse()
             body = answer.read()
             assert answer.status == 200, body[:200]
-    return time.monotonic() - start
+    return time.monotonic() - begin
 
 
 def main() -> int:
@@ -77,28 +128,32 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("program", help="a release build of crdt-host")
     parser.add_argument("--records", type=int, default=200_000)
+    parser.add_argument("--beside", metavar="PROGRAM", help="a release build of version 0.1.4")
     options = parser.parse_args()
     program, count = options.program, options.records
     with tempfile.TemporaryDirectory() as scratch:
-        file, output = Path(scratch, "records.jsonl"), Path(scratch, "output")
+        file = Path(scratch, "records.jsonl")
         write_records(file, count // 10)
-        with host(program) as url:
-            tenth, _ = measure([program, "import", "--url", url, str(file)], output)
+        tenth, _, _ = round_trip(program, file, count // 10)
         write_records(file, count)
-        with host(program) as url:
-            imported, import_peak = measure([program, "import", "--url", url, str(file)], output)
-            exported, export_peak = measure([program, "export", "--url", url], output)
-        with output.open() as lines:
-            assert sum(1 for _ in lines) == count + 2
-        with host(program) as url:
-            plain = plain_script(url, file)
-    print(f"{count} records: import {imported:.1f} s, plain script {plain:.1f} s, export {exported:.1f} s")
-    rows = [
-        ("time of the import, over that of the script", imported / plain, 1.2),
-        ("time for each record, over that with a tenth", imported / tenth / 10, 1.3),
-        ("memory of the import in MB", import_peak, 100),
-        ("memory of the export in MB", export_peak, 100),
+        imported, exported, store = round_trip(program, file, count)
+        earlier = round_trip(options.beside, file, count) if options.beside else None
+        with start(program, Path(scratch, "data")) as host:
+            plain = plain_script(host.url, file)
+    print(f"{count} records, plain script {plain:.1f} s\nimport: {imported}\nexport: {exported}")
+    rows: list[tuple[str, float, float]] = [
+        ("time of the import, over that of the script", imported.seconds / plain, 1.2),
+        ("time for each record, over that with a tenth", imported.seconds / tenth.seconds / 10, 1.3),
+        ("memory of the import in MB", imported.peak_mb, 100),
+        ("memory of the export in MB", exported.peak_mb, 100),
+        ("documents in memory after the import", imported.loaded, 0),
+        ("documents in memory after the export", exported.loaded, 0),
+        ("store, over the JSON", store, 2.5),
     ]
+    if earlier:
+        print(f"0.1.4, import: {earlier[0]}\n0.1.4, export: {earlier[1]}\n0.1.4, store over the JSON: {earlier[2]:.2f}")
+        rows.append(("processor time of the import, over 0.1.4", imported.cpu / earlier[0].cpu, 0.7))
+        rows.append(("processor time of the export, over 0.1.4", exported.cpu / earlier[1].cpu, 0.5))
     for label, figure, limit in rows:
         print(f"{label:<46} {figure:6.2f}  limit {limit}")
     return int(any(figure > limit for _, figure, limit in rows))
