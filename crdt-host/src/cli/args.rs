@@ -114,6 +114,10 @@ impl Invocation {
     /// Reads the variables of the options that the command uses. One environment serves all commands.
     fn read_environment(&mut self, command: &Command, is_given: impl Fn(&str) -> bool) -> Result<(), String> {
         for option in options::all().filter(|option| command.uses(option) && !is_given(option.name)) {
+            // Version 0.1.4 reads these variables only for `import` and `export`, so a shell can still have them set.
+            if command.names.contains(&"recover") && matches!(option.name, "prefix" | "kinds") {
+                continue;
+            }
             let name = option.variable();
             let Some(value) = variable(&name) else { continue };
             let mut set = |value: &OsStr| {

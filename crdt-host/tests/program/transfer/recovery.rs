@@ -36,6 +36,7 @@ fn a_recovery_shows_its_plan_and_then_writes_only_the_chosen_documents() {
     let variables = [
         ("CRDT_HOST_URL", host.url()),
         ("CRDT_HOST_PEER", host.links.clone()),
+        ("CRDT_HOST_PREFIX", "of-an-import/".to_owned()),
         ("CRDT_HOST_CERTS", site.dir.join("data/certs")),
         ("TMPDIR", scratch.join("")),
     ];
