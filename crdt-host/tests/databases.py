@@ -175,7 +175,7 @@ def check_postgresql(source):
     source.create("posts", [*columns, "content text"], posts(TEXTS))
     source.create("post_tags", ["post bigint", "tag bigint", "place int"], PAIRS)
     source.create("visits", ["page text", "agent text"], VISITS)
-    source.create("sums", ["id int", "total numeric"], [(1, "123456789012345678901234")])
+    source.create("sums", ["id int", "total numeric"], [(1, "123456789012345678901234"), (2, "1234567890123456.78")])
     cells = {"id": number, "title": str, "date": str, "views": number, "price": number, "meta": str, "content": str}
     visits = {"page": str, "agent": str}
 
@@ -191,7 +191,9 @@ def check_postgresql(source):
             crdt-host import --prefix sums/ -
     """)
     source.expect("visits/", "visits", [], visits)
-    source.refuses("sums.jsonl", "123456789012345678901234")
+    source.shell("head -n 1 sums.jsonl > integer.jsonl")
+    source.refuses("integer.jsonl", "123456789012345678901234")
+    assert "such as 1234567890123456.78 to a double" in source.shell("crdt-host import --prefix sums/ sums.jsonl", code=1)
     source.expect("sums/", "sums", ["id"], {"id": number, "total": str})
 
     source.sql(f"INSERT INTO posts (id, content) VALUES (0, '{NONCHARACTER}')")
@@ -200,8 +202,8 @@ def check_postgresql(source):
             source.shell(f"psql -Xc 'COPY {table} TO STDOUT (FORMAT {form}, HEADER)' > {table}.{form}")
         source.shell(f"crdt-host import --prefix {form}/ {options} --numbers id,views,price posts.{form}")
         source.expect(f"{form}/", "posts", ["id"], cells)
-    source.shell("crdt-host import --prefix text-visits/ --format postgresql --id '#' visits.text")
-    source.expect("text-visits/", "visits", [], visits)
+        source.shell(f"crdt-host import --prefix {form}-visits/ {options} --id '#' visits.{form}")
+        source.expect(f"{form}-visits/", "visits", [], visits)
     source.refuses("posts.text", "--format", "postgresql")
 
 

@@ -43,6 +43,8 @@ pub use auth::caller::Caller;
 pub use auth::origin::parse_origin;
 pub use limits::backups::Backups;
 pub use limits::quotas::{Quotas, UserLimits};
+#[doc(hidden)]
+pub use message::numbers::first_rounded;
 pub use message::problem::Problem;
 pub use options::{Commit, Guests, Limits, Options, YjsOptions};
 pub use router::router;

@@ -30,6 +30,8 @@ pub(super) struct Table {
     /// The decimal mark, if the beginning of the file shows it.
     mark: Option<char>,
     nulls: Nulls,
+    /// The first row that was skipped as the filler of a spreadsheet, although it can be a record.
+    filler_line: Option<u64>,
 }
 
 /// The value of a row, and the value that version 0.1.4 gave to it, if that is another one.
@@ -103,6 +105,7 @@ impl Table {
             }
             None => {}
         }
+        rows.keeps_empty = id.is_numbered && !is_escaped;
         Ok(Self {
             rows,
             lookalike: if options.format.is_none() { Lookalike::of(head, &header, input)? } else { None },
@@ -110,6 +113,7 @@ impl Table {
             is_all_id: keys.len() > 1 && id.names == [keys.join(",")],
             mark: decimal_mark(&header, &keys, &numbers),
             nulls: Nulls::new(options, is_escaped),
+            filler_line: None,
             keys,
             numbers,
         })
@@ -122,6 +126,9 @@ impl Table {
     ) -> Result<Option<Values>, Fault> {
         let Some(row) = self.row(input)? else {
             warnings.extend(self.nulls.warnings());
+            let filler =
+                "skipped rows of empty cells, from this line on; if they are records of NULL, use --null ''";
+            warnings.extend(self.filler_line.map(|line| (line, filler.to_owned())));
             return Ok(None);
         };
         let cells = row.iter().map(|cell| utf8(&cell.bytes)).collect::<Result<Vec<_>, _>>()?;
@@ -168,6 +175,7 @@ impl Table {
                 None => return Ok(None),
                 // An empty line is a row only in a table with one column.
                 Some(row) if self.keys.len() > 1 && row.len() == 1 && row[0].bytes.is_empty() => {}
+                Some(row) if self.is_filler(&row) => _ = self.filler_line.get_or_insert(input.start),
                 Some(row) => break row,
             }
         };
@@ -184,6 +192,12 @@ impl Table {
             return Err(advise(Fault::Record(cause)));
         }
         Ok(Some(row))
+    }
+
+    /// Returns whether a row of CSV has only empty cells, and neither quotes nor `--null` give them a meaning.
+    fn is_filler(&self, row: &[Cell]) -> bool {
+        let is_blank = |cell: &Cell| !cell.is_literal && cell.bytes.trim_ascii().is_empty();
+        self.rows.keeps_empty && !self.nulls.has("", false) && row.iter().all(is_blank)
     }
 }
 

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use crdt_host::health::one_line;
+use crdt_host::http::first_rounded;
 use tokio::sync::mpsc::{Receiver, Sender, channel};
 
 use super::client::{BATCH_BYTES, BATCH_ITEMS, Client};
@@ -75,6 +76,7 @@ pub(crate) fn run(settings: &Settings, file: &str) -> Result<(), String> {
         batch: Batch::default(),
         seen: BTreeMap::new(),
         held: None,
+        rounded: None,
         declared: Declared::new(settings.transfer.kinds.clone()),
     };
     let reader = std::thread::spawn(move || reader.run(stream));
@@ -223,6 +225,8 @@ struct Reader {
     seen: BTreeMap<[u8; 16], u64>,
     /// A document of CouchDB, until a record with another id shows that no better revision follows.
     held: Option<Document>,
+    /// The line and the digits of the first number that a document rounds, and the count of records with such a number.
+    rounded: Option<(u64, String, u64)>,
     declared: Declared,
 }
 
@@ -259,6 +263,11 @@ impl Reader {
             }
         }
         self.release();
+        if let Some((line, number, count)) = self.rounded.take() {
+            let advice = "to keep all digits, export the column as text, and leave it out of --numbers";
+            let records = counted(count, "record");
+            self.warn(line, &format!("rounded numbers such as {number:.40} to a double in {records}, from this line on; {advice}"));
+        }
         for pointer in self.declared.unused.iter().filter(|_| !self.seen.is_empty()) {
             let warning = format!("warning: --kinds names {pointer:?}, but no record has that place");
             self.batch.warnings.push((input.start, warning));
@@ -313,6 +322,11 @@ impl Reader {
         }
         if record.name.starts_with("volatile/") {
             return Err("no host stores a name that begins with volatile/; use another --prefix".to_owned());
+        }
+        if let Some(number) = record.value.as_deref().and_then(|value| first_rounded(value.get().as_bytes()))
+        {
+            let (_, _, count) = self.rounded.get_or_insert_with(|| (*line, number.to_owned(), 0));
+            *count += 1;
         }
         let write = Write::new(record, &self.declared.kinds, "import", None)?;
         if self.batch.bytes + write.bytes() >= BATCH_BYTES {

@@ -26,6 +26,8 @@ pub(super) struct Cell {
 pub(super) struct Rows {
     dialect: Dialect,
     reader: Reader,
+    /// Whether to return rows of empty cells too. Only a table without a key can have such records.
+    pub(super) keeps_empty: bool,
 }
 
 impl Rows {
@@ -34,7 +36,7 @@ impl Rows {
         if let Dialect::Quoted { delimiter, .. } = dialect {
             builder.delimiter(delimiter);
         }
-        Self { dialect, reader: builder.build() }
+        Self { dialect, reader: builder.build(), keeps_empty: false }
     }
 
     /// Returns the rows at the beginning of a file. A bad row has no cells.
@@ -45,7 +47,7 @@ impl Rows {
             .collect()
     }
 
-    /// Returns the cells of the next row. Only a database means something by an empty row.
+    /// Returns the cells of the next row. Only a file with escapes means something by an empty line.
     pub(super) fn next(&mut self, input: &mut Input) -> Result<Option<Vec<Cell>>, Fault> {
         input.counts_cr = matches!(self.dialect, Dialect::Quoted { .. });
         loop {
@@ -60,7 +62,7 @@ impl Rows {
                 Dialect::Escaped { has_crlf } => return escaped_row(input, has_crlf).map(Some),
                 Dialect::Quoted { delimiter, is_padded } => self.quoted_row(input, delimiter, is_padded)?,
             };
-            if cells.iter().any(|cell| !cell.bytes.trim_ascii().is_empty()) {
+            if self.keeps_empty || cells.iter().any(|cell| !cell.bytes.trim_ascii().is_empty()) {
                 return Ok(Some(cells));
             }
         }

@@ -5,6 +5,16 @@
 /// A fraction stands for its nearest double, as in every language. So only two kinds change: an integer beyond 64 bits
 /// that is no double, and a number that is too small for a double.
 pub(crate) fn first_inexact(json: &[u8]) -> Option<&str> {
+    first(json, |number| !is_exact(number))
+}
+
+/// Returns the first fraction in valid JSON that has more digits than its nearest double, such as a long SQL decimal.
+#[must_use]
+pub fn first_rounded(json: &[u8]) -> Option<&str> {
+    first(json, is_rounded)
+}
+
+fn first(json: &[u8], is_wanted: fn(&str) -> bool) -> Option<&str> {
     let mut at = 0;
     while let Some(byte) = json.get(at) {
         let start = at;
@@ -17,7 +27,7 @@ pub(crate) fn first_inexact(json: &[u8]) -> Option<&str> {
         } else if matches!(byte, b'-' | b'0'..=b'9') {
             at += json[at..].iter().take_while(|byte| b"0123456789+-.eE".contains(byte)).count();
             let number = std::str::from_utf8(&json[start..at]).ok()?;
-            if !is_exact(number) {
+            if is_wanted(number) {
                 return Some(number);
             }
         }
@@ -36,4 +46,24 @@ fn is_exact(number: &str) -> bool {
     }
     // JavaScript prints the shortest digits of a large double, and other languages print all of them.
     format!("{double}") == number || format!("{double:.0}") == number
+}
+
+fn is_rounded(number: &str) -> bool {
+    /// A double keeps each decimal with this many digits.
+    const SAFE_DIGITS: usize = 15;
+    if number.len() <= SAFE_DIGITS || !number.contains(['.', 'e', 'E']) {
+        return false;
+    }
+    let digits = significant_digits(number);
+    let Ok(double) = number.parse::<f64>() else { return false };
+    // Programs print a double with its shortest digits, or rounded to any number of them.
+    let precision = digits.len().saturating_sub(1);
+    let prints = [format!("{double:e}"), format!("{double:.precision$e}")];
+    prints.iter().all(|print| significant_digits(print) != digits)
+}
+
+fn significant_digits(number: &str) -> String {
+    let mantissa = number.chars().take_while(|c| !matches!(c, 'e' | 'E'));
+    let digits: String = mantissa.filter(char::is_ascii_digit).collect();
+    digits.trim_matches('0').to_owned()
 }

@@ -148,3 +148,30 @@ fn records_without_a_key_get_their_numbers() {
     assert_eq!(site.get("7")["a"], "b");
     site.import("8\tx\n9\ty", &["--id", "#"], 0, "in:1: warning: this row is the header");
 }
+
+#[test]
+fn a_table_without_a_key_keeps_its_rows_of_empty_cells() {
+    let site = Site::new(&[]);
+    site.import("a,b\nx,y\n,\n\"\",\"\"\n\n", &["--id", "#", "--null", "", "--prefix", "t/"], 0, "3 created");
+    let rows = json!([{"a": "x", "b": "y"}, {"a": null, "b": null}, {"a": "", "b": ""}]);
+    assert_eq!(site.values("t/"), rows);
+    site.import("a,b\nx,y\n,\n", &["--id", "#"], 0, "in:3: warning: skipped rows of empty cells");
+}
+
+#[test]
+fn only_a_decimal_that_no_double_prints_gets_a_warning() {
+    let site = Site::new(&[]);
+    let printed =
+        ["0.10000000000000001", "0.30000000000000004", "1.50000000000000000000", "-2.2250738585072014e-308"];
+    let rows = printed.iter().enumerate().map(|(id, number)| format!("{id},{number}\n"));
+    let output =
+        site.import(format!("id,n\n{}", String::from_iter(rows)), &["--numbers", "n"], 0, "4 created");
+    assert!(!output.contains("warning"), "{output}");
+    let long = "id,n\na,1\nb,1234567890123456.78\nc,0.123456789012345678901\n";
+    site.import(
+        long,
+        &["--numbers", "n"],
+        0,
+        "in:3: warning: rounded numbers such as 1234567890123456.78 to a double in 2 records",
+    );
+}
