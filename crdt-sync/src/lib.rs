@@ -155,7 +155,7 @@ pub mod pipe {
 pub mod host {
     pub use crate::net::{
         Access, ChangeKind, DeleteError, DeletionMark, DrainReport, Feed, FeedEntry, FeedError, FeedPage,
-        FeedPosition, OpenError, ReclaimReport, SingleUse,
+        FeedPosition, OpenError, ReclaimReport, RestingCopy, SingleUse,
     };
     pub use crate::proto::{Placement, PlacementError};
 }

@@ -111,3 +111,29 @@ fn a_refused_first_put_leaves_no_document() {
     host.change("PUT /documents/c", "null");
     assert_eq!(host.get("/documents"), json!(["c"]));
 }
+
+#[test]
+fn the_reads_of_a_batch_get_their_own_documents_and_see_earlier_changes() {
+    let dir = Dir::new();
+    let host = Host::start(&dir.0, &OPTIONS);
+    // The long values end a turn at the store early.
+    let value = |n: usize| json!([n, "x".repeat(if n.is_multiple_of(50) { 200_000 } else { 1 })]);
+    for n in 0..250 {
+        host.change(&format!("PUT /documents/{n}?commit=gathered"), &value(n).to_string());
+    }
+    assert!(host.stop());
+
+    let host = Host::start(&dir.0, &OPTIONS);
+    host.change("PUT /documents/7", "\"loaded\"");
+    let get = |n: usize| json!({"method": "GET", "name": n.to_string()});
+    let mut items: Vec<_> = (0..=250).map(get).collect();
+    items.extend([json!({"method": "PUT", "name": "9", "body": "new"}), get(8), get(9)]);
+    let (_, answer) = host.ask_with("POST /batch", ONCE, &Value::from(items).to_string());
+    let results = &answer["results"];
+    for n in 0..250 {
+        assert!(results[n]["body"] == if n == 7 { json!("loaded") } else { value(n) }, "{n}");
+    }
+    assert_eq!(results[250]["status"], 404);
+    assert_eq!([&results[252]["body"], &results[253]["body"]], [&value(8), &json!("new")]);
+    assert!(loaded(&host) <= 2);
+}

@@ -55,7 +55,7 @@ pub use api::feed::{Feed, FeedEntry, FeedPage};
 pub use api::host::Host;
 pub use api::host_builder::HostBuilder;
 pub use api::node::Node;
-pub use api::pass::SingleUse;
+pub use api::pass::{RestingCopy, SingleUse};
 pub use api::pipe::{Pipe, PipeError};
 pub use api::presence::{Presence, PresenceChange, PresenceError};
 pub use api::subscription::Subscription;

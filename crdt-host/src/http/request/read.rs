@@ -4,6 +4,7 @@ use axum::http::StatusCode;
 use crdt_core::json::pointer_steps;
 use crdt_core::{Doc, Json, Observed};
 use crdt_sync::Token;
+use crdt_sync::host::RestingCopy;
 
 use super::call::{Call, Parameters};
 use super::reply::Reply;
@@ -28,12 +29,20 @@ struct Found {
 }
 
 /// Returns a document or a part of it, or the conflicts in it. The user must have the right to read it. `share` grows by
-/// the size of the value.
-pub(crate) async fn read(call: &Call, conditions: &Conditions, share: &Share) -> Result<Reply, Failure> {
+/// the size of the value. `copy` is the stored document, if a batch has read it ahead for a single use.
+pub(crate) async fn read(
+    call: &Call,
+    conditions: &Conditions,
+    share: &Share,
+    mut copy: Option<RestingCopy>,
+) -> Result<Reply, Failure> {
     let Call { app, name, parameters, .. } = call;
     pointer_steps(&parameters.at)?;
     call.wait_for_session().await?;
-    let (found, state) = match look_at_rest(call, share).await {
+    if copy.is_none() && call.single_use.is_some() {
+        copy = app.documents.host().resting_copies([name]).await.pop().flatten();
+    }
+    let (found, state) = match copy.and_then(|copy| look_at_copy(copy, call, share)) {
         Some(result) => result,
         None => look_in_memory(call, share).await?,
     };
@@ -63,16 +72,15 @@ pub(crate) async fn read(call: &Call, conditions: &Conditions, share: &Share) ->
     })
 }
 
-/// Reads the stored copy of a resting document for a single use. Returns `None` if the read needs the document itself.
-async fn look_at_rest(call: &Call, share: &Share) -> Option<(Option<Found>, After)> {
-    call.single_use.as_ref()?;
+/// Reads the stored copy of a resting document. Returns `None` if the read needs the document itself.
+fn look_at_copy(copy: RestingCopy, call: &Call, share: &Share) -> Option<(Option<Found>, After)> {
     let host = call.app.documents.host();
     let mark = host.deletion_mark(&call.name);
     let read = |doc: &Doc<Json>, token: &Token| {
         let writers = floor::writers_of_copy(doc, token)?;
         Some((look(doc, call, false), writers))
     };
-    let (found, writers) = host.read_resting(&call.name, read).await??;
+    let (found, writers) = heavy::run(copy.bytes() > heavy::BYTES, || copy.read(read))??;
     // The mark must be that of the document which was read.
     if host.compare_deletions(&call.name, mark).is_ne() {
         return None;

@@ -2,13 +2,14 @@
 //!
 //! Each item becomes the same typed change or read as a request of its own. They run in their order, and then wait together for one commit.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::{Query, Request, State};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
 use axum::response::Response;
+use crdt_sync::host::RestingCopy;
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -44,6 +45,8 @@ const PARSING: usize = 100;
 const ENTRY_BYTES: usize = 2 << 10;
 /// When the values in an answer reach this size, the batch refuses further items that return one.
 const MAX_VALUE_BYTES: usize = 16 << 20;
+/// The most documents of one turn at the store. Commits wait meanwhile.
+const READ_AHEAD: usize = 100;
 /// The time after which no further change begins.
 const LIMIT: Duration = Duration::from_secs(10);
 /// The headers of a change, besides its media type. Those of the batch apply to each change that has no own.
@@ -156,6 +159,8 @@ struct Entry<'a> {
     key: Option<Key>,
     /// Whether a later change has the same document.
     is_followed: bool,
+    /// The stored document for a single read, if the batch has read it ahead.
+    copy: Option<RestingCopy>,
 }
 
 /// An item after its turn.
@@ -252,13 +257,17 @@ impl Batch {
         let mut call = Call::new(&self.app, self.caller.clone(), item.name, parameters, (&method, &headers))?;
         call.until = call.until.min(self.until);
         call.expect_reuse(self.reuse);
-        Ok(Entry { call, method, headers, body, key: self.key.clone(), is_followed: false })
+        Ok(Entry { call, method, headers, body, key: self.key.clone(), is_followed: false, copy: None })
     }
 }
 
 impl Entry<'_> {
     fn is_read(&self) -> bool {
         self.method == Method::GET
+    }
+
+    fn is_single_read(&self) -> bool {
+        self.is_read() && self.call.single_use.is_some()
     }
 
     fn returns_value(&self) -> bool {
@@ -270,7 +279,8 @@ impl Entry<'_> {
         if self.is_read() {
             self.call.caller.check(&self.call.name, Right::Read)?;
             let reserved = share.bytes();
-            let reply = read::read(&self.call, &Conditions::from_headers(&self.headers)?, share).await?;
+            let conditions = Conditions::from_headers(&self.headers)?;
+            let reply = read::read(&self.call, &conditions, share, self.copy).await?;
             // An answer without a body has taken the same work.
             let bytes = reply.body.len().max(share.bytes().saturating_sub(reserved));
             return Ok((Begun::Answered(reply), bytes));
@@ -390,7 +400,14 @@ fn redirect(detour: Detour) -> Reply {
 async fn begin_all(changes: Vec<(Entry<'_>, Result<(), Reply>)>, share: &Share) -> (Vec<Begun>, usize) {
     let (mut all, mut failed, start) = (Vec::with_capacity(changes.len()), BTreeMap::new(), Instant::now());
     let (batch_bytes, mut value_bytes) = (share.bytes(), 0);
-    for (index, (change, prepared)) in changes.into_iter().enumerate() {
+    let mut changes = VecDeque::from(changes);
+    let mut copies = Vec::new().into_iter();
+    while let Some((mut change, prepared)) = changes.pop_front() {
+        let index = all.len();
+        if copies.len() == 0 && change.is_single_read() && value_bytes < MAX_VALUE_BYTES {
+            copies = read_ahead(&change, &changes).await.into_iter();
+        }
+        change.copy = copies.next().flatten();
         let name = change.is_followed.then(|| change.call.name.clone());
         let begun = match (prepared, failed.get(&change.call.name)) {
             (Err(refusal), _) => Err(refusal),
@@ -419,6 +436,17 @@ async fn begin_all(changes: Vec<(Entry<'_>, Result<(), Reply>)>, share: &Share) 
         tokio::task::coop::consume_budget().await;
     }
     (all, value_bytes)
+}
+
+/// Returns the copies for a single read, and for those that follow it directly. They share one turn at the store.
+async fn read_ahead(
+    first: &Entry<'_>,
+    later: &VecDeque<(Entry<'_>, Result<(), Reply>)>,
+) -> Vec<Option<RestingCopy>> {
+    let later = later.iter().map(|(entry, _)| entry).take_while(|entry| entry.is_single_read());
+    let names: Vec<_> =
+        [first].into_iter().chain(later).take(READ_AHEAD).map(|entry| entry.call.name.as_str()).collect();
+    first.call.app.documents.host().resting_copies(names).await
 }
 
 fn late(cause: &str) -> Problem {

@@ -19,7 +19,7 @@ use crate::http::write::change::Head;
 pub(crate) async fn read(call: Call, headers: HeaderMap) -> Result<Response, Failure> {
     call.caller.check(&call.name, Right::Read)?;
     let share = call.app.memory.share(&call.caller.0.name);
-    let reply = read::read(&call, &Conditions::from_headers(&headers)?, &share).await?;
+    let reply = read::read(&call, &Conditions::from_headers(&headers)?, &share, None).await?;
     let caching = reply.etag.is_some().then_some([(header::CACHE_CONTROL, "no-store")]);
     Ok(download::with_share((caching, reply).into_response(), share))
 }

@@ -1,6 +1,7 @@
 //! One pass over many documents, which leaves none of them in memory.
 
 use std::any::Any;
+use std::fmt;
 use std::sync::{Arc, Weak};
 
 use crdt_core::Doc;
@@ -9,8 +10,14 @@ use super::host::Host;
 use crate::net::document::typed::{Document, make};
 use crate::net::hub::Hub;
 use crate::net::replicated::Replicated;
-use crate::net::tasks::documents;
+use crate::net::tasks::resting::{self, Content};
 use crate::proto::{Key, Machine, Token};
+
+/// The stored bytes of a document that is not in memory, from [`Host::resting_copies`].
+pub struct RestingCopy {
+    hub: Weak<Hub>,
+    content: Content,
+}
 
 /// A single use of a document, from [`Host::use_once`]. It ends when this value is dropped.
 #[derive(Debug)]
@@ -22,11 +29,10 @@ pub struct SingleUse {
 
 /// # One pass over many documents
 impl Host {
-    /// Reads the stored copy of a document that is not in memory. The document stays at rest, and no peer loads it. `read`
-    /// also gets the token of the copy.
+    /// Returns the stored copies of documents that are not in memory. They stay at rest, and no peer loads them.
     ///
-    /// Returns `None` if the document is in memory, missing or partial, or if it cannot be read with this type.
-    /// [`open`](Host::open) then gives the document or the reason. Each call decodes the document again.
+    /// The result has an entry for each of the first names, until the copies have 256 KiB. An entry is `None` if the document
+    /// is in memory, missing, volatile or damaged. [`open`](Host::open) then gives the document or the reason.
     ///
     /// ```
     /// use crdt_core::OrSet;
@@ -40,7 +46,8 @@ impl Host {
     ///
     /// let mut items = 0;
     /// for name in host.documents() {
-    ///     items += match host.read_resting::<OrSet<u32>, _>(&name, |cart, _| cart.len()).await {
+    ///     let copy = host.resting_copies([&name]).await.pop().flatten();
+    ///     items += match copy.and_then(|copy| copy.read::<OrSet<u32>, _>(|cart, _| cart.len())) {
     ///         Some(len) => len,
     ///         None => host.open::<OrSet<u32>>(&name).await?.read(|cart| cart.len())?,
     ///     };
@@ -49,15 +56,14 @@ impl Host {
     /// # Ok(())
     /// # }
     /// ```
-    pub async fn read_resting<T: Replicated, R>(
+    pub async fn resting_copies(
         &self,
-        name: &str,
-        read: impl FnOnce(&Doc<T>, &Token) -> R,
-    ) -> Option<R> {
-        let copy: Arc<dyn Any + Send + Sync> = documents::copy_at_rest(self.hub(), name, make::<T>).await?;
-        let copy = copy.downcast::<Document<T>>().ok()?;
-        let engine = copy.engine.read();
-        Some(read(engine.doc(), &Machine::token(&*engine)))
+        names: impl IntoIterator<Item: AsRef<str>>,
+    ) -> Vec<Option<RestingCopy>> {
+        let hub = self.hub();
+        let names = names.into_iter().map(|name| name.as_ref().to_owned()).collect();
+        let copy = |content| RestingCopy { hub: Arc::downgrade(hub), content };
+        resting::contents(hub, names).await.into_iter().map(|content| content.map(copy)).collect()
     }
 
     /// Announces that the program needs a document only once, for example in an import. Call it before [`open`](Host::open),
@@ -77,6 +83,31 @@ impl Host {
     #[must_use]
     pub fn is_in_use(&self, name: &str) -> bool {
         self.hub().find(name).is_some_and(|document| !document.has_only_single_uses())
+    }
+}
+
+impl RestingCopy {
+    /// Returns the size of the copy in bytes. The time of [`read`](Self::read) grows with it.
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        self.content.bytes()
+    }
+
+    /// Decodes the copy on this thread, and passes it to `read` with its token.
+    ///
+    /// Returns `None` if the document has been loaded, changed or deleted since the copy, if it is partial, or if it has
+    /// another type.
+    pub fn read<T: Replicated, R>(self, read: impl FnOnce(&Doc<T>, &Token) -> R) -> Option<R> {
+        let copy: Arc<dyn Any + Send + Sync> = self.content.decode(&*self.hub.upgrade()?, make::<T>)?;
+        let copy = copy.downcast::<Document<T>>().ok()?;
+        let engine = copy.engine.read();
+        Some(read(engine.doc(), &Machine::token(&*engine)))
+    }
+}
+
+impl fmt::Debug for RestingCopy {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("RestingCopy").field("name", &self.content.name).finish_non_exhaustive()
     }
 }
 

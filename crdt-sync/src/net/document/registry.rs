@@ -412,8 +412,8 @@ impl Documents {
         let loaded =
             table.drafts.union(&table.valueless).filter_map(|key| Some((key, table.loaded.get(key)?)));
         // An unused draft only waits for the next sweep, for example after a refused write.
-        let open = loaded.filter(|(key, Entry { loaded, .. })| {
-            if table.drafts.contains(*key) { loaded.is_used() } else { loaded.has_handles() }
+        let open = loaded.filter(|(key, entry)| {
+            entry.loaded.has_handles() || table.drafts.contains(*key) && entry.loaded.is_used()
         });
         open.map(|(_, entry)| entry.loaded.name.clone()).collect()
     }

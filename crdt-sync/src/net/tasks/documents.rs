@@ -183,35 +183,6 @@ async fn load(
     Ok(document)
 }
 
-/// Reads a copy of a resting document. Returns `None` in each case that needs the document itself, or an error message.
-#[inline(never)]
-pub(in crate::net) fn copy_at_rest<'a>(
-    hub: &'a Arc<Hub>,
-    name: &'a str,
-    make: Make,
-) -> Boxed<'a, Option<Arc<dyn AnyDocument>>> {
-    hub.boxed(async move {
-        hub.check_running().ok()?;
-        let key = hub.key_of(name);
-        let info = hub.documents.at_rest(&key)?;
-        let now = hub.now();
-        let copy = make(name, hub.read(|engine| named_config(engine.config())), now).ok()?;
-        let engine = copy.loaded.engine.clone();
-        let host = hub.name.clone();
-        let read = move |store: &mut dyn Store| {
-            let engine: &mut Machine = &mut *engine.write();
-            let name = &copy.loaded.name;
-            engine.recover_from(now, store.load_document(name).ok()?).ok()?;
-            engine.keep_roster(&host, &store.document_members(name).ok()?, copy.is_untyped, now).ok()?;
-            (!engine.is_partial()).then_some(copy.typed)
-        };
-        let copy = hub.store_of(name).with(read).await??;
-        // After a change or a deletion during the read, the bytes can be those of an unfinished commit or of another document.
-        let is_current = hub.documents.at_rest(&key) == Some(info) && !hub.is_expired(&key);
-        is_current.then_some(copy)
-    })
-}
-
 /// Returns whether the store can have data of a document, or must list its start. Otherwise the document does not wait for
 /// the running commit.
 fn needs_store(hub: &Hub, key: &Key, entry: &Entry) -> bool {

@@ -7,6 +7,7 @@ use std::time::Duration;
 use tokio::task::spawn_blocking;
 
 use super::persist;
+use super::resting::{COPY_BYTES, bytes_of};
 use super::wait::within;
 use crate::net::document::registry::DocumentGuard;
 use crate::net::document::store::panicked;
@@ -20,8 +21,6 @@ use crate::store::{ChangeKind, Store, StoreError, StoreFault, StoredChanges};
 
 /// The number of rows of one read. Commits wait meanwhile.
 const STEP: usize = 2048;
-/// One turn at the store reads documents until they have this many bytes.
-const COPY_BYTES: usize = 256 << 10;
 /// The time for the commit of the values of a page. The page has the older, stored values afterwards.
 const COMMIT: Duration = Duration::from_secs(2);
 
@@ -237,8 +236,7 @@ fn load(store: &mut dyn Store, start: u64, rows: Vec<(u64, String)>) -> Result<V
                 }
             }
             Ok(stored) => {
-                bytes += stored.state.iter().map(Vec::len).sum::<usize>();
-                bytes += stored.records.iter().map(|record| record.bytes.len()).sum::<usize>();
+                bytes += bytes_of(&stored);
                 Ok(stored)
             }
         };

@@ -4,6 +4,7 @@
 //! - `wait`: the calls that wait for updates, peers or the store
 //! - `count_conflicts`: counts the conflicts of documents without a type
 //! - `persist`: writes to the store
+//! - `resting`: reads copies of resting documents
 //! - `feed`: reads the list of changed documents
 //! - `documents`: opens, loads and forgets named documents
 //! - `effects`: the I/O and the locks for the duties in `proto`
@@ -47,6 +48,7 @@ pub(super) mod named_stream;
 pub(super) mod persist;
 pub(super) mod presence;
 pub(super) mod readiness;
+pub(super) mod resting;
 pub(super) mod shutdown;
 pub(super) mod stock;
 pub(super) mod stream;
