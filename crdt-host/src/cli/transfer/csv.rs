@@ -8,6 +8,7 @@ use super::header::Header;
 use super::id::{Id, find_column};
 use super::input::{Fault, Input, utf8};
 use super::lookalike::{Lookalike, with_advice};
+use super::numbers::number;
 use super::record::raw;
 use super::rows::{Cell, Dialect, ESCAPED_NULL, Rows};
 use crate::cli::counted;
@@ -94,16 +95,7 @@ impl Table {
         }
         match id.in_header(&keys) {
             Some(columns) => *id = columns,
-            // No name confirms the header, so a doubtful one is shown.
-            None if header.title_rows > 0
-                || keys.iter().any(|key| !key.is_empty() && number(key, Some('.')).is_ok()) =>
-            {
-                let text = format!(
-                    "this row is the header; if it is a record, add a header or use --format: {keys:?}"
-                );
-                warnings.push((input.start, format!("{text:.300}")));
-            }
-            None => {}
+            None => warnings.extend(doubt_of_header(&keys, is_escaped)?.map(|text| (input.start, text))),
         }
         rows.keeps_empty = id.is_numbered && !is_escaped;
         Ok(Self {
@@ -136,7 +128,7 @@ impl Table {
             return Err(Fault::Record("the row repeats the header".to_owned()));
         }
         let (mut fields, mut marks) = (BTreeMap::new(), Vec::new());
-        for ((key, cell), Cell { is_literal, .. }) in self.keys.iter().zip(&cells).zip(&row) {
+        for ((key, cell), Cell { is_literal, former, .. }) in self.keys.iter().zip(&cells).zip(&row) {
             let value = if key.is_empty() && cell.is_empty() {
                 continue;
             } else if self.numbers.contains(key) && !self.nulls.has(cell, *is_literal) {
@@ -148,6 +140,7 @@ impl Table {
                 marks.push((key, raw(cell)));
                 raw(&())
             } else {
+                marks.extend(former.as_ref().map(|text| (key, raw(text))));
                 raw(cell)
             };
             if fields.insert(key, value).is_some() {
@@ -188,7 +181,14 @@ impl Table {
                 .skip(self.keys.len())
                 .any(|cell| !String::from_utf8_lossy(&cell.bytes).trim().is_empty())
         {
-            let cause = format!("the header has {} cells, but this row has {}", self.keys.len(), row.len());
+            let mut cause = format!(
+                "the header has {}, but this row has {}",
+                counted(self.keys.len(), "cell"),
+                row.len()
+            );
+            if self.rows.keeps_empty {
+                cause += "; with --id '#', the first row is the header, so remove a title, or name the delimiter in a first line such as `sep=,`";
+            }
             return Err(advise(Fault::Record(cause)));
         }
         Ok(Some(row))
@@ -246,6 +246,20 @@ impl Nulls {
     }
 }
 
+/// Returns a warning if a header that no name confirms can be a record or a title.
+fn doubt_of_header(keys: &[String], is_escaped: bool) -> Result<Option<String>, Fault> {
+    let is_value = |key: &String| !key.is_empty() && number(key, Some('.')).is_ok();
+    let row = format!("{keys:?}");
+    // A spreadsheet can have a year there, but a database that prints a header begins it with a name.
+    if is_escaped && keys.first().is_some_and(is_value) {
+        return Err(Fault::File(format!(
+            "the first row is no header, as after INTO OUTFILE or `mysql -N`; add a row with the names of the columns above {row:.200}"
+        )));
+    }
+    let is_doubtful = keys.iter().any(is_value) || keys.last().is_some_and(String::is_empty);
+    Ok(is_doubtful.then(|| format!("this row is the header; if it is a record, add a header, and if it is a title, remove it: {row:.200}")))
+}
+
 fn decimal_mark(header: &Header, keys: &[String], numbers: &[String]) -> Option<char> {
     let cells = header.sample[header.title_rows + 1..].iter().flat_map(|row| keys.iter().zip(row));
     let cells = cells.filter(|(key, cell)| numbers.contains(key) && number(cell, None).is_ok());
@@ -262,27 +276,4 @@ fn decimal_mark(header: &Header, keys: &[String], numbers: &[String]) -> Option<
 fn warning_of_totals(id: &str) -> Option<String> {
     let is_label = TOTALS.split(',').any(|label| id.trim_matches([' ', ':']).eq_ignore_ascii_case(label));
     is_label.then(|| format!("`{id:.40}` looks like a row of totals; if it is one, delete its document"))
-}
-
-/// Returns a cell as a JSON number with the same digits, or `null` if it marks a missing value.
-fn number(cell: &str, mark: Option<char>) -> Result<Box<RawValue>, &'static str> {
-    const INVALID: &str = "is no number; write it without a unit and without thousands separators";
-    let cell = cell.trim();
-    if ["", "NA", "N/A", "#N/A", "NaN", "NULL", r"\N"].iter().any(|mark| cell.eq_ignore_ascii_case(mark)) {
-        return Ok(raw(&()));
-    }
-    let sign = if cell.starts_with(['-', '\u{2212}']) { "-" } else { "" };
-    let digits = cell.strip_prefix(['-', '\u{2212}', '+']).unwrap_or(cell);
-    let (whole, rest) =
-        digits.split_at(digits.find(|digit: char| !digit.is_ascii_digit()).unwrap_or(digits.len()));
-    let fraction = rest.strip_prefix(['.', ',']);
-    if whole.is_empty() && fraction.is_none() {
-        return Err(INVALID);
-    }
-    let whole = whole.trim_start_matches('0');
-    let is_group = fraction.is_some_and(|digits| digits.len() == 3 && digits.parse::<u16>().is_ok());
-    if is_group && (1..=3).contains(&whole.len()) && rest.chars().next() != mark {
-        return Err("is ambiguous; remove a thousands separator, or append a 0 to a fraction");
-    }
-    RawValue::from_string(format!("{sign}{whole:0>1}{}", rest.replace(',', "."))).map_err(|_| INVALID)
 }

@@ -35,8 +35,7 @@ impl Header {
         let mut found = samples.clone().filter_map(|table| table.with_id(id)).max_by_key(Self::width);
         if found.is_none() && id.is_numbered {
             // No name confirms the delimiter, so the rows must.
-            let tables = samples.filter_map(Self::without_id);
-            found = tables.max_by_key(|table| (table.width() > 1, table.fit(), table.width()));
+            found = samples.filter(|table| table.sample.len() > table.title_rows).max_by_key(Self::rank);
         }
         let Some(mut found) = found else {
             return Err(Fault::File(format!(
@@ -57,9 +56,12 @@ impl Header {
         self.sample[self.title_rows].len()
     }
 
-    /// Returns the number of rows with the width of the header, minus that of the other rows below it.
+    /// Returns the number of rows below the header that have its width, minus the number of the others.
     fn fit(&self) -> i64 {
-        self.sample[self.title_rows..].iter().map(|row| if row.len() == self.width() { 1 } else { -1 }).sum()
+        self.sample[self.title_rows + 1..]
+            .iter()
+            .map(|row| if row.len() == self.width() { 1 } else { -1 })
+            .sum()
     }
 
     fn with_id(self, id: &Id) -> Option<Self> {
@@ -69,12 +71,11 @@ impl Header {
         title.all(|row| filled(row) < filled(&self.sample[at])).then_some(Self { title_rows: at, ..self })
     }
 
-    /// Takes the first row that reaches as far to the right as half of all rows.
-    fn without_id(self) -> Option<Self> {
-        let rows = self.sample.iter().skip(self.title_rows).take(MAX_TITLE);
-        let ends: Vec<_> = rows.map(|row| row.iter().rposition(|cell| !cell.is_empty())).collect();
-        let is_wide = |end| ends.iter().filter(|other| *other > end).count() * 2 < ends.len();
-        Some(Self { title_rows: self.title_rows + ends.iter().position(is_wide)?, ..self })
+    /// Ranks the delimiters if the first row is the header. Of equal ones, the last wins, which is the comma.
+    fn rank(&self) -> (bool, i64, usize) {
+        // One cell above mostly wider rows can be a title. Their delimiter wins, so that they are refused.
+        let fit = if self.width() > 1 { self.fit() } else { i64::from(self.fit() < 0) };
+        (self.width() > 1, fit, self.width())
     }
 }
 

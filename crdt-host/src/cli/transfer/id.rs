@@ -54,8 +54,12 @@ impl Id {
             None => (&self.names[0], self.parts.iter().map(part).collect::<Option<_>>().unwrap_or_default()),
         };
         if ids.is_empty() {
+            // A feature of GeoJSON has its own fields one level down.
+            let property = places(record, "/properties/*").into_iter().next();
+            let advice =
+                property.map(|(at, _)| format!(", or a pointer, such as --id {at:.100}")).unwrap_or_default();
             return Err(format!(
-                "the record has no `{}`; --id '#' numbers the records, or --id names other fields, of {:.200}",
+                "the record has no `{}`; --id '#' numbers the records, or --id names other fields, of {:.200}{advice}",
                 self.names.join("` or `"),
                 format!("{:?}", fields.keys())
             ));

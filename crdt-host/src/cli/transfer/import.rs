@@ -86,7 +86,7 @@ pub(crate) fn run(settings: &Settings, file: &str) -> Result<(), String> {
     let Totals { created, existing, skipped, failed, different, former, .. } = totals;
     if former > 0 {
         eprintln!(
-            "crdt-host: warning: version 0.1.4 read {} in another way; to correct dates, UUIDs, NULL or columns, delete those documents and repeat",
+            "crdt-host: warning: version 0.1.4 read {} in another way; to correct dates, UUIDs, NULL, escapes or columns, delete those documents and repeat",
             counted(former, "existing record")
         );
     }
@@ -254,7 +254,10 @@ impl Reader {
                 Ok(Some(Entry::Skipped)) => self.batch.skipped += 1,
                 Ok(Some(Entry::Document(document))) => self.choose(*document),
                 Err(Fault::Record(cause)) => self.batch.failures.push((input.start, cause)),
-                Err(fault) => return Err(fault),
+                Err(fault) => {
+                    self.release();
+                    return Err(fault);
+                }
             }
             if self.batch.writes.len().max(self.batch.failures.len() + self.batch.warnings.len())
                 >= BATCH_ITEMS
@@ -288,7 +291,10 @@ impl Reader {
                 std::mem::swap(&mut loser, &mut document);
             }
             self.batch.skipped += 1;
-            self.warn(loser.line, &format!("skipped a losing revision of {}", loser.record.name));
+            // A resumed backup can have a record twice.
+            if loser.revision != document.revision || loser.record.content() != document.record.content() {
+                self.warn(loser.line, &format!("skipped a losing revision of {}", loser.record.name));
+            }
         }
         self.release();
         let has_revision = document.revision.is_some();
@@ -315,6 +321,8 @@ impl Reader {
                 record.name
             ));
         }
+        // The document with the former name can belong to another record of this file, as with the ids `a` and `"a"`.
+        former.take_if(|former| self.seen.contains_key(&write::hash(&[&former.name])));
         self.seen.insert(hash, *line);
         for record in former.iter_mut().chain([&mut *record]) {
             record.name.insert_str(0, &self.settings.prefix);

@@ -88,6 +88,11 @@ impl Input {
         Self { reader, line: 1, start: 1, counts_cr: true, previous: 0 }
     }
 
+    /// Returns as much of the file's beginning as a record can have. It must be called before the first read.
+    pub(super) fn long_head(&mut self) -> Result<Vec<u8>, Fault> {
+        look_ahead(self.reader.get_mut(), MAX_RECORD).map_err(Fault::File)
+    }
+
     /// Returns the next bytes without taking them. They are empty only at the end.
     pub(super) fn buffer(&mut self) -> Result<&[u8], Fault> {
         self.reader.fill_buf().map_err(|error| Fault::File(format!("cannot read further: {error}")))
@@ -99,6 +104,14 @@ impl Input {
 
     pub(super) fn is_after_lone_cr(&mut self) -> Result<bool, Fault> {
         Ok(self.previous == b'\r' && self.peek()?.is_some_and(|byte| byte != b'\n'))
+    }
+
+    /// Takes the second half of a CR LF.
+    pub(super) fn finish_line(&mut self) -> Result<(), Fault> {
+        if self.previous == b'\r' {
+            self.eat(b'\n')?;
+        }
+        Ok(())
     }
 
     /// Takes the next byte if it is wanted.

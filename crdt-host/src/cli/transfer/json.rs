@@ -1,7 +1,6 @@
 //! Splits JSON into records, and holds only one of them in memory.
 
 use regex::Regex;
-use serde::de::IgnoredAny;
 use serde_json::value::RawValue;
 
 use super::input::{Fault, HEAD, Input, is_line_end, utf8};
@@ -15,6 +14,8 @@ const PHPMYADMIN: &str = r#"^\[\s*\{\s*"type"\s*:\s*"header"[^}]*(?i)phpmyadmin"
 const COUCHBACKUP: &[u8] = br#""@cloudant/couchbackup"#;
 /// Tells GeoJSON from a record with a list `features`. The type can follow the list.
 const GEOJSON: &str = r#""FeatureCollection"|"geometry"\s*:"#;
+/// Precedes each record of a JSON text sequence (RFC 7464), as in a sequence of GeoJSON.
+pub(super) const SEPARATOR: char = '\x1e';
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Layout {
@@ -35,6 +36,10 @@ pub(super) enum Layout {
 
 pub(super) struct Splitter {
     pub(super) layout: Layout,
+    /// The fields that can name a record.
+    ids: Vec<String>,
+    /// Whether the file can come from `couchbackup`.
+    has_revisions: bool,
     is_in_array: bool,
     /// Whether phpMyAdmin's outer array is open.
     is_in_list: bool,
@@ -43,8 +48,13 @@ pub(super) struct Splitter {
 
 impl Splitter {
     /// Finds the layout from the beginning of a file. `ids` are the fields that can name a record.
-    pub(super) fn new(head: &str, ids: &[String], allows_couchdb: bool) -> Self {
-        let start = head.trim_ascii_start();
+    pub(super) fn new(
+        input: &mut Input,
+        head: &str,
+        ids: &[String],
+        allows_couchdb: bool,
+    ) -> Result<Self, Fault> {
+        let start = head.trim_ascii_start().trim_start_matches(SEPARATOR);
         let mut values = serde_json::Deserializer::from_str(start).into_iter::<Fields<'_>>();
         let first = values.next();
         let has_id = matches!(&first, Some(Ok(fields)) if ids.iter().any(|id| fields.contains_key(id)));
@@ -56,19 +66,17 @@ impl Splitter {
             _ => values.byte_offset() > line.len(),
         };
         let find = |pattern| Regex::new(pattern).expect("the pattern is valid").captures(start);
-        let mut input = Input::of_text(start);
-        let (mut is_record, mut is_backup) = (has_id, false);
-        let has_features = matches!(input.eat(b'{'), Ok(true))
-            && enter(&mut input, "features", |key, value| {
-                // A record can be longer than the head.
-                is_record |= ids.iter().any(|id| raw(id).get().as_bytes() == key);
-                is_backup |= value.starts_with(COUCHBACKUP);
-            })
-            .unwrap_or(false);
+        let (mut sample, mut is_backup) = (Input::of_text(start), false);
+        let has_features = matches!(sample.eat(b'{'), Ok(true))
+            && enter(&mut sample, "features", |_, value| is_backup |= value.starts_with(COUCHBACKUP))
+                .unwrap_or(false);
         let layout = match find(COUCHDB) {
             Some(found) if allows_couchdb && !has_id && &found[1] == "rows" => Layout::Rows,
             Some(_) if allows_couchdb && !has_id => Layout::Docs,
-            _ if has_features && !is_record && find(GEOJSON).is_some() => Layout::Features,
+            // A collection with an id is one record, and that id can be its last member.
+            _ if has_features && find(GEOJSON).is_some() && !begins_with_record(&input.long_head()?, ids) => {
+                Layout::Features
+            }
             _ if find(PHPMYADMIN).is_some() => Layout::Tables,
             _ if start.starts_with('[') => Layout::Array,
             _ if is_backup
@@ -79,10 +87,28 @@ impl Splitter {
             _ if has_breaks => Layout::Sequence,
             _ => Layout::Lines,
         };
-        Self { layout, is_in_array: false, is_in_list: false, has_items: false }
+        let has_revisions = layout == Layout::Array && (is_backup || start.contains(r#""_rev""#));
+        Ok(Self {
+            layout,
+            ids: ids.to_vec(),
+            has_revisions,
+            is_in_array: false,
+            is_in_list: false,
+            has_items: false,
+        })
     }
 
     pub(super) fn next(&mut self, input: &mut Input) -> Result<Option<Box<RawValue>>, Fault> {
+        self.record(input).map_err(|fault| match fault {
+            // The fault can show only on the line after the cut, so the advice does not say "this line".
+            Fault::File(cause) if self.has_revisions => Fault::File(format!(
+                "{cause}; if couchbackup was resumed, delete the cut line, which begins with `[` but does not end with `]`, and repeat"
+            )),
+            other => other,
+        })
+    }
+
+    fn record(&mut self, input: &mut Input) -> Result<Option<Box<RawValue>>, Fault> {
         let has_next = match self.layout {
             Layout::Lines | Layout::Sequence => skip_space(input)?,
             _ => self.find_item(input)?,
@@ -127,8 +153,11 @@ impl Splitter {
             if self.layout != Layout::Array {
                 let mut rest = br#"{"":[]"#.to_vec();
                 copy_value(input, &mut rest, 1)?;
-                if serde_json::from_slice::<IgnoredAny>(&rest).is_err() {
+                let Ok(members) = serde_json::from_slice::<Fields<'_>>(&rest) else {
                     return Err(expected("the end of the object around the array"));
+                };
+                if self.layout == Layout::Features && self.ids.iter().any(|id| members.contains_key(id)) {
+                    return Err(own_id("its features have become documents"));
                 }
             }
         }
@@ -149,7 +178,14 @@ impl Splitter {
             Some(byte @ (b'[' | b',' | b']')) if is_list => self.is_in_list = byte != b']',
             Some(b'[') => return Ok(true),
             Some(b'{') => {
-                let has_array = enter(input, key, |_, value| is_remark |= value.starts_with(COUCHBACKUP))?;
+                let mut has_id = false;
+                let has_array = enter(input, key, |key, value| {
+                    has_id |= self.ids.iter().any(|id| raw(id).get().as_bytes() == key);
+                    is_remark |= value.starts_with(COUCHBACKUP);
+                })?;
+                if has_id && self.layout == Layout::Features {
+                    return Err(own_id("it is not imported"));
+                }
                 if has_array && is_list && self.has_items {
                     return Err(Fault::File(
                         "a second table begins here, and its ids could be those of the first; export each table alone, and give it its own --prefix".to_owned(),
@@ -186,13 +222,30 @@ fn enter(input: &mut Input, wanted: &str, mut visit: impl FnMut(&[u8], &[u8])) -
     }
 }
 
+/// Returns whether the first value is a complete object with an id.
+fn begins_with_record(json: &[u8], ids: &[String]) -> bool {
+    let start = json.iter().position(|byte| !is_space(*byte)).unwrap_or(0);
+    let first = serde_json::Deserializer::from_slice(&json[start..]).into_iter::<Fields<'_>>().next();
+    matches!(first, Some(Ok(fields)) if ids.iter().any(|id| fields.contains_key(id)))
+}
+
+fn own_id(result: &str) -> Fault {
+    Fault::File(format!(
+        "this collection has its own id, but is invalid, too long for a record, or follows one without an id, so {result}; import it alone, or name its features with a pointer such as --id /id"
+    ))
+}
+
+fn is_space(byte: u8) -> bool {
+    byte.is_ascii_whitespace() || char::from(byte) == SEPARATOR
+}
+
 fn expected(what: &str) -> Fault {
     Fault::File(format!("invalid JSON: expected {what}"))
 }
 
 /// Returns whether anything follows the white space.
 fn skip_space(input: &mut Input) -> Result<bool, Fault> {
-    input.skip(|byte| byte.is_ascii_whitespace())?;
+    input.skip(is_space)?;
     input.start = input.line;
     Ok(input.peek()?.is_some())
 }

@@ -34,6 +34,7 @@ mod json;
 mod kinds;
 mod lookalike;
 mod mongo;
+mod numbers;
 mod record;
 pub(crate) mod recover;
 mod rows;

@@ -21,6 +21,8 @@ pub(super) struct Cell {
     pub(super) bytes: Vec<u8>,
     /// Whether it had quotes or escapes. Such a cell is no mark for `NULL`.
     pub(super) is_literal: bool,
+    /// The text that version 0.1.4 read, if that is another one. It took each table for CSV.
+    pub(super) former: Option<String>,
 }
 
 pub(super) struct Rows {
@@ -47,11 +49,13 @@ impl Rows {
             .collect()
     }
 
-    /// Returns the cells of the next row. Only a file with escapes means something by an empty line.
+    /// Returns the cells of the next row. An empty line is a row only with escapes or with `keeps_empty`.
     pub(super) fn next(&mut self, input: &mut Input) -> Result<Option<Vec<Cell>>, Fault> {
         input.counts_cr = matches!(self.dialect, Dialect::Quoted { .. });
         loop {
-            if input.counts_cr {
+            if self.keeps_empty {
+                input.finish_line()?;
+            } else if input.counts_cr {
                 input.skip(is_line_end)?;
             }
             input.start = input.line;
@@ -103,14 +107,14 @@ impl Rows {
         };
         let source = &source[start..source.len() - usize::from(has_terminator)];
         if !source.starts_with(b"\"") {
-            return Ok((Cell { bytes, is_literal: false }, is_last));
+            return Ok((Cell { bytes, is_literal: false, former: None }, is_last));
         }
         // The reader accepts text after a closing quote, so one stray quote would join rows. The lengths show such text.
         let spaces = source.iter().rev().take_while(|byte| **byte == b' ').count();
         let quotes = bytes.iter().filter(|byte| **byte == b'"').count();
         if source[..source.len() - spaces].ends_with(b"\"") && source.len() == bytes.len() + quotes + 2 {
             bytes.truncate(bytes.len() - spaces);
-            return Ok((Cell { bytes, is_literal: true }, is_last));
+            return Ok((Cell { bytes, is_literal: true, former: None }, is_last));
         }
         let line = input.line - u64::from(is_last && has_terminator);
         if !is_last {
@@ -142,9 +146,18 @@ fn escaped_row(input: &mut Input, has_crlf: bool) -> Result<Vec<Cell>, Fault> {
     for source in line.split(unescaped(b'\t')) {
         let cause = "a backslash begins no known escape; export without --raw, or use --format csv";
         let bytes = unescape(source).ok_or_else(|| Fault::Record(cause.to_owned()))?;
-        push(&mut cells, Cell { is_literal: bytes.len() != source.len(), bytes })?;
+        let former = Some(as_csv(source)).filter(|text| text.as_bytes() != bytes);
+        push(&mut cells, Cell { is_literal: bytes.len() != source.len(), bytes, former })?;
     }
     Ok(cells)
+}
+
+/// Returns the text that a cell with escapes has in CSV, where a CR ends the row.
+fn as_csv(source: &[u8]) -> String {
+    let text = String::from_utf8_lossy(source);
+    let text = text.trim_end_matches('\r');
+    let quoted = text.trim_end_matches(' ').strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
+    quoted.map_or_else(|| text.to_owned(), |inner| inner.replace("\"\"", "\""))
 }
 
 /// Returns a test that finds a byte without a backslash before it. It must see all bytes in order.

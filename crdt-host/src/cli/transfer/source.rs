@@ -5,8 +5,9 @@ use serde_json::value::RawValue;
 use super::csv::Table;
 use super::id::Id;
 use super::input::{Fault, Input};
-use super::json::{Layout, Splitter};
+use super::json::{Layout, SEPARATOR, Splitter};
 use super::mongo;
+use super::numbers::NumberFields;
 use super::record::{END, Fields, Record, START, fields, raw, unquoted};
 use crate::cli::counted;
 use crate::cli::settings::{Format, TransferOptions};
@@ -47,6 +48,8 @@ pub(super) struct Source {
     /// Whether `--format` is absent.
     is_guessed: bool,
     id: Id,
+    /// Only for JSON, because a table converts its own cells.
+    numbers: NumberFields,
     /// The records so far, with the bad ones, so that a repair does not change the numbers of the others.
     number: u64,
     /// The records since the first line of an export, until its last line.
@@ -63,17 +66,22 @@ impl Source {
         options: &TransferOptions,
     ) -> Result<Self, Fault> {
         let (mut id, mut warnings) = (Id::new(options.id.as_deref()), Vec::new());
-        let splitter = Splitter::new(head, &id.names, matches!(options.format, None | Some(Format::Couchdb)));
+        let allows_couchdb = matches!(options.format, None | Some(Format::Couchdb));
+        let splitter = Splitter::new(input, head, &id.names, allows_couchdb)?;
+        let mut numbers = NumberFields::default();
         let format = options.format.unwrap_or_else(|| recognise(file, head, splitter.layout));
         let parser = if matches!(format, Format::Csv | Format::Mysql | Format::Postgresql) {
             Parser::Table(Box::new(Table::open(input, head, &mut id, options, &mut warnings)?))
-        } else if !options.numbers.is_empty() || options.null.is_some() {
+        } else if options.null.is_some() {
             return Err(Fault::File(
-                "--numbers and --null are only for CSV and other tables, and this file is JSON".to_owned(),
+                "--null is only for CSV and other tables, and this file is JSON".to_owned(),
             ));
         } else if format == Format::Export && options.id.is_some() {
             return Err(Fault::File("an export has its own names; leave out --id".to_owned()));
+        } else if format == Format::Export && !options.numbers.is_empty() {
+            return Err(Fault::File("an export has its own numbers; leave out --numbers".to_owned()));
         } else {
+            numbers = NumberFields::new(&options.numbers);
             Parser::Json(splitter)
         };
         Ok(Self {
@@ -81,6 +89,7 @@ impl Source {
             format,
             is_guessed: options.format.is_none(),
             id,
+            numbers,
             number: 0,
             count: None,
             warnings,
@@ -97,7 +106,10 @@ impl Source {
             }
             Parser::Json(splitter) => {
                 let is_row = splitter.layout == Layout::Rows;
-                let Some(value) = splitter.next(input)? else { return self.check_end().map(|()| None) };
+                let Some(value) = splitter.next(input)? else {
+                    self.warnings.extend(self.numbers.warnings().map(|text| (input.start, text)));
+                    return self.check_end().map(|()| None);
+                };
                 let line = input.start;
                 match self.format {
                     Format::Export => return self.of_export(&value, line).map(Some),
@@ -188,11 +200,12 @@ impl Source {
     }
 
     fn named(
-        &self,
+        &mut self,
         value: Box<RawValue>,
         former: Option<Box<RawValue>>,
         line: u64,
     ) -> Result<Box<Document>, String> {
+        let value = self.numbers.convert(value)?;
         let record = |value: Box<RawValue>| {
             let name = self.id.name(&value, self.number)?;
             Ok::<_, String>(Record { name, value: Some(value), ..Record::default() })
@@ -226,7 +239,7 @@ fn has_revision(value: &RawValue) -> bool {
 fn recognise(file: &str, head: &str, layout: Layout) -> Format {
     let file = file.to_ascii_lowercase();
     let ending = file.trim_end_matches(".gz").rsplit_once('.').unwrap_or_default().1;
-    let has_json = head.trim_start().lines().take(3).any(|line| line.starts_with(['{', '[']));
+    let has_json = head.trim_start().lines().take(3).any(|line| line.starts_with(['{', '[', SEPARATOR]));
     if head
         .trim_start()
         .strip_prefix('{')

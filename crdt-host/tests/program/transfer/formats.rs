@@ -139,12 +139,67 @@ fn geojson_gives_one_document_for_each_feature() {
         format!("{:#}", json!({"features": [feature], "type": "FeatureCollection"})),
     ];
     site.import(&files[0], &[], 1, "--id '#'");
+    site.import(&files[0], &[], 1, "--id /properties/iso");
     site.import(&files[0], &["--id", "#"], 0, "1 created");
     site.import(&files[1], &["--id", "/properties/iso"], 0, "1 created");
     assert_eq!([site.get("1"), site.get("NO")], [feature.clone(), feature.clone()]);
     let own = json!({"id": "own", "type": "FeatureCollection", "features": [feature]});
     site.import(own.to_string(), &[], 0, "1 created");
     assert_eq!(site.get("own"), own);
+}
+
+#[test]
+fn a_collection_with_an_id_is_one_document_at_each_size() {
+    let site = Site::new(&[]);
+    let feature = json!({"id": "f", "geometry": null, "properties": {"p": "x".repeat(70_000)}});
+    let collection = |rest: &str| format!(r#"{{"type":"FeatureCollection","features":[{feature}]{rest}}}"#);
+    let [first, second] = [r#","id":"m1""#, r#","id":"m2""#].map(collection);
+    site.import(format!("{first}\n{second}\n"), &[], 0, "2 created");
+    assert_eq!(site.host.get("/documents"), json!(["m1", "m2"]));
+    assert_eq!(site.get("m1"), json!({"type": "FeatureCollection", "features": [feature], "id": "m1"}));
+    site.import(&first, &["--id", "/id"], 0, "1 created");
+    assert_eq!(site.get("f"), feature);
+    let plain = r#"{"type":"FeatureCollection","features":[]}"#;
+    site.import(format!("{plain}\n{second}"), &[], 1, "in:2: this collection has its own id");
+    site.import(format!("{plain}\n{{\"id\":1,\"features\":[]}}"), &[], 1, "so it is not imported");
+}
+
+#[test]
+fn a_record_separator_is_white_space() {
+    let site = Site::new(&[]);
+    let [a, b] = ["a", "b"].map(|id| json!({"type": "Feature", "id": id, "geometry": null}));
+    for (prefix, file) in
+        [("lines/", format!("\x1e{a}\n\x1e{b}\n")), ("pretty/", format!("\x1e{a:#}\n\x1e{b:#}\n"))]
+    {
+        site.import(file, &["--prefix", prefix], 0, "2 created");
+        assert_eq!(site.values(prefix), json!([a, b]));
+    }
+}
+
+#[test]
+fn a_cut_line_of_couchbackup_gets_advice_and_the_documents_before_it_stay() {
+    let site = Site::new(&[]);
+    let [a, b] = ["a", "b"].map(|id| json!([{"_id": id, "_rev": format!("1-{}", "a".repeat(32))}]));
+    let cut = r#"[{"_id":"b","_re{"marker":"@cloudant/couchbackup:resume"}"#;
+    let output = site.import(format!("{a}\n{cut}\n{b}\n"), &[], 1, "delete the cut line");
+    assert!(output.starts_with("1 created") && output.contains("in:2: "), "{output}");
+    let output = site.import(format!("{a}\n{a}\n{b}\n"), &[], 0, "1 created, 1 existing, 1 skipped");
+    assert!(!output.contains("warning"), "{output}");
+    assert_eq!(site.values(""), json!([{"_id": "a"}, {"_id": "b"}]));
+}
+
+#[test]
+fn strings_of_json_can_become_numbers() {
+    let site = Site::new(&[]);
+    let file =
+        r#"[{"id":"a","n":"5","price":"1.250","zip":"01"},{"id":"b","n":2,"price":null},{"id":"c","n":"x"}]"#;
+    let options = ["--numbers", "n,price,typo", "--kinds", r#"{"/n": "stock"}"#];
+    let output = site.import(file, &options, 1, "`x` in the field \"n\" is no number");
+    assert!(output.contains("warning: --numbers names \"typo\""), "{output}");
+    assert_eq!(output.matches("warning").count(), 1, "{output}");
+    let values = json!([{"id": "a", "n": 5, "price": 1.25, "zip": "01"}, {"id": "b", "n": 2, "price": null}]);
+    assert_eq!(site.values(""), values);
+    assert_eq!(site.get("a?kinds=true")["kinds"], json!({"/n": "stock"}));
 }
 
 #[test]
@@ -248,5 +303,5 @@ fn a_fault_is_reported_with_its_line_and_its_cause() {
     assert_eq!(site.get("2")["n"], 1.234);
     site.import("ID,N\n1,5 kg", &numbers, 1, "is no number");
     site.import("id,m\n1,5", &numbers, 1, "--numbers names \"n\"");
-    site.import("{}", &numbers, 1, "only for CSV");
+    site.import(r#"{"crdt-export":1}"#, &numbers, 1, "leave out --numbers");
 }

@@ -74,6 +74,20 @@ fn a_repeat_finds_the_documents_of_version_0_1_4() {
 }
 
 #[test]
+fn a_repeat_with_escapes_finds_the_documents_that_were_read_as_csv() {
+    let site = Site::new(&[]);
+    let file = "id\tv\nDOM\\\\ann\t1\n\"a\"\t2\nb\tx\\ny\n";
+    // Version 0.1.4 read each table in this way.
+    site.import(file, &["--format", "csv"], 0, "3 created");
+    for format in ["mysql", "postgresql"] {
+        let output = site.import(file, &["--format", format], 0, "0 created, 3 existing");
+        assert!(output.contains("version 0.1.4 read 3 existing records"), "{output}");
+    }
+    site.import("id\tv\nb\tx\\ny\n\"b\"\t3\n", &["--format", "mysql"], 0, "1 created, 1 existing");
+    assert_eq!(site.get("%22b%22"), json!({"id": "\"b\"", "v": "3"}));
+}
+
+#[test]
 fn the_name_of_a_yjs_document_refuses_json_with_a_reason() {
     let site = Site::new(&["--yjs", "pages/*"]);
     let (status, answer) = site.host.ask("PUT /documents/pages/a", "1");

@@ -132,8 +132,8 @@ fn records_without_a_key_get_their_numbers() {
     let rows = json!([{"day": "Mon", "rain": "0,5"}, {"day": "Mon", "rain": "0,5"}]);
     let files = [
         "day;rain\nMon;0,5\nMon;0,5\n",
-        "Rain, May\n\nday\train\nMon\t0,5\nMon\t0,5\n",
-        "Rain,\nday,rain\nMon,\"0,5\"\n,\nMon,\"0,5\"\n",
+        "\nday\train\nMon\t0,5\nMon\t0,5\n",
+        "day,rain\nMon,\"0,5\"\n,\nMon,\"0,5\"\n",
         &rows.to_string(),
     ];
     for (index, file) in files.into_iter().enumerate() {
@@ -156,6 +156,45 @@ fn a_table_without_a_key_keeps_its_rows_of_empty_cells() {
     let rows = json!([{"a": "x", "b": "y"}, {"a": null, "b": null}, {"a": "", "b": ""}]);
     assert_eq!(site.values("t/"), rows);
     site.import("a,b\nx,y\n,\n", &["--id", "#"], 0, "in:3: warning: skipped rows of empty cells");
+}
+
+#[test]
+fn an_empty_line_is_a_row_of_a_table_with_one_column() {
+    let site = Site::new(&[]);
+    for (prefix, end) in [("unix/", "\n"), ("windows/", "\r\n"), ("mac/", "\r")] {
+        let file = "a\n\nx\n\ny\n\n".replace('\n', end);
+        site.import(file, &["--id", "#", "--null", "", "--prefix", prefix], 0, "5 created");
+        assert_eq!(
+            site.values(prefix),
+            json!([{"a": null}, {"a": "x"}, {"a": null}, {"a": "y"}, {"a": null}])
+        );
+    }
+    site.import("a\nx\n\ny\n", &["--id", "#"], 0, "in:3: warning: skipped rows of empty cells");
+}
+
+#[test]
+fn the_first_row_is_the_header_of_a_table_without_a_key() {
+    let site = Site::new(&[]);
+    for file in ["name\nSmith, J\nDoe, K\n", "line\nGET|/a\nPUT|/b\n", "Rain, May\n\nday\train\nMon\t5\n"] {
+        let output = site.import(file, &["--id", "#"], 1, "the first row is the header");
+        assert!(output.starts_with("0 created"), "{file:?}: {output}");
+    }
+    site.import(
+        "1\tAnn\n2\tBob\n",
+        &["--id", "#", "--format", "mysql"],
+        1,
+        "in:1: the first row is no header",
+    );
+    let cases = [
+        ("a,b,\n1,2,x\n3,4,y\n", json!([{"a": "1", "b": "2", "": "x"}, {"a": "3", "b": "4", "": "y"}])),
+        ("sep=,\nline\nGET|/a\nPUT|/b\n", json!([{"line": "GET|/a"}, {"line": "PUT|/b"}])),
+        ("line\nx;y\nz\n", json!([{"line": "x;y"}, {"line": "z"}])),
+    ];
+    for (index, (file, rows)) in cases.into_iter().enumerate() {
+        let prefix = format!("{index}/");
+        site.import(file, &["--id", "#", "--prefix", &prefix], 0, "2 created");
+        assert_eq!(site.values(&prefix), rows);
+    }
 }
 
 #[test]
