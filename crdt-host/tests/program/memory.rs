@@ -44,8 +44,12 @@ fn slow_uploads_fill_the_budget_of_their_user_and_then_that_of_the_host() {
     let put = |user: &str| status(host.exchange("PUT /documents/a", user, &body));
     let fill =
         |user: &str, count| (0..count).map(|_| stall(&host, user, (1 << 20) - 1, 1)).collect::<Vec<_>>();
-    let uploads = fill(&ann, 64);
-    until("the refusal of the user", || put(&ann) == 429);
+    let mut uploads = vec![fill(&ann, 64)];
+    until("the refusal of the user", || {
+        // The host can refuse an upload while the previous `put` has the last room.
+        uploads.push(fill(&ann, 1));
+        put(&ann) == 429
+    });
     assert_eq!((put(&bob), host.ask_with("PUT /documents/tiny", &ann, "1").0), (200, 200));
 
     let mut others = vec![fill(&bob, 64), fill(&eve, 64), fill(&joe, 15)];
