@@ -80,3 +80,30 @@ fn a_start_with_the_old_format_converts_documents_that_nobody_reads() {
     assert_eq!(version(), 2);
     assert_eq!(Host::start(&dir.0, &[]).get("/documents/a"), value);
 }
+
+#[test]
+fn a_new_document_is_stored_once_at_any_size() {
+    let dir = Dir::new();
+    let host = Host::start(&dir.0.join("data"), &[]);
+    let sizes = [10, 1_000, 3_000, 100_000];
+    let value = |len: usize| json!({"text": format!("needle{len};{}", "x".repeat(len)), "list": [1, 2]});
+    for len in sizes {
+        host.change(&format!("PUT /documents/{len}"), &value(len).to_string());
+    }
+    let file = dir.join("backup");
+    crate::expect(&["backup", &file, "--url", &host.url()], 0, "");
+    let backup = std::fs::read(file).unwrap();
+    // This kills the process.
+    drop(host);
+
+    let host = Host::start(&dir.0.join("data"), &[]);
+    for len in sizes {
+        let needle = format!("needle{len};");
+        assert_eq!(
+            backup.windows(needle.len()).filter(|bytes| *bytes == needle.as_bytes()).count(),
+            1,
+            "{len}"
+        );
+        assert!(host.get(&format!("/documents/{len}")) == value(len), "{len}");
+    }
+}

@@ -359,33 +359,3 @@ fn the_pieces_of_a_large_state_fill_the_pages_of_a_file() {
         assert!(pages < sizes.iter().sum::<usize>() * 5 / 4, "{width}: {sizes:?}");
     }
 }
-
-#[test]
-fn a_new_document_is_stored_once_at_any_size() {
-    for len in [10, 1_000, 3_000, 100_000, 2_000_000] {
-        let (mut disk, now) = (FaultyStore::default(), Now::default());
-        let start = |disk: &FaultyStore| {
-            Engine::<OrSet<String>>::recover(Config::new("c"), [1; 32], now, &disk.content())
-        };
-        let mut engine = start(&disk).unwrap();
-        let text = format!("needle{}", "x".repeat(len));
-        let token = engine.update(now, |set| set.insert(text.clone())).unwrap().token;
-        while let Some(batch) = engine.poll_persist() {
-            disk.commit(&batch).unwrap();
-            engine.persisted(now);
-        }
-        let stored = disk.content();
-        let parts = stored
-            .state
-            .iter()
-            .map(Vec::as_slice)
-            .chain(stored.records.iter().map(|record| &record.bytes[..]));
-        assert_eq!(
-            parts.flat_map(|part| part.windows(6)).filter(|bytes| bytes == b"needle").count(),
-            1,
-            "{len}"
-        );
-        let engine = start(&disk).unwrap();
-        assert!(engine.doc().contains(&text) && engine.token() == token, "{len}");
-    }
-}

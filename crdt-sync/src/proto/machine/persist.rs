@@ -212,9 +212,11 @@ impl Machine {
         let first = !state.is_saving() && disk.wants_snapshot(state.log(), state.claims(), &self.config);
         if first {
             disk.begins_snapshot();
+            // Only named documents are many. Their engines have a roster, but no name of their own.
+            let is_named = self.roster.is_kept() && self.config.name.is_empty();
             // A checked guest also has changes without an update.
-            let has_history = CAN_BE_MEMBER && self.offering.is_none() && state.is_all_in_log();
-            if has_history && disk.can_begin_empty(state.log(), &self.config) {
+            let has_history = self.offering.is_none() && state.is_all_in_log();
+            if is_named && has_history && disk.can_begin_empty(state.log(), &self.config) {
                 state.save_empty(&self.config);
             } else {
                 state.save(&self.config);
