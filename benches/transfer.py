@@ -1,4 +1,4 @@
-"""Measures `import` and `export`, beside a script that sends the same batches, and beside an earlier release. It needs Linux."""
+"""Measures `import` and `export`, beside a script with the same batches and an earlier release. It needs Linux."""
 
 import argparse
 import hashlib

@@ -193,7 +193,8 @@ def check_postgresql(source):
     source.expect("visits/", "visits", [], visits)
     source.shell("head -n 1 sums.jsonl > integer.jsonl")
     source.refuses("integer.jsonl", "123456789012345678901234")
-    assert "such as 1234567890123456.78 to a double" in source.shell("crdt-host import --prefix sums/ sums.jsonl", code=1)
+    output = source.shell("crdt-host import --prefix sums/ sums.jsonl", code=1)
+    assert "such as 1234567890123456.78 to a double" in output, output
     source.expect("sums/", "sums", ["id"], {"id": number, "total": str})
 
     source.sql(f"INSERT INTO posts (id, content) VALUES (0, '{NONCHARACTER}')")

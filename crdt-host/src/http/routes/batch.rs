@@ -164,6 +164,7 @@ struct Entry<'a> {
 }
 
 /// An item after its turn.
+#[expect(clippy::large_enum_variant, reason = "a box would cost each change an allocation")]
 enum Begun {
     Change(Pending),
     /// A read or a refusal.
