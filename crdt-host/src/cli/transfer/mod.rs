@@ -11,6 +11,7 @@
 // - `rows`: splits a table into rows and cells
 // - `header`: finds the dialect and the header of a table
 // - `lookalike`: notices a table of MySQL or PostgreSQL that is read as CSV
+// - `numbers`: the conversions of `--numbers`
 // - `csv`: turns the rows of a table into records
 // - `mongo`: MongoDB's Extended JSON
 // - `source`: recognises the format of a file, and names its records
