@@ -137,6 +137,16 @@ fn concurrently(hosts: &[Host], mut step: impl FnMut(&Host)) {
     }
 }
 
+/// Returns the number of state transfers that these hosts have received.
+fn state_transfers(hosts: &[Host]) -> u64 {
+    let of_host = |host: &Host| {
+        let (_, metrics) = host.exchange("GET /metrics", "", "");
+        let line = metrics.lines().find(|line| line.starts_with("crdt_sync_walks_received_total")).unwrap();
+        line.rsplit(' ').next().unwrap().parse::<u64>().unwrap()
+    };
+    hosts.iter().map(of_host).sum()
+}
+
 #[test]
 fn concurrent_reads_cause_no_chain_of_writes() {
     let dir = Dir::new();
@@ -150,17 +160,29 @@ fn concurrent_reads_cause_no_chain_of_writes() {
         until("all are linked", || host.ask("PUT /documents/linked?copies=6", "1").0 == 200);
     }
     hosts[0].change("PUT /documents/d?copies=6", r#"{"old": 1}"#);
-    concurrently(&hosts, |host| host.change(POST, SELL));
     // A token names the last update of a host that has raised the floor, so it shows each further one.
     let token = |host: &Host| host.header(READ, "", "", SESSION);
-    let mut tokens = Vec::new();
-    concurrently(&hosts, |host| tokens.push(token(host)));
-    assert_eq!(hosts.iter().map(token).collect::<Vec<_>>(), tokens);
+    let read_all = || hosts.iter().map(token).collect::<Vec<_>>();
+    let mut sold = 0;
+    let tokens = loop {
+        concurrently(&hosts, |host| host.change(POST, SELL));
+        sold += 7;
+        let before = state_transfers(&hosts);
+        let mut tokens = Vec::new();
+        concurrently(&hosts, |host| tokens.push(token(host)));
+        // After the cut, a host can catch up by a state transfer. That hides the updates, so it may raise the floor once more.
+        let later = read_all();
+        if later == tokens {
+            break tokens;
+        }
+        until("the state transfer that explains a raise", || state_transfers(&hosts) > before);
+        assert!(sold < 210, "each round has caused a further raise: {later:?}");
+    };
 
     // A change behind a raise is part of the session, even if it has no entry.
     hosts[6].change("POST /admin/cut", "");
     hosts[1].change("DELETE /documents/d?at=/old", "");
-    hosts[0].wait_for("/documents/d", &json!({ "tea": -7 }));
+    hosts[0].wait_for("/documents/d", &json!({ "tea": -sold }));
     assert_eq!(hosts[6].ask_with(READ, &tokens[0], "").0, 200);
     assert_eq!(hosts[6].ask_with(READ, &(token(&hosts[0]) + "Prefer: wait=1\r\n"), "").0, 503);
 }
