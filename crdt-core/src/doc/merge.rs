@@ -21,8 +21,9 @@ impl<T: Crdt> Doc<T> {
     /// Merges a delta into the document and returns whether anything changed. Use
     /// [`merge_from`](Doc::merge_from) to merge a document.
     ///
-    /// The merge cannot fail, panic or block, and it reads no clock. Its cost grows with the entries and runs
-    /// of the delta and the entries that these remove, each times the logarithm of the document's size.
+    /// The merge cannot fail or block, and it reads no clock. It panics only if a trait of your keys or values does, such
+    /// as `Hash`. Its cost grows with the entries and runs of the delta and the entries that these remove, each times the
+    /// logarithm of the document's size.
     #[doc(alias("apply", "join"))]
     pub fn merge(&mut self, mut delta: Delta<T>) -> bool {
         let mut changed = delta.entries.carrier().is_some() && self.join_unread_of(&mut delta);
