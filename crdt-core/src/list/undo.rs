@@ -12,6 +12,7 @@ use super::items::{Item, Items};
 use super::{List, ListEditor, ListEntry};
 use crate::dot::Dot;
 use crate::sequence::{Element, Spot};
+use crate::sort;
 use crate::view::{Change, Crdt, Presence, Standing};
 
 /// The effect of a change on one item, in the order of [`Change::views`].
@@ -244,5 +245,5 @@ fn parts<'a, V: Crdt>(change: &Change<'a, List<V>>) -> BTreeMap<Dot, Part<'a, V>
     let lists = [change.added(), change.removed()].into_iter().flatten();
     let ids = lists.flat_map(|list| list.items.all.heads()).map(|(_, id, _)| *id);
     let part = |id: Dot| change.views().map(|list| Some(list?.items.all.find(&id)?.1));
-    ids.map(|id| (id, part(id))).collect()
+    sort::map_of(ids.map(|id| (id, part(id))))
 }

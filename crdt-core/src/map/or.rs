@@ -11,6 +11,7 @@ pub use editor::OrMapEditor;
 
 use crate::clock::Stamp;
 use crate::dot::{Dot, ReplicaId};
+use crate::sort;
 use crate::view::{
     At, Change, Characters, Container, Crdt, Flaw, Frozen, Keyed, LocalDot, Look, Positioned, Presence,
     Renames, Reset, Rights, Standing, Tx, Unknown, Vetting, has_gained_rights,
@@ -230,7 +231,7 @@ impl<K: Ord, V: Crdt> OrMap<K, V> {
     #[must_use]
     pub fn sorted(&self) -> Vec<(&K, &V)> {
         let mut pairs: Vec<_> = self.iter().collect();
-        pairs.sort_unstable_by_key(|(key, _)| *key);
+        sort::by_key(&mut pairs, |(key, _)| *key);
         pairs
     }
 }

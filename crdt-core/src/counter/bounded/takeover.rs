@@ -8,6 +8,7 @@ use alloc::vec::Vec;
 
 use super::{BoundedCounterEditor, Line, Lines, Record};
 use crate::dot::ReplicaId;
+use crate::sort;
 
 impl Lines {
     /// Returns the marked ids and their markers, sorted.
@@ -15,7 +16,7 @@ impl Lines {
         let marks = self.newest().filter(|record| record.totals.0 == 0);
         let pairs = marks.filter_map(|record| Some([record.line.of, record.line.to?]));
         let mut ended: Vec<ReplicaId> = pairs.flatten().collect();
-        ended.sort_unstable();
+        sort::ascending(&mut ended);
         ended.dedup();
         ended
     }
