@@ -332,7 +332,9 @@ impl Machine {
         }
         let origin = update.replica;
         let now = self.now;
-        let insists = self.peers.get_mut(&from).is_some_and(|peer| peer.relay.insists(update, now));
+        // A guest has one link, so it has no other source to stop.
+        let insists =
+            CAN_BE_MEMBER && self.peers.get_mut(&from).is_some_and(|peer| peer.relay.insists(update, now));
         for (id, peer) in self.peers.iter_mut() {
             let is_sender = *id == from;
             let stops =

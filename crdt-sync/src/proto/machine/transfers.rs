@@ -305,7 +305,8 @@ impl Machine {
         let is_member = |id: &PeerId| self.peers.get(id).is_some_and(|peer| peer.is_member());
         let served = self.state.outgoing_transfers().iter().map(|(other, _)| *other);
         let served: Vec<PeerId> = served.filter(|other| is_member(other) == is_member(&id)).collect();
-        if is_member(&id) {
+        // A guest has no guests of its own.
+        if !CAN_BE_MEMBER || is_member(&id) {
             return served.len() < self.config.max_donor_walks;
         }
         // First visitors come in crowds, and a small state is sent at once.
@@ -384,7 +385,9 @@ impl Machine {
 
     /// Ends the state transfers of this connection in both directions.
     pub(super) fn cut_transfers(&mut self, id: PeerId, now: Now) {
-        self.receiver.guest_places.forget(id);
+        if CAN_BE_MEMBER {
+            self.receiver.guest_places.forget(id);
+        }
         if self.state.stop_giving(id).is_some() {
             self.finish_transfer(id, WalkRole::Donor, WalkOutcome::Cut);
         }

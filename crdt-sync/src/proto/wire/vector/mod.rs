@@ -3,6 +3,8 @@
 mod buckets;
 mod packing;
 
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
 use std::hash::Hasher;
 
 use crdt_core::clock::CausalContext;
@@ -94,12 +96,14 @@ pub(in crate::proto) fn shortened(vector: CausalContext, replicas: u64, runs: u6
         return vector;
     }
     let all = vector.iter().flat_map(|(id, seen)| seen.iter().map(move |run| (id, run)));
-    let mut all: Vec<_> = all.map(|(id, (first, last))| (last - first, Run { id, first, last })).collect();
-    all.sort_by_key(|(len, run)| (u64::MAX - len, run.id, run.first));
+    // A sort would make the module for browsers larger than this heap does.
+    let mut longest: BinaryHeap<_> =
+        all.map(|(id, (first, last))| (last - first, Reverse((id, first)))).collect();
     let mut short = CausalContext::default();
-    for (_, run) in all.into_iter().take(usize::try_from(runs).unwrap_or(usize::MAX)) {
-        if (short.replicas() as u64) < replicas || short.get(run.id).is_some() {
-            run.add_to(&mut short);
+    for _ in 0..runs {
+        let Some((len, Reverse((id, first)))) = longest.pop() else { break };
+        if (short.replicas() as u64) < replicas || short.get(id).is_some() {
+            Run { id, first, last: first + len }.add_to(&mut short);
         }
     }
     short
