@@ -1,5 +1,6 @@
 //! The store of an engine as keys and values, the form that browsers can store.
 
+use std::collections::BinaryHeap;
 use std::fmt;
 
 use crdt_core::{Dot, ReplicaId};
@@ -40,8 +41,9 @@ pub(crate) struct Layout {
 
 impl Layout {
     /// Reads the entries of a store, in any order.
-    pub(crate) fn load(mut entries: Vec<Entry>) -> Result<(Self, Stored), DamagedStore> {
-        entries.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
+    pub(crate) fn load(entries: Vec<Entry>) -> Result<(Self, Stored), DamagedStore> {
+        // A heap sorts with less code than a slice does.
+        let entries = BinaryHeap::from(entries).into_sorted_vec();
         let state = entries.iter().find(|(key, _)| key == STATE);
         let state = state
             .map(|(key, value)| number(key, std::str::from_utf8(value).unwrap_or_default()))

@@ -132,7 +132,9 @@ impl JsonReplica {
         self.write(&mut |doc| {
             doc.edit_at(pointer, |doc, pointer| operation::splice(doc.at(pointer)?, at, removed, inserted))
         })?;
-        self.page.0.annotate(&|| serde_json::json!([["text", pointer, at, removed, inserted]]).to_string());
+        // `json!` would add `serde_json::Value` and its map to the module.
+        let operations = [("text", pointer, at, removed, inserted)];
+        self.page.0.annotate(&|| serde_json::to_string(&operations).unwrap_or_default());
         Ok(())
     }
 
