@@ -19,7 +19,10 @@ const BACKLOG = 1 << 20;
 const SILENCE = 50_000;
 /** The milliseconds in which a socket must open. */
 const HANDSHAKE = 20_000;
-/** The seconds without a message after which a page asks for one: if it has sent data since the last one, and otherwise. */
+/**
+ * The seconds after which a page asks for a message: since it sent data without an answer, and since the last message. A host
+ * reports a write after two seconds, so an ordinary write causes no request.
+ */
 const [QUIET_BUSY, QUIET_IDLE] = [3, 8];
 /** The seconds in which a server must then send any message. */
 const ANSWER = 5;
@@ -174,7 +177,7 @@ class Socket {
   #confirmedAt = 0;
   #heardAt = performance.now();
   /** The time since the last message of the server, and since the request for one. It stands still while the page does. */
-  #quiet = { seconds: 0, hasSent: false, askedAt: Infinity };
+  #quiet = { seconds: 0, askAt: QUIET_IDLE, askedAt: Infinity };
   /** @type {Record<string, ReturnType<typeof setTimeout>>} */
   #timers = {};
   /** @type {(() => void)[] | undefined} the events of the socket that wait while a message is inflated */
@@ -292,7 +295,7 @@ class Socket {
       // The link is idle and answers at once.
       answerTimes.delete(this.#first.url.host);
     }
-    this.#quiet = { seconds: 0, hasSent: false, askedAt: Infinity };
+    this.#quiet = { seconds: 0, askAt: QUIET_IDLE, askedAt: Infinity };
     try {
       if (typeof data === "string") {
         if (this.#state === "greeting") {
@@ -482,7 +485,7 @@ class Socket {
   #send(message) {
     if (this.#socket.readyState === 1) {
       this.#unconfirmed += message.length;
-      this.#quiet.hasSent = true;
+      this.#quiet.askAt = Math.min(this.#quiet.askAt, this.#quiet.seconds + QUIET_BUSY);
       this.#socket.send(/** @type {Uint8Array<ArrayBuffer>} */ (message));
     }
   }
@@ -496,7 +499,7 @@ class Socket {
     if (quiet.seconds >= quiet.askedAt + answerTime) {
       answerTimes.set(host, 2 * answerTime);
       this.#end({ error: new Error("the server does not answer") });
-    } else if (quiet.askedAt === Infinity && quiet.seconds >= (quiet.hasSent ? QUIET_BUSY : QUIET_IDLE)) {
+    } else if (quiet.askedAt === Infinity && quiet.seconds >= quiet.askAt) {
       quiet.askedAt = quiet.seconds;
       this.#control((this.#lastId += 1), { token: 0 });
     }
