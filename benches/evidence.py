@@ -144,7 +144,8 @@ def published(name: str) -> dict[str, str]:
 def publish(name: str, rows: list[Row]) -> None:
     version = re.findall(r'^version = "(.*)"', (ROOT / "Cargo.toml").read_text(encoding="utf-8"), re.M)[0]
     models = re.findall(r"model name\s*: (.*)", Path("/proc/cpuinfo").read_text(encoding="utf-8"))
-    machine = f"{os.cpu_count()} cores" + (f" of an {models[0]}" if models else "")
+    model = re.sub(r"\((R|TM)\)| Processor| CPU", "", models[0]) if models else "unknown processor"
+    machine = f"{os.cpu_count()} cores of an {model}"
     today = datetime.datetime.now(datetime.UTC).date()
     text = f"\n![The column advantage as bars](../docs/images/{name}.svg)\n\n{table(rows, None)}\n"
     text += f"Version {version}, {machine}, {today}.\n\n"
