@@ -138,7 +138,7 @@ impl JsonReplica {
         Ok(())
     }
 
-    /// Returns what a read at a route would find after these operations, and writes nothing.
+    /// Tries these operations, and returns the result of a read at `route`. The document does not change.
     ///
     /// # Errors
     /// As [`run_with_kinds`](Self::run_with_kinds).
