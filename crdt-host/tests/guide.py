@@ -30,6 +30,7 @@ HOSTS = {"tokyo": 1, "oslo": 2, "lima": 3}
 FOLDERS = ["etc/systemd/system", "etc/ssl/private", "etc/prometheus", "usr/local/bin", "var/lib", "var/backups"]
 SITE = "app.example.org"
 GARDEN = {"title": "Garden"}
+SHOP = {"items": [{"sku": "tea"}]}
 # Lines of a settings file, and the values that systemd 252 reads from them.
 SETTINGS = {
     "CRDT_HOST_YJS=pages/, notes/": "pages/, notes/",
@@ -354,11 +355,15 @@ def check(cluster):
     check_growth(cluster)
     check_proxy(cluster)
     check_files(cluster)
+    assert cluster.ask("tokyo", "/documents/shop", "app", "PUT", json.dumps(SHOP)).status == 200
     cluster.follow("Back up")
+    assert cluster.ask("tokyo", "/documents/shop", "app", "PUT", '{"items": []}').status == 200
+    cluster.follow("Recover documents")
+    assert json.load(cluster.ask("tokyo", "/documents/shop", "app")) == {"items": []}, "the plan has written"
     assert cluster.ask("tokyo", "/documents/after-the-backup", "app", "PUT", "1").status == 200
     cluster.follow("Restore")
     assert cluster.has_garden()
-    assert json.load(cluster.ask("lima", "/documents", "app")) == ["boards/42", "event", "later"]
+    assert json.load(cluster.ask("lima", "/documents", "app")) == ["boards/42", "event", "later", "shop"]
     until(lambda: all(cluster.status(name)["connections"]["open"] == 2 for name in HOSTS))
 
     cluster.follow("Certificates")
