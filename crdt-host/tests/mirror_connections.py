@@ -8,6 +8,7 @@ import os
 import shutil
 import signal
 import subprocess
+import time
 from collections.abc import Callable
 from pathlib import Path
 from urllib.parse import quote
@@ -94,7 +95,7 @@ def prepare() -> None:
 
 
 def issue(name: str, issuer: Path | None, extensions: str = "", days: int = 2) -> Path:
-    """Returns a certificate, whose key has the suffix `.key`. Without extensions, it has version 1."""
+    """Returns a certificate, whose key has the suffix `.key`. Without extensions, OpenSSL 3.0 makes version 1."""
     path = folder / f"certificate{next(numbers)}.pem"
     request = ["openssl", "req", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes"]
     request += ["-subj", f"/CN={name}", "-keyout", path.with_suffix(".key")]
@@ -103,6 +104,13 @@ def issue(name: str, issuer: Path | None, extensions: str = "", days: int = 2) -
     sign += ["-extfile", saved(extensions)] if extensions else []
     unsigned = subprocess.run(request, check=True, capture_output=True).stdout
     subprocess.run(sign, input=unsigned, check=True, capture_output=True)
+    return path
+
+
+def issue_expired(name: str, issuer: Path | None, extensions: str = "") -> Path:
+    """Newer versions of OpenSSL refuse a negative number of days. So the certificate ends with its first second."""
+    path = issue(name, issuer, extensions, days=0)
+    time.sleep(1)
     return path
 
 
@@ -175,7 +183,8 @@ def check_certificates() -> None:
     is_ca, is_leaf = "basicConstraints=critical,CA:TRUE\n", "basicConstraints=CA:FALSE\n"
     root, last = issue("root", None, is_ca), issue("last", None, "basicConstraints=CA:TRUE,pathlen:0")
     middle, too_deep, plain = issue("middle", root, is_ca), issue("deep", last, is_ca), issue("plain", root, is_leaf)
-    own, expired = issue("localhost", None, is_ca), issue("localhost", None, is_ca, days=-1)
+    own, expired = issue("localhost", None, is_ca), issue_expired("localhost", None, is_ca)
+    ended = issue_expired("ended", None, is_ca)
     limited = issue("limited", None, is_ca + "nameConstraints=permitted;DNS:example.org")
     # The chain of the server, the authority, and the number of accepting modes among verify-ca and verify-full.
     for chain, authority, modes in [
@@ -184,11 +193,15 @@ def check_certificates() -> None:
         ([expired], expired, 0),
         ([issue("localhost", root)], root, 2),
         ([issue("elsewhere", root)], root, 1),
-        ([issue("localhost", root, days=-1)], root, 0),
+        ([issue_expired("localhost", root)], root, 0),
         ([issue("localhost", issue("root", None, is_ca))], root, 0),
         ([issue("localhost", middle), middle], root, 2),
         ([issue("localhost", plain), plain], root, 0),
         ([issue("localhost", too_deep), too_deep], last, 0),
+        ([issue("localhost", too_deep, is_leaf), too_deep], last, 0),
+        ([issue("localhost", last, is_leaf), last], last, 2),
+        ([issue("localhost", ended)], ended, 0),
+        ([issue("localhost", ended, is_leaf)], ended, 0),
         ([issue("localhost", root, is_ca)], root, 2),
         ([issue("localhost", root, is_ca + "extendedKeyUsage=clientAuth")], root, 0),
         ([issue("project:instance", root, is_leaf)], root, 1),

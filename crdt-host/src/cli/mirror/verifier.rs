@@ -49,8 +49,9 @@ impl Verifier {
                 return Err(CertificateError::UnknownIssuer.into());
             }
         } else {
+            let usable = self.own.iter().filter(|der| is_within_limits(der, &between, now));
             let mut roots = RootCertStore::empty();
-            roots.add_parsable_certificates(self.own.iter().cloned());
+            roots.add_parsable_certificates(usable.cloned());
             verify_server_cert_signed_by_trust_anchor(
                 &der.try_into()?,
                 &roots,
@@ -170,6 +171,15 @@ fn check_dates(certificate: &X509Certificate<'_>, now: UnixTime) -> Result<(), C
         (now, dates) if now > dates.not_after.timestamp() => Err(CertificateError::Expired),
         _ => Ok(()),
     }
+}
+
+/// Returns whether an authority is within its dates and its limit of intermediates. libpq checks both, and rustls neither.
+fn is_within_limits(authority: &CertificateDer<'_>, between: &[X509Certificate<'_>], now: UnixTime) -> bool {
+    let Ok(authority) = parse(authority) else { return true };
+    // A server can also send the authority, and those above it.
+    let below = between.iter().take_while(|sent| sent.subject() != authority.subject()).count();
+    let most = authority.basic_constraints().ok().flatten().and_then(|it| it.value.path_len_constraint);
+    check_dates(&authority, now).is_ok() && most.is_none_or(|most| below <= most as usize)
 }
 
 /// Returns whether the extensions suit a server, or an issuer with `below` intermediates under it.
