@@ -18,6 +18,7 @@ from mirror import PASSWORD, Database, Host, Process, fails, folder, free_port, 
 
 COLUMNS = '(name text COLLATE "C" PRIMARY KEY, value jsonb, problem text, pass bigint NOT NULL)'
 DOCUMENTS = {f"d/{number}": number for number in range(40)}
+REQUEST_OPTIONS = subprocess.check_output(["openssl", "req", "-help"], stderr=subprocess.STDOUT)
 numbers = itertools.count()
 database: Database
 host: Host
@@ -95,11 +96,14 @@ def prepare() -> None:
 
 
 def issue(name: str, issuer: Path | None, extensions: str = "", days: int = 2) -> Path:
-    """Returns a certificate, whose key has the suffix `.key`. Without extensions, OpenSSL 3.0 makes version 1."""
+    """Returns a certificate, whose key has the suffix `.key`. Without extensions, a valid one has version 1."""
     path = folder / f"certificate{next(numbers)}.pem"
     request = ["openssl", "req", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes"]
     request += ["-subj", f"/CN={name}", "-keyout", path.with_suffix(".key")]
-    sign = ["openssl", "x509", "-req", "-days", str(days), "-out", path]
+    # Since OpenSSL 3.2, only `req` makes version 1.
+    is_forced = not extensions and days > 0 and b"-x509v1" in REQUEST_OPTIONS
+    sign = ["openssl", *(["req", "-x509v1", "-config", os.devnull] if is_forced else ["x509", "-req"])]
+    sign += ["-in", "/dev/stdin", "-days", str(days), "-out", path]
     sign += ["-CA", issuer, "-CAkey", issuer.with_suffix(".key")] if issuer else ["-key", path.with_suffix(".key")]
     sign += ["-extfile", saved(extensions)] if extensions else []
     unsigned = subprocess.run(request, check=True, capture_output=True).stdout
