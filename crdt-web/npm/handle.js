@@ -181,7 +181,8 @@ export class Handle {
       const part = find(mirror.root, this.#place);
       const base = this.path ?? "";
       const inner = pinsBelow(part).map((pin) => ({ pin, path: new Handle(this.#context, { pin, keys: [] }).path }));
-      target.insert("", withKinds(this.get(), part), index);
+      const [, ...marks] = written(withKinds(this.get(), part), base);
+      target.#run("copy", "", [routeOf(this.#place), index === undefined ? null : whole(index), ...marks]);
       const at = `/${index ?? target.value.length - 1}`;
       const copies = [{ pin, path: base }, ...inner].flatMap(({ pin, path }) =>
         path?.startsWith(base) ? { pin, copy: writer.peek(target.#below(at + path.slice(base.length))).pin } : [],

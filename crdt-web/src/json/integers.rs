@@ -1,30 +1,107 @@
 //! Integers that JavaScript rounds, such as ids of 64 bits.
 
+use std::hash::{DefaultHasher, Hasher};
+
 use crdt_core::json::{Number, Value};
 
+/// A large number, and hashes of its surroundings as a page sees them.
+struct Large<'a> {
+    number: &'a mut Number,
+    /// The keys that lead to the number. Indices do not count, because items move.
+    keys: u64,
+    /// The nearest list item that has more than the number.
+    item: Option<u64>,
+}
+
+impl Large<'_> {
+    fn rounded(&self) -> u64 {
+        self.number.as_f64().to_bits()
+    }
+}
+
 /// Returns a value in which each rounded integer is the exact one of the old value again. A page that writes back what it
-/// has read then changes none of them. Integers that look equal are matched in their order.
+/// has read then changes none of them. Ids of one moment often look equal. These are matched by their unchanged list
+/// items, then by their keys, and last in their order.
 pub(super) fn with_exact_integers(value: &Value, old: impl FnOnce() -> Option<Value>) -> Value {
-    let (mut value, mut is_rounded) = (value.clone(), false);
-    for_each_large(&mut value, &mut |_| is_rounded = true);
-    if let Some(mut old) = is_rounded.then(old).flatten() {
-        let mut exact = Vec::new();
-        for_each_large(&mut old, &mut |number| exact.push(*number));
-        exact.reverse();
-        for_each_large(&mut value, &mut |number| {
-            if let Some(at) = exact.iter().rposition(|exact| exact.as_f64() == number.as_f64()) {
-                *number = exact.remove(at);
+    let mut value = value.clone();
+    let Some(mut old) = has_large(&value).then(old).flatten() else { return value };
+    let (mut written, mut exact) = (Vec::new(), Vec::new());
+    collect(&mut value, 0, &mut written);
+    collect(&mut old, 0, &mut exact);
+    // The groups keep the search short. The first number of a group is at its end.
+    let count = exact.len().max(1);
+    let group_of = |large: &Large<'_>| hash(large.rounded(), &[]) as usize % count;
+    let mut groups: Vec<_> = (0..count).map(|_| Vec::new()).collect();
+    while let Some(large) = exact.pop() {
+        groups[group_of(&large)].push(large);
+    }
+    let tests: [fn(&Large<'_>, &Large<'_>) -> bool; 3] = [
+        |new, old| new.keys == old.keys && new.item == old.item,
+        |new, old| new.keys == old.keys,
+        |_, _| true,
+    ];
+    for matches in tests {
+        written.retain_mut(|new| {
+            let group = &mut groups[group_of(new)];
+            let at = group.iter().rposition(|old| old.rounded() == new.rounded() && matches(new, old));
+            if let Some(at) = at {
+                *new.number = *group.remove(at).number;
             }
+            at.is_none()
         });
     }
     value
 }
 
-fn for_each_large(value: &mut Value, each: &mut dyn FnMut(&mut Number)) {
+fn is_large(number: Number) -> bool {
+    number.as_f64().abs() >= (1_u64 << 53) as f64
+}
+
+fn has_large(value: &Value) -> bool {
     match value {
-        Value::Number(number) if number.as_f64().abs() >= (1_u64 << 53) as f64 => each(number),
-        Value::List(items) => items.iter_mut().for_each(|item| for_each_large(item, each)),
-        Value::Map(map) => map.values_mut().for_each(|item| for_each_large(item, each)),
-        _ => {}
+        Value::Number(number) => is_large(*number),
+        Value::List(items) => items.iter().any(has_large),
+        Value::Map(map) => map.values().any(has_large),
+        _ => false,
     }
+}
+
+/// Adds the large numbers of a value in their order. Returns the hash of the rounded value.
+fn collect<'a>(value: &'a mut Value, keys: u64, all: &mut Vec<Large<'a>>) -> u64 {
+    let mut sum = 0;
+    match value {
+        Value::Null => {}
+        Value::Bool(flag) => sum = hash(1, &[u8::from(*flag)]),
+        Value::String(text) => sum = hash(2, text.as_bytes()),
+        Value::Number(number) => {
+            sum = number.as_f64().to_bits();
+            if is_large(*number) {
+                all.push(Large { number, keys, item: None });
+            }
+        }
+        Value::List(items) => {
+            for item in items {
+                let (first, is_number) = (all.len(), matches!(item, Value::Number(_)));
+                let rounded = collect(item, keys, all);
+                if !is_number {
+                    all[first..].iter_mut().for_each(|large| large.item = large.item.or(Some(rounded)));
+                }
+                sum = hash(sum, &rounded.to_le_bytes());
+            }
+        }
+        Value::Map(map) => {
+            for (key, child) in map {
+                let rounded = collect(child, hash(keys, key.as_bytes()), all);
+                sum = hash(hash(sum, key.as_bytes()), &rounded.to_le_bytes());
+            }
+        }
+    }
+    sum
+}
+
+fn hash(before: u64, bytes: &[u8]) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    hasher.write(&before.to_le_bytes());
+    hasher.write(bytes);
+    hasher.finish()
 }

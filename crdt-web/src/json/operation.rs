@@ -64,9 +64,19 @@ impl Operations {
             let [Value::String(name), route, arguments @ ..] = items(operation) else {
                 return Err(Refusal::new("an operation begins with its name and a path"));
             };
-            let pointer =
-                pointer(doc, route).ok_or_else(|| Refusal::new("the item of the handle was removed"))?;
-            doc.edit_at(&pointer, |doc, pointer| run_at(doc, pointer, name, arguments))?;
+            let removed = || Refusal::new("the item of the handle was removed");
+            let pointer = pointer(doc, route).ok_or_else(removed)?;
+            // `copy` writes the value of another route, which a page could only pass with rounded integers.
+            if let ("copy", [source, at, marks @ ..]) = (name.as_str(), arguments) {
+                let value = value_at(doc, source).ok_or_else(removed)?;
+                doc.edit_at(&pointer, |doc, pointer| {
+                    let list = doc.at(pointer)?;
+                    let place = if let Value::Null = at { list.push()? } else { list.insert(index(at)?)? };
+                    write(place, &value, marks)
+                })?;
+            } else {
+                doc.edit_at(&pointer, |doc, pointer| run_at(doc, pointer, name, arguments))?;
+            }
         }
         Ok(())
     }
@@ -120,21 +130,16 @@ pub(super) fn find(doc: JsonEditor<'_>, route: &Value) -> Value {
 
 /// Writes have an optional last argument that [marks](mark) texts and counters in their value.
 fn run_at(doc: JsonEditor<'_>, pointer: &str, name: &str, arguments: &[Value]) -> Result<(), Refusal> {
-    let write = |place: JsonEditor<'_>, value: &Value, marks| {
-        place.set(value.clone())?;
-        mark(place, "", marks)
-    };
+    let exact = |value| with_exact_integers(value, || value_at(doc, &pointer.into()));
     match (name, arguments) {
         ("set", [value, marks @ ..]) => {
-            doc.set_at(pointer, with_exact_integers(value, || value_at(doc, pointer)))?;
+            doc.set_at(pointer, exact(value))?;
             mark(doc, pointer, marks)
         }
         // Unlike `set`, this never replaces a list item by another one.
-        ("assign", [value, marks @ ..]) => {
-            write(doc.at(pointer)?, &with_exact_integers(value, || value_at(doc, pointer)), marks)
-        }
+        ("assign", [value, marks @ ..]) => write(doc.at(pointer)?, &exact(value), marks),
         ("merge", [patch, marks @ ..]) => {
-            doc.at(pointer)?.merge_patch(patch)?;
+            doc.at(pointer)?.merge_patch(&exact(patch))?;
             mark(doc, pointer, marks)
         }
         ("remove", []) => Ok(doc.remove_at(pointer)?),
@@ -165,8 +170,13 @@ fn run_at(doc: JsonEditor<'_>, pointer: &str, name: &str, arguments: &[Value]) -
     }
 }
 
-fn value_at(doc: JsonEditor<'_>, pointer: &str) -> Option<Value> {
-    items(&find(doc, &pointer.into())).get(2).cloned()
+fn write(place: JsonEditor<'_>, value: &Value, marks: &[Value]) -> Result<(), Refusal> {
+    place.set(value.clone())?;
+    mark(place, "", marks)
+}
+
+fn value_at(doc: JsonEditor<'_>, route: &Value) -> Option<Value> {
+    items(&find(doc, route)).get(2).cloned()
 }
 
 /// Makes the strings at some pointers below a place texts, and the numbers counters.

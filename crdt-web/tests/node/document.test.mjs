@@ -248,6 +248,26 @@ test("a page that writes back what it has read keeps integers of 64 bits", async
   assert.equal(doc.core.value(""), `${exact},"more":1}`);
 });
 
+test("integers of 64 bits stay with their items, also if they look equal", async () => {
+  const [a, b, c] = ["a", "b", "c"].map((name, at) => `{"name":"${name}","user":{"ref":123456789012345678${at}}}`);
+  const [x, y] = ['"x":1234567890123456780', '"y":1234567890123456781'];
+  const moveFirst = (doc, index) => doc.at("/todo/0").moveTo("/done", index);
+  for (const [edit, path, expected] of [
+    [(doc) => doc.set("/todo", doc.value.todo.slice(1)), "/todo", `[${b},${c}]`],
+    [(doc) => doc.set("/todo", [...doc.value.todo].reverse()), "/todo", `[${c},${b},${a}]`],
+    [(doc) => doc.set("/todo", doc.value.todo.with(0, { ...doc.value.todo[0], name: "z" }).reverse()), "/todo/2", a.replace('"a"', '"z"')],
+    [(doc) => doc.set("/keys", { y: doc.value.keys.y }), "/keys", `{${y}}`],
+    [(doc) => doc.merge("", { todo: [...doc.value.todo, 1] }), "/todo", `[${a},${b},${c},1]`],
+    [(doc) => [moveFirst(doc), moveFirst(doc, 0)], "/done", `[${b},${a}]`],
+    [(doc) => doc.change(() => [doc.set("/todo/0/name", "z"), moveFirst(doc)]), "/done/0", a.replace('"a"', '"z"')],
+  ]) {
+    const doc = await create();
+    doc.edit((core) => core.run(`[["set","",{"todo":[${a},${b},${c}],"done":[],"keys":{${x},${y}}}]]`));
+    edit(doc);
+    assert.equal(doc.core.value(path), expected, String(edit));
+  }
+});
+
 test("undo takes back own changes below its paths, and joins typing", async () => {
   const ann = await board();
   const [bob, undo] = [await fork(ann), ann.undoManager({ paths: ["/note"], pause: Infinity })];
