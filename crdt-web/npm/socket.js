@@ -178,6 +178,8 @@ class Socket {
   #heardAt = performance.now();
   /** The time since the last message of the server, and since the request for one. It stands still while the page does. */
   #quiet = { seconds: 0, askAt: QUIET_IDLE, askedAt: Infinity };
+  /** The time without a large transfer or a late answer. A calm link needs no longer time for its answers. */
+  #calmSeconds = 0;
   /** @type {Record<string, ReturnType<typeof setTimeout>>} */
   #timers = {};
   /** @type {(() => void)[] | undefined} the events of the socket that wait while a message is inflated */
@@ -191,17 +193,18 @@ class Socket {
     this.#first = first;
     this.#pool = pool;
     const socket = (this.#socket = new first.Class(first.url.href));
-    /** @type {Error | undefined} */
-    let error;
     socket.binaryType = "arraybuffer";
     socket.onopen = () => this.#opened();
     socket.onmessage = ({ data }) => this.#inOrder(() => this.#receive(data));
     socket.onerror = (/** @type {Event & { message?: string }} */ { message }) => {
-      // The package `ws` tells the status of a refused request. Browsers do not.
-      error = message?.includes("server response") ? new Error(message) : undefined;
+      // The class of Node.js 22 sends no `close` after a failed attempt.
+      if (this.#state === "connecting") {
+        // The package `ws` tells the status of a refused request. Browsers do not.
+        this.#end({ code: 1006, reason: "", error: message?.includes("server response") ? new Error(message) : undefined });
+      }
     };
     socket.onclose = ({ code, reason }) =>
-      this.#inOrder(() => this.#end({ code, reason, error }, this.#state === "greeting" && code !== 1006));
+      this.#inOrder(() => this.#end({ code, reason }, this.#state === "greeting" && code !== 1006));
     if (first.key) {
       pool.set(first.key, this);
     }
@@ -291,8 +294,10 @@ class Socket {
   /** @param {string | ArrayBuffer} data */
   #receive(data) {
     this.#heardAt = performance.now();
-    if (this.#quiet.seconds === this.#quiet.askedAt && this.#unconfirmed < PIECE_BYTES && typeof data !== "string" && data.byteLength < PIECE_BYTES) {
-      // The link is idle and answers at once.
+    const isSmall = this.#unconfirmed < PIECE_BYTES && typeof data !== "string" && data.byteLength < PIECE_BYTES;
+    if (!isSmall || this.#quiet.seconds > this.#quiet.askedAt) {
+      this.#calmSeconds = 0;
+    } else if (this.#calmSeconds >= QUIET_IDLE) {
       answerTimes.delete(this.#first.url.host);
     }
     this.#quiet = { seconds: 0, askAt: QUIET_IDLE, askedAt: Infinity };
@@ -495,6 +500,7 @@ class Socket {
     const [quiet, { host }] = [this.#quiet, this.#first.url];
     const answerTime = answerTimes.get(host) ?? ANSWER;
     quiet.seconds += 1;
+    this.#calmSeconds += 1;
     this.#timers.watch = setTimeout(this.#watch, 1000);
     if (quiet.seconds >= quiet.askedAt + answerTime) {
       answerTimes.set(host, 2 * answerTime);
