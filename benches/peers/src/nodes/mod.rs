@@ -19,10 +19,10 @@
 //!
 //! - all edits: processor time of the calls of `Node::try_update`, without the work of the store. Each call looks up
 //!   the path. The other crates keep a handle.
-//! - an update on a link: the frames between two engines, with an edit every 200 ms. For all crates, it is the mean of
-//!   the last tenth of the edits.
+//! - an update on a link: the frames between two engines before compression, with an edit every 200 ms. For all crates,
+//!   it is the mean of the last tenth of the edits.
 //! - state: `Doc::encode`
-//! - join: the UDP payload that a new node receives, with its TLS handshake
+//! - join: the UDP payload that a new node receives, compressed and with its TLS handshake
 //! - stored content: the states and records in the writer's file after its shutdown. The writer waits for its file
 //!   after every 1,000 edits.
 //! - file: the length of the file, without compaction
@@ -155,9 +155,11 @@ mod tests {
     #[test]
     fn a_paste_counts_once_in_each_size() {
         let figures = ours::run(&Workload::paste(200_000)).unwrap();
-        for bytes in [figures.update, figures.state, figures.join] {
+        for bytes in [figures.update, figures.state] {
             assert!((200_000.0..300_000.0).contains(&bytes), "{bytes}");
         }
+        // A join is compressed, and each random letter has 4.16 bits of information.
+        assert!((104_000.0..156_000.0).contains(&figures.join), "{}", figures.join);
         assert!(figures.stored >= 200_000.0 && figures.files[1] >= figures.stored);
     }
 
