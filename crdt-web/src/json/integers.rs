@@ -19,8 +19,8 @@ impl Large<'_> {
     }
 }
 
-/// Returns a value in which each rounded integer is the exact one of the old value again. A page that writes back what it
-/// has read then changes none of them. Ids of one moment often look equal. These are matched by their unchanged list
+/// Returns a value in which each rounded integer is the exact one of the old value again. So a page can write a value
+/// back without loss. Ids from the same moment often look equal. These are matched by their unchanged list
 /// items, then by their keys, and last in their order.
 pub(super) fn with_exact_integers(value: &Value, old: impl FnOnce() -> Option<Value>) -> Value {
     let mut value = value.clone();
