@@ -15,6 +15,7 @@ mod links;
 mod members;
 mod names;
 mod nested;
+mod order;
 mod outages;
 mod push;
 mod reconcile;

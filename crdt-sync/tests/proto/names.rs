@@ -90,7 +90,24 @@ fn an_update_with_an_ambiguous_id_is_dropped_and_sent_again() {
     assert_eq!(lab.engine("reader").status().counters.duplicates, 0, "only what was lost came again");
 }
 
-/// The datagram that requests an exchange can be lost, too.
+#[test]
+fn no_update_builds_on_one_with_an_ambiguous_id() {
+    let mut lab = lab();
+    lab.link("like", "reader");
+    assert!(lab.one("like", "reader"));
+    sent(&mut lab, 1);
+    lab.start("b", &config());
+    lab.link("a", "b");
+    lab.until("a", "b", |lab| lab.shows("b", 1));
+    lab.insert("b", 2);
+    lab.until("a", "b", |lab| lab.shows("a", 2));
+    assert!(lab.one("a", "reader"), "this frame has the whole id of b");
+    assert_eq!(lab.shown("reader"), [0]);
+    lab.settle();
+    assert_eq!(lab.shown("reader"), [0, 1, 2]);
+}
+
+/// The request to rewind and the datagram that requests an exchange can be lost, too.
 #[test]
 fn the_periodic_exchange_finds_it_where_nothing_else_does() {
     let mut lab = lab();
@@ -99,6 +116,7 @@ fn the_periodic_exchange_finds_it_where_nothing_else_does() {
     sent(&mut lab, 2);
     let (peer, now) = (lab.peer("reader", "a"), lab.now);
     assert!(lab.engine("reader").poll_datagram(peer, now).is_some());
+    lab.lose("reader", "a");
     lab.settle();
     assert!(!lab.shows("reader", 2));
     lab.run_for(std::time::Duration::from_secs(60));

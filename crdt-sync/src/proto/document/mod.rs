@@ -211,11 +211,6 @@ pub(crate) trait Document: Any {
         false
     }
 
-    /// Returns whether updates must not overtake each other on a link.
-    fn needs_order(&self) -> bool {
-        false
-    }
-
     /// Returns the path of each counter for which this replica has rights.
     fn rights_of(&self, holder: ReplicaId) -> Vec<CounterPath>;
 

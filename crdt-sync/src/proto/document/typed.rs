@@ -549,10 +549,6 @@ impl<T: Wire> Document for Typed<T> {
         T::GAINS_RIGHTS
     }
 
-    fn needs_order(&self) -> bool {
-        T::NEEDS_ORDER
-    }
-
     fn rights_of(&self, holder: ReplicaId) -> Vec<CounterPath> {
         let mut places = Vec::new();
         self.doc.rights_of(holder, &mut |at| places.extend(place::<T>(&at)));

@@ -28,6 +28,8 @@
 //! - 1048576: has frozen this named document, and requests no state transfer
 //! - 2097152: has the hash of its type in the bits 32 to 63, and exchanges the frame *shape* if the peer has another hash
 //! - 4194304: accepts the frames *mesh* and *confirm*
+//! - 8388608: sends and accepts the frame *after*
+//! - 16777216: sends and accepts the frames *rewind* and *rewound*
 //!
 //! Unknown bits are not an error. The nodes use a feature only if both have announced it.
 
@@ -78,6 +80,10 @@ pub(crate) const IS_FROZEN: u64 = 1_048_576;
 
 /// The node can confirm its updates for a whole mesh, and accepts such confirmations.
 pub(crate) const CONFIRMS: u64 = 4_194_304;
+/// The node parks updates until it has those that their frame names.
+pub(crate) const PARKS: u64 = 8_388_608;
+/// The node sends its updates again on request.
+pub(crate) const REWINDS: u64 = 16_777_216;
 
 /// The node accepts version 6 of the document format from peers with the same [`TYPE_HASH`].
 const TAKES_TREES: u64 = 32768;
@@ -104,6 +110,8 @@ const KNOWN: u64 = MOVES_RIGHTS
     | CHECKS_GROUPS
     | IS_FROZEN
     | CONFIRMS
+    | PARKS
+    | REWINDS
     | TAKES_TREES
     | CHECKS_SHAPE
     | TYPE_HASH;

@@ -41,6 +41,9 @@
 //! | 32 | shape | the [`Shape`] of the sender's type, to the end of the frame; only directly after the hello |
 //! | 33 | mesh | whether the sender is in a mesh, whether it needs all reporters of the last *confirm* |
 //! | 34 | confirm | updates, and the members that have them, see [`confirmation`] |
+//! | 35 | after | updates, and those that the receiver must have first, see [`after`] |
+//! | 36 | rewind | id, version vector of all updates of the sender, which has dropped data of this link |
+//! | 37 | rewound | id of the request |
 //!
 //! Nodes send *writer* and *want* only if both have announced in their hellos that they move rights. They
 //! send *group* only to peers that accept groups, and *members* and *roster* only to peers that keep these. *Save*
@@ -48,6 +51,7 @@
 //! Frames 20 to 23 go only to nodes with separate limits for each link. These nodes answer *ask* with *news*.
 //! *Buckets* and *rest* go once to a peer that has announced them, if a version vector is too long for a hello.
 
+pub(super) mod after;
 pub(super) mod changes;
 mod confirmation;
 mod digest;
@@ -72,8 +76,8 @@ pub(super) use self::fragments::Parts;
 pub(super) use self::hello::{
     ASKS_TO_SAVE, CHECKS_CHANGES, CHECKS_GROUPS, CONFIRMS, FEW_LINKS, HAS_NO_DOCUMENT, Hello, IS_FROZEN,
     IS_UNSURE, IS_UNTYPED, KEEPS_MEMBERS, KEEPS_ROSTER, LIMITS_EACH_LINK, MOVES_RIGHTS, OFFERS_CHANGES,
-    READ_ONLY, TAKES_BUCKETS, TAKES_GROUPS, VECTOR_FOLLOWS, compares_types, needs_shapes, reads_format,
-    shape_features, tree_features,
+    PARKS, READ_ONLY, REWINDS, TAKES_BUCKETS, TAKES_GROUPS, VECTOR_FOLLOWS, compares_types, needs_shapes,
+    reads_format, shape_features, tree_features,
 };
 pub(super) use self::packed::Packed;
 pub(super) use self::short_ids::is_told_by_short;
@@ -129,6 +133,9 @@ pub(super) enum Kind {
     Shape = 32,
     Mesh = 33,
     Confirm = 34,
+    After = 35,
+    Rewind = 36,
+    Rewound = 37,
 }
 
 impl Kind {
@@ -168,6 +175,9 @@ impl Kind {
             Self::Shape => "shape",
             Self::Mesh => "mesh",
             Self::Confirm => "confirm",
+            Self::After => "after",
+            Self::Rewind => "rewind",
+            Self::Rewound => "rewound",
         }
     }
 
@@ -206,6 +216,9 @@ impl Kind {
             32 => Self::Shape,
             33 => Self::Mesh,
             34 => Self::Confirm,
+            35 => Self::After,
+            36 => Self::Rewind,
+            37 => Self::Rewound,
             other => return Err(FrameError::Kind(other)),
         })
     }
@@ -318,6 +331,15 @@ pub(super) enum Frame<'a> {
         needs_reporters: bool,
     },
     Confirm(Confirmation),
+    /// The sender has only these updates, and drops further ones until the answer.
+    Rewind {
+        id: u64,
+        updates: CausalContext,
+    },
+    /// The answer to `Rewind`. Later frames build on nothing that was sent before, unless the receiver has reported it.
+    Rewound {
+        id: u64,
+    },
 }
 
 /// The reason why a donor refuses or stops a state transfer.
@@ -380,7 +402,7 @@ impl<'a> Frame<'a> {
                 to.count(origins.len());
                 origins.iter().for_each(|id| to.id(*id));
             }
-            Self::Ask { id } | Self::All { id } => to.number(*id),
+            Self::Ask { id } | Self::All { id } | Self::Rewound { id } => to.number(*id),
             Self::Part { last, bytes } => {
                 to.flag(*last);
                 to.raw(bytes);
@@ -391,7 +413,7 @@ impl<'a> Frame<'a> {
                 vector::encode(updates, &mut to);
             }
             Self::Limits(accepts) => accepts.fields().iter().for_each(|(_, limit)| to.number(*limit)),
-            Self::Vector { id, updates } => {
+            Self::Vector { id, updates } | Self::Rewind { id, updates } => {
                 to.number(*id);
                 vector::encode(updates, &mut to);
             }
@@ -489,10 +511,13 @@ impl<'a> Frame<'a> {
             Kind::Rest => Self::Rest(Rest::decode(&mut from)?),
             Kind::Mesh => Self::Mesh { is_inside: from.flag()?, needs_reporters: from.flag()? },
             Kind::Confirm => Self::Confirm(Confirmation::decode(&mut from)?),
+            Kind::Rewind => Self::Rewind { id: from.number()?, updates: vector::read(&mut from)? },
+            Kind::Rewound => Self::Rewound { id: from.number()? },
             Kind::Hello
             | Kind::Updates
             | Kind::Group
             | Kind::Stem
+            | Kind::After
             | Kind::Digest
             | Kind::Changes
             | Kind::Shape
@@ -532,6 +557,8 @@ impl<'a> Frame<'a> {
             Self::Rest(_) => Kind::Rest,
             Self::Mesh { .. } => Kind::Mesh,
             Self::Confirm(_) => Kind::Confirm,
+            Self::Rewind { .. } => Kind::Rewind,
+            Self::Rewound { .. } => Kind::Rewound,
         }
     }
 }

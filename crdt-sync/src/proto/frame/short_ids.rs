@@ -6,7 +6,7 @@
 //!
 //! The receiver looks for the short id among all its ids. The right id is always there. If it is the only
 //! match, the result is correct, even if frames were lost. If there is another match, unknown to the sender,
-//! the receiver drops this update and the rest of the frame.
+//! the receiver drops this update and the rest of the frame, and asks the sender to rewind.
 
 use crdt_core::ReplicaId;
 use crdt_core::clock::CausalContext;

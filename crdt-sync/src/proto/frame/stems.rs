@@ -10,7 +10,7 @@
 //! - the numbers of bytes that it takes from the beginning and from the end of that stem, and the number between them
 //! - the frame of updates without the taken bytes
 //!
-//! If the earlier frame was lost, this one is lost too. The next exchange repairs both.
+//! If the earlier frame was lost, this one is lost too. The sender then rewinds, which repairs both.
 
 use std::ops::Range;
 

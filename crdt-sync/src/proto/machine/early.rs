@@ -65,7 +65,7 @@ impl Machine {
         peer.hurry(now.mono);
         // Agreements must include the writer, even if its hello never comes (I34).
         self.roster.greeted(id, &peer.name, false, &self.config);
-        let taken = self.handle_updates(id, (kind, body), now);
+        let taken = self.handle_updates(id, (kind, body), &[], now);
         self.keep_confirmed_shape(id);
         self.peers.get_mut(&id)?.waiting.applied = true;
         self.flush_store(&self.token(), now);

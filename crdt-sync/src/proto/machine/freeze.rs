@@ -36,9 +36,9 @@ impl Machine {
         if !self.state.thaw() {
             return true;
         }
-        // The node may have dropped updates during the freeze. The peers do not know which, so it starts an
-        // exchange with each of them.
+        // The node may have dropped updates during the freeze. Peers up to version 0.1.5 find them by an exchange.
         for peer in self.peers.values_mut().filter(|peer| peer.is_live()) {
+            peer.repeat_rewind();
             peer.waiting.digest.get_or_insert(false);
         }
         self.escrow_after_input(now);
@@ -54,6 +54,7 @@ impl Machine {
             self.counters.held += news;
         } else {
             self.counters.not_held += news;
+            self.start_dropping(from);
         }
     }
 }

@@ -98,8 +98,9 @@ impl Machine {
         now: Now,
     ) -> Result<bool, PeerError> {
         match kind {
-            Kind::Updates | Kind::Group => self.handle_updates(id, (kind, body), now),
-            Kind::Stem => self.handle_stem(id, body, now),
+            Kind::Updates | Kind::Group => self.handle_updates(id, (kind, body), &[], now),
+            Kind::Stem => self.handle_stem(id, body, &[], now),
+            Kind::After if CAN_BE_MEMBER => self.handle_after(id, body, now),
             Kind::Changes if CAN_BE_MEMBER => self.handle_changes(id, body, now),
             Kind::Answers => self.handle_answers(id, body),
             _ => self.handle_other(id, Frame::decode(kind, body)?, now),
@@ -107,14 +108,20 @@ impl Machine {
     }
 
     /// Restores a frame of updates, and processes it.
-    fn handle_stem(&mut self, id: PeerId, body: Reader<'_>, now: Now) -> Result<bool, PeerError> {
+    pub(super) fn handle_stem(
+        &mut self,
+        id: PeerId,
+        body: Reader<'_>,
+        missing: &[Dot],
+        now: Now,
+    ) -> Result<bool, PeerError> {
         let peer = self.peers.get_mut(&id).filter(|peer| peer.capabilities.takes_trees);
         let peer = peer.ok_or(PeerError::Unexpected { frame: Kind::Stem.name() })?;
         let Some(frame) = peer.received_stems.restore(body)? else {
             self.miss(id);
             return Ok(false);
         };
-        let brought = self.handle_updates(id, frame::open_joined(&frame)?, now)?;
+        let brought = self.handle_updates(id, frame::open_joined(&frame)?, missing, now)?;
         // The limit for redundant traffic counts the restored bytes.
         self.count(id, brought, frame.len()).map(|()| true)
     }
@@ -136,84 +143,79 @@ impl Machine {
         }
     }
 
-    /// Processes updates. Returns whether any of them was new.
+    /// Processes updates that must not show before the `missing` ones. Returns whether any of them was new.
     pub(super) fn handle_updates(
         &mut self,
         id: PeerId,
         (kind, body): (Kind, Reader<'_>),
+        missing: &[Dot],
         now: Now,
     ) -> Result<bool, PeerError> {
-        let before = (self.came(), self.counters.not_held);
-        let taken = match kind {
+        let before = self.came();
+        let brought = match kind {
             Kind::Group => self.merge_group(id, body, now),
-            _ => self.merge_updates(id, body, now),
+            _ => self.merge_updates(id, body, missing, now),
         };
-        // If this node has no space to defer an update, the frame still counts as new data. The sender has
-        // made no mistake.
-        let brought = (self.came(), self.counters.not_held) != before;
-        if self.came() > before.0 {
+        if self.came() > before {
+            self.release_all(now);
             self.grown(now);
         }
-        taken.map(|()| brought)
+        brought
     }
 
-    fn merge_updates(&mut self, id: PeerId, body: Reader<'_>, now: Now) -> Result<(), PeerError> {
+    fn merge_updates(
+        &mut self,
+        id: PeerId,
+        body: Reader<'_>,
+        missing: &[Dot],
+        now: Now,
+    ) -> Result<bool, PeerError> {
         let mut updates = Updates::new(body, &self.config);
         let mut unpacked = std::mem::take(&mut self.unpacked);
-        let taken = self.merge_each(id, &mut updates, &mut unpacked, now);
+        let mut run = None;
+        let mut brought = Ok(false);
+        while let Ok(had_news) = brought
+            && let Some(update) = updates.next(self.state.held())
+        {
+            brought = update.and_then(|update| {
+                let is_news = self.merge_update(id, update, missing, &mut unpacked, now)?;
+                self.received(id, Run::extend(&mut run, update.0));
+                Ok(had_news || is_news)
+            });
+        }
+        self.received(id, run);
         if updates.is_unresolved() {
             self.miss(id);
         }
         // Frees the extra memory after a large update.
         unpacked.shrink_to(self.config.batch_bytes);
         self.unpacked = unpacked;
-        taken
+        brought
     }
 
     /// Processes a group of merged updates. Applies the whole group if any of its updates is new. Otherwise
     /// does nothing.
-    fn merge_group(&mut self, id: PeerId, body: Reader<'_>, now: Now) -> Result<(), PeerError> {
+    fn merge_group(&mut self, id: PeerId, body: Reader<'_>, now: Now) -> Result<bool, PeerError> {
         let (numbers, bytes) = group::decode(body, &self.config)?;
         let news = numbers.difference(self.state.held()).len();
-        if news > 0 {
-            self.apply_or_defer(Update::group(&numbers, bytes, now.mono, false), id, now)?;
-        }
+        let brought =
+            news > 0 && self.accept(Update::group(&numbers, bytes, now.mono, false), &[], id, now)?;
         // Nobody confirms a group.
         self.report_to_all();
         self.counters.in_groups += news;
         self.counters.duplicates += numbers.len() - news;
-        let Some(peer) = self.peers.get_mut(&id) else { return Ok(()) };
+        let Some(peer) = self.peers.get_mut(&id) else { return Ok(brought) };
         peer.holdings.reported(&numbers);
         peer.await_store();
         peer.holdings.limit(self.state.held(), self.config.max_runs);
-        Ok(())
+        Ok(brought)
     }
 
-    fn merge_each(
-        &mut self,
-        id: PeerId,
-        updates: &mut Updates<'_>,
-        unpacked: &mut Vec<u8>,
-        now: Now,
-    ) -> Result<(), PeerError> {
-        let (mut run, mut taken) = (None, Ok(()));
-        while taken.is_ok()
-            && let Some(update) = updates.next(self.state.held())
-        {
-            taken = update.and_then(|update| {
-                self.merge_update(id, update, unpacked, now)?;
-                self.received(id, Run::extend(&mut run, update.0));
-                Ok(())
-            });
-        }
-        self.received(id, run);
-        taken
-    }
-
-    /// Handles a missing stem, or an id prefix that matches no known replica id or several. The rest of the frame is lost. The
-    /// next exchange repairs the loss and sends the peer all known ids.
-    fn miss(&mut self, from: PeerId) {
+    /// Handles a missing stem, or an id prefix that matches no known replica id or several. The rest of the frame is lost.
+    pub(super) fn miss(&mut self, from: PeerId) {
         self.counters.unresolved += 1;
+        self.start_dropping(from);
+        // The exchange tells this node the ids of the lost updates, and lets a peer up to version 0.1.5 send them again.
         if let Some(peer) = self.peers.get_mut(&from) {
             peer.waiting.digest.get_or_insert(false);
         }
@@ -228,36 +230,55 @@ impl Machine {
         &mut self,
         from: PeerId,
         (number, packed): (Dot, Packed<'_>),
+        missing: &[Dot],
         bytes: &mut Vec<u8>,
         now: Now,
-    ) -> Result<(), PeerError> {
+    ) -> Result<bool, PeerError> {
+        // An earlier update of this frame can have freed a parked one that precedes this one in the sender's log.
+        self.release(from, now);
         if self.state.held().contains(number) {
-            self.counters.duplicates += 1;
-            self.prune(from, number);
-            return Ok(());
+            self.note_duplicate(from, number);
+            return Ok(false);
         }
         packed.unpack(bytes);
-        self.apply_or_defer(Update { number, group: None, bytes, at: now.mono, own: false }, from, now)
+        self.accept(Update { number, group: None, bytes, at: now.mono, own: false }, missing, from, now)
     }
 
-    /// Applies or defers a new update.
-    fn apply_or_defer(&mut self, update: Update<'_>, from: PeerId, now: Now) -> Result<(), PeerError> {
-        if self.peers.get(&from).is_some_and(|peer| peer.role == Role::Reader) {
+    /// Applies, defers, parks or drops a new update. Returns whether it counts as new data.
+    pub(super) fn accept(
+        &mut self,
+        update: Update<'_>,
+        missing: &[Dot],
+        from: PeerId,
+        now: Now,
+    ) -> Result<bool, PeerError> {
+        let peer = self.peers.get(&from).ok_or(PeerError::UnknownPeer { peer: from })?;
+        if peer.role == Role::Reader {
             return Err(PeerError::ReadOnly);
+        }
+        // A frozen node without room drops the update in `defer`, which counts it.
+        let has_room = !self.state.is_full();
+        if has_room && peer.intake.is_dropping() {
+            // The sender has made no mistake. But a guest could stay in this state on purpose.
+            return Ok(peer.is_member());
         }
         let staged = self.state.stage(update.bytes, &self.config.update_limits());
         staged.map_err(|error| PeerError::undecodable(Some(update.number), &error))?;
+        if CAN_BE_MEMBER && has_room && !missing.is_empty() {
+            self.park(&update, missing, from);
+            return Ok(true);
+        }
         // The update of a guest may be in another form.
         let delimited = self.state.doc().delimited(update.bytes);
         let update = Update { bytes: delimited.as_deref().unwrap_or(update.bytes), ..update };
         if self.state.is_frozen() {
             self.defer(update, from);
-            return Ok(());
+            return Ok(true);
         }
         let news = self.will_apply(Some(update.number), update.group, now);
         self.state.apply(update);
         self.has_applied(update.number, news.as_ref(), from);
-        Ok(())
+        Ok(true)
     }
 
     /// Prepares to apply the staged update of another node. Returns which update ids of a group are new.
@@ -316,12 +337,22 @@ impl Machine {
     }
 
     /// Records that the peer has these updates, because it sent them.
-    fn received(&mut self, from: PeerId, run: Option<Run>) {
-        if let (Some(peer), Some(run)) = (self.peers.get_mut(&from), run) {
-            peer.holdings.received(run);
+    pub(super) fn received(&mut self, from: PeerId, run: Option<Run>) {
+        let Some(run) = run else { return };
+        let Some(peer) = self.peers.get_mut(&from) else { return };
+        peer.holdings.received(run);
+        if self.state.held().contains(Dot::new(run.id, run.first)) {
             peer.await_store();
             self.address_report(from, run);
+        } else {
+            // The updates are parked or dropped, so their ids need a limit of their own (I16).
+            peer.holdings.limit(self.state.held(), self.config.max_runs);
         }
+    }
+
+    pub(super) fn note_duplicate(&mut self, from: PeerId, update: Dot) {
+        self.counters.duplicates += 1;
+        self.prune(from, update);
     }
 
     /// Tells the sender of a duplicate to stop forwarding this writer's updates. If it does not stop, it is
@@ -378,6 +409,11 @@ impl Machine {
             }
             Frame::Mesh { is_inside, needs_reporters } => self.handle_mesh(id, is_inside, needs_reporters),
             Frame::Confirm(confirmation) => self.handle_confirmation(id, &confirmation)?,
+            Frame::Rewind { .. } | Frame::Rewound { .. } if !peer.capabilities.rewinds => {
+                return Err(PeerError::Unexpected { frame: Kind::Rewind.name() });
+            }
+            Frame::Rewind { id: request, updates } => self.handle_rewind(id, request, &updates),
+            Frame::Rewound { id: request } => self.handle_rewound(id, request),
             Frame::Save(updates) => {
                 peer.hurry(now.mono);
                 peer.await_store();
@@ -412,7 +448,11 @@ impl Machine {
             Frame::Prune(origins) => peer.relay.prune(&origins, &self.config),
             // If its space for deferred updates is full, the node does not answer. The peer would otherwise
             // send the missing updates again and again, and the node would drop them.
-            Frame::Ask { id } => peer.waiting.answer = Some(id).filter(|_| !self.state.is_full()),
+            Frame::Ask { id } => {
+                peer.waiting.answer = Some(id).filter(|_| !self.state.is_full());
+                // A stream that loses frames can lose the request or its answer.
+                peer.repeat_rewind();
+            }
             Frame::All { id } => peer.waiting.answer_all = Some(id).filter(|_| !self.state.is_full()),
             Frame::Vector { id: question, updates } => {
                 let answer = peer.holdings.answered(question, updates);
@@ -449,6 +489,8 @@ impl Machine {
             Frame::Members(_) | Frame::Roster(_) | Frame::Part { .. } => {}
             Frame::Mesh { .. }
             | Frame::Confirm(_)
+            | Frame::Rewind { .. }
+            | Frame::Rewound { .. }
             | Frame::Save(_)
             | Frame::Writer { .. }
             | Frame::Want(_) => {}
@@ -458,7 +500,7 @@ impl Machine {
     }
 
     /// Draws the consequences of a report or an answer.
-    fn handle_report(&mut self, id: PeerId) {
+    pub(super) fn handle_report(&mut self, id: PeerId) {
         let Some(peer) = self.peers.get_mut(&id) else { return };
         peer.vector_follows = false;
         peer.holdings.limit(self.state.held(), self.config.max_runs);

@@ -37,8 +37,7 @@ impl Machine {
             return;
         }
         let deadline = now.mono.saturating_add(self.config.hello_timeout);
-        let mut relay = Relay::new(now.mono, &self.config);
-        relay.keeps_order = self.state.doc().needs_order();
+        let relay = Relay::new(now.mono, &self.config);
         let limits = self.strict.get(name).copied().unwrap_or(self.config.accepts());
         let mut new = Peer::new((name, role), limits, deadline, self.state.log().start(), relay);
         new.shape_features = self.shape_features();

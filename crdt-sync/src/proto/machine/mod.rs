@@ -15,6 +15,7 @@ mod links;
 mod members;
 mod mesh;
 mod offering;
+mod order;
 mod output;
 mod persist;
 mod query;

@@ -12,11 +12,12 @@ use crate::proto::document::{Document, is_tree};
 use crate::proto::event::Event;
 use crate::proto::frame::{
     ASKS_TO_SAVE, CHECKS_CHANGES, CHECKS_GROUPS, Digest, Frame, Hello, IS_FROZEN, IS_UNSURE,
-    LIMITS_EACH_LINK, OFFERS_CHANGES, READ_ONLY, TAKES_BUCKETS, TAKES_GROUPS, UpdatesWriter, VECTOR_FOLLOWS,
-    group, is_told_by_short,
+    LIMITS_EACH_LINK, OFFERS_CHANGES, PARKS, READ_ONLY, REWINDS, TAKES_BUCKETS, TAKES_GROUPS, UpdatesWriter,
+    VECTOR_FOLLOWS, after, group, is_told_by_short,
 };
 use crate::proto::log::Update;
-use crate::proto::peer::{Next, Peer, Phase, Role};
+use crate::proto::peer::push::Next;
+use crate::proto::peer::{Peer, Phase, Role};
 use crate::proto::peer_id::PeerId;
 use crate::proto::rights::Want;
 use crate::proto::time::Now;
@@ -80,6 +81,7 @@ impl Machine {
         // The roster lists the replica ids of a start before any peer can transfer rights to them.
         let first = self.roster_frame(id).or_else(|| self.vector_frame(id));
         let small = first
+            .or_else(|| self.rewind_frame(id))
             .or_else(|| self.control(id))
             .or_else(|| self.mesh_frame(id))
             .or_else(|| self.members_frame(id));
@@ -113,6 +115,8 @@ impl Machine {
                 | if is_member { self.mesh_features() } else { 0 }
                 | if self.asks_to_save { ASKS_TO_SAVE } else { 0 }
                 | self.content.feature()
+                | if CAN_BE_MEMBER && is_member { PARKS } else { 0 }
+                | REWINDS
                 | LIMITS_EACH_LINK
                 | TAKES_BUCKETS
                 | if self.offering.is_some() { OFFERS_CHANGES } else { 0 }
@@ -177,9 +181,9 @@ impl Machine {
             Frame::Compared { id, index, spans }
         } else if std::mem::take(&mut waiting.ask_all) {
             waiting.ask = false;
-            Frame::All { id: peer.holdings.ask() }
+            Frame::All { id: peer.ask() }
         } else if std::mem::take(&mut waiting.ask) {
-            Frame::Ask { id: peer.holdings.ask() }
+            Frame::Ask { id: peer.ask() }
         } else if !waiting.prune.is_empty() {
             Frame::Prune(std::mem::take(&mut waiting.prune))
         } else if std::mem::take(&mut waiting.offer) {
@@ -193,7 +197,7 @@ impl Machine {
     }
 
     /// Returns a frame with updates that the peer lacks, as many as fit, in the order in which this node
-    /// applied them. It skips updates that are held back because the peer may get them elsewhere.
+    /// applied them. If it skips updates that the peer may get elsewhere, the frame names them.
     ///
     /// If the peer lacks an update that the log has dropped, no newer update is sent. A state transfer has to
     /// come first.
@@ -208,7 +212,10 @@ impl Machine {
         peer.refresh_gap(log, self.state.lost(), self.state.claims());
         let budget = budget.min(self.config.batch_bytes).min(self.config.max_frame);
         let mut frame = UpdatesWriter::new();
-        let (mut run, mut stem) = (None, None);
+        let mut run = None;
+        let mut stem = None;
+        let mut names = Vec::new();
+        let mut head = Vec::new();
         while stem.is_none() {
             let (place, update) = match peer.next(log, self.now) {
                 Next::Send(place, update) => (place, update),
@@ -224,31 +231,45 @@ impl Machine {
                 continue;
             };
             let (update, range) = (Update { bytes: &bytes, ..update }, stem_of(&bytes));
-            // A group or an update with a stem has its own frame. The updates before it are sent first.
-            if frame.count() > 0 && (update.group.is_some() || range.is_some()) {
+            // A group or an update with a stem has its own frame, and all updates of a frame have the same names.
+            let has_other_names = CAN_BE_MEMBER && peer.names(place.start) != names;
+            if frame.count() > 0 && (update.group.is_some() || range.is_some() || has_other_names) {
                 break;
             }
             if let Some(numbers) = update.group {
-                peer.pass((place, &update));
+                peer.pass(place, &update);
                 peer.sent_group(numbers);
                 peer.transfers.caught_up(peer.cursor);
                 self.counters.sent += numbers.len();
                 return Some(group::encode(numbers, update.bytes));
             }
-            if !frame.push(&update, budget, |id| is_told_by_short(id, peer.holdings.applied(), ids)) {
+            let is_told = |id| is_told_by_short(id, peer.holdings.applied(), ids);
+            if has_other_names {
+                names = peer.names(place.start).to_vec();
+                head = after::head(&names, is_told);
+            }
+            if !frame.push(&update, budget.saturating_sub(head.len()), is_told) {
                 break;
             }
-            peer.pass((place, &update));
-            Run::extend(&mut run, update.number).into_iter().for_each(|run| peer.sent(run));
+            peer.pass(place, &update);
+            if peer.has_waiting_updates() {
+                // The next search must not take this update for a waiting one.
+                peer.sent(Run::of(update.number));
+            } else if let Some(ended) = Run::extend(&mut run, update.number) {
+                peer.sent(ended);
+            }
             stem = range.map(|ranges| (bytes.len(), ranges));
         }
         run.into_iter().for_each(|run| peer.sent(run));
         peer.transfers.caught_up(peer.cursor);
         self.counters.sent += frame.count();
-        let frame = (frame.count() > 0).then(|| frame.finish())?;
-        let Some((len, ranges)) = stem else { return Some(frame) };
-        let start = frame.len() - len;
-        Some(peer.sent_stems.shorten(frame, ranges.map(|range| start + range.start..start + range.end)))
+        let mut frame = (frame.count() > 0).then(|| frame.finish())?;
+        if let Some((len, ranges)) = stem {
+            let start = frame.len() - len;
+            frame =
+                peer.sent_stems.shorten(frame, ranges.map(|range| start + range.start..start + range.end));
+        }
+        Some(if head.is_empty() { frame } else { [head, frame].concat() })
     }
 
     pub(crate) fn poll_datagram(&mut self, peer: PeerId, now: Now) -> Option<Vec<u8>> {

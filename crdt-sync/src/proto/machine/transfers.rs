@@ -179,10 +179,12 @@ impl Machine {
 
     pub(super) fn handle_end(&mut self, transfer: (PeerId, u64), chunks: u64, now: Now) {
         match self.receiver.end(transfer, chunks) {
-            Step::Complete(state) => self.complete(transfer.0, &state, now),
+            Step::Complete(state) => return self.complete(transfer.0, &state, now),
             Step::Cut => self.stop_receiving(WalkOutcome::Cut, now),
             Step::Nothing | Step::Part | Step::Chunk(_) => {}
         }
+        // This node has given the transfer up, but the next updates of the donor build on its state.
+        self.start_dropping(transfer.0);
     }
 
     /// Completes a transfer: the state of the donor becomes visible in one step.
@@ -199,6 +201,7 @@ impl Machine {
         }
         self.receiver.stop(now.mono, Duration::ZERO);
         self.finish_transfer(donor, WalkRole::Receiver, WalkOutcome::Complete);
+        self.release_all(now);
         self.grown(now);
         self.report_to_all();
     }

@@ -6,7 +6,7 @@ use super::Peer;
 use crate::proto::config::CAN_BE_MEMBER;
 use crate::proto::frame::{
     ASKS_TO_SAVE, CHECKS_CHANGES, CHECKS_GROUPS, CONFIRMS, HAS_NO_DOCUMENT, Hello, IS_UNSURE, IS_UNTYPED,
-    KEEPS_ROSTER, LIMITS_EACH_LINK, READ_ONLY, TAKES_BUCKETS, TAKES_GROUPS, Tag,
+    KEEPS_ROSTER, LIMITS_EACH_LINK, PARKS, READ_ONLY, REWINDS, TAKES_BUCKETS, TAKES_GROUPS, Tag,
 };
 
 /// The features of a peer, as far as this node can use them.
@@ -37,6 +37,10 @@ pub(in crate::proto) struct Capabilities {
     pub(in crate::proto) limits_each_link: bool,
     /// Whether it exchanges long vectors by their differences.
     pub(in crate::proto) takes_buckets: bool,
+    /// Whether it is a member that parks updates. Nodes up to version 0.1.5 do not.
+    pub(in crate::proto) parks: bool,
+    /// Whether it rewinds on request. Nodes and pages up to version 0.1.5 do not.
+    pub(in crate::proto) rewinds: bool,
     /// Its name in confirmations, if it is a member that takes part in them.
     pub(in crate::proto) tag: Option<Tag>,
 }
@@ -70,6 +74,8 @@ impl Capabilities {
             has_no_document: has(HAS_NO_DOCUMENT),
             limits_each_link: has(LIMITS_EACH_LINK),
             takes_buckets: has(TAKES_BUCKETS),
+            parks: CAN_BE_MEMBER && peer.is_member() && has(PARKS),
+            rewinds: has(REWINDS),
             tag: (CAN_BE_MEMBER && peer.is_member() && has(CONFIRMS)).then(|| Tag::of(hello.nonce)),
         }
     }

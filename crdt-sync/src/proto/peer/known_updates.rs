@@ -132,6 +132,14 @@ impl Holdings {
         }
     }
 
+    /// Counts only the reported updates from now on.
+    pub(in crate::proto) fn forget_sent(&mut self) {
+        self.known = self.applied.clone();
+        if let Some(question) = &mut self.open {
+            question.sent_since = CausalContext::default();
+        }
+    }
+
     /// Returns whether a question has no answer yet.
     pub(in crate::proto) fn is_asked(&self) -> bool {
         self.open.is_some()

@@ -4,8 +4,10 @@ pub(in crate::proto) mod anti_entropy;
 pub(in crate::proto) mod capabilities;
 pub(in crate::proto) mod checked;
 pub(in crate::proto) mod disconnected;
+pub(in crate::proto) mod intake;
 pub(in crate::proto) mod known_updates;
 pub(in crate::proto) mod mesh_link;
+pub(in crate::proto) mod push;
 pub(in crate::proto) mod rate_limit;
 pub(in crate::proto) mod relay;
 
@@ -24,8 +26,10 @@ use super::frame::{AbortReason, Hello, Parts, Stems};
 use super::log::{Log, Position, Update};
 use super::peer::capabilities::Capabilities;
 use super::peer::checked::CheckedLink;
+use super::peer::intake::Intake;
 use super::peer::known_updates::Holdings;
 use super::peer::mesh_link::MeshLink;
+use super::peer::push::{Lead, Next, Search};
 use super::peer::rate_limit::Meter;
 use super::peer::relay::Relay;
 use super::rights::Want;
@@ -87,6 +91,10 @@ pub(super) struct Peer {
     pub(super) cursor: Position,
     /// Decides which of the later updates wait, because the peer may get them from another node.
     pub(super) relay: Relay,
+    search: Search,
+    lead: Lead,
+    pub(super) intake: Intake,
+    pub(super) rewinds: Rewinds,
     /// Whether it has said that it is in a mesh.
     pub(super) is_in_mesh: bool,
     /// Set while this node is, too.
@@ -121,14 +129,11 @@ pub(super) struct Peer {
     pub(super) share: Share,
 }
 
-/// The next step for the updates that a peer lacks.
-pub(super) enum Next<'a> {
-    /// Send this update, which has this range in the log.
-    Send(Range<Position>, Update<'a>),
-    /// The log lacks an update, or has it in a form that the peer does not accept. No newer one may overtake it (I15).
-    NeedsTransfer,
-    /// The peer has all updates, or the others wait.
-    Nothing,
+/// The ids of the last requests to rewind in both directions. They start at 1.
+#[derive(Debug, Default)]
+pub(super) struct Rewinds {
+    pub(super) requested: u64,
+    pub(super) performed: u64,
 }
 
 /// Data that is too large for a peer.
@@ -174,6 +179,9 @@ pub(super) struct Waiting {
     pub(super) buckets: bool,
     /// The same request of the peer.
     pub(super) rest: Option<Box<Buckets>>,
+    /// Whether to request a rewind, and whether to answer such a request.
+    pub(super) rewind: bool,
+    pub(super) rewound: bool,
     pub(super) ask: bool,
     /// Like `ask`, but the answer must contain all update ids.
     pub(super) ask_all: bool,
@@ -296,6 +304,10 @@ impl Peer {
             late_report: None,
             cursor,
             relay,
+            search: Search::default(),
+            lead: Lead::default(),
+            intake: Intake::open(),
+            rewinds: Rewinds::default(),
             is_in_mesh: false,
             mesh: None,
             undurable_from: Position::MAX,
@@ -412,8 +424,20 @@ impl Peer {
     pub(super) fn rewind(&mut self, start: Position) {
         self.cursor = start;
         self.sent_stems.forget();
-        self.relay.rewind();
+        self.search = Search::default();
         self.claims_seen = None;
+    }
+
+    /// Prepares to send all unreported updates again, because the peer has dropped them.
+    pub(super) fn forget_sent(&mut self, log: &Log) {
+        self.holdings.forget_sent();
+        self.lead = Lead::default();
+        self.rewind(log.start());
+    }
+
+    /// Asks the peer again to rewind, if this node still drops its updates.
+    pub(super) fn repeat_rewind(&mut self) {
+        self.waiting.rewind |= self.intake.is_dropping();
     }
 
     /// Computes `gap` again, if it can have changed.
@@ -453,65 +477,6 @@ impl Peer {
         None
     }
 
-    /// Makes own updates from this position on wait until they are durable, because one of them moved rights.
-    pub(super) fn await_durable(&mut self, from: Position) {
-        if std::mem::replace(&mut self.undurable_from, from) != from {
-            // The search in the log may already have passed updates that waited for the store.
-            self.relay.rewind();
-        }
-    }
-
-    /// Returns whether to send an update now that the peer lacks.
-    fn is_due(&self, place: Position, update: &Update<'_>, now: Duration) -> bool {
-        let awaits_durable = update.own && place >= self.undurable_from;
-        let reported_at = self.mesh_link().map_or(now, |link| link.answered_at);
-        !awaits_durable && self.relay.is_due(update, reported_at.saturating_sub(self.allowance()))
-    }
-
-    /// Returns the next step for the updates that the peer lacks. Call [`refresh_gap`](Self::refresh_gap) first.
-    ///
-    /// If the peer may get an update from another node, it waits for a moment. Later updates can then go
-    /// first, unless the document needs the order of the log.
-    pub(super) fn next<'a>(&mut self, log: &'a Log, now: Duration) -> Next<'a> {
-        let first = if self.gap { None } else { self.skip_known(log) };
-        if self.gap {
-            return Next::NeedsTransfer;
-        }
-        let waiting = match first {
-            Some((place, first)) if self.is_due(place.start, &first, now) => return Next::Send(place, first),
-            // No other node has an own update that waits for the store, so none depends on it.
-            first => first.filter(|(_, first)| self.relay.keeps_order && !first.own),
-        };
-        self.relay.ahead = self.relay.ahead.max(self.cursor);
-        while let Some((update, end)) = log.get(self.relay.ahead) {
-            if self.takes_update(&update)
-                && self.is_due(self.relay.ahead, &update, now)
-                && !update.is_in(self.holdings.known())
-            {
-                let (place, update) = waiting.unwrap_or((self.relay.ahead..end, update));
-                return Next::Send(place, update);
-            }
-            self.relay.ahead = end;
-        }
-        self.relay.woken = false;
-        Next::Nothing
-    }
-
-    /// Notes that the result of [`next`](Self::next) was sent. The caller also calls [`sent`](Self::sent) or
-    /// [`sent_group`](Self::sent_group).
-    pub(super) fn pass(&mut self, (place, update): (Range<Position>, &Update<'_>)) {
-        let passed = if place.start == self.cursor { &mut self.cursor } else { &mut self.relay.ahead };
-        *passed = place.end;
-        // An update that only goes along with a later one says nothing about the routes of a mesh.
-        if self.mesh_link().is_none_or(|link| self.relay.is_due(update, link.answered_at)) {
-            self.relay.sent(update);
-        }
-        if let Some(link) = self.mesh.as_mut().filter(|_| CAN_BE_MEMBER && !update.own) {
-            // The report also closes the gaps that forwarded updates leave in `told`.
-            update.add_to(&mut link.awaited);
-        }
-    }
-
     /// Notes that these updates were sent to the peer.
     pub(super) fn sent(&mut self, run: Run) {
         self.holdings.sent(run);
@@ -522,15 +487,6 @@ impl Peer {
     pub(super) fn sent_group(&mut self, numbers: &CausalContext) {
         self.holdings.sent_all(numbers);
         self.told.union_with(numbers);
-    }
-
-    /// Returns when to send the waiting update at the cursor.
-    pub(super) fn relay_due(&self, log: &Log) -> Option<Duration> {
-        if self.relay.woken || self.mesh_link().is_some() {
-            None
-        } else {
-            Some(self.relay.due(&log.get(self.cursor)?.0)? + self.allowance())
-        }
     }
 
     /// Returns whether there may be something to send. It can be wrongly true, but never wrongly false.
@@ -564,6 +520,8 @@ impl Waiting {
             shape,
             buckets,
             rest,
+            rewind,
+            rewound,
             ask,
             ask_all,
             answer,
@@ -592,6 +550,8 @@ impl Waiting {
         let has_message = digest.is_some() | request.is_some() | abort.is_some() | !changes.is_empty();
         let is_for_mesh = awaited | mesh.is_some() | confirmations.contains(&true);
         is_flagged
+            | rewind
+            | rewound
             | is_for_mesh
             | has_answer
             | has_message

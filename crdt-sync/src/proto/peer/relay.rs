@@ -14,7 +14,7 @@ use std::time::Duration;
 use crdt_core::{Dot, ReplicaId};
 
 use crate::proto::config::Config;
-use crate::proto::log::{Position, Update};
+use crate::proto::log::Update;
 
 /// The forwarding state of one link.
 ///
@@ -32,8 +32,6 @@ use crate::proto::log::{Position, Update};
 pub(in crate::proto) struct Relay {
     /// Whether this node is linked to all members. The peer then probably is, too.
     pub(in crate::proto) in_mesh: bool,
-    /// Whether an update that is due takes the waiting ones before it along.
-    pub(in crate::proto) keeps_order: bool,
     /// The writers whose updates the peer gets from another source.
     pruned: BTreeSet<ReplicaId>,
     /// The writers whose updates the peer got from this node without reporting a duplicate. The value is the
@@ -49,8 +47,6 @@ pub(in crate::proto) struct Relay {
     told: BTreeMap<ReplicaId, Streak>,
     /// The start of the connection. Older updates were not delayed for this peer.
     pub(in crate::proto) since: Duration,
-    /// The peer has every update in the log between its cursor and this position, or the update waits.
-    pub(in crate::proto) ahead: Position,
     /// Whether a waiting update is due and the peer has not been polled since.
     pub(in crate::proto) woken: bool,
 }
@@ -90,7 +86,6 @@ impl Relay {
     pub(in crate::proto) fn new(now: Duration, config: &Config) -> Self {
         Self {
             in_mesh: false,
-            keeps_order: false,
             pruned: BTreeSet::new(),
             given: BTreeMap::new(),
             hold: config.relay_delay,
@@ -98,14 +93,8 @@ impl Relay {
             least: config.relay_delay,
             told: BTreeMap::new(),
             since: now,
-            ahead: 0,
             woken: false,
         }
-    }
-
-    /// Makes the next poll search the log from the peer's cursor again.
-    pub(in crate::proto) fn rewind(&mut self) {
-        self.ahead = 0;
     }
 
     /// Returns whether to send an update now that the peer lacks.

@@ -67,6 +67,11 @@ pub(in crate::proto) struct Run {
 }
 
 impl Run {
+    /// Returns the run with only this update.
+    pub(in crate::proto) fn of(update: Dot) -> Self {
+        Self { id: update.replica, first: update.seq, last: update.seq }
+    }
+
     /// Adds an update to the run in `open`. If it does not continue that run, starts another one and returns
     /// the old one.
     pub(in crate::proto) fn extend(open: &mut Option<Self>, number: Dot) -> Option<Self> {

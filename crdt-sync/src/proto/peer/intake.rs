@@ -1,0 +1,91 @@
+//! The receiver's state for the causal order of one link (I15). The module `machine::order` has the rules.
+
+use std::collections::VecDeque;
+
+use crdt_core::Dot;
+use crdt_core::clock::CausalContext;
+
+use crate::proto::log::Update;
+
+/// The limit for the [costs](parked_cost) of all parked updates of one link.
+pub(super) const MAX_PARKED: usize = 1 << 20;
+
+/// Returns about the memory of an update that is parked with these names, in bytes.
+pub(super) fn parked_cost(update: &Update<'_>, names: &[Dot]) -> usize {
+    update.cost() + size_of_val(names)
+}
+
+/// The fate of the updates that arrive on a link.
+#[derive(Debug)]
+pub(in crate::proto) enum Intake {
+    /// The node has or parks all that the peer has sent.
+    Open(Parked),
+    /// The node has dropped data that the peer counts as delivered. Later updates can build on that data, so the node drops
+    /// them too, until the peer has rewound.
+    Dropping,
+}
+
+/// The updates that wait for named ones, in the order of the sender's log. They are in no vector, log or store.
+#[derive(Debug, Default)]
+pub(in crate::proto) struct Parked {
+    updates: VecDeque<ParkedUpdate>,
+    cost: usize,
+}
+
+#[derive(Debug)]
+pub(in crate::proto) struct ParkedUpdate {
+    pub(in crate::proto) number: Dot,
+    pub(in crate::proto) bytes: Box<[u8]>,
+    missing: Box<[Dot]>,
+    cost: usize,
+}
+
+impl Intake {
+    pub(in crate::proto) fn open() -> Self {
+        Self::Open(Parked::default())
+    }
+
+    /// Parks an update until the node has the missing ones. Returns whether there was room.
+    pub(in crate::proto) fn park(&mut self, update: &Update<'_>, missing: &[Dot]) -> bool {
+        debug_assert!(update.group.is_none(), "a group overtakes nothing");
+        let Self::Open(parked) = self else { return false };
+        let cost = parked_cost(update, missing);
+        if parked.cost + cost > MAX_PARKED {
+            return false;
+        }
+        parked.cost += cost;
+        let bytes = update.bytes.into();
+        parked.updates.push_back(ParkedUpdate {
+            number: update.number,
+            bytes,
+            missing: missing.into(),
+            cost,
+        });
+        true
+    }
+
+    /// Takes the oldest parked update, if it is [ready](Self::is_ready).
+    pub(in crate::proto) fn take_ready(&mut self, held: &CausalContext) -> Option<ParkedUpdate> {
+        if !self.is_ready(held) {
+            return None;
+        }
+        let Self::Open(parked) = self else { return None };
+        let update = parked.updates.pop_front()?;
+        parked.cost -= update.cost;
+        if parked.updates.is_empty() {
+            parked.updates.shrink_to_fit();
+        }
+        Some(update)
+    }
+
+    /// Returns whether the oldest parked update lacks nothing, or has arrived in another way.
+    pub(in crate::proto) fn is_ready(&self, held: &CausalContext) -> bool {
+        let Self::Open(parked) = self else { return false };
+        let Some(oldest) = parked.updates.front() else { return false };
+        held.contains(oldest.number) || oldest.missing.iter().all(|name| held.contains(*name))
+    }
+
+    pub(in crate::proto) fn is_dropping(&self) -> bool {
+        matches!(self, Self::Dropping)
+    }
+}

@@ -1,0 +1,284 @@
+//! Causal order (I15), frame by frame: updates that overtake others, and receivers that drop data.
+
+use std::time::Duration;
+
+use crdt_core::Json;
+use crdt_core::json::Request;
+use crdt_sync::proto::{Config, FrameError, PeerError, Stored};
+
+use crate::proto::lab::{Lab, SetLab, config, short_log};
+
+/// The first bytes of frames: the version and the kind.
+const AFTER: [u8; 2] = [1, 35];
+const REWIND: [u8; 2] = [1, 36];
+const SECOND: Duration = Duration::from_secs(1);
+
+fn named(name: &str) -> Config {
+    let mut config = Config::new("lab");
+    config.name = name.to_owned();
+    config
+}
+
+/// Returns a mesh in which `b` has the element 1 of `a`, and `c` lacks it.
+fn triangle() -> SetLab {
+    let mut lab = SetLab::new(&[], &config());
+    for name in ["a", "b", "c"] {
+        lab.start(name, &named(name));
+    }
+    for (one, other) in [("a", "b"), ("a", "c"), ("b", "c")] {
+        lab.link(one, other);
+    }
+    lab.run_for(SECOND);
+    lab.insert("a", 1);
+    assert!(lab.one("a", "b"));
+    lab
+}
+
+/// Delivers all frames in one direction. Returns how many of them name earlier updates.
+fn flush(lab: &mut SetLab, from: &'static str, to: &'static str) -> usize {
+    let mut overtaking = 0;
+    while lab.take(from, to, 1) == 1 {
+        let frame = lab.unwire(from, to);
+        overtaking += usize::from(frame.starts_with(&AFTER));
+        lab.forge(from, to, &frame).expect("an honest frame");
+    }
+    overtaking
+}
+
+#[test]
+fn an_answer_waits_for_its_question_and_nothing_travels_twice() {
+    let mut lab = triangle();
+    lab.insert("b", 2);
+    assert_eq!(flush(&mut lab, "b", "c"), 1);
+    assert!(lab.shown("c").is_empty() && lab.engine("c").held().is_empty());
+    lab.insert("c", 3);
+    assert_eq!(lab.shown("c"), [3], "a local write never waits");
+    assert!(lab.one("a", "c"));
+    assert_eq!(lab.shown("c"), [1, 2, 3]);
+    lab.run_for(10 * SECOND);
+    assert_eq!(lab.engine("c").status().counters.duplicates, 0);
+}
+
+#[test]
+fn a_lost_writer_stalls_nobody() {
+    let mut lab = triangle();
+    lab.insert("b", 2);
+    flush(&mut lab, "b", "c");
+    lab.stop("a");
+    lab.run_for(named("b").relay_delay);
+    assert_eq!(lab.shown("c"), [1, 2]);
+}
+
+#[test]
+fn parked_updates_end_with_their_link_and_come_again() {
+    let mut lab = triangle();
+    lab.insert("b", 2);
+    flush(&mut lab, "b", "c");
+    lab.cut("b", "c");
+    assert!(lab.one("a", "c"));
+    assert_eq!(lab.shown("c"), [1]);
+    lab.link("b", "c");
+    lab.settle();
+    assert_eq!(lab.shown("c"), [1, 2]);
+}
+
+#[test]
+fn an_exchange_does_not_take_a_parked_update_for_lost() {
+    let mut lab = triangle();
+    lab.insert("b", 2);
+    flush(&mut lab, "b", "c");
+    let sent = lab.engine("b").status().counters.sent;
+    // A thaw starts an exchange.
+    let now = lab.now;
+    lab.engine("c").freeze(now);
+    lab.engine("c").thaw(now);
+    assert!(lab.datagram("c", "b") && lab.one("b", "c"), "the digests differ, so b asks");
+    flush(&mut lab, "c", "b");
+    flush(&mut lab, "b", "c");
+    assert_eq!(lab.engine("b").status().counters.sent, sent);
+}
+
+#[test]
+fn a_sender_takes_the_waiting_update_along_before_the_peer_runs_out_of_room() {
+    let mut lab = triangle();
+    lab.insert_all("b", 2..12_000);
+    assert!(flush(&mut lab, "b", "c") > 0);
+    assert_eq!(lab.shown("c"), Vec::from_iter(1..12_000));
+}
+
+#[test]
+fn a_frozen_node_defers_updates_in_causal_order() {
+    let mut lab = triangle();
+    let now = lab.now;
+    lab.engine("c").freeze(now);
+    lab.insert("b", 2);
+    flush(&mut lab, "b", "c");
+    assert!(lab.engine("c").held().is_empty());
+    assert!(lab.one("a", "c"));
+    assert_eq!(lab.engine("c").held().len(), 2);
+}
+
+/// Returns a frame that names one update of each of these writers, by twice its sequence number.
+fn after(writers: &[u8], head: u8, inner: &[u8]) -> Vec<u8> {
+    let mut frame = [&AFTER[..], &[writers.len() as u8]].concat();
+    for writer in writers {
+        frame.push(head);
+        frame.extend([*writer; 16]);
+    }
+    [&frame, inner].concat()
+}
+
+/// Returns two linked nodes, and a frame of updates of `mallory` that has not arrived.
+fn pair() -> (SetLab, Vec<u8>) {
+    let mut lab = SetLab::new(&["a", "mallory"], &config());
+    lab.link("a", "mallory");
+    lab.insert("mallory", 1);
+    let frame = lab.lose("mallory", "a");
+    (lab, frame)
+}
+
+#[test]
+fn a_malformed_frame_gets_an_error_with_its_cause() {
+    let (_, updates) = pair();
+    let too_many =
+        PeerError::LimitExceeded { limit: "the number of overtaken writers", found: 129, allowed: 128 };
+    let cases = [
+        (AFTER.to_vec(), FrameError::Truncated.into()),
+        (after(&[], 2, &updates), FrameError::Order.into()),
+        (after(&[8, 7], 2, &updates), FrameError::Order.into()),
+        (after(&[7, 7], 2, &updates), FrameError::Order.into()),
+        (after(&[7], 0, &updates), FrameError::Number.into()),
+        ([&AFTER[..], &[1], &[0xff; 9], &[1]].concat(), FrameError::Number.into()),
+        ([&AFTER[..], &[0x81, 1]].concat(), too_many),
+        (after(&[7], 2, &[]), FrameError::Truncated.into()),
+        (after(&[7], 2, &after(&[8], 2, &updates)), PeerError::Unexpected { frame: "after" }),
+        (after(&[7], 2, &[1, 4, 1]), PeerError::Unexpected { frame: "ask" }),
+    ];
+    for (frame, error) in cases {
+        assert_eq!(pair().0.forge("mallory", "a", &frame), Err(error), "{frame:?}");
+    }
+    let no_number = [&updates[..updates.len() - 1], &[0xc1]].concat();
+    let error = pair().0.forge("mallory", "a", &after(&[7], 2, &no_number));
+    assert!(matches!(error, Err(PeerError::Undecodable { .. })), "{error:?}");
+}
+
+#[test]
+fn a_guest_cannot_park_updates() {
+    let (mut lab, updates) = pair();
+    lab.start("guest", &config());
+    lab.attach("guest", "a");
+    lab.settle();
+    let error = lab.forge("guest", "a", &after(&[7], 2, &updates));
+    assert_eq!(error, Err(PeerError::Unexpected { frame: "after" }));
+}
+
+#[test]
+fn a_link_parks_at_most_one_mebibyte() {
+    let (mut lab, updates) = pair();
+    let frame = after(&Vec::from_iter(1..=100), 2, &updates);
+    let mut parked = 0;
+    while lab.take("a", "mallory", 1) == 0 {
+        assert!(parked * frame.len() <= 1 << 20);
+        lab.forge("mallory", "a", &frame).expect("a valid frame");
+        parked += 1;
+    }
+    let request = lab.unwire("a", "mallory");
+    assert!(request.starts_with(&REWIND) && parked > 100 && lab.shown("a").is_empty());
+    lab.forge("a", "mallory", &request).expect("an honest frame");
+    lab.settle();
+    assert_eq!(lab.shown("a"), [1]);
+}
+
+#[test]
+fn no_update_builds_on_an_abandoned_transfer() {
+    for connect in [SetLab::connect, SetLab::attach] {
+        let mut lab = SetLab::new(&["donor", "new"], &short_log());
+        lab.fill("donor");
+        connect(&mut lab, "new", "donor");
+        lab.pass_chunks("donor", "new", 3);
+        lab.insert("donor", 120);
+        let frames = lab.take("donor", "new", usize::MAX);
+        lab.wait(short_log().walk_timeout);
+        lab.pass("donor", "new", frames);
+        assert!(lab.shown("new").is_empty(), "{:?}", lab.shown("new"));
+        lab.run_for(3 * short_log().walk_retry);
+        assert_eq!(lab.shown("new"), Vec::from_iter(100..=120));
+    }
+}
+
+/// Returns a lab whose `reader` was frozen, and had room for only some of the elements 0 to 9 of `a`.
+fn thawed() -> SetLab {
+    let mut config = config();
+    config.held_bytes = 300;
+    let mut lab = SetLab::new(&["a", "reader"], &config);
+    lab.link("a", "reader");
+    let now = lab.now;
+    lab.engine("reader").freeze(now);
+    lab.insert_all("a", 0..10);
+    lab.settle();
+    while lab.engine("reader").thaw(now) {}
+    lab
+}
+
+#[test]
+fn no_update_builds_on_those_that_a_frozen_node_has_dropped() {
+    let mut lab = thawed();
+    lab.insert("a", 10);
+    flush(&mut lab, "a", "reader");
+    assert_eq!(lab.shown("reader"), [0, 1, 2]);
+    lab.settle();
+    assert_eq!(lab.shown("reader"), Vec::from_iter(0..=10));
+    assert_eq!(lab.engine("reader").status().counters.duplicates, 0);
+}
+
+#[test]
+fn the_exchange_repeats_a_lost_rewind_and_its_lost_answer() {
+    for (from, to) in [("reader", "a"), ("a", "reader")] {
+        let mut lab = thawed();
+        if from == "a" {
+            assert!(lab.one("reader", "a"));
+        }
+        assert!(matches!(lab.lose(from, to)[..], [1, 36 | 37, ..]));
+        lab.run_for(10 * SECOND);
+        assert_eq!(lab.shown("reader"), Vec::from_iter(0..10));
+    }
+}
+
+/// The store of `b` never ends its batch, so the request stays at the head of its log.
+#[test]
+fn updates_behind_one_that_waits_for_the_store_keep_their_order_and_their_timer() {
+    for has_guest_edit in [true, false] {
+        let mut lab = Lab::<Json>::new(&["guest"], &config());
+        lab.start("a", &named("a"));
+        lab.recover("b", &named("b"), &Stored::default());
+        lab.start("c", &named("c"));
+        for (one, other) in [("a", "b"), ("a", "c"), ("b", "c")] {
+            lab.link(one, other);
+        }
+        lab.attach("guest", "b");
+        let set = |lab: &mut Lab<Json>, name, path| {
+            let now = lab.now;
+            lab.engine(name).try_update(now, |json| json.set_at(path, true)).expect("a small write");
+        };
+        // From then on, b forwards the updates of its guest at once.
+        set(&mut lab, "guest", "/visited");
+        lab.run_for(3 * SECOND);
+        lab.cut("a", "c");
+        let now = lab.now;
+        let request = Request::new(b"key", &1.into());
+        let written =
+            lab.engine("b").try_update(now, |json| json.run_once(&request, || json.entry("request")?.add(1)));
+        written.expect("a small write");
+        set(&mut lab, "a", "/ticket");
+        lab.settle();
+        assert!(lab.engine("c").doc().get("ticket").is_none(), "it waits");
+        if has_guest_edit {
+            set(&mut lab, "guest", "/paid");
+            lab.settle();
+        } else {
+            lab.run_for(SECOND);
+        }
+        let shown = ["request", "ticket", "paid"].map(|key| lab.engine("c").doc().get(key).is_some());
+        assert_eq!(shown, [false, true, has_guest_edit]);
+    }
+}
