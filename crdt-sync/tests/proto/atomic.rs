@@ -232,7 +232,7 @@ fn the_store_gets_no_later_update_before_the_state_of_a_transfer() {
 }
 
 #[test]
-fn a_store_without_room_for_the_state_of_a_transfer_still_gets_own_writes() {
+fn after_a_failed_batch_an_own_write_is_stored_together_with_the_state_of_a_transfer() {
     let mut config = short_log();
     config.store_batch_bytes = 60;
     let mut lab = SetLab::new(&["donor"], &config);
@@ -247,7 +247,13 @@ fn a_store_without_room_for_the_state_of_a_transfer_still_gets_own_writes() {
     let now = lab.now;
     assert!(lab.engine("new").poll_persist().unwrap().records.is_empty());
     lab.engine("new").persist_failed(now);
-    assert_eq!(lab.engine("new").poll_persist().unwrap().records[0].number, own);
+    while let Some(batch) = lab.engine("new").poll_persist() {
+        let ends_the_state = batch.snapshot.is_some_and(|snapshot| snapshot.keep_from.is_some());
+        assert_eq!(batch.records.iter().any(|record| record.number == own), ends_the_state);
+        lab.engine("new").persisted(now);
+    }
+    let token = lab.engine("new").token();
+    assert!(lab.engine("new").covers_durably(&token));
 }
 
 #[test]

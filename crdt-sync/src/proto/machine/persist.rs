@@ -309,7 +309,7 @@ impl Machine {
         self.state.stop_saving();
         self.roster.saved(false);
         if let Some(disk) = &mut self.disk {
-            disk.failed(self.state.claims());
+            disk.failed();
         }
     }
 }

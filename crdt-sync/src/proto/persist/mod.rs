@@ -190,8 +190,6 @@ pub(super) struct Disk {
     /// The value of `logged` when the current snapshot began.
     logged_before: usize,
     next_snapshot: NextSnapshot,
-    /// Whether a batch has failed while the store lacks a state transfer. It may have room for records only.
-    has_failed_transfer: bool,
     flight: Option<Flight>,
 }
 
@@ -239,7 +237,6 @@ impl Disk {
             is_compact,
             logged_before: 0,
             next_snapshot: NextSnapshot::InPieces,
-            has_failed_transfer: false,
             flight: None,
         }
     }
@@ -410,11 +407,9 @@ impl Disk {
     /// no snapshot before them, or if the log has dropped updates that the store lacks.
     ///
     /// Records also wait for the snapshot with the last state transfer. Otherwise a crash would leave later updates without the
-    /// state on which they build, such as a booking without its ledger. If no snapshot can be written, they are better than nothing.
+    /// state on which they build, such as a booking without its ledger (I15).
     pub(super) fn begin(&mut self, log: &Log, claims: u64, config: &Config) -> Vec<Record> {
-        let is_hindered = self.has_failed_transfer || matches!(self.next_snapshot, NextSnapshot::Later(_));
-        let awaits_transfer = self.lacks_transfer(claims) && !is_hindered;
-        let goes_on = self.claims.is_some() && !awaits_transfer && self.cursor >= log.start_as_came();
+        let goes_on = self.claims == Some(claims) && self.cursor >= log.start_as_came();
         let mut updates = CausalContext::default();
         let (records, bytes) = match goes_on {
             true => records(log, self.cursor..log.end(), config.store_batch_bytes, &mut updates),
@@ -474,14 +469,12 @@ impl Disk {
             self.logged -= self.logged_before;
             (self.snapshot_bytes, self.claims, self.is_compact) = (bytes, Some(claims), is_compact);
             self.next_snapshot = NextSnapshot::InPieces;
-            self.has_failed_transfer = false;
         }
         true
     }
 
     /// Handles a failed write. The result of the batch is unknown, so its content is written again.
-    pub(super) fn failed(&mut self, claims: u64) {
-        self.has_failed_transfer = self.lacks_transfer(claims);
+    pub(super) fn failed(&mut self) {
         if self.flight.take().is_some_and(|flight| flight.skips_records) {
             // The store may have the new state. Records from the cursor on would leave a gap before its records.
             self.claims = None;
