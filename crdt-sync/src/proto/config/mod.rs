@@ -136,7 +136,8 @@ pub struct Config {
     pub max_donor_walks: usize,
 
     /// How long a state transfer may make no progress before its slot becomes free, at least 100 ms. A
-    /// shorter time frees log space sooner. Between nodes, other data on the same link counts as progress. Default 10 s.
+    /// shorter time frees log space sooner. Between nodes, other data on the same link counts as progress. If a stream
+    /// has lost a frame of a transfer, the receiver waits only `walk_retry`, and twice as long after each timeout. Default 10 s.
     pub walk_timeout: Duration,
 
     /// How long a node waits before it requests an interrupted, refused or unanswered state transfer again,

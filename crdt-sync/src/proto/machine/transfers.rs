@@ -129,7 +129,7 @@ impl Machine {
     ) -> Result<bool, PeerError> {
         match self.receiver.chunk(transfer, piece, now.mono, &self.config)? {
             Step::Chunk(bytes) => return self.keep_chunk(transfer.0, &bytes, now),
-            Step::Cut => self.stop_receiving(WalkOutcome::Cut, now),
+            Step::Cut => self.stop_at_gap(now),
             Step::Part => return Ok(true),
             Step::Nothing | Step::Complete(_) => {}
         }
@@ -172,7 +172,7 @@ impl Machine {
                     peer.waiting.compared = Some((transfer.1, index, answers));
                 }
             }
-            Err(Step::Cut) => self.stop_receiving(WalkOutcome::Cut, now),
+            Err(Step::Cut) => self.stop_at_gap(now),
             Err(_) => {}
         }
     }
@@ -180,7 +180,7 @@ impl Machine {
     pub(super) fn handle_end(&mut self, transfer: (PeerId, u64), chunks: u64, now: Now) {
         match self.receiver.end(transfer, chunks) {
             Step::Complete(state) => return self.complete(transfer.0, &state, now),
-            Step::Cut => self.stop_receiving(WalkOutcome::Cut, now),
+            Step::Cut => self.stop_at_gap(now),
             Step::Nothing | Step::Part | Step::Chunk(_) => {}
         }
         // This node has given the transfer up, but the next updates of the donor build on its state.
@@ -210,6 +210,11 @@ impl Machine {
         if self.receiver.is_current(transfer) {
             self.stop_receiving(reason.into(), now);
         }
+    }
+
+    fn stop_at_gap(&mut self, now: Now) {
+        self.receiver.note_loss(&self.config);
+        self.stop_receiving(WalkOutcome::Cut, now);
     }
 
     /// Ends the current transfer. The next request follows after a pause.
