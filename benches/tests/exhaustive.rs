@@ -27,3 +27,8 @@ fn no_order_with_a_failed_batch_and_a_restart_loses_an_acknowledged_write() {
 fn a_state_transfer_converges_in_every_order_with_a_restart() {
     assert!(explore("small-transfer").frames.contains(&"chunk"));
 }
+
+#[test]
+fn no_order_with_a_cut_or_a_restart_shows_a_write_before_its_past() {
+    assert!(explore("small-order").frames.contains(&"after"));
+}

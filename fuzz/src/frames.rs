@@ -51,8 +51,13 @@ pub enum Step {
     Later(u16),
     /// Two other engines exchange updates of a text, of which these are changed or lost.
     Stems([Option<(u8, u8)>; 3], u8),
+    /// The peer writes, and its next frame arrives inside a frame *after*. Each name has a head, and the byte that fills its
+    /// id, or else the id of the peer.
+    After(Vec<(u8, Option<u8>)>),
 }
 
+/// The version and the kind of a frame that names earlier updates.
+const AFTER: [u8; 2] = [1, 35];
 /// The bytes that a stream accepts at once: more than a frame may hold.
 const ROOM: usize = 8192;
 /// The maximum number of frames that two engines with this little data may exchange at once.
@@ -134,6 +139,7 @@ impl Scene {
                 (0..20).for_each(|element| drop(self.peer.update(self.now, |set| set.insert(element))));
             }
             Step::Stems(changes, count) => stems::run(&changes[..usize::from(*count) % 4], self.now),
+            Step::After(names) => self.after(names),
             Step::Reconnect => self.reconnect(),
             Step::Later(millis) => {
                 self.now = self.now.after(Duration::from_millis((*millis).into()));
@@ -179,6 +185,19 @@ impl Scene {
         }
         frame.truncate(frame.len() - usize::from(cut % 8).min(frame.len()));
         self.take(&frame);
+    }
+
+    fn after(&mut self, names: &[(u8, Option<u8>)]) {
+        let Ok(written) = self.peer.update(self.now, |set| set.insert(0)) else { return };
+        let Some(update) = written.update else { return };
+        let Some(inner) = self.peer.poll_transmit(self.link, ROOM, self.now) else { return };
+        let mut frame = [&AFTER[..], &[names.len() as u8]].concat();
+        for (head, filling) in names {
+            let id = filling.map_or(*update.replica.as_bytes(), |byte| [byte; 16]);
+            frame.push(*head);
+            frame.extend(if head & 1 == 1 { &id[..2] } else { &id[..] });
+        }
+        self.take(&[frame, inner].concat());
     }
 
     /// The node handles a frame. If it returns an error, the connection is closed.

@@ -77,6 +77,7 @@ pub const CASES: &[Case] = &[
         Bounds { writes: ONE_WRITER, faults: &[&[FailedBatch], &[Restart]], stores: SLOW_A, ..LINE },
     ),
     engines("small-transfer", Bounds { faults: &[&[Restart]], ..SHORT_LOG }),
+    engines("small-order", Bounds { faults: &[&[Cut, Restart]], ..TRIANGLE }),
     engines(
         "transfer-faults",
         Bounds {

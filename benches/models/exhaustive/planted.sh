@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Plants three faults in a copy of the sources, one at a time. The exhaustive check must find each of them.
+# Plants four faults in a copy of the sources, one at a time. The exhaustive check must find each of them.
 #
 #   bash benches/models/exhaustive/planted.sh
 #
@@ -49,12 +49,17 @@ plant() {
 
 echo '== Without a fault'
 build
-"$TARGET/debug/exhaustive" small-merge small-network small-store
+"$TARGET/debug/exhaustive" small-merge small-network small-store small-order
 
 plant 'Protocol: an update counts as a duplicate if a later one of its writer has arrived' \
     small-network 'convergence' crdt-sync/src/proto/machine/input.rs \
     'if self.state.held().contains(number) {' \
     'if self.state.held().max(number.replica) >= number.seq {'
+
+plant 'Order: an update is applied although the named ones are missing' \
+    small-order 'causal order' crdt-sync/src/proto/machine/order.rs \
+    'missing.retain(|update| !held.contains(*update));' \
+    'missing.clear();'
 
 plant 'Durability: a batch counts as durable although its write has failed' \
     small-store 'an acknowledged write is lost' crdt-sync/src/proto/machine/persist.rs \
@@ -66,4 +71,4 @@ plant 'Merge: an entry is added again although its dot was seen and removed' \
     'if !self.index.see(place, seq, seq) {' \
     'if !self.index.see(place, seq, seq) && self.last_live(place, seq, seq).is_some() {'
 
-printf '\nThe check found all three faults.\n'
+printf '\nThe check found all four faults.\n'

@@ -25,6 +25,7 @@ use std::fmt;
 use std::time::Duration;
 
 use crdt_core::Doc;
+use crdt_core::clock::CausalContext;
 use crdt_core::codec::Wire;
 use rand::rngs::ChaCha12Rng;
 use rand::{RngExt, SeedableRng};
@@ -264,6 +265,12 @@ impl<T: Wire> Hosts<T> {
         self.hosts[host].doc(name)
     }
 
+    /// Returns the version vector of a document that is in memory.
+    #[must_use]
+    pub fn vector(&self, host: usize, name: &str) -> Option<&CausalContext> {
+        Some(self.hosts[host].engine(name)?.vector())
+    }
+
     /// Returns the names of all documents on a host, in memory or on its disk.
     #[must_use]
     pub fn names(&self, host: usize) -> Vec<&str> {
@@ -291,8 +298,12 @@ impl<T: Wire> Hosts<T> {
         while self.step(end) {}
     }
 
-    /// Delivers the next frame or runs the next timer. Returns `false` if this time comes first, which has then passed.
-    fn step(&mut self, end: Duration) -> bool {
+    /// Delivers the next frame or runs the next timer. Returns `false` if this [`elapsed`](Self::elapsed) time comes first,
+    /// which has then passed.
+    ///
+    /// # Panics
+    /// If a host refuses a frame of another one.
+    pub fn step(&mut self, end: Duration) -> bool {
         let arrival = self.flying.first_key_value().map(|((at, _), _)| (*at, None));
         let timers = self.hosts.iter().enumerate().filter_map(|(at, host)| Some((host.due?, Some(at))));
         let senders = self.queues.iter().filter_map(|((from, _), (_, due))| Some(((*due)?, Some(*from))));

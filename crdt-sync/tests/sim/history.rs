@@ -38,6 +38,8 @@ pub(crate) struct History {
     forgetful: bool,
     /// Whether the logs have a size at which groups occur. Counting groups takes a tenth of the time.
     has_groups: bool,
+    /// Whether streams deliver all frames in order, as causal order requires.
+    has_reliable_streams: bool,
     config: Config,
     oracle: Oracle,
     rng: SimRng,
@@ -56,6 +58,8 @@ impl History {
         Self {
             forgetful: false,
             has_groups: GROUPED.contains(&config.engine.log_bytes),
+            has_reliable_streams: config.frame_loss + config.frame_duplication + config.frame_reordering
+                == 0.0,
             config: config.engine.clone(),
             cluster: Cluster::new(config, seed).expect("a configuration that works"),
             tally: Tally::default(),
@@ -290,6 +294,13 @@ impl History {
         self.tally.count("checks within one walk", u64::from(self.receivers.contains(&node)));
         assert_eq!(shown, self.oracle.value(applied), "node {node} at {now:?}");
         assert!(!engine.is_partial(), "node {node} at {now:?}");
+        if self.has_reliable_streams {
+            assert_eq!(
+                self.oracle.early(applied),
+                None,
+                "an update lacks its past on node {node} at {now:?}"
+            );
+        }
     }
 
     fn converge(&mut self) {

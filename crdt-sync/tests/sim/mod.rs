@@ -13,6 +13,7 @@ mod history;
 mod mesh;
 mod month;
 mod oracle;
+mod order;
 mod own;
 mod promises;
 mod retire;

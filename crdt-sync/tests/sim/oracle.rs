@@ -58,6 +58,12 @@ impl Oracle {
         self.live(applied).into_iter().map(|(_, element)| element).collect()
     }
 
+    /// Returns one of these updates whose writer had seen an update that is not among them.
+    pub(crate) fn early(&self, applied: &CausalContext) -> Option<Dot> {
+        let mut updates = self.updates.iter().filter(|(number, _)| applied.contains(**number));
+        updates.find(|(_, effect)| !applied.is_superset(&effect.seen)).map(|(number, _)| *number)
+    }
+
     /// Marks all updates as lost that are in none of these vectors. Returns the numbers of newly lost and of
     /// remaining updates.
     pub(crate) fn only_left(&mut self, vectors: &[&CausalContext]) -> (u64, u64) {

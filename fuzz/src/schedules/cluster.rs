@@ -351,6 +351,9 @@ impl Cluster {
         let shown = marks(engine.doc());
         assert!(!engine.is_partial(), "a state transfer is atomic");
         self.oracle.check_whole(covered, (&shown, engine.doc().score.value()));
+        if !self.knobs.lossy {
+            self.oracle.check_order(covered, engine.doc().score.value());
+        }
     }
 
     /// Checks that no node overestimates the data of another one, unless that one is gone without notice.

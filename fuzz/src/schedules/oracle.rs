@@ -37,6 +37,16 @@ impl Oracle {
         assert_eq!(score, self.sum(covered), "the sum");
     }
 
+    /// Checks that a node has all that the writers of its updates had seen. Its counter then has no part of another update.
+    pub(super) fn check_order(&self, covered: &Numbers, score: i128) {
+        let last: BTreeMap<ReplicaId, Dot> = covered.iter().map(|number| (number.replica, *number)).collect();
+        // The last update of a writer has seen the past of all its earlier ones.
+        for number in last.values() {
+            assert!(covered.is_superset(&self.updates[number].seen), "{number:?} shows before its past");
+        }
+        assert_eq!(score, self.acts(covered).map(|act| act.amount).sum(), "the sum of whole updates");
+    }
+
     /// Records that a node stopped. Only the updates in these vectors are left.
     pub(super) fn only_left(&mut self, vectors: &[Numbers]) {
         let lost = |number: &&Dot| !vectors.iter().any(|vector| vector.contains(*number));

@@ -30,7 +30,8 @@ pub(crate) fn check(bounds: Bounds) -> Result<Explored, Counterexample> {
     let mut histories = Histories::new(bounds);
     let nodes = [0, 1, 2].map(|node| histories.extend(node, 0, Input::Start(node)));
     let mut cluster = Cluster { bounds, histories, checked: Table::new(), delivered: BTreeSet::new() };
-    let mut start = State { nodes, transit: Vec::new(), written: 0, faults: 0, timers: 0 };
+    let mut start =
+        State { nodes, transit: Vec::new(), written: 0, faults: 0, has_faulty_stream: false, timers: 0 };
     for pair in PAIRS {
         cluster.connect(&mut start, pair);
     }
@@ -49,6 +50,8 @@ struct State {
     written: u8,
     /// A bit for each fault of the bounds that has happened.
     faults: u8,
+    /// Whether a stream has lost, repeated or reordered a frame. Such a run has no causal order.
+    has_faulty_stream: bool,
     timers: u8,
 }
 
@@ -83,8 +86,8 @@ enum Action {
 struct Cluster {
     bounds: Bounds,
     histories: Histories,
-    /// The observations of three nodes that the oracle has accepted.
-    checked: Table<[u32; 3]>,
+    /// The observations of three nodes that the oracle has accepted, each with [`State::has_faulty_stream`].
+    checked: Table<([u32; 3], bool)>,
     delivered: BTreeSet<u32>,
 }
 
@@ -157,8 +160,15 @@ impl Cluster {
     }
 
     fn check_safety(&mut self, state: &State) -> Result<(), String> {
-        let (_, is_new) = self.checked.insert(state.nodes.map(|node| self.histories.outcome(node).observed));
-        if is_new { oracle::check(self.observed(state)) } else { Ok(()) }
+        let observed = state.nodes.map(|node| self.histories.outcome(node).observed);
+        let (_, is_new) = self.checked.insert((observed, state.has_faulty_stream));
+        if !is_new {
+            return Ok(());
+        }
+        if !state.has_faulty_stream {
+            oracle::check_order(self.observed(state))?;
+        }
+        oracle::check(self.observed(state))
     }
 
     fn observed(&self, state: &State) -> [&Observed; 3] {
@@ -245,6 +255,9 @@ impl Model for Cluster {
         match action {
             Action::Local(_, Input::Write(index)) => next.written |= 1 << index,
             Action::Local(_, Input::Timers { .. }) => next.timers += 1,
+            Action::Lose(index) | Action::Duplicate(index) | Action::Delay(index) => {
+                next.has_faulty_stream |= !self.histories.packets[state.transit[index].packet].is_datagram;
+            }
             Action::Deliver(index) => _ = self.delivered.insert(state.transit[index].packet),
             _ => {}
         }

@@ -95,6 +95,24 @@ pub(super) fn check(nodes: [&Observed; 3]) -> Result<(), String> {
     Ok(())
 }
 
+/// Checks that each node and each store has all that the writers of its updates had seen.
+pub(super) fn check_order(nodes: [&Observed; 3]) -> Result<(), String> {
+    for (name, node) in NAMES.iter().zip(nodes) {
+        for (view, place) in [(&node.memory, "on"), (node.kept(), "in the store of")] {
+            for write in writes(nodes) {
+                let is_applied = write.update.is_some_and(|update| view.applied.contains(&update));
+                if is_applied && !has(view, &write.token) {
+                    return Err(format!(
+                        "causal order: write {} lacks its past, {place} {name}",
+                        write.index + 1
+                    ));
+                }
+            }
+        }
+    }
+    Ok(())
+}
+
 /// Checks that all nodes and all stores have the same updates and the same state.
 pub(super) fn check_agreement(nodes: [&Observed; 3]) -> Result<(), String> {
     let first = &nodes[0].memory;
