@@ -108,6 +108,29 @@ impl Cluster {
         Ok(())
     }
 
+    /// Lets one region write, and returns as soon as the reader has this one update. From then on the reader must show all
+    /// that the writer had seen.
+    pub(crate) fn write_for(&mut self, writer: Place, change: Change, reader: Place) -> Result<(), Failure> {
+        let before = self.members[&writer].known.clone();
+        self.write(&[(writer, vec![change])])?;
+        let update = self.meet(&[writer, reader]).difference(&before);
+        self.wait_for(&[reader], |pulses| {
+            let has_update = pulses[&reader].applied.updates().is_superset(&update);
+            (!has_update).then(|| format!("{reader} lacks the update of {writer}"))
+        })
+    }
+
+    /// Cuts the link between two regions, and waits until both are linked only to the third one.
+    pub(crate) fn cut_link(&mut self, one: Place, other: Place) -> Result<(), Failure> {
+        self.ask(&[one], &Order::CutLink(other.name().to_owned()))?;
+        let third = one.others().filter(|place| *place != other);
+        let wanted: BTreeSet<String> = third.map(|place| place.name().to_owned()).collect();
+        self.wait_for(&[one, other], |pulses| {
+            let wrong = pulses.iter().find(|(_, pulse)| pulse.linked != wanted);
+            wrong.map(|(place, pulse)| format!("{place} is linked to {:?}", pulse.linked))
+        })
+    }
+
     /// Cuts all links of these regions, and waits until the links are closed.
     pub(crate) fn cut(&mut self, places: &[Place]) -> Result<(), Failure> {
         self.ask(places, &Order::Cut)?;
@@ -208,7 +231,8 @@ impl Cluster {
         Ok(Convergence { took, sent: sent.fold(Sent::default(), |sum, sent| sum + sent) })
     }
 
-    fn mark(&mut self, places: &[Place]) -> Result<Mark, Failure> {
+    /// Starts a measurement.
+    pub(crate) fn mark(&mut self, places: &[Place]) -> Result<Mark, Failure> {
         let pulses = self.pulses(places)?;
         let sent = pulses.into_iter().map(|(place, pulse)| (place, pulse.sent)).collect();
         Ok(Mark { begun: Instant::now(), sent })

@@ -51,6 +51,8 @@ pub(crate) enum Order {
     Write { changes: Vec<Change>, copies: usize },
     /// Cut every link.
     Cut,
+    /// Cut the link to the region with this name.
+    CutLink(String),
     /// End the cut.
     Heal,
     /// Report the progress of the region.

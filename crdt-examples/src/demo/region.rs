@@ -77,6 +77,10 @@ impl Region {
                 node.cut(None);
                 Ok(Answer::Done)
             }
+            Order::CutLink(name) => {
+                node.cut(Some(&name));
+                Ok(Answer::Done)
+            }
             Order::Heal => {
                 node.heal();
                 Ok(Answer::Done)

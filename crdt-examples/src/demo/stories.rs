@@ -35,7 +35,7 @@ pub(crate) struct Ending {
 }
 
 /// All stories. Each one starts with the state at the end of the previous one.
-pub(crate) const STORIES: [Story; 6] = [
+pub(crate) const STORIES: [Story; 7] = [
     Story {
         title: "first writes",
         plot: "each region opens orders before it has met another one",
@@ -76,6 +76,12 @@ pub(crate) const STORIES: [Story; 6] = [
         plot: "london's process is killed; the others go on, and close orders that london had opened;\nlondon starts again with nothing but the secret, and writes at once",
         aspects: &[("open orders", open_orders), ("likes", likes)],
         play: crash,
+    },
+    Story {
+        title: "cause and effect",
+        plot: "the link between tokyo and sao-paulo fails; tokyo enters an address;\nlondon sees the address, and sends a parcel there",
+        aspects: &[("address", |view| field(view, "address")), ("parcel", |view| field(view, "parcel"))],
+        play: cause_and_effect,
     },
 ];
 
@@ -174,6 +180,23 @@ fn crash(cluster: &mut Cluster, updates: usize) -> Result<Ending, Failure> {
         grouped(count),
         grouped(closed.end - closed.start)
     );
+    Ok(Ending { before, after, convergence, holds })
+}
+
+fn cause_and_effect(cluster: &mut Cluster, _: usize) -> Result<Ending, Failure> {
+    cluster.cut_link(Tokyo, SaoPaulo)?;
+    let before = cluster.views(&Place::ALL)?;
+    let mark = cluster.mark(&Place::ALL)?;
+    cluster.write_for(Tokyo, Change::set("address", "7 Mill Lane"), London)?;
+    // London sends its own update at once, but waits for a moment before it forwards that of Tokyo.
+    cluster.write_for(London, Change::set("parcel", "sent"), SaoPaulo)?;
+    let first_sight = cluster.views(&[SaoPaulo])?;
+    ensure(&first_sight, |view| field(view, "parcel") == "sent" && field(view, "address") == "7 Mill Lane")?;
+    cluster.converge(&Place::ALL)?;
+    let convergence = cluster.since(&mark)?;
+    cluster.heal()?;
+    let after = cluster.views(&Place::ALL)?;
+    let holds = "sao-paulo has the address as soon as it shows the parcel".to_owned();
     Ok(Ending { before, after, convergence, holds })
 }
 

@@ -18,8 +18,8 @@ fn every_story_holds_and_three_processes_end_with_one_fingerprint() {
     let (out, err) = (lines(&stdout), lines(&stderr));
     assert!(status.success(), "{status}: {err:?}\n{}", String::from_utf8_lossy(&stdout));
     assert!(err.is_empty(), "{err:?}");
-    assert_eq!(out.iter().filter(|line| line.trim_start().starts_with("holds: ")).count(), 6);
-    assert_eq!(out.iter().filter(|line| line.contains(" bytes in ")).count(), 6);
+    assert_eq!(out.iter().filter(|line| line.trim_start().starts_with("holds: ")).count(), 7);
+    assert_eq!(out.iter().filter(|line| line.contains(" bytes in ")).count(), 7);
     assert!(out.iter().any(|line| line.ends_with("10 + 5 = 15 in every region")));
     assert!(
         out.iter().any(|line| line.contains("overruled email") && line.ends_with("alice@tokyo.example.org"))
@@ -30,7 +30,7 @@ fn every_story_holds_and_three_processes_end_with_one_fingerprint() {
     let prints: Vec<_> = out[last + 1..last + 4].iter().map(print).collect();
     assert_eq!(prints[0].as_ref().map(String::len), Some(32));
     assert!(prints.iter().all(|print| *print == prints[0]), "{prints:?}");
-    assert!(out.last().is_some_and(|line| line.starts_with("All 6 stories hold")));
+    assert!(out.last().is_some_and(|line| line.starts_with("All 7 stories hold")));
 }
 
 #[test]
