@@ -52,6 +52,7 @@ impl Traffic {
             return self.count_updates(u64::from(first - 0x80), from);
         }
         self.control += match from.array()? {
+            [AFTER] => return self.count_after(from),
             [APPLIED] => runs(&mut from)?,
             [ASK] => from.number().map(|_| 1)?,
             [NEWS] => from.number().and_then(|_| from.raw(8)).map(|_| 2)? + runs(&mut from)?,
@@ -64,6 +65,18 @@ impl Traffic {
             [kind] => return Err(format!("cannot count a frame of kind {kind}").into()),
         };
         Ok(from.finish()?)
+    }
+
+    /// Counts the names of overtaken updates, and the frame of updates behind them.
+    fn count_after(&mut self, mut from: Reader<'_>) -> Result<(), Failure> {
+        for _ in 0..from.number()? {
+            let is_short = from.number()? & 1 == 1;
+            from.raw(if is_short { 2 } else { 16 })?;
+            self.control += 1;
+        }
+        let [first] = from.array()?;
+        let head = first.checked_sub(0x80).ok_or("cannot count a frame with a stem")?;
+        self.count_updates(head.into(), from)
     }
 
     fn count_updates(&mut self, mut head: u64, mut from: Reader<'_>) -> Result<(), Failure> {
@@ -123,6 +136,7 @@ const ASK: u8 = 4;
 const PRUNE: u8 = 13;
 const DIGEST: u8 = 16;
 const NEWS: u8 = 21;
+const AFTER: u8 = 35;
 
 /// The forms of an update with one new dot and no removed one. In the first form, the frame does not have the dot.
 const EXPECTED_DOT: u64 = 2;
