@@ -46,7 +46,8 @@
 //! - Nodes that have applied the same updates show the same state.
 //! - A node never refuses a well-formed update. The writer refuses an update that no node could accept.
 //! - An update that any connected node has applied reaches all nodes that stay connected to it.
-//! - There is no causal order between updates of different writers. A reader gets it with a [`Token`].
+//! - A node shows an update only with all updates that its writer had seen. This *causal order* needs streams that deliver
+//!   each frame once and in order, and peers of version 0.1.6 or later.
 //! - An engine without a store loses its data at a restart, including updates that no other node has. An
 //!   engine with a store ([`Engine::recover`]) restarts with all durable data.
 //! - A read shows whole updates. Only a [fragment](Engine::is_partial) of version 0.1.4 or earlier has a part of one.

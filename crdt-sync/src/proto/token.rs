@@ -10,7 +10,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 ///
 /// A node that [covers](super::Engine::covers) a token shows every write that the writer had seen. Pass the
 /// token to a reader that must see at least as much, for example with a redirect to another data centre.
-/// Without a token, there is no causal order between updates of different writers.
+/// Without a token, that reader can still have an earlier state.
 ///
 /// ```
 /// use crdt_sync::proto::Token;
@@ -65,7 +65,8 @@ impl<R> Written<R> {
     /// Returns a token for the writes of this node alone, up to this one, or `None` if the closure changed nothing.
     ///
     /// The full [`token`](Self::token) names each start of each node that ever wrote. This one takes under 100 bytes as JSON, so
-    /// it fits a cookie. A node that covers it shows the write, but may lack writes of other nodes that the writer had seen.
+    /// it fits a cookie. A node that covers it shows the write. By causal order, it also shows all that the writer had seen,
+    /// unless the cluster has nodes up to version 0.1.5.
     ///
     /// ```
     /// use crdt_core::GCounter;

@@ -60,7 +60,8 @@ use super::token::{Token, Written};
 /// for a slow peer. It builds each frame when the stream has room.
 ///
 /// The stream of a connection must deliver frames whole, in order and once. If it does not, the nodes still
-/// converge, because the periodic exchange finds the missing updates. Datagrams may be lost, duplicated or
+/// converge, because the periodic exchange finds the missing updates. But they lose causal order.
+/// Datagrams may be lost, duplicated or
 /// late. If an input returns an error, the driver closes that connection. When a connection ends for any
 /// reason, the driver calls `disconnected`. It never uses a [`PeerId`] twice.
 ///

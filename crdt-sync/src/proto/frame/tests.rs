@@ -48,6 +48,8 @@ fn golden() -> Vec<(Frame<'static>, String)> {
             Frame::Prune(vector(&[(1, 1, 1), (2, 1, 1)]).iter().map(|(id, _)| id).collect()),
             format!("010d02{ID_1}{ID_2}"),
         ),
+        (Frame::Rewind { id: 7, updates: some() }, format!("012407{some_hex}")),
+        (Frame::Rewound { id: 7 }, "012507".into()),
         (Frame::Ask { id: 300 }, "0104ac02".into()),
         (Frame::Mesh { is_inside: true, needs_reporters: false }, "01210100".into()),
         (
