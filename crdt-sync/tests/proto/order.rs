@@ -107,6 +107,41 @@ fn a_sender_takes_the_waiting_update_along_before_the_peer_runs_out_of_room() {
 }
 
 #[test]
+fn the_writes_of_a_guest_delay_no_write_of_its_node() {
+    let mut lab = triangle();
+    lab.start("guest", &config());
+    lab.attach("guest", "b");
+    for element in 2..10 {
+        lab.insert("a", 100 + element);
+        lab.insert("guest", element);
+        lab.settle();
+        lab.insert("b", 200 + element);
+        lab.settle();
+        assert!(lab.shows("c", element) && lab.shows("c", 200 + element));
+        lab.run_for(SECOND);
+    }
+    // The updates of a went along with those of the guest. That was no sign of late reports.
+    lab.cut("a", "c");
+    lab.insert("a", 10);
+    lab.run_for(named("b").relay_delay);
+    assert!(lab.shows("c", 10));
+}
+
+#[test]
+fn a_write_does_not_wait_for_an_update_from_before_the_link() {
+    let mut lab = triangle();
+    lab.cut("b", "c");
+    lab.cut("a", "c");
+    lab.wait(Duration::from_millis(1));
+    lab.link("b", "c");
+    lab.settle();
+    assert!(lab.shown("c").is_empty(), "it waits");
+    lab.insert("b", 2);
+    lab.settle();
+    assert_eq!(lab.shown("c"), [1, 2]);
+}
+
+#[test]
 fn a_frozen_node_defers_updates_in_causal_order() {
     let mut lab = triangle();
     let now = lab.now;

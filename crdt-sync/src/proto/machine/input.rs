@@ -341,13 +341,19 @@ impl Machine {
         let Some(run) = run else { return };
         let Some(peer) = self.peers.get_mut(&from) else { return };
         peer.holdings.received(run);
-        if self.state.held().contains(Dot::new(run.id, run.first)) {
-            peer.await_store();
-            self.address_report(from, run);
-        } else {
+        if !self.state.held().contains(Dot::new(run.id, run.first)) {
             // The updates are parked or dropped, so their ids need a limit of their own (I16).
             peer.holdings.limit(self.state.held(), self.config.max_runs);
+            return;
         }
+        peer.await_store();
+        if CAN_BE_MEMBER && peer.role == Role::Guest {
+            // No other member has a link to this guest.
+            for member in self.peers.values_mut().filter(|peer| peer.is_member()) {
+                member.relay.adopt(run.id);
+            }
+        }
+        self.address_report(from, run);
     }
 
     pub(super) fn note_duplicate(&mut self, from: PeerId, update: Dot) {
@@ -445,7 +451,7 @@ impl Machine {
             }
             Frame::Buckets(buckets) => peer.waiting.rest = peer.owes_vector.then(|| Box::new(buckets)),
             Frame::Rest(rest) => self.handle_rest(id, &rest),
-            Frame::Prune(origins) => peer.relay.prune(&origins, &self.config),
+            Frame::Prune(origins) => peer.relay.prune(&origins, now.mono, &self.config),
             // If its space for deferred updates is full, the node does not answer. The peer would otherwise
             // send the missing updates again and again, and the node would drop them.
             Frame::Ask { id } => {

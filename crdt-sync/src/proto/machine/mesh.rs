@@ -31,8 +31,8 @@ use super::{Content, Machine};
 use crate::proto::config::CAN_BE_MEMBER;
 use crate::proto::error::PeerError;
 use crate::proto::frame::{CONFIRMS, Confirmation, Frame, Level, Reporters, Tag, checksum};
+use crate::proto::peer::Peer;
 use crate::proto::peer::mesh_link::MeshLink;
-use crate::proto::peer::{Peer, Role};
 use crate::proto::peer_id::PeerId;
 use crate::proto::wire::vector::{self, Run};
 
@@ -170,12 +170,6 @@ impl Machine {
             // The sender of a duplicate needs a report too.
             self.report_soon();
             return;
-        }
-        if self.peers.get(&from).is_some_and(|peer| peer.role == Role::Guest) {
-            // No other member has a link to this guest.
-            for peer in self.peers.values_mut().filter(|peer| peer.mesh.is_some()) {
-                peer.relay.adopt(run.id);
-            }
         }
         let forwarding = self.mesh_peers().filter(|peer| peer.relay.forwards(run.id)).count();
         if 2 * forwarding > self.mesh_peers().count() {

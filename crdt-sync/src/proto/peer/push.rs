@@ -78,6 +78,8 @@ impl Peer {
                 return Next::Send(place, oldest);
             }
             match self.find_due(log, now) {
+                // An update from before the link can be an own one of an earlier start, which no other node has.
+                Some(_) if oldest.at < self.relay.since => return Next::Send(place, oldest),
                 Some((later, due)) if self.may_overtake(later.start, &due) => return Next::Send(later, due),
                 Some(_) => return Next::Send(place, oldest),
                 None => {}

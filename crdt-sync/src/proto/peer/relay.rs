@@ -161,14 +161,17 @@ impl Relay {
     }
 
     /// Learns that the peer also gets the updates of these writers from another node.
-    pub(in crate::proto) fn prune(&mut self, origins: &BTreeSet<ReplicaId>, config: &Config) {
+    pub(in crate::proto) fn prune(&mut self, origins: &BTreeSet<ReplicaId>, now: Duration, config: &Config) {
         let mut late = None;
         for id in origins {
             late = late.max(self.given.remove(id).flatten());
             self.make_room();
             self.pruned.insert(*id);
         }
-        if let Some(late) = late {
+        // A copy that went along with a later update can be pruned before it was due.
+        if let Some(late) = late
+            && late <= now
+        {
             // The peer had the update, but its report took longer than `hold`. The new value does not exceed
             // `exchange_every`, because the exchange repairs a loss as fast.
             let most = config.exchange_every.max(self.least);
@@ -251,7 +254,7 @@ mod tests {
     fn pruned(id: u128) -> Relay {
         let mut relay = relay();
         relay.sent(&update(id, Duration::ZERO));
-        relay.prune(&[origin(id)].into(), &config());
+        relay.prune(&[origin(id)].into(), Duration::MAX, &config());
         relay
     }
 
@@ -265,7 +268,7 @@ mod tests {
         assert_eq!(waits(&relay, &update(1, DELAY)), None);
         relay.sent(&update(1, DELAY));
         assert_eq!(waits(&relay, &update(1, DELAY)), None);
-        relay.prune(&[origin(1)].into(), &config());
+        relay.prune(&[origin(1)].into(), Duration::MAX, &config());
         assert_eq!(waits(&relay, &update(1, DELAY)), Some(DELAY));
         assert!(!relay.is_due(&update(1, DELAY), DELAY));
         assert!(relay.is_due(&update(1, DELAY), 2 * DELAY));
@@ -286,7 +289,7 @@ mod tests {
         let mut relay = pruned(1);
         relay.sent(&update(1, DELAY));
         assert_eq!(waits(&relay, &update(1, DELAY)), Some(2 * DELAY));
-        relay.prune(&[origin(1)].into(), &config());
+        relay.prune(&[origin(1)].into(), Duration::MAX, &config());
         assert_eq!(waits(&relay, &update(1, DELAY)), Some(2 * DELAY), "the wait has doubled");
         assert_eq!(waits(&relay, &update(1, 9 * DELAY)), Some(2 * DELAY));
     }
@@ -298,14 +301,14 @@ mod tests {
         for id in 0..8 {
             assert_eq!(waits(&relay, &update(9, DELAY)), None, "{id} origins are known");
             relay.sent(&update(id, DELAY));
-            relay.prune(&[origin(id)].into(), &config());
+            relay.prune(&[origin(id)].into(), Duration::MAX, &config());
         }
         assert_eq!(waits(&relay, &update(9, DELAY)), Some(DELAY));
         relay.sent(&update(7, DELAY));
         relay.sent(&update(8, DELAY));
         assert_eq!(waits(&relay, &update(9, DELAY)), None, "two of nine come from here");
         for id in 10..50 {
-            relay.prune(&[origin(id)].into(), &config());
+            relay.prune(&[origin(id)].into(), Duration::MAX, &config());
         }
         assert_eq!(waits(&relay, &update(9, DELAY)), Some(DELAY), "two of 49 come from here");
     }
@@ -338,7 +341,7 @@ mod tests {
         for waited in [1, 2, 4] {
             assert_eq!(waits(&relay, &update(1, DELAY)), Some(waited * DELAY));
             relay.sent(&update(1, DELAY));
-            relay.prune(&[origin(1)].into(), &config());
+            relay.prune(&[origin(1)].into(), Duration::MAX, &config());
         }
         let after = |minutes: u64| waits(&relay, &update(1, 9 * DELAY + Duration::from_secs(60 * minutes)));
         assert_eq!([0, 1, 2, 3, 99].map(after), [8, 4, 2, 1, 1].map(|waited| Some(waited * DELAY)));
@@ -349,7 +352,7 @@ mod tests {
         let mut relay = pruned(1);
         for _ in 0..20 {
             relay.sent(&update(1, DELAY));
-            relay.prune(&[origin(1)].into(), &config());
+            relay.prune(&[origin(1)].into(), Duration::MAX, &config());
         }
         assert_eq!(waits(&relay, &update(1, DELAY)), Some(config().exchange_every));
     }
@@ -360,14 +363,14 @@ mod tests {
         let mut relay = pruned(1);
         relay.sent(&update(1, DELAY));
         relay.sent(&update(1, 10 * DELAY));
-        relay.prune(&[origin(1)].into(), &config());
+        relay.prune(&[origin(1)].into(), Duration::MAX, &config());
         assert_eq!(waits(&relay, &update(1, 20 * DELAY)), Some(DELAY));
     }
 
     #[test]
     fn updates_from_before_the_connection_teach_nothing() {
         let mut relay = Relay::new(2 * DELAY, &config());
-        relay.prune(&[origin(1)].into(), &config());
+        relay.prune(&[origin(1)].into(), Duration::MAX, &config());
         relay.sent(&update(1, DELAY));
         assert_eq!(waits(&relay, &update(1, 3 * DELAY)), Some(DELAY));
         relay.sent(&update(1, 2 * DELAY));
@@ -380,7 +383,7 @@ mod tests {
         for id in 0..10_000 {
             relay.sent(&update(id, DELAY));
             if id % 32 > 0 {
-                relay.prune(&[origin(id)].into(), &config());
+                relay.prune(&[origin(id)].into(), Duration::MAX, &config());
             }
             assert!(relay.pruned.len() <= MAX_ORIGINS && relay.given.len() <= MAX_ORIGINS);
         }
@@ -406,7 +409,7 @@ mod tests {
         let mut config = config();
         config.relay_delay = Duration::ZERO;
         let mut relay = Relay::new(Duration::ZERO, &config);
-        relay.prune(&[origin(1)].into(), &config);
+        relay.prune(&[origin(1)].into(), Duration::MAX, &config);
         assert_eq!(waits(&relay, &update(1, DELAY)), None);
     }
 }
