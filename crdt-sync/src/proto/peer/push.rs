@@ -12,12 +12,10 @@ use crdt_core::Dot;
 use super::Peer;
 use super::intake::{MAX_PARKED, parked_cost};
 use crate::proto::config::CAN_BE_MEMBER;
+use crate::proto::document::is_tree;
 use crate::proto::frame::after::MAX_NAMES;
 use crate::proto::log::{Log, Position, Update};
 use crate::proto::wire::vector::Run;
-
-/// The limit for the costs of all overtakers. It leaves room, because an update can be longer in the format of the peer.
-const MAX_LEAD: usize = MAX_PARKED / 2;
 
 /// The next step for the updates that a peer lacks.
 pub(in crate::proto) enum Next<'a> {
@@ -190,6 +188,10 @@ impl Peer {
         {
             return false;
         }
+        // In the old format, the update can be many times as long as in the log.
+        if !self.capabilities.takes_trees && is_tree(update.bytes) {
+            return false;
+        }
         // Two forwarders can name each other's updates, which then wait for a timer. A large mesh forwards little.
         if !update.own && self.mesh_link().is_none() {
             return false;
@@ -204,7 +206,7 @@ impl Peer {
         let follows_its_writer = names.iter().any(|name| name.replica == update.number.replica);
         !follows_its_writer
             && names.len() <= MAX_NAMES
-            && self.lead.cost + parked_cost(update, names) <= MAX_LEAD
+            && self.lead.cost + parked_cost(update, names) <= MAX_PARKED
     }
 
     /// Forgets the overtakers that the peer has reported, or will have released before the next frame.
