@@ -114,14 +114,13 @@ impl Machine {
     pub(super) fn handle_rewind(&mut self, id: PeerId, request: u64, updates: &CausalContext) {
         let Some(peer) = self.peers.get_mut(&id) else { return };
         peer.waiting.rewound = true;
-        if request <= peer.rewinds.performed {
-            return;
-        }
-        peer.rewinds.performed = request;
         peer.holdings.reported(updates);
-        peer.forget_sent(self.state.log());
+        if request > peer.rewinds.performed {
+            peer.rewinds.performed = request;
+            peer.forget_sent(self.state.log());
+            self.prefer_state(id);
+        }
         self.handle_report(id);
-        self.prefer_state(id);
     }
 
     pub(super) fn handle_rewound(&mut self, id: PeerId, request: u64) {
