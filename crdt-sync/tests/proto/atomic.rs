@@ -269,3 +269,24 @@ fn a_fragment_of_an_old_store_passes_to_a_peer_and_completes_on_both() {
         assert_eq!(lab.shown(name), Vec::from_iter(100..120));
     }
 }
+
+#[test]
+fn only_a_link_that_has_lost_a_frame_gets_a_short_timeout() {
+    let retry = short_log().walk_retry;
+    for is_same_link in [true, false] {
+        let mut lab = SetLab::new(&["donor", "new"], &short_log());
+        lab.fill("donor");
+        lab.link("donor", "new");
+        lab.pass_chunks("donor", "new", 1);
+        lab.lose("donor", "new");
+        lab.settle();
+        if !is_same_link {
+            lab.cut("donor", "new");
+            lab.link("donor", "new");
+        }
+        lab.wait(2 * retry);
+        lab.pass_chunks("donor", "new", 1);
+        lab.wait(retry);
+        assert_eq!(lab.engine("new").status().receiving_walk.is_none(), is_same_link);
+    }
+}

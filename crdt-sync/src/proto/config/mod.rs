@@ -137,7 +137,7 @@ pub struct Config {
 
     /// How long a state transfer may make no progress before its slot becomes free, at least 100 ms. A
     /// shorter time frees log space sooner. Between nodes, other data on the same link counts as progress. If a stream
-    /// has lost a frame of a transfer, the receiver waits only `walk_retry`, and twice as long after each timeout. Default 10 s.
+    /// has lost a frame of a transfer, the receiver waits only `walk_retry`, and twice as long at each further attempt. Default 10 s.
     pub walk_timeout: Duration,
 
     /// How long a node waits before it requests an interrupted, refused or unanswered state transfer again,

@@ -152,7 +152,6 @@ impl Machine {
     /// Stops state transfers in both directions that make no progress.
     fn drop_standing_transfers(&mut self, now: Now) {
         if self.receiver.deadline().is_some_and(|deadline| deadline <= now.mono) {
-            self.receiver.note_stall();
             self.stop_receiving(WalkOutcome::Cut, now);
         }
         let standing =

@@ -61,6 +61,11 @@ impl Machine {
         let id = self.receiver.ask(donor, now.mono, &self.config);
         if let Some(peer) = self.peers.get_mut(&donor) {
             peer.waiting.request = Some(id);
+            if let Some(timeout) = &mut peer.transfers.short_timeout {
+                self.receiver.shorten_timeout(*timeout, now.mono);
+                // The next attempt gets more time, because the donor may only be slow.
+                *timeout = timeout.saturating_mul(2);
+            }
         }
     }
 
@@ -212,8 +217,11 @@ impl Machine {
         }
     }
 
+    /// Ends a transfer that has lost a frame. On such a stream, silence usually means another loss, so a long wait is useless.
     fn stop_at_gap(&mut self, now: Now) {
-        self.receiver.note_loss(&self.config);
+        if let Some(donor) = self.receiver.donor().and_then(|id| self.peers.get_mut(&id)) {
+            donor.transfers.short_timeout = Some(self.config.walk_retry);
+        }
         self.stop_receiving(WalkOutcome::Cut, now);
     }
 

@@ -255,6 +255,8 @@ pub(super) struct Transfers {
     pub(super) diverged: bool,
     /// Whether that difference was reported. It is cleared when the states are equal again.
     pub(super) diverged_reported: bool,
+    /// The timeout for the next transfer from the peer, if its stream has lost a frame of an earlier one.
+    pub(super) short_timeout: Option<Duration>,
     /// The id of the last state transfer that the peer requested. These ids only increase.
     pub(super) last_request: u64,
     /// The earliest time at which the peer may get another state transfer.

@@ -19,8 +19,6 @@ use crate::proto::peer_id::PeerId;
 pub(in crate::proto) struct Receiver {
     last_id: u64,
     not_before: Duration,
-    /// Replaces `walk_timeout` after a stream has lost a frame.
-    short_timeout: Option<Duration>,
     /// Boxed, because most engines receive nothing at most times.
     transfer: Option<Box<Incoming>>,
     /// Set while the document has a place for pending chunks.
@@ -62,6 +60,8 @@ struct Incoming {
     id: u64,
     /// The time when the transfer counts as stalled.
     deadline: Duration,
+    /// Replaces `walk_timeout`, if it is shorter.
+    timeout: Duration,
     begun: bool,
     /// The dots of the document and of the pending entries, as sent to the donor.
     context: CausalContext,
@@ -148,16 +148,25 @@ impl Receiver {
     /// Prepares the request of a transfer from `peer`. Returns the id of the transfer.
     pub(in crate::proto) fn ask(&mut self, peer: PeerId, now: Duration, config: &Config) -> u64 {
         self.last_id += 1;
-        let deadline = now + self.timeout(config);
+        let deadline = now + config.walk_timeout;
         self.transfer = Some(Box::new(Incoming {
             peer,
             id: self.last_id,
             deadline,
+            timeout: Duration::MAX,
             begun: false,
             context: CausalContext::default(),
             progress: None,
         }));
         self.last_id
+    }
+
+    /// Lets the requested transfer count as stalled after a shorter silence.
+    pub(in crate::proto) fn shorten_timeout(&mut self, timeout: Duration, now: Duration) {
+        if let Some(transfer) = &mut self.transfer {
+            transfer.timeout = timeout;
+            transfer.deadline = transfer.deadline.min(now.saturating_add(timeout));
+        }
     }
 
     /// Notes that the request was sent with this causal context.
@@ -176,13 +185,12 @@ impl Receiver {
         now: Duration,
         config: &Config,
     ) -> Option<CausalContext> {
-        let timeout = self.timeout(config);
         let transfer = self.current(from).filter(|transfer| !transfer.begun)?;
         let common = std::mem::take(&mut transfer.context).difference(unseen);
         let past = Past::new(common.clone(), transfer.id);
         transfer.progress = Some(Progress { donor, past, next_index: 0, questions: 0, bytes: Vec::new() });
         transfer.begun = true;
-        transfer.deadline = now + timeout;
+        transfer.deadline = now + config.walk_timeout.min(transfer.timeout);
         Some(common)
     }
 
@@ -229,13 +237,12 @@ impl Receiver {
         now: Duration,
         config: &Config,
     ) -> Result<&mut Progress, Step> {
-        let timeout = self.timeout(config);
         let transfer = self.current(from).ok_or(Step::Nothing)?;
         match &mut transfer.progress {
             Some(progress) if index < progress.next_index => Err(Step::Nothing),
             Some(progress) if index == progress.next_index => {
                 progress.next_index += 1;
-                transfer.deadline = now + timeout;
+                transfer.deadline = now + config.walk_timeout.min(transfer.timeout);
                 Ok(progress)
             }
             Some(_) | None => Err(Step::Cut),
@@ -262,20 +269,6 @@ impl Receiver {
     pub(in crate::proto) fn stop(&mut self, now: Duration, pause: Duration) {
         self.transfer = None;
         self.not_before = now + pause;
-    }
-
-    /// Notes a gap in a transfer. On a stream that loses frames, silence usually means another loss, so a long wait is useless.
-    pub(in crate::proto) fn note_loss(&mut self, config: &Config) {
-        self.short_timeout = Some(config.walk_retry);
-    }
-
-    /// Notes that a transfer has stalled. The next one gets more time, because its donor may only be slow.
-    pub(in crate::proto) fn note_stall(&mut self) {
-        self.short_timeout = self.short_timeout.map(|timeout| timeout.saturating_mul(2));
-    }
-
-    fn timeout(&self, config: &Config) -> Duration {
-        self.short_timeout.unwrap_or(Duration::MAX).min(config.walk_timeout)
     }
 
     fn current(&mut self, (peer, id): (PeerId, u64)) -> Option<&mut Incoming> {
@@ -366,17 +359,6 @@ mod tests {
         let mut take = |index| receiver.chunk((DONOR, id), (index, false, &[0, 0]), Duration::ZERO, &config);
         assert_eq!(take(0), Ok(Step::Nothing));
         assert!(matches!(take(1), Err(PeerError::LimitExceeded { found: 4, allowed: 3, .. })));
-    }
-
-    #[test]
-    fn after_a_lost_frame_the_timeout_is_short_and_doubles_with_each_stall() {
-        let (mut receiver, config, _) = begun();
-        receiver.note_loss(&config);
-        for seconds in [1, 2, 4, 8, 10, 10] {
-            receiver.ask(DONOR, Duration::ZERO, &config);
-            assert_eq!(receiver.deadline(), Some(Duration::from_secs(seconds)));
-            receiver.note_stall();
-        }
     }
 
     #[test]
