@@ -359,7 +359,9 @@ impl Disk {
     pub(super) fn wants_snapshot(&self, log: &Log, claims: u64, config: &Config) -> bool {
         let outgrown = self.logged > config.store_log_bytes.max(self.snapshot_bytes);
         let due = self.claims != Some(claims) || self.cursor < log.start_as_came() || outgrown;
-        let waits = matches!(self.next_snapshot, NextSnapshot::Later(then) if log.end() < then + PATIENCE);
+        // Records wait for the snapshot of a transfer, and each new update can have removed the value that prevents it.
+        let patience = if self.lacks_transfer(claims) { 1 } else { PATIENCE };
+        let waits = matches!(self.next_snapshot, NextSnapshot::Later(then) if log.end() < then + patience);
         due && !waits
     }
 
