@@ -3,8 +3,8 @@
 
 # Programs, files and nodes of these commits keep working. Version 0.1.0 has no crdt-host and no npm package.
 # The clients for Python and TypeScript, and Yjs documents, begin with 0.1.3.
-declare -rA COMMITS=([0.1.0]=367846c [0.1.1]=ea8c2d6 [0.1.2]=dc80eda2 [0.1.3]=518b137b [0.1.4]=ca875d75)
-readonly VERSIONS=(0.1.0 0.1.1 0.1.2 0.1.3 0.1.4)
+declare -rA COMMITS=([0.1.0]=367846c [0.1.1]=ea8c2d6 [0.1.2]=dc80eda2 [0.1.3]=518b137b [0.1.4]=ca875d75 [0.1.5]=61e64fb8)
+readonly VERSIONS=(0.1.0 0.1.1 0.1.2 0.1.3 0.1.4 0.1.5)
 readonly HOST_VERSIONS=("${VERSIONS[@]:1}") CLIENT_VERSIONS=("${VERSIONS[@]:3}")
 # A release never changes, so all clones share its programs and its npm package.
 readonly BUILT="$TOOLS/releases"
@@ -130,7 +130,7 @@ step_hosts() {
 
 # The conformance test of each release, with its clients at this host, and with these clients at its host.
 step_crossed() {
-    local version folder
+    local version folder cases
     programs
     python_tools
     node_tools
@@ -144,9 +144,12 @@ step_crossed() {
         python3 -B "$folder/crdt-host/tests/conformance/run.py" target/debug/crdt-host python typescript
         rm -r "$folder/crdt-host/clients"
         cp -R crdt-host/clients "$folder/crdt-host"
-        # One case of 0.1.4 demands a second run of a written change. The changelog of 0.1.5 lists that as a corrected fault.
-        CASES='^(?!a_written_change_is_unconfirmed_unless)' \
-            python3 -B "$folder/crdt-host/tests/conformance/run.py" "$BUILT/$version/crdt-host" python typescript
+        cases=''
+        if [[ "$version" == 0.1.4 ]]; then
+            # One case demands a second run of a written change. The changelog of 0.1.5 lists that as a corrected fault.
+            cases='^(?!a_written_change_is_unconfirmed_unless)'
+        fi
+        CASES="$cases" python3 -B "$folder/crdt-host/tests/conformance/run.py" "$BUILT/$version/crdt-host" python typescript
     done
 }
 

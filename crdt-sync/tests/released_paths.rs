@@ -1,13 +1,13 @@
-//! Each public path of release 0.1.4 still exists, even if rustdoc hides it. If one is lost, this file does not compile.
+//! Each public path of release 0.1.5 still exists, even if rustdoc hides it. If one is lost, this file does not compile.
 #![expect(unused_imports, reason = "the imports are the check")]
 
 mod root {
     use crdt_sync::{
         Access, Blocker, Builder, ChangeKind, Checks, Config, ConflictCounts, ConflictKind, ConflictRecord,
         Congestion, Connections, DeleteError, DeletionMark, DocumentCounts, DrainReport, Event, Feed,
-        FeedEntry, FeedError, FeedPage, FeedPosition, GoneForGood, Health, Host, HostBuilder, Identity,
-        InboundStatus, KnownPeer, LinkError, LinkState, LinkStatus, Member, MemberState, NetConfig, Node,
-        NodeError, NodeStatus, Notice, OpenError, PeerState, PeerStatus, Pipe, PipeError, Placement,
+        FeedEntry, FeedError, FeedPage, FeedPosition, GoneForGood, Health, Host, HostBuilder, HostState,
+        Identity, InboundStatus, KnownPeer, LinkError, LinkState, LinkStatus, Member, MemberState, NetConfig,
+        Node, NodeError, NodeStatus, Notice, OpenError, PeerState, PeerStatus, Pipe, PipeError, Placement,
         PlacementError, Presence, PresenceChange, PresenceError, Readiness, Reason, ReclaimReport,
         ReloadError, Replicated, RetireError, Silent, StartError, Status, StoreFormat, Subscription, Token,
         Traffic, TryError, UpdateError, WaitError, Watch, Written, certs,
@@ -21,10 +21,10 @@ mod certs {
 mod proto {
     use crdt_sync::proto::{
         AbsenceCheck, AbsentPeer, Answer, Batch, Blocker, Checks, Config, ConfigError, Counters,
-        DeletionMark, Engine, Event, Fault, FrameError, GoneForGood, GroupRoom, GuestKey, LimitUse,
-        MAX_UNANSWERED, Member, MemberState, Need, Now, Obstacle, PeerError, PeerId, PeerState, PeerStatus,
-        Placement, PlacementError, Record, RecoverError, RetireError, Silent, Snapshot, Status, StoreFormat,
-        Stored, Token, TryUpdateError, UpdateError, WalkOutcome, WalkRole, Written,
+        DeletionMark, Engine, Event, Fault, FrameError, GoneForGood, GroupRoom, GuestKey, HostState,
+        LimitUse, MAX_UNANSWERED, Member, MemberState, Need, Now, Obstacle, PeerError, PeerId, PeerState,
+        PeerStatus, Placement, PlacementError, Record, RecoverError, RetireError, Silent, Snapshot, Status,
+        StoreFormat, Stored, Token, TryUpdateError, UpdateError, WalkOutcome, WalkRole, Written,
     };
 }
 
@@ -40,5 +40,32 @@ mod store {
         Backup, ChangeKind, Compacted, DeletionBatch, Difference, DifferenceKind, DiskFault, DocumentCheck,
         DocumentInfo, FaultyStore, MemoryStore, NamedBatch, PartFile, RedbOptions, RedbStore, Store,
         StoreError, StoreFault, StoreFile, StoredChanges, TombstoneRow,
+    };
+}
+
+mod error {
+    use crdt_sync::error::{LinkError, ReloadError, RetireError, UpdateError};
+}
+
+mod host {
+    use crdt_sync::host::{
+        Access, ChangeKind, DeleteError, DeletionMark, DrainReport, Feed, FeedEntry, FeedError, FeedPage,
+        FeedPosition, OpenError, Placement, PlacementError, ReclaimReport, RestingCopy, SingleUse,
+    };
+}
+
+mod options {
+    use crdt_sync::options::{Congestion, GoneForGood, StoreFormat};
+}
+
+mod pipe {
+    use crdt_sync::pipe::{Checks, PipeError, Presence, PresenceChange, PresenceError};
+}
+
+mod status {
+    use crdt_sync::status::{
+        Blocker, ConflictCounts, ConflictKind, ConflictRecord, Connections, DocumentCounts, Event, Health,
+        HostState, InboundStatus, KnownPeer, LinkState, LinkStatus, Member, MemberState, NodeStatus, Notice,
+        PeerState, PeerStatus, Readiness, Reason, Silent, Status, Traffic,
     };
 }

@@ -1,4 +1,4 @@
-//! Each public path of release 0.1.4 still exists, even if rustdoc hides it. If one is lost, this file does not compile.
+//! Each public path of release 0.1.5 still exists, even if rustdoc hides it. If one is lost, this file does not compile.
 #![expect(unused_imports, reason = "the imports are the check")]
 #![expect(deprecated, reason = "deprecated paths must stay too")]
 
@@ -10,7 +10,7 @@ mod root {
         JsonEditor, JsonEntry, JsonScratch, JsonSlot, Latest, List, ListChange, ListEditor, ListEntry,
         ListScratch, ListSlot, Listed, LwwMap, LwwMapEditor, LwwRegister, LwwRegisterEditor, Max, MaxEditor,
         Min, MinEditor, MvRegister, MvRegisterEditor, Objection, Observed, Offered, OrMap, OrMapEditor,
-        OrSet, OrSetEditor, ParseDotError, ParseIdError, Past, PnCounter, PnCounterEditor, Ranked,
+        OrSet, OrSetEditor, ParseDotError, ParseIdError, Past, Pending, PnCounter, PnCounterEditor, Ranked,
         RankedRegister, RankedRegisterEditor, Replica, ReplicaId, Resolve, ResolvedRegister,
         ResolvedRegisterEditor, RightsEntry, RightsScratch, RunEntry, RwSet, RwSetEditor, SetFrom, Side,
         Span, Stamped, Stats, Tally, Text, TextChange, TextEditor, TextEntry, TextScratch, TextSlot, Tree,
@@ -39,7 +39,7 @@ mod guest {
 mod json {
     use crdt_core::json::{
         Conflict, Content, Error, Growth, Json, JsonEditor, JsonEntry, JsonScratch, JsonSlot, Kind, Kinds,
-        Length, MAX_DEPTH, MAX_KEY_BYTES, MAX_STRING_BYTES, Number, Patch, Path, PathPattern, Reason,
+        Layout, Length, MAX_DEPTH, MAX_KEY_BYTES, MAX_STRING_BYTES, Number, Patch, Path, PathPattern, Reason,
         Request, SetFrom, SizeMeter, Step, Taker, Touched, TreeError, TreeId, Value, Write, escape_key,
         pointer_steps, step_index, to_serde, unescape_step,
     };
@@ -56,7 +56,41 @@ mod laws {
 
 mod view {
     use crdt_core::view::{
-        At, Change, Characters, Checked, Crdt, Flaw, Frozen, Ids, Keyed, LocalDot, Look, Opaque, Order,
-        Place, PlaceEditor, PlaceScratch, Positioned, Renames, Reset, Rights, Standing, Tx, Vetting, is_crdt,
+        At, Change, Characters, Checked, Container, Crdt, Flaw, Frozen, Ids, Keyed, LocalDot, Look, Opaque,
+        Order, Place, PlaceEditor, PlaceScratch, Positioned, Renames, Reset, Rights, Standing, Tx, Vetting,
+        is_crdt,
     };
+}
+
+mod editor {
+    use crdt_core::editor::{
+        BoundedCounterEditor, DwFlagEditor, EwFlagEditor, GCounterEditor, GSetEditor, JsonEditor, ListEditor,
+        LwwMapEditor, LwwRegisterEditor, MaxEditor, MinEditor, MvRegisterEditor, OrMapEditor, OrSetEditor,
+        PnCounterEditor, RankedRegisterEditor, ResolvedRegisterEditor, RwSetEditor, TextEditor,
+    };
+}
+
+mod entry {
+    use crdt_core::entry::{
+        DisabledFirst, Highest, JsonEntry, Latest, ListEntry, Listed, RightsEntry, RunEntry, Stamped, Tally,
+        TextEntry,
+    };
+}
+
+mod error {
+    use crdt_core::error::{InsufficientRights, ParseDotError, ParseIdError};
+}
+
+mod inspect {
+    use crdt_core::inspect::{
+        Conflict, Disagreement, Holder, Journal, ListChange, Objection, Offered, Stats, TextChange, UndoStep,
+    };
+}
+
+mod transfer {
+    use crdt_core::transfer::{Digest, Past, Span, Walk, WalkOverflow};
+}
+
+mod value {
+    use crdt_core::value::{Anchor, Ranked, Resolve, Side, Until};
 }

@@ -1,6 +1,7 @@
 //! The data that releases 0.1.2 and 0.1.3 stored keeps its values and its effects. `make.mjs` beside the files describes them.
 
 mod v0_1_4;
+mod v0_1_5;
 
 use std::fs::File;
 use std::path::{Path, PathBuf};

@@ -150,6 +150,13 @@ if (!isFirst) {
   await assertShopWorks(oslo, tokyo);
 }
 
+// Hosts compress long frames from version 0.1.5 on.
+for (const host of [tokyo, oslo]) {
+  expected.long = host.name.repeat(2000);
+  await host.write("PATCH", { long: expected.long });
+  await assertAllShow([tokyo, oslo, ...pages], expected);
+}
+
 // If version 0.1.1 has created the document, a fragment shows everywhere, also after the upgrade.
 pages[0].document.remove("/page0");
 pages[3].document.set("/page0/done", true);

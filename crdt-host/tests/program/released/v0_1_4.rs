@@ -9,25 +9,25 @@ use super::{ALONE, released, unzip};
 use crate::{Dir, Host, expect, until};
 
 /// Unpacks the stores of these hosts, and gives them certificates.
-fn cluster(names: [&str; 2]) -> Dir {
+pub(super) fn cluster(version: &str, names: [&str; 2]) -> Dir {
     let dir = Dir::new();
     expect(&["certs", "--dir", &dir.join("certs"), names[0], names[1]], 0, "");
     for name in names {
         fs::create_dir(dir.join(name)).unwrap();
         let store = dir.0.join(name).join("documents.redb");
-        unzip(&released(&format!("0.1.4/{name}.redb.gz")), &store);
+        unzip(&released(&format!("{version}/{name}.redb.gz")), &store);
         RedbStore::options().moved(true).open(store).unwrap().begin_start("", &[]).unwrap();
     }
     dir
 }
 
-fn start(dir: &Dir, name: &str, more: &[&str]) -> Host {
+pub(super) fn start(dir: &Dir, name: &str, more: &[&str]) -> Host {
     let identity = ["--certs", &dir.join("certs"), "--name", name, "--listen", "127.0.0.1:0"];
     Host::start(&dir.0.join(name), &[&ALONE[..], &identity, more].concat())
 }
 
 /// Repeats the request while the host waits for its peer.
-fn add(host: &Host, key: &str, (name, at): (&str, &str), amount: i64) -> (u16, Value) {
+pub(super) fn add(host: &Host, key: &str, (name, at): (&str, &str), amount: i64) -> (u16, Value) {
     let headers = format!("Idempotency-Key: {key}\r\ncrdt-key: lasting\r\n");
     let body = json!([{"op": "add", "at": at, "amount": amount}]);
     let mut answer = (503, Value::Null);
@@ -40,7 +40,7 @@ fn add(host: &Host, key: &str, (name, at): (&str, &str), amount: i64) -> (u16, V
 
 #[test]
 fn a_taken_share_sells_alone_and_the_open_one_after_its_host_returns() {
-    let dir = cluster(["oslo", "lima"]);
+    let dir = cluster("0.1.4", ["oslo", "lima"]);
     let oslo = start(&dir, "oslo", &[]);
     assert_eq!(oslo.get("/documents/shelf?at=/pens"), 8);
     // A sale with a key would wait for the peer.
@@ -67,7 +67,7 @@ fn a_taken_share_sells_alone_and_the_open_one_after_its_host_returns() {
 
 #[test]
 fn a_lasting_key_counts_as_a_repeat_without_its_ordinary_claim() {
-    let dir = cluster(["oslo", "lima"]);
+    let dir = cluster("0.1.4", ["oslo", "lima"]);
     let oslo = start(&dir, "oslo", &[]);
     let _lima = start(&dir, "lima", &["--peer", &oslo.links]);
     assert_eq!(add(&oslo, "bonus", ("account", "/points"), 50).1["repeated"], true);
@@ -79,7 +79,7 @@ fn a_lasting_key_counts_as_a_repeat_without_its_ordinary_claim() {
 fn a_fragment_opens_as_partial_and_its_donor_completes_it() {
     const READ: &str = "/documents/records?kinds=true";
     let records: Value = (0..400).map(|number| (format!("r{number}"), format!("{number:.>1000}"))).collect();
-    let dir = cluster(["fragment", "donor"]);
+    let dir = cluster("0.1.4", ["fragment", "donor"]);
     let fragment = start(&dir, "fragment", &[]);
     let is_named = || fragment.get("/status")["reasons"].to_string().contains("records");
     until("the name of the resting document", is_named);
@@ -101,7 +101,7 @@ fn a_fragment_opens_as_partial_and_its_donor_completes_it() {
 
 #[test]
 fn the_status_names_a_document_whose_rest_exceeds_the_limit_for_pending_chunks() {
-    let dir = cluster(["fragment", "donor"]);
+    let dir = cluster("0.1.4", ["fragment", "donor"]);
     let fragment = start(&dir, "fragment", &["--max-pending-bytes", "10000"]);
     let _donor = start(&dir, "donor", &["--peer", &fragment.links]);
     let is_warning =
@@ -114,13 +114,15 @@ fn the_status_names_a_document_whose_rest_exceeds_the_limit_for_pending_chunks()
 #[cfg(feature = "yjs")]
 #[test]
 fn an_export_keeps_its_values_its_kinds_and_its_deadline() {
+    assert_export_is_imported("0.1.4");
+}
+
+#[cfg(feature = "yjs")]
+pub(super) fn assert_export_is_imported(version: &str) {
+    let file = released(&format!("{version}/export.jsonl"));
     let dir = Dir::new();
     let host = Host::start(&dir.0, &["--yjs", "shop/pages/"]);
-    expect(
-        &["import", "--url", &host.url(), released("0.1.4/export.jsonl").to_str().unwrap()],
-        0,
-        "2 created",
-    );
+    expect(&["import", "--url", &host.url(), file.to_str().unwrap()], 0, "2 created");
     let value =
         json!({"days": [{"seats": 3}, {"seats": 4}], "note": "wörld 🌱", "pos": [52.5, 13.4], "views": 7});
     let kinds = json!({"/days/0/seats": "stock", "/note": "text", "/pos": "whole", "/views": "counter"});
@@ -130,7 +132,8 @@ fn an_export_keeps_its_values_its_kinds_and_its_deadline() {
     // The deadline moves by the duration of the import.
     let (head, _) = host.exchange("GET /documents/shop/event", "", "");
     let deadline: u64 = crate::header(&head, "crdt-expires").unwrap().parse().unwrap();
-    let line = include_str!("0.1.4/export.jsonl").lines().nth(1).unwrap();
+    let export = fs::read_to_string(file).unwrap();
+    let line = export.lines().nth(1).unwrap();
     let exported = serde_json::from_str::<Value>(line).unwrap()["expires"].as_u64().unwrap();
     assert!(deadline.abs_diff(exported) <= 120, "{deadline}");
 }
