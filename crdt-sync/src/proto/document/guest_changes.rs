@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use crdt_core::clock::{CausalContext, Stamp};
 use crdt_core::codec::{DecodeError, Limits, Wire};
-use crdt_core::guest::Ledger;
-use crdt_core::{Delta, Objection, Replica, ReplicaId};
+use crdt_core::guest::{Ledger, Screened};
+use crdt_core::{Delta, Doc, Objection, Replica, ReplicaId};
 
 use super::typed::{Parts, join_all};
 use crate::proto::checked::{GuestKey, Rule, Terms, sha256};
@@ -110,16 +110,22 @@ impl<T: Wire> GuestChanges for Parts<T> {
             changes.push(Delta::<T>::decode(bytes, limits)?);
             Ok(changes[changes.len() - 1].live())
         })?;
-        let change = join_all(changes);
         self.ledger.check_owner(&self.doc, user, &own)?;
-        // The id of initial content is a hash of that content, so it needs no key.
-        if own.is_empty()
-            && let [(digest, _)] = &mut sources[..]
-            && let Some((id, bytes)) = change.as_initial()
-        {
-            own.push(id);
-            *digest = sha256(&[&bytes]);
+        // The id of initial content or of a converted string is a hash of that content, so it needs no key.
+        let mut shared = Vec::new();
+        let mut ids = Vec::new();
+        for (change, (digest, added)) in changes.iter().zip(&mut sources) {
+            let has_key = added.iter().any(|(id, _)| own.binary_search(&id).is_ok());
+            if !has_key && let Some((id, bytes)) = change.as_initial() {
+                ids.push(id);
+                *digest = sha256(&[&bytes]);
+                shared.extend((changes.len() > 1).then(|| change.clone()));
+            }
         }
+        own.extend(ids);
+        own.sort_unstable();
+        let change = join_all(changes);
+        let shared_removal = if shared.is_empty() { None } else { screen_shared(join_all(shared), &change)? };
         let change = self.doc.screen(change, &own, offer.latest, read)?;
         if offer.is_partial && change.has_moot() {
             return Err(Objection::Later("this server is still receiving the document".to_owned()).into());
@@ -133,8 +139,10 @@ impl<T: Wire> GuestChanges for Parts<T> {
         }
         let rule = terms.rule.as_ref().and_then(|rule| rule.downcast_ref::<Rule<T>>());
         if let Some(rule) = rule.filter(|_| !change.is_empty()) {
-            rule(&change.offered(), &self.doc)
-                .map_err(|objection| Rejection { objection, is_of_rule: true })?;
+            for part in shared_removal.iter().chain([&change]) {
+                rule(&part.offered(), &self.doc)
+                    .map_err(|objection| Rejection { objection, is_of_rule: true })?;
+            }
         }
         self.staged =
             self.ledger.seal_group((&self.doc, host), change, (user, &sources), (terms.quota, offer.now))?;
@@ -151,4 +159,21 @@ impl<T: Wire> GuestChanges for Parts<T> {
         self.staged = Ledger::spare(&self.doc, stable, most);
         !self.staged.is_empty()
     }
+}
+
+/// Returns the part of a group that removes some of its content without a key. The sum of the group hides that removal, but the rule
+/// must see it, because other users write the same dots. Any other use of their replica ids is an error.
+fn screen_shared<T: Wire>(content: Delta<T>, group: &Delta<T>) -> Result<Option<Screened<T>>, Objection> {
+    let shared = content.context();
+    let all = group.context();
+    if shared.iter().any(|(id, seqs)| all.get(id) != Some(seqs)) {
+        return Err("a group uses further dots of content without a key".into());
+    }
+    let removed = content.live().intersection(group.dead());
+    if removed.is_empty() {
+        return Ok(None);
+    }
+    let mut alone = Doc::<T>::new();
+    alone.merge(content);
+    alone.screen(group.clone().without(&all.difference(&removed)), &[], Stamp::default(), &mut 0).map(Some)
 }
