@@ -3,6 +3,7 @@
 mod chain;
 mod checked;
 mod clock;
+mod conversions;
 mod copies;
 mod footprint;
 mod offers;
@@ -61,6 +62,8 @@ pub struct Client<T: Wire> {
     /// The item with the key of this start's updates, and the change of the last write.
     marker: Option<(Name, GuestKey)>,
     last_change: Option<Name>,
+    /// The newest change that this start has offered on any link.
+    last_offered: Name,
     /// Whether the host of this link has named the user.
     is_welcome: bool,
     /// Whether the document has data that no host will get.
@@ -133,6 +136,7 @@ impl<T: Wire> Client<T> {
             offers,
             marker: None,
             last_change: None,
+            last_offered: 0,
             is_welcome: false,
             is_spoiled: false,
             rebuilding: None,
@@ -216,7 +220,9 @@ impl<T: Wire> Client<T> {
         let now = self.time(now);
         let bytes = (self.doc().is_new() && !content.is_empty()).then(|| content.encode());
         self.written = self.engine.initialize(now, content)?.token;
-        bytes.and_then(Result::ok).into_iter().for_each(|bytes| self.note_initial(bytes));
+        if let Some(Ok(bytes)) = bytes {
+            self.note_initial(bytes);
+        }
         Ok(())
     }
 

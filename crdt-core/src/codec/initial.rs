@@ -48,10 +48,14 @@ impl<T: Wire> Delta<T> {
         if draft.has_rights_of(nobody) {
             return Err(InitialError::Rights.into());
         }
-        let hash = SipHasher24::new().hash(&delta.encode().map_err(InitialError::Encode)?);
-        let id = id_of(&delta, ReplicaId::from_bytes(hash.as_bytes()));
+        let id = id_of(&delta, delta.content_id().map_err(InitialError::Encode)?);
         let ((), delta) = Doc::<T>::new().stage(&mut Replica::new(id), &write)?;
         Ok(delta)
+    }
+
+    /// Returns the replica id for this content, which was written under the id 0.
+    pub(crate) fn content_id(&self) -> Result<ReplicaId, EncodeError> {
+        Ok(ReplicaId::from_bytes(SipHasher24::new().hash(&self.encode()?).as_bytes()))
     }
 
     /// If this is [initial content](Delta::initial), returns its replica id and the bytes of which that is the hash.

@@ -33,7 +33,7 @@ fn original(text: &str) -> Topic {
 impl Doc<Json> {
     /// Returns whether an earlier creation than that of `writer` has put this text here. It can have been edited since.
     pub(super) fn has_original(&self, path: &[Step<'_>], text: &str, writer: ReplicaId) -> bool {
-        let node = path.iter().try_fold(&**self, |node, step| node.stored_at(*step));
+        let node = self.stored_below(path);
         let notes = node.and_then(|node| node.note_place(original(text)));
         let writers = notes.into_iter().flat_map(|notes| notes.dots()).map(|dot| self.ids().dot(dot).replica);
         writers.skip_while(|other| *other != writer).nth(1).is_some()

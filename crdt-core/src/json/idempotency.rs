@@ -374,6 +374,12 @@ impl Doc<Json> {
             for (hash, run) in runs.iter().rev() {
                 let earlier = earlier.entry(hash).or_default();
                 let inserted = self.repair_run(run, earlier, &mut dead);
+                for (path, (_, dots)) in &inserted {
+                    let mut rivals = runs.iter().filter(|(other, _)| other == hash);
+                    if self.has_copied(run, path) && rivals.any(|(_, rival)| !self.has_copied(rival, path)) {
+                        dead.union_with(dots);
+                    }
+                }
                 earlier.push(inserted);
             }
         }
@@ -436,9 +442,29 @@ impl Doc<Json> {
         inserted
     }
 
+    /// Returns whether a run has copied a plain string into a text that also has characters of its shared conversion. Version
+    /// 0.1.5 does that. Its run is then the surplus one, even if it was the first.
+    fn has_copied(&self, run: &Run, path: &[Step<'_>]) -> bool {
+        let Some(register) = self.stored_below(path).map(|node| &node.held().inner) else { return false };
+        let values = || register.dots().map(|dot| self.ids().dot(dot)).zip(register.iter());
+        let is_own = |dot| run.entries.entries.binary_search_by_key(&dot, |(dot, _)| *dot).is_ok();
+        let Some((_, own)) = values().find(|(dot, value)| value.value.kind() == Kind::Text && is_own(*dot))
+        else {
+            return false;
+        };
+        let has_characters = |id| {
+            let mut dots = CausalContext::default();
+            dots.insert_range(id, 2, Dot::MAX_SEQ);
+            !self.entries_of(&dots).entries.is_empty()
+        };
+        // A conversion begins with the kind, and a run with its claim.
+        run.creator.is_none()
+            && values().any(|(dot, value)| dot.seq == 1 && value == own && has_characters(dot.replica))
+    }
+
     /// Returns whether the value with this dot is a repeat, and wins against a different one that its run has not replaced.
     fn hides_other(&self, path: &[Step<'_>], dot: Dot, run: &Run, is_first: bool) -> bool {
-        let Some(node) = path.iter().try_fold(&**self, |node, step| node.stored_at(*step)) else {
+        let Some(node) = self.stored_below(path) else {
             return false;
         };
         let register = &node.held().inner;

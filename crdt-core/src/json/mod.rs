@@ -7,6 +7,8 @@
 
 mod changes;
 mod conflicts;
+#[cfg(feature = "codec")]
+mod conversion;
 mod counter;
 mod creation;
 mod edit;
@@ -31,6 +33,9 @@ use serde::{Serialize, Serializer};
 pub use changes::patch::Patch;
 pub use changes::touched::Touched;
 pub use conflicts::{Conflict, Reason};
+#[cfg(feature = "codec")]
+#[doc(hidden)]
+pub use conversion::Conversion;
 #[doc(hidden)]
 pub use edit::layout::Layout;
 pub use edit::typed::SetFrom;

@@ -54,6 +54,12 @@ impl ItemRef {
 }
 
 impl<E> ListEntry<E> {
+    /// Creates a part of the content of an item that another replica has inserted.
+    #[cfg(all(feature = "codec", feature = "derive"))]
+    pub(crate) fn in_item(item: Dot, entry: E) -> Self {
+        Self(Kind::Content { item: ItemRef::in_full(item), entry })
+    }
+
     /// Returns the id of the item that the entry is about, given the entry's dot.
     #[must_use]
     pub fn item(&self, dot: Dot) -> Dot {

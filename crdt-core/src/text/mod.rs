@@ -78,7 +78,7 @@ impl Text {
         &NONE
     }
 
-    fn sequence(&self) -> &Sequence {
+    pub(crate) fn sequence(&self) -> &Sequence {
         self.sequence.as_deref().unwrap_or(&EMPTY)
     }
 

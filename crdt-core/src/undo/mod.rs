@@ -12,7 +12,7 @@ pub use step::UndoStep;
 
 use crate::clock::{CausalContext, Clock};
 use crate::doc::{Delta, Doc};
-use crate::dot::ReplicaId;
+use crate::dot::{Dot, ReplicaId};
 use crate::replica::Replica;
 use crate::view::{Crdt, Lineage, Renames, Renewed};
 
@@ -160,6 +160,15 @@ impl<T: Crdt> UndoLog<T> {
         if let Some(last) = self.past.steps.pop_back() {
             self.past.drop_index();
             self.past.join(last);
+        }
+    }
+
+    /// Reports that entries with the same value have replaced an entry, outside of any step. The step that wrote the old entry
+    /// then takes back the new ones.
+    #[doc(hidden)]
+    pub fn substitute(&mut self, old: Dot, new: &Delta<T>) {
+        for step in &mut self.past.steps {
+            step.substitute(old, new);
         }
     }
 

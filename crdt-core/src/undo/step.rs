@@ -221,6 +221,18 @@ impl<T: Crdt> UndoStep<T> {
         }
     }
 
+    /// Replaces an added entry by a container with its content.
+    pub(super) fn substitute(&mut self, old: Dot, new: &Delta<T>) {
+        if self.added.entries.iter().any(|(dot, _)| *dot == old) {
+            let mut gone = CausalContext::default();
+            gone.insert(old);
+            self.added = without(mem::take(&mut self.added), &gone);
+            self.added.merge(new.clone());
+            let before = view_of::<T>(self.removed.entries.to_vec());
+            self.firsts.union_with(&firsts(new, Some(&before)));
+        }
+    }
+
     /// Copies the insertions that a later step removed, if this step added the moves that they are paired with.
     pub(super) fn inherit(&mut self, later: &Self, insertions: &[(Dot, Dot)]) {
         let added = self.added.live();

@@ -1,5 +1,7 @@
 //! The state of a running edit.
 
+#[cfg(feature = "derive")]
+use alloc::vec::Vec;
 use core::cell::{Cell, RefCell};
 use core::{fmt, mem};
 
@@ -55,6 +57,10 @@ pub(crate) struct JsonRules {
     /// If the edit creates the document: the stamp of its values, and the number of its first dot.
     pub(crate) creation: Cell<Option<(Stamp, u64)>>,
     pub(crate) has_text: Cell<bool>,
+    /// Whether the writer is a page. Unlike a request to a host, its edit never runs on a second replica.
+    pub(crate) is_page: Cell<bool>,
+    /// The register entries of the places whose string became a text, each with the number of the next dot after that.
+    pub(crate) copied: RefCell<Vec<(crate::dot::Dot, u64)>>,
     /// Whether all members have the rules of version 0.1.4 for keys and deliveries.
     pub(crate) is_upgraded: Cell<bool>,
 }

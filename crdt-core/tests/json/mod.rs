@@ -3,6 +3,7 @@
 
 mod apart;
 mod editing;
+mod first_edits;
 mod forms;
 mod item_kinds;
 mod items;

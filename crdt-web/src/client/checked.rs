@@ -85,13 +85,14 @@ impl<T: Wire> Client<T> {
     }
 
     /// Handles the end of a write of initial content. It has no key, and must reach a host unchanged.
-    pub(super) fn note_initial(&mut self, delta: Vec<u8>) {
+    pub(super) fn note_initial(&mut self, delta: Vec<u8>) -> Name {
         let is_update = self.engine.poll_change().is_none();
         let name = self.outbox.push(Item { delta, is_update, ..Item::default() });
         if !is_update {
             self.offers.add(name, self.now);
             self.engine.set_ahead(true);
         }
+        name
     }
 
     pub(super) fn set_checked(&mut self, is_checked: bool) {
@@ -204,6 +205,7 @@ impl<T: Wire> Client<T> {
         while room > 0
             && let Some(names) = self.offers.next(&mut self.outbox, group, now.mono)
         {
+            self.last_offered = names.iter().copied().fold(self.last_offered, Name::max);
             let mut keys = Vec::new();
             let mut deltas = Vec::new();
             for item in names.iter().filter_map(|name| self.outbox.items().get(name)) {

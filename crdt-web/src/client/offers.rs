@@ -366,18 +366,22 @@ impl Offers {
             Offer::Chain(mut chain, is_final) => {
                 (self.pass.stride, self.pass.failures) = (Some(1), self.pass.failures + 1);
                 chain.judged_at = Some(number);
-                self.fail(chain, verdict, is_final, outbox.end());
+                self.fail(chain, verdict, is_final, outbox);
             }
         }
         true
     }
 
     /// Handles the verdict of a chain that the host has not taken.
-    fn fail(&mut self, mut chain: Chain, verdict: Answer, is_final: bool, end: Name) {
+    fn fail(&mut self, mut chain: Chain, verdict: Answer, is_final: bool, outbox: &Outbox) {
         let mut earlier = self.open.range(..chain.names[0]);
         match verdict {
             Answer::Refused(reason) => {
-                chain.refusal = Some(reason);
+                // For a chain with a conversion, a host of 0.1.5 names only the missing key.
+                let converts = |name| outbox.items().get(name).is_some_and(Item::is_conversion);
+                if chain.refusal.is_none() || !chain.names.iter().any(converts) {
+                    chain.refusal = Some(reason);
+                }
                 self.hold(chain, 0);
             }
             Answer::Later(reason) => {
@@ -398,7 +402,7 @@ impl Offers {
                 return;
             }
         }
-        self.pass.end.get_or_insert(end);
+        self.pass.end.get_or_insert(outbox.end());
     }
 
     fn take(&mut self, name: Name, number: u64, outbox: &mut Outbox) {
@@ -464,7 +468,9 @@ fn is_of_other_user(item: &Item, outbox: &Outbox) -> bool {
     !item.user.is_empty() && item.user != outbox.terms().user
 }
 
-/// Takes the room for a change in a group. Initial content has no key, and goes alone.
+/// Takes the room for a change in a group. Initial content has no key, and goes alone. A host of 0.1.5 also refuses a group
+/// with the conversion of a string, and takes its parts.
 fn joins(item: &Item, room: &mut Option<GroupRoom>) -> bool {
-    !item.keys.is_empty() && room.as_mut().is_some_and(|room| room.take(&item.delta))
+    (!item.keys.is_empty() || item.is_conversion())
+        && room.as_mut().is_some_and(|room| room.take(&item.delta))
 }

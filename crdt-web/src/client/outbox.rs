@@ -19,6 +19,8 @@ use crate::key_value::{Change, DamagedStore, Entry};
 const PREFIX: &str = "outbox/";
 /// The terms have the name that no change has.
 const TERMS: Name = 0;
+/// The note of the two changes that make a plain string a text. They have no operations of the application.
+pub(super) const CONVERSION: &str = "text conversion";
 
 /// A count in the upper half, so that a change follows all that its writer knew. The lower half is random for each start.
 pub(super) type Name = u128;
@@ -52,6 +54,12 @@ pub(super) struct Item {
     pub(super) bases: Vec<Name>,
     /// See [`Outbox::footprint`].
     pub(super) footprint: OnceLock<Footprint>,
+}
+
+impl Item {
+    pub(super) fn is_conversion(&self) -> bool {
+        self.note == CONVERSION
+    }
 }
 
 #[derive(Debug)]

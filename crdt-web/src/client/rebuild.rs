@@ -9,9 +9,9 @@
 
 use std::time::Duration;
 
-use crdt_core::Delta;
 use crdt_core::clock::CausalContext;
 use crdt_core::codec::Wire;
+use crdt_core::{Delta, Dot};
 use crdt_sync::proto::{Engine, Now, PeerId, PeerStatus, Stored};
 
 use super::Client;
@@ -183,7 +183,8 @@ impl<T: Wire> Client<T> {
         let leaving = self.leaving(&dropped);
         let (refused, has_dropped) = (self.rebuilt.get_or_insert_default(), !dropped.is_empty());
         for (name, reason) in leaving {
-            let item = self.outbox.remove(name);
+            // The edit behind a conversion reports the refusal.
+            let item = self.outbox.remove(name).filter(|item| !item.is_conversion());
             refused.extend(item.zip(reason).map(|(item, reason)| Refused { reason, note: item.note }));
         }
         for (name, item) in self.outbox.items() {
@@ -214,6 +215,7 @@ impl<T: Wire> Client<T> {
     /// Makes one change of the updates that the host lacks.
     fn convert(&mut self, unsent: Delta<T>, now: Now) {
         let (dots, mut change) = (unsent.context(), Item::default());
+        let mut texts = Vec::new();
         for name in self.outbox.select(&|item| item.is_update) {
             let item = &self.outbox.items()[&name];
             for key in item.keys.iter().filter(|key| dots.get(key.id()).is_some()) {
@@ -222,18 +224,29 @@ impl<T: Wire> Client<T> {
                     change.user.clone_from(&item.user);
                 }
             }
-            if !item.delta.is_empty() {
+            // A conversion contests its string. If the document lacks that string, the new change creates its place.
+            let has_string = |(id, _)| self.doc().is_contested(Dot::new(id, 1));
+            if item.is_conversion()
+                && item.keys.is_empty()
+                && !self.outbox.footprint(item).gives.iter().any(has_string)
+            {
+                texts.push(item.clone());
+            } else if !item.delta.is_empty() {
                 change.bases.extend(item.keys.is_empty().then_some(name));
                 self.outbox.change(name, &mut |item| item.is_update = false);
             }
         }
         self.forget_updates(None);
+        let mut bases = Vec::new();
         if let Some(delta) = unsent
             .encode()
             .ok()
             .filter(|delta| !unsent.is_empty() && self.engine.merge_change(delta, now).is_ok())
         {
-            self.outbox.push(Item { delta, ..change });
+            bases.push(self.outbox.push(Item { delta, ..change }));
+        }
+        for text in texts {
+            self.outbox.push(Item { is_update: false, bases: bases.clone(), ..text });
         }
         self.checkpoint_name = self.outbox.end();
     }

@@ -10,6 +10,7 @@ mod tree;
 mod undo;
 
 use crdt_core::codec::{DecodeError, Limits};
+use crdt_core::json::Conversion;
 use crdt_core::{Anchor, Delta, Json, JsonEditor, Side};
 use crdt_sync::proto::TryUpdateError;
 use wasm_bindgen::prelude::*;
@@ -17,6 +18,10 @@ use wasm_bindgen::prelude::*;
 use self::operation::{Operations, Refusal};
 pub use self::text_copy::TextCopy;
 pub use self::undo::{History, Step};
+use crate::Client;
+
+type Edit<'a> = dyn FnMut(JsonEditor<'_>) -> Result<(), Refusal> + 'a;
+type Write<'a> = dyn FnMut(&mut Client<Json>, &mut Edit<'_>) -> Result<(), JsError> + 'a;
 
 crate::replica! {
     /// A replica of a [`Json`] document.
@@ -205,12 +210,43 @@ impl JsonReplica {
         Ok(())
     }
 
-    fn write(&mut self, edit: &mut dyn FnMut(JsonEditor<'_>) -> Result<(), Refusal>) -> Result<(), JsError> {
-        match self.page.0.try_update(crate::now(), edit) {
+    fn write(&mut self, edit: &mut Edit<'_>) -> Result<(), JsError> {
+        let written = self.write_by(edit, &mut |client, edit| match client.try_update(crate::now(), edit) {
             Ok(()) => Ok(()),
             Err(TryUpdateError::Closure(refusal)) => Err(refusal.into()),
             Err(error) => Err(JsError::new(&error.to_string())),
+        });
+        written.map(drop)
+    }
+
+    /// Makes an edit with `write`. If it succeeds and has copied plain strings, it is cancelled, and runs again after their
+    /// conversions. Returns those.
+    fn write_by(&mut self, edit: &mut Edit<'_>, write: &mut Write<'_>) -> Result<Vec<Conversion>, JsError> {
+        let client = &mut self.page.0;
+        let mut strings = Vec::new();
+        let first = write(client, &mut |doc| {
+            edit(doc)?;
+            strings = doc.copied_strings();
+            if strings.is_empty() { Ok(()) } else { Err(Refusal::new("")) }
+        });
+        if strings.is_empty() {
+            return first.map(|()| Vec::new());
         }
+        let mut conversions = Vec::new();
+        let mut copies = Vec::new();
+        for (string, end) in strings {
+            if let Some(conversion) = client.convert_string(crate::now(), string) {
+                copies.push((conversion.kind, end));
+                conversions.push(conversion);
+            }
+        }
+        write(client, &mut |doc| {
+            for (kind, end) in &copies {
+                doc.skip_copy(*kind, *end);
+            }
+            edit(doc)
+        })?;
+        Ok(conversions)
     }
 }
 

@@ -60,6 +60,7 @@ impl Operations {
 
     pub(super) fn run(&self, doc: JsonEditor<'_>) -> Result<(), Refusal> {
         let doc = doc.with_kinds(&self.kinds);
+        doc.use_rules_of_page();
         for operation in &self.all {
             let [Value::String(name), route, arguments @ ..] = items(operation) else {
                 return Err(Refusal::new("an operation begins with its name and a path"));
@@ -188,6 +189,8 @@ fn mark(doc: JsonEditor<'_>, base: &str, marks: &[Value]) -> Result<(), Refusal>
             match (place.kind() == Some(Kind::Value)).then(|| place.value()) {
                 Some(Value::String(_)) => place.text().map(drop),
                 Some(_) => place.add(0),
+                // The second run of an edit skips the dots of its copy here.
+                None if place.kind() == Some(Kind::Text) => place.text().map(drop),
                 None => Ok(()),
             }
         })?;

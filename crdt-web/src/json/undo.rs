@@ -1,5 +1,6 @@
 //! Undo and redo in a page. The logs are objects of their own, so that they outlast a replica.
 
+use crdt_core::json::Conversion;
 use crdt_core::{Json, JsonEditor, UndoLog, UndoStep};
 use wasm_bindgen::prelude::*;
 
@@ -10,7 +11,11 @@ use crate::Client;
 /// One change, which several logs can record.
 #[wasm_bindgen]
 #[derive(Debug)]
-pub struct Step(UndoStep<Json>);
+pub struct Step {
+    change: UndoStep<Json>,
+    /// The strings that became texts before it. An undo leaves these texts, because other users may type there.
+    conversions: Vec<Conversion>,
+}
 
 /// The changes that a user can take back.
 #[wasm_bindgen]
@@ -28,10 +33,13 @@ impl History {
 
     /// Keeps a change as a step, or as a part of the last one.
     pub fn record(&mut self, step: &Step, joins: bool) {
+        for conversion in &step.conversions {
+            self.0.substitute(conversion.string, &conversion.text);
+        }
         if joins {
             self.0.join();
         }
-        self.0.record(step.0.clone());
+        self.0.record(step.change.clone());
     }
 
     /// Makes the last two steps one.
@@ -60,14 +68,20 @@ impl JsonReplica {
     /// As [`run_with_kinds`](Self::run_with_kinds).
     #[wasm_bindgen(js_name = runAsStep)]
     pub fn run_as_step(&mut self, operations: &str, kinds: Option<String>) -> Result<Step, JsError> {
-        let (parsed, mut result) = (Operations::parse(operations, kinds.as_deref())?, Ok(()));
-        let step = self.page.0.update_as_step(crate::now(), false, &mut |doc| {
-            result = parsed.run(doc);
-            result.is_ok()
-        });
-        result?;
+        let parsed = Operations::parse(operations, kinds.as_deref())?;
+        let mut change = None;
+        let conversions = self.write_by(&mut |doc| parsed.run(doc), &mut |client, edit| {
+            let mut result = Ok(());
+            let step = client.update_as_step(crate::now(), false, &mut |doc| {
+                result = edit(doc);
+                result.is_ok()
+            });
+            result?;
+            change = Some(step?);
+            Ok(())
+        })?;
         self.page.0.annotate(&|| operations.to_owned());
-        Ok(Step(step?))
+        Ok(Step { change: change.expect("a successful write has a step"), conversions })
     }
 
     /// Undoes or redoes a step. Returns the change that this has made, if there was something to do.
@@ -92,6 +106,6 @@ impl JsonReplica {
         if is_done {
             client.note_undo(log);
         }
-        Ok(made.filter(|_| is_done).map(Step))
+        Ok(made.filter(|_| is_done).map(|change| Step { change, conversions: Vec::new() }))
     }
 }

@@ -107,6 +107,28 @@ async function assertShopWorks(one, other) {
   }
 }
 
+/**
+ * Two current pages make the first edits of a string and add equal rows. A released page then goes on.
+ * @param {Awaited<ReturnType<typeof startHost>>} host
+ */
+async function assertFirstEditsMerge(host) {
+  const before = await host.read();
+  await host.write("PATCH", { first: "Buy milk", rows: [] });
+  const all = [await openPage(currentPackage, host), await openPage(currentPackage, host), await openPage(releasedPackage, host)];
+  const [ann, bob, old] = all.map(({ document }) => document);
+  await assertAllShow(all, { ...before, first: "Buy milk", rows: [] });
+  ann.splice("/first", 8, 0, "!");
+  bob.splice("/first", 4, 0, "oat ");
+  const row = { what: "" };
+  [ann, bob].forEach((page) => page.set("/rows", [row]));
+  await assertAllShow([host, ...all], { ...before, first: "Buy oat milk!", rows: [row, row] });
+  old.splice("/first", 0, 3, "Get");
+  await assertAllShow([host, ...all], { ...before, first: "Get oat milk!", rows: [row, row] });
+  assert.deepEqual(ann.conflicts("/first"), []);
+  await Promise.all(all.map(({ document }) => document.close()));
+  await host.write("PATCH", { first: null, rows: null });
+}
+
 execFileSync(releasedHost, ["certs", "--dir", join(dir, "certs"), "tokyo", "oslo"]);
 const tokyo = await startHost(releasedHost, "tokyo");
 await tokyo.write("PUT", { title: "Garden", cards: ["dig", "sow"], drafts: { 0: "a", 1: "b", 2: "c", 3: "d" } });
@@ -148,6 +170,11 @@ await assertAllShow([tokyo, oslo, ...pages], expected);
 if (!isFirst) {
   await assertShopWorks(tokyo, oslo);
   await assertShopWorks(oslo, tokyo);
+}
+
+for (const host of [tokyo, oslo]) {
+  await assertFirstEditsMerge(host);
+  await assertAllShow([tokyo, oslo, ...pages], expected);
 }
 
 // Hosts compress long frames from version 0.1.5 on.
@@ -194,6 +221,11 @@ last[2].document.add("/visits", 10);
 await assertAllShow([back, checking, ...last], { ...expected, visits: 122, note: expected.note.replace("a", "A") });
 assert.deepEqual(last.map(({ document }) => document.status.access), [isFirst ? "read" : "write", "write", "write"]);
 await Promise.all(last.map(({ document }) => document.close()));
-await checking.stop();
 await back.stop();
+if (!isFirst) {
+  const oldChecking = await startHost(releasedHost, "tokyo", ["--guests", "checked", "--peer", checking.links]);
+  await assertFirstEditsMerge(oldChecking);
+  await oldChecking.stop();
+}
+await checking.stop();
 console.log("hosts and pages of both releases showed the expected values");

@@ -3,7 +3,7 @@
 use crdt_core::clock::Stamp;
 use crdt_core::json::{Error, Kind, Kinds, Value};
 use crdt_core::{Delta, Doc, Json, JsonEditor, Replica, ReplicaId};
-use crdt_sync::proto::{Answer, Config, Engine, GuestKey, PeerError, PeerId};
+use crdt_sync::proto::{Answer, Checks, Config, Engine, GuestKey, PeerError, PeerId};
 
 use super::world::{A, B, Edit, World, checks, forge};
 
@@ -342,4 +342,37 @@ fn forks_that_exceed_one_update_are_all_removed() {
     world.hosts.iter_mut().for_each(|host| while host.engine.thaw(world.now) {});
     world.run(30);
     world.assert_all(START);
+}
+
+#[test]
+fn a_group_cannot_spoil_the_text_that_other_users_make_of_a_string() {
+    let mut world = World::new();
+    world.write(A, &|doc| doc.set_at("/note", "Buy milk"));
+    world.run(1);
+    let conversion = world.doc(A).text_conversion("/note");
+    let text = conversion.clone().without(conversion.dead());
+    let mut converted = world.doc(A).clone();
+    converted.merge(conversion);
+    let offer = |world: &mut World, change: Delta<Json>| {
+        world.offer_group("mallory", A, &[KEY], &[&text.encode().unwrap(), &change.encode().unwrap()])
+    };
+    let mut thief = Replica::new(text.entries()[0].0.replica);
+    assert_refused(
+        offer(&mut world, forge(&converted, &mut thief, &|doc| doc.set_at("/x", 1))),
+        "further dots",
+    );
+
+    // The sum of this group has no entry.
+    world.hosts[A].checks = Some(
+        Checks::new().rule(
+            |change, _| {
+                if change.removed().is_empty() { Ok(()) } else { Err("no removals".into()) }
+            },
+        ),
+    );
+    assert_refused(
+        offer(&mut world, forge(&converted, &mut mallory(), &|doc| doc.remove_at("/note"))),
+        "no removals",
+    );
+    assert_eq!(world.doc(A).last_seen(thief.id()), 0);
 }

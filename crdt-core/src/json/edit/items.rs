@@ -8,7 +8,7 @@ use super::diff::{self, Change};
 use crate::dot::Dot;
 use crate::json::node::notes;
 use crate::json::node::register::Atom;
-use crate::json::{Error, JsonEditor, Value};
+use crate::json::{Error, Json, JsonEditor, Kind, Value};
 use crate::list::ListEditor;
 use crate::view::{Crdt, Reset};
 
@@ -58,6 +58,11 @@ impl<'a> Item<'a> {
             has_id: id.is_some(),
             is_pinned,
         }
+    }
+
+    /// Returns the hash that names this item in the place of an old one. An index would differ after a concurrent removal.
+    fn key_in_place_of(&self, old: Dot) -> u64 {
+        notes::hash_of(&[self.key, old.replica.as_u128() as u64, old.seq])
     }
 
     fn is_container(&self) -> bool {
@@ -129,9 +134,20 @@ impl JsonEditor<'_> {
             return item.set(value);
         }
         item.check(&value)?;
+        let key = match self.list.open().id(at) {
+            Some(replaced) if self.is_own_row(&new) => new.key_in_place_of(replaced),
+            _ => new.key,
+        };
         self.remove_item(at)?;
         let below = if new.has_id { Naming::Content } else { Naming::Index };
-        self.new_item(at, Some((new.key, &mut 0)), below).assign(&value)
+        self.new_item(at, Some((key, &mut 0)), below).assign(&value)
+    }
+
+    /// Returns whether an equal new item of another writer can be another item, such as a second blank row. A host cannot
+    /// tell that from a repeated request. Equal tags, ids and new lists count once for all writers.
+    fn is_own_row(&self, item: &Item<'_>) -> bool {
+        let is_old_list = || self.base.and_then(Json::kind) == Some(Kind::List);
+        self.tx.json.is_page.get() && item.is_container() && !item.has_id && is_old_list()
     }
 
     pub(in crate::json) fn assign_items(&self, new: &[Value]) -> Result<(), Error> {
@@ -148,6 +164,8 @@ impl JsonEditor<'_> {
         let old: Vec<Item<'_>> = old.collect();
         let new: Vec<Item<'_>> = new.iter().map(|value| Item::new(value, kinds.id(), false)).collect();
         let sources = sources(&old, &new);
+        let replaced = if self.tx.json.is_page.get() { replaced(&list, &sources) } else { Vec::new() };
+        let adds_one = sources.iter().filter(|source| source.is_none()).count() == 1;
         reorder(&list, &sources);
         let mut repeats = BTreeMap::new();
         for (at, (source, item)) in sources.iter().zip(&new).enumerate() {
@@ -155,8 +173,17 @@ impl JsonEditor<'_> {
                 (Some(old), _) if values[old.at].1 && values[old.at].0 == *item.value => continue,
                 (Some(_), _) => self.item(at)?,
                 (None, Naming::Content) => {
+                    let key = match self.is_own_row(item).then(|| replaced[at]) {
+                        Some(Some(old)) => Some(item.key_in_place_of(old)),
+                        // Several new items are often default content, which each page writes.
+                        Some(None) if adds_one => None,
+                        _ => Some(item.key),
+                    };
                     let below = if item.has_id { Naming::Content } else { Naming::Index };
-                    self.new_item(at, Some((item.key, repeats.entry(item.key).or_default())), below)
+                    match key {
+                        Some(key) => self.new_item(at, Some((key, repeats.entry(key).or_default())), below),
+                        None => self.insert_item(at),
+                    }
                 }
                 (None, naming) => self.new_item(at, Some((0, &mut 0)), naming),
             };
@@ -164,6 +191,27 @@ impl JsonEditor<'_> {
         }
         Ok(())
     }
+}
+
+/// Returns the id of the old item that each new one replaces: the next removed item behind the same unmoved neighbour.
+fn replaced<V: Reset>(list: &ListEditor<'_, V>, sources: &[Option<Source>]) -> Vec<Option<Dot>> {
+    let mut is_removed = vec![true; list.len()];
+    for source in sources.iter().flatten() {
+        is_removed[source.at] = false;
+    }
+    let mut replaced = vec![None; sources.len()];
+    let mut next = 0;
+    for (at, source) in sources.iter().enumerate() {
+        match source {
+            Some(source) if !source.is_moved => next = source.at + 1,
+            None if is_removed.get(next) == Some(&true) => {
+                replaced[at] = list.id(next);
+                next += 1;
+            }
+            _ => {}
+        }
+    }
+    replaced
 }
 
 /// Leaves only the items that are sources, in their new order.

@@ -1,6 +1,7 @@
 //! Edits of a JSON document.
 
 mod access;
+mod copied;
 mod diff;
 mod items;
 pub(super) mod layout;
@@ -119,6 +120,12 @@ impl<'a> JsonEditor<'a> {
     pub fn with_kinds(self, kinds: &Kinds) -> Self {
         self.place.kinds.replace((!kinds.is_empty()).then(|| Box::new(kinds.clone())));
         self
+    }
+
+    /// Uses the rules of a page in this edit. No other replica repeats it, so a single new row is never that of another user.
+    #[doc(hidden)]
+    pub fn use_rules_of_page(&self) {
+        self.tx.json.is_page.set(true);
     }
 
     /// Returns this place as it was before the update. It includes data that an
@@ -261,16 +268,20 @@ impl<'a> JsonEditor<'a> {
 
     /// Returns the editor of a text. Without a value, this place becomes an empty text.
     ///
-    /// A plain string becomes a text. If two replicas do that at the same time, the text has the string twice. So create a
-    /// shared text as one: with this method, or by a [declaration](Kinds). The two replicas cannot write the same characters,
-    /// because a host takes from a checked guest only entries under the guest's own ids.
+    /// A plain string becomes a text. If two replicas do that at the same time, the text has the string twice, because an edit
+    /// writes under its own replica id. So merge `Doc::text_conversion` first, or create a shared text as one: with this method,
+    /// or by a [declaration](Kinds).
     ///
     /// # Errors
     /// If this place has a value of another kind.
     pub fn text(&self) -> Result<TextEditor<'a>, Error> {
         if let Some(Stamped { stamp, value: Atom::String(plain) }) = self.value.inner.first() {
+            let string = self.stored_string();
             // With the old stamp, a concurrent write wins as it would against the string.
             self.create_text(strengthened(stamp), &plain);
+            self.tx.json.copied.borrow_mut().extend(string.map(|string| (string, self.tx.next_seq())));
+        } else {
+            self.skip_dots_of_copy();
         }
         self.declare(Atom::Text)?;
         self.note_values();

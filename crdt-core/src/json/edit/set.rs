@@ -105,6 +105,10 @@ impl JsonEditor<'_> {
                 require(!self.count.open().is_stale() || self.count() == number, STALE_COUNTER)?;
                 self.assign_count(number);
             }
+            (Value::String(new), _, Some(Kind::Text)) if self.edits_declared_text() => {
+                replace_words(&self.text()?, new);
+                self.settle(Atom::Text);
+            }
             (Value::String(new), _, Some(Kind::Text)) if kind == Some(Kind::Text) => {
                 self.settle(Atom::Text);
                 self.note_values();
@@ -135,6 +139,13 @@ impl JsonEditor<'_> {
             (Value::Null, ..) => self.settle(Atom::Null),
         }
         Ok(())
+    }
+
+    /// Returns whether a page writes to a declared text that exists, at least as a plain string. That can be a first edit.
+    fn edits_declared_text(&self) -> bool {
+        self.tx.json.is_page.get()
+            && self.declared_kind() == Some(Kind::Text)
+            && (self.kind() == Some(Kind::Text) || self.stored_string().is_some())
     }
 
     /// Returns the value of a stored child if setting it to that value would write nothing. It needs no editor then.

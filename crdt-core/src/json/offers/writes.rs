@@ -181,6 +181,11 @@ impl Step<'_> {
 }
 
 impl Json {
+    /// Returns the node at the end of a path, even if it does not show.
+    pub(in crate::json) fn stored_below(&self, path: &[Step<'_>]) -> Option<&Self> {
+        path.iter().try_fold(self, |node, step| node.stored_at(*step))
+    }
+
     /// Returns the node below this one, even if it does not show.
     pub(in crate::json) fn stored_at(&self, step: Step<'_>) -> Option<&Self> {
         match step {

@@ -363,8 +363,13 @@ impl Change<'_> {
         let rule = |change: &Offered<'_, Json>, doc: &Doc<Json>| self.check_rules(change, doc);
         // A rule needs copies of the removed entries. Documents without rules save that.
         let mut written = match (observed, self.call.app.rules.kinds(&self.call.name).is_some()) {
-            (None, false) => node.try_update(edit),
-            (None, true) => node.try_update_if(edit, rule),
+            (None, has_rules) => {
+                // The first run has checked `crdt-seen`. A second check would take a converted string for another's change.
+                let again = |json: JsonEditor<'_>| {
+                    self.guard(json, View::Present, &|json, place| self.edit(json, place))
+                };
+                node.try_update_texts(edit, again, has_rules.then_some(rule))
+            }
             (Some(observed), false) => node.try_update_observed(observed, edit),
             (Some(observed), true) => node.try_update_observed_if(observed, edit, rule),
         }?;

@@ -1,12 +1,14 @@
 //! Imports, forks and migrations on a node.
 
+use std::cell::RefCell;
+
 use crdt_core::codec::InitialError;
-use crdt_core::{Delta, Fork};
+use crdt_core::{Delta, Doc, Fork, Json, JsonEditor, Offered};
 
 use super::node::Node;
 use crate::net::error::{NodeError, TryError};
 use crate::net::replicated::Replicated;
-use crate::proto::Written;
+use crate::proto::{TryUpdateError, Written};
 
 /// # Imports, forks and migrations
 /// Changes that were written outside the node.
@@ -55,5 +57,50 @@ impl<T: Replicated> Node<T> {
         write: impl Fn(&T, T::Editor<'_>) -> Result<(), E>,
     ) -> Result<Written<()>, TryError<E>> {
         Ok(self.write(|engine, now| engine.migrate(now, name, write))??)
+    }
+}
+
+impl Node<Json> {
+    /// Works like [`try_update_if`](Node::try_update_if), but shares the texts that `edit` makes of plain strings.
+    ///
+    /// If it makes any, it is only a trial. Their conversions and `again` follow under the same lock. `again` must write the
+    /// same value, so it needs no second check.
+    ///
+    /// # Errors
+    /// As [`try_update_if`](Node::try_update_if).
+    #[doc(hidden)]
+    pub fn try_update_texts<R, E>(
+        &self,
+        edit: impl FnOnce(JsonEditor<'_>) -> Result<R, E>,
+        again: impl FnOnce(JsonEditor<'_>) -> Result<R, E>,
+        rule: Option<impl FnOnce(&Offered<'_, Json>, &Doc<Json>) -> Result<(), E>>,
+    ) -> Result<Written<R>, TryError<E>> {
+        let strings = RefCell::new(Vec::new());
+        let has_rule = rule.is_some();
+        // The error `None` ends a successful trial.
+        let edit = |json: JsonEditor<'_>| {
+            let value = edit(json).map_err(Some)?;
+            strings.replace(json.copied_strings());
+            Ok(value)
+        };
+        let accepts = |change: &Delta<Json>, doc: &Doc<Json>| {
+            rule.map_or(Ok(()), |rule| rule(&doc.offered(change), doc)).map_err(Some)?;
+            if strings.borrow().is_empty() { Ok(()) } else { Err(None) }
+        };
+        Ok(self.write(|engine, now| {
+            engine.assume_order(!has_rule);
+            match engine.write_if(now, None, edit, accepts) {
+                Ok(written) => Ok(written),
+                Err(TryUpdateError::Update(error)) => Err(TryUpdateError::Update(error)),
+                Err(TryUpdateError::Closure(Some(error))) => Err(TryUpdateError::Closure(error)),
+                Err(TryUpdateError::Closure(None)) => {
+                    for (string, _) in strings.take() {
+                        engine.convert_string(now, string);
+                    }
+                    engine.assume_order(!has_rule);
+                    engine.write_if(now, None, again, |_, _| Ok(()))
+                }
+            }
+        })??)
     }
 }

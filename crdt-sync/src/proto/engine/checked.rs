@@ -2,6 +2,8 @@
 
 use crdt_core::clock::CausalContext;
 use crdt_core::codec::{DecodeError, Wire};
+use crdt_core::json::Conversion;
+use crdt_core::{Dot, Json};
 
 use super::Engine;
 use crate::proto::checked::{Answer, Checks, GroupRoom, GuestKey};
@@ -145,5 +147,13 @@ impl<T: Wire> Engine<T> {
     #[doc(hidden)]
     pub fn draw_seed(&mut self) -> [u8; 32] {
         self.machine.any_mut().draw_seed()
+    }
+}
+
+impl Engine<Json> {
+    /// Makes a plain string a text that all its writers share. A checked guest gets two changes: the text, and the removal.
+    #[doc(hidden)]
+    pub fn convert_string(&mut self, now: Now, string: Dot) -> Option<Conversion> {
+        self.machine.convert_string(now, string)
     }
 }

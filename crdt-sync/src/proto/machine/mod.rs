@@ -2,6 +2,7 @@
 //!
 //! `Engine` documents the methods. It adds the type of the document.
 
+mod conversions;
 mod early;
 pub(super) mod escrow;
 mod freeze;

@@ -90,7 +90,7 @@ impl<T: Wire> Machine<Typed<T>> {
 
     /// Lets the next edit drop the hidden edits in the place of a new value, if they cannot be early ones. Links keep the order (I15),
     /// but a checked guest can bring an edit from another host. A page cannot tell whether there are such guests.
-    fn assume_order(&mut self, is_wanted: bool) {
+    pub(crate) fn assume_order(&mut self, is_wanted: bool) {
         let machine = self.any();
         let has_no_guests = machine.offering.is_none()
             && !machine.has_guest_receipts()
@@ -100,7 +100,7 @@ impl<T: Wire> Machine<Typed<T>> {
     }
 
     /// Writes the change of a closure, unless the closure or the rule fails.
-    fn write_if<R, E>(
+    pub(crate) fn write_if<R, E>(
         &mut self,
         now: Now,
         observed: Option<&Observed>,

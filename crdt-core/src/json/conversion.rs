@@ -1,0 +1,132 @@
+//! Plain strings that become texts once, however many replicas edit them first.
+//!
+//! An edit writes only under its own replica id, so two first edits would each copy the string. A *conversion* is a change of its
+//! own. Like [initial content](Delta::initial), it has its hash as its replica id. So all replicas write the same characters, and a
+//! host that checks changes takes them from any user.
+//!
+//! Pages and hosts cancel an edit that [has copied strings](JsonEditor::copied_strings), write their conversions, and run it again.
+
+use alloc::boxed::Box;
+use alloc::vec::Vec;
+use core::convert::Infallible;
+
+use super::creation::strengthened;
+use super::node::child::ChildEntry;
+use super::node::register::Atom;
+use super::{Json, JsonEditor, JsonEntry, Write};
+use crate::clock::{CausalContext, Stamp};
+use crate::doc::{Delta, Doc};
+use crate::dot::{Dot, ReplicaId};
+use crate::list::ListEntry;
+use crate::register::Stamped;
+use crate::replica::Replica;
+
+/// The change that makes one plain string a text.
+#[derive(Clone, Debug)]
+pub struct Conversion {
+    /// The entry of the string.
+    pub string: Dot,
+    /// The entry that replaces it in the register.
+    pub kind: Dot,
+    /// That entry and the characters. They are equal on all replicas.
+    pub text: Delta<Json>,
+    /// Removes the string and the values that it hides. Those can differ between replicas, so the hash leaves them out.
+    pub removal: Delta<Json>,
+}
+
+impl Conversion {
+    /// Returns both parts as one delta.
+    pub fn to_delta(&self) -> Delta<Json> {
+        let mut delta = self.text.clone();
+        delta.merge(self.removal.clone());
+        delta
+    }
+}
+
+/// # First edits of a plain string
+impl Doc<Json> {
+    /// Returns a delta that makes the plain string at a [pointer](Json::pointer) a text. Merge and send it before the first
+    /// [edit](JsonEditor::text), or pass it to `Node::import`. Pages and `crdt-host` do that themselves.
+    ///
+    /// If several replicas convert one string, the text has it once. Each converted string adds a replica id to the document.
+    /// The delta is empty for an empty string, and for any other value.
+    ///
+    /// ```
+    /// use crdt_core::{Doc, Json, Replica};
+    ///
+    /// let mut here = Doc::<Json>::new();
+    /// let _ = here.try_update(&mut Replica::random(), |doc| doc.set_at("/note", "Buy milk"))?;
+    /// let mut there = here.clone();
+    /// for (doc, at, typed) in [(&mut here, 8, "!"), (&mut there, 4, "oat ")] {
+    ///     doc.merge(doc.text_conversion("/note"));
+    ///     let _ = doc.try_update(&mut Replica::random(), |doc| doc.at("/note")?.text().map(|note| note.insert(at, typed)))?;
+    /// }
+    /// here.merge_from(&there);
+    /// assert_eq!(here.to_string(), r#"{"note":"Buy oat milk!"}"#);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn text_conversion(&self, pointer: &str) -> Delta<Json> {
+        let shown = self.pointer(pointer).and_then(|node| node.held().inner.dots().next());
+        let conversion = shown.and_then(|dot| self.conversion(self.ids().dot(dot)));
+        conversion.map(|conversion| conversion.to_delta()).unwrap_or_default()
+    }
+
+    /// Returns the conversion of the string with this dot, which must be the first value of its place.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn conversion(&self, string: Dot) -> Option<Conversion> {
+        let mut dead = CausalContext::default();
+        dead.insert(string);
+        let found = self.entries_of(&dead);
+        let (_, entry) = found.entries.first()?;
+        let node = self.stored_below(Write::new(string, entry, false).path.steps())?;
+        let Stamped { stamp, value: Atom::String(plain) } = node.held().inner.first()? else { return None };
+        if plain.is_empty() {
+            return None;
+        }
+        let write = |id| text_beside((string, entry), id, strengthened(*stamp), plain);
+        let id = write(ReplicaId::from_u128(0)).content_id().ok()?;
+        let kind = Dot::new(id, 1);
+        if self.last_seen(id) == 0 {
+            if let Some(hidden) = node.parts().and_then(|parts| parts.text.get()) {
+                for piece in hidden.sequence().order.pieces() {
+                    let (first, last) = piece.seqs();
+                    dead.insert_range(hidden.sequence().global_dot(piece.at(0)).replica, first, last);
+                }
+            }
+        } else if !self.is_live(kind) {
+            // The text was removed, and an undo or a creation has brought the string back. A merge never revives a dot.
+            return None;
+        }
+        for dot in node.held().inner.dots().map(|dot| self.ids().dot(dot)).filter(|dot| *dot != kind) {
+            dead.insert(dot);
+        }
+        Some(Conversion { string, kind, text: write(id), removal: Delta::new(Vec::new(), dead) })
+    }
+}
+
+/// Returns a text in the place of an entry. It is written in an empty document, so that no other content changes its hash.
+fn text_beside(place: (Dot, &JsonEntry), id: ReplicaId, stamp: Stamp, content: &str) -> Delta<Json> {
+    let Ok(((), mut text)) = Doc::<Json>::new().stage(&mut Replica::new(id), |root: JsonEditor<'_>| {
+        root.value.inner.write(Stamped { stamp, value: Atom::Text });
+        root.text.open().push_str(content);
+        Ok::<_, Infallible>(())
+    });
+    for (_, entry) in text.entries.iter_mut() {
+        *entry = moved_to(place, entry);
+    }
+    text
+}
+
+/// Gives an entry of the root the path of another entry.
+fn moved_to((dot, place): (Dot, &JsonEntry), entry: &JsonEntry) -> JsonEntry {
+    let child = |below: &ChildEntry| ChildEntry(Box::new(moved_to((dot, &below.0), entry)));
+    match place {
+        JsonEntry::Map((key, below)) => JsonEntry::Map((key.clone(), child(below))),
+        JsonEntry::List(item) => {
+            let below = item.content().expect("the path of a value leads through the content of items");
+            JsonEntry::List(ListEntry::in_item(item.item(dot), child(below)))
+        }
+        _ => entry.clone(),
+    }
+}

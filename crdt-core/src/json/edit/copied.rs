@@ -1,0 +1,43 @@
+//! The plain strings that an edit has copied into texts. `json/conversion.rs` replaces these copies.
+
+use alloc::vec::Vec;
+
+use crate::dot::Dot;
+use crate::json::JsonEditor;
+use crate::json::node::register::Atom;
+use crate::view::LocalDot;
+
+impl JsonEditor<'_> {
+    /// Takes the dots of the stored strings that this edit has copied, each with the number of the next dot after its copy.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn copied_strings(&self) -> Vec<(Dot, u64)> {
+        self.tx.json.copied.take()
+    }
+
+    /// Lets the second run of an edit skip the dots of a copy. `kind` is the register entry of its conversion. New list items
+    /// then get the ids of the first run, which the handles of a page have.
+    #[doc(hidden)]
+    pub fn skip_copy(&self, kind: Dot, end: u64) {
+        self.tx.json.copied.borrow_mut().push((kind, end));
+    }
+
+    /// Returns the dot of the value here, if that is a plain string with characters from before this edit.
+    pub(super) fn stored_string(&self) -> Option<Dot> {
+        let register = &self.base?.held().inner;
+        let dot = register.dots().next()?;
+        let is_string = matches!(&register.first()?.value, Atom::String(plain) if !plain.is_empty());
+        (is_string && !self.tx.is_superseded(dot)).then(|| self.tx.ids().dot(dot))
+    }
+
+    pub(super) fn skip_dots_of_copy(&self) {
+        let shown = || Some(self.tx.ids().dot(self.base?.held().inner.dots().next()?));
+        let next = self.tx.next_seq();
+        let copied = self.tx.json.copied.borrow();
+        if let Some((_, end)) = copied.iter().find(|(kind, end)| *end > next && Some(*kind) == shown()) {
+            // Removed dots leave no gap in the causal context.
+            let first = self.tx.mint_run(end - next);
+            self.tx.supersede_run(LocalDot::new(self.tx.me(), first), end - 1);
+        }
+    }
+}

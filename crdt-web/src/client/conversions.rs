@@ -1,0 +1,42 @@
+//! First edits of plain strings. `crdt-core/src/json/conversion.rs` has the rule.
+
+use crdt_core::json::Conversion;
+use crdt_core::{Dot, Json};
+use crdt_sync::proto::Now;
+
+use super::Client;
+use super::outbox::{CONVERSION, Item};
+
+impl Client<Json> {
+    /// Makes a [copied string](crdt_core::JsonEditor::copied_strings) a text that all its writers share.
+    #[doc(hidden)]
+    pub fn convert_string(&mut self, now: Now, string: Dot) -> Option<Conversion> {
+        // A copy needs no replica id, and a host of 0.1.5 can judge it together with the change that it builds on.
+        if self.is_private(string) {
+            return None;
+        }
+        let now = self.time(now);
+        let conversion = self.engine.convert_string(now, string)?;
+        self.written = self.engine.token();
+        let text = self.note_initial(conversion.text.encode().ok()?);
+        self.note_write();
+        let user = self.outbox.terms().user.clone();
+        for name in [text].into_iter().chain(self.last_change.take()) {
+            self.outbox.change(name, &mut |item| {
+                item.note = CONVERSION.to_owned();
+                item.user.clone_from(&user);
+                // If the host refuses the text, the string must stay.
+                item.bases.extend((name != text).then_some(text));
+            });
+        }
+        Some(conversion)
+    }
+
+    /// Returns whether an entry is in a change of this page that it has never offered.
+    fn is_private(&self, dot: Dot) -> bool {
+        let has_dot = |item: &Item| !item.is_update && self.outbox.footprint(item).gives.contains(dot);
+        let mut unoffered = self.outbox.items().iter().filter(|(name, _)| **name > self.last_offered);
+        self.engine.key().is_some_and(|key| key.id() == dot.replica)
+            && unoffered.any(|(_, item)| has_dot(item))
+    }
+}
