@@ -389,7 +389,12 @@ impl Doc<Json> {
     fn run_of(&self, topic: Topic, claim: LocalDot, stable: &CausalContext) -> Option<Run> {
         let ends = self.note_place((RUN, topic.1, topic.2))?;
         let is_own = |dot: &LocalDot| dot.replica() == claim.replica() && dot.seq() > claim.seq();
-        let (end, note) = ends.dots().zip(ends.iter()).find(|(dot, _)| is_own(dot))?;
+        // One writer can run a request on several copies. Each run then ends before the writer's next claim.
+        let (end, note) =
+            ends.dots().zip(ends.iter()).filter(|(dot, _)| is_own(dot)).min_by_key(|(dot, _)| dot.seq())?;
+        if self.note_place(topic)?.dots().any(|next| is_own(&next) && next.seq() < end.seq()) {
+            return None;
+        }
         let (claim, mut dots) = (self.ids().dot(claim), CausalContext::default());
         let (first, doubtful) = match topic {
             // The stamps of its values decide already.
