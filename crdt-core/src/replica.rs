@@ -1,8 +1,11 @@
 //! The right to write.
 
+mod run_lengths;
+
 use alloc::boxed::Box;
 use core::fmt;
 
+pub(crate) use self::run_lengths::{RunEvent, RunLengths};
 #[cfg(feature = "std")]
 use crate::clock::SystemClock;
 use crate::clock::{Clock, Hlc, Stamp};
@@ -11,12 +14,7 @@ use crate::dot::{Dot, ReplicaId};
 /// The right to write under one replica id.
 ///
 /// `Replica` cannot be cloned or serialised. Two writers with one id would give two writes the same dot, and
-/// one write would be lost everywhere without an error. Use one `Replica` per document and start of the
-/// program.
-///
-/// A clone of a document needs a `Replica` of its own. A [`BoundedCounter`](crate::BoundedCounter) loses changes if
-/// one `Replica` writes to two clones. [`Doc::lacks_writes_of`](crate::Doc::lacks_writes_of) detects this case.
-/// For a draft, use a [`Fork`](crate::Fork), which has both the copy and the writer.
+/// one write would be lost everywhere without an error. Create a new `Replica` at each start of the program.
 ///
 /// Programs use [`Replica::random`]. The other constructors are for tests and for custom clocks.
 ///
@@ -34,12 +32,25 @@ use crate::dot::{Dot, ReplicaId};
 /// let me = Replica::new(ReplicaId::from_u128(1));
 /// let twin = me.clone();
 /// ```
+///
+/// # Copies and other documents
+/// One `Replica` can edit any number of clones, decoded copies and other documents. Edits of two copies merge as concurrent
+/// edits. **The exception is a [`BoundedCounter`](crate::BoundedCounter),** which it may change in only one copy.
+///
+/// - Such a replica remembers its latest 1,048,576 counter entries, in about 36 bytes each and at most 48 MB. An addition
+///   replaces one of these, if no other copy has replaced it. Otherwise the counter gets one more entry.
+/// - A document stores a gap of a few bytes whenever its replica has written elsewhere in between. So give a document
+///   with very many writes its own `Replica`.
+/// - Two copies that type key by key at one place of a text can mix their words. Give each typist a `Replica` or a
+///   [`Fork`](crate::Fork).
 #[doc(alias = "actor")]
 pub struct Replica {
     id: ReplicaId,
     next: u64,
     /// Counters continue no run that began at or before this sequence number.
     pub(crate) closed: u64,
+    /// `None` until the replica edits a document that lacks one of its writes.
+    pub(crate) run_lengths: Option<Box<RunLengths>>,
     hlc: Hlc,
     /// The largest timestamp that the caller trusts.
     observed: Stamp,
@@ -75,7 +86,15 @@ impl Replica {
     /// [`random`](Replica::random) or [`with_clock`](Replica::with_clock).
     #[must_use]
     pub fn new(id: ReplicaId) -> Self {
-        Self { id, next: 1, closed: 0, hlc: Hlc::default(), observed: Stamp::default(), clock: None }
+        Self {
+            id,
+            next: 1,
+            closed: 0,
+            run_lengths: None,
+            hlc: Hlc::default(),
+            observed: Stamp::default(),
+            clock: None,
+        }
     }
 
     /// Creates a writer whose timestamps follow `clock`.

@@ -5,6 +5,7 @@ mod builds;
 mod changes;
 mod conformance;
 mod conventional;
+mod copies;
 mod derive;
 mod editing;
 mod files;

@@ -21,6 +21,9 @@ use crate::view::{At, Change, Crdt, LocalDot, Look, Rights, Tx};
 
 /// A counter that never falls below zero, without coordination. A replica needs rights to subtract.
 ///
+/// **One [`Replica`](crate::Replica) must not change it in two copies of a document.** Both copies would spend the same
+/// rights, and their merge would lose additions and subtractions. In a database, lock the row from the load to the save.
+///
 /// An addition creates rights for the adding replica. A subtraction uses rights of the subtracting replica.
 /// If its rights are too few, the subtraction fails, even if other replicas have more.
 /// [`transfer`](BoundedCounterEditor::transfer) moves rights to another replica.

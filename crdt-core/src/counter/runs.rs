@@ -12,12 +12,9 @@ use core::cell::RefCell;
 use super::overflow_tree::OverflowTree;
 use crate::dot::{Dot, ReplicaId};
 use crate::few::MANY;
+use crate::replica::RunEvent;
 use crate::sort;
 use crate::view::{At, LocalDot, Tx};
-
-/// The largest number of runs that a replica begins after writes elsewhere. Without this limit, a program with one
-/// replica for several documents would add an entry with each increment.
-const MOST_RUNS: usize = 16;
 
 /// The length of a run, and its sums. The sums cannot overflow with any history of 64-bit amounts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -406,32 +403,51 @@ impl RunsEditor<'_> {
         let dot = self.tx.mint();
         let run = open.map_or(Dot::new(me, dot.seq()), |record| record.run);
         let tally = open.map_or_else(Tally::default, |record| record.tally).step(plus, minus);
-        self.scratch.borrow_mut().add(Kind::Run, Record { run, tally, dot });
+        self.write(Record { run, tally, dot });
         Some(run)
+    }
+
+    fn write(self, record: Record) {
+        self.tx.note_run(record.run.seq, RunEvent::Grew(record.tally.count));
+        self.scratch.borrow_mut().add(Kind::Run, record);
     }
 
     /// Returns the newest record of the run that the next increment continues.
     fn open_run(self, own: &Lists) -> Option<&Record> {
-        let shown = own
-            .newest()
-            .filter(|record| record.run.seq > self.tx.closed && !self.tx.is_superseded(record.dot));
-        let open = shown.filter(|record| own.longest_taken(record.run).count == 0).last();
-        // Another clone of the document may have continued the run. The copies of a run must not diverge.
-        open.filter(|_| !self.tx.is_behind() || own.runs.len() >= MOST_RUNS)
+        let is_open = |record: &&Record| {
+            record.run.seq > self.tx.closed
+                && !self.tx.is_superseded(record.dot)
+                && own.longest_taken(record.run).count == 0
+                && self.may_continue(own, record)
+        };
+        own.newest().filter(is_open).last()
+    }
+
+    /// Returns whether no other copy of the document can have continued or ended the run of this record.
+    fn may_continue(self, own: &Lists, Record { run, tally, .. }: &Record) -> bool {
+        match self.tx.run_lengths {
+            Some(lengths) => self.tx.has_minted(run.seq) || lengths.may_continue(run.seq, tally.count),
+            // The document has all dots of the writer. But it can lack the removal of a run that a later one has replaced.
+            None => own.taken.last().is_none_or(|taken| taken.run < *run),
+        }
     }
 
     /// Supersedes the records of the open run, and all records about finished runs. The owner of a run knows all
     /// of it, so no replica needs these records. Only those that [mark a return](marks_return) stay, for the undos of others.
     fn supersede_old(self, own: &Lists, open: Option<&Record>) {
         let is_finished = |run: Dot| {
-            let newest = last_about(&own.runs, run);
-            newest.is_none_or(|record| record.tally.count <= own.longest_taken(run).count)
+            let taken = own.longest_taken(run).count;
+            // If another copy has continued the run, the record of the removal must stay.
+            last_about(&own.runs, run).is_none_or(|newest| newest.tally.count <= taken)
+                && (self.tx.has_minted(run.seq)
+                    || self.tx.run_lengths.is_none_or(|lengths| lengths.is_whole(run.seq, taken)))
         };
         if own.taken.iter().any(|record| is_finished(record.run)) {
             let all = self.select(None, |dot| self.tx.has_superseded(dot));
             let is_mark = marks_return(&all.runs, &all.taken);
             for record in own.taken.iter().filter(|record| is_finished(record.run) && !is_mark(record)) {
                 self.supersede(record.dot);
+                self.tx.note_run(record.run.seq, RunEvent::Ended);
             }
         }
         for record in &own.runs {
@@ -468,9 +484,7 @@ impl RunsEditor<'_> {
     pub(super) fn restore(self, seen: &Lists, (plus, minus): (u128, u128), removals: &[Record]) -> Dot {
         let dot = self.tx.mint();
         let run = Dot::new(self.tx.replica(), dot.seq());
-        self.scratch
-            .borrow_mut()
-            .add(Kind::Run, Record { run, tally: Tally::default().step(plus, minus), dot });
+        self.write(Record { run, tally: Tally::default().step(plus, minus), dot });
         removals.iter().for_each(|removal| self.take_at_least(seen, removal.run, removal.tally));
         run
     }

@@ -1,7 +1,7 @@
 //! Edits: a scratch becomes a delta, or is dropped.
 
 use super::{Delta, Doc, Observed};
-use crate::clock::CausalContext;
+use crate::clock::{CausalContext, Intervals};
 use crate::dot::Dot;
 use crate::replica::Replica;
 use crate::sort;
@@ -39,6 +39,7 @@ impl<T: Crdt> Doc<T> {
     /// ```
     // The compiler suggests `update` to users who call one of these methods on a document.
     #[doc(alias("transact", "mutate", "add", "clear", "entry", "insert", "push", "remove", "set"))]
+    #[doc(alias("inc", "inc_many", "dec", "dec_many", "increment", "rm", "write", "read_ctx"))]
     pub fn update<R>(&mut self, me: &mut Replica, edit: impl FnOnce(T::Editor<'_>) -> R) -> Delta<T> {
         self.update_with(me, None, edit)
     }
@@ -262,13 +263,15 @@ impl<T: Crdt> Doc<T> {
     ) {
         let id = me.id();
         let place = self.ids.place(id).unwrap_or_else(|| self.ids.next());
-        let last =
-            self.index.replica(place).map_or_else(|| self.last_seen(id), |replica| replica.context.max());
-        let next = me.next_seq(last);
+        let own = self.index.replica(place).map(|replica| &replica.context).or_else(|| self.seen_of(id));
+        let next = me.next_seq(own.map_or(0, Intervals::max));
+        if own.map_or(0, Intervals::prefix) < me.last() {
+            me.run_lengths.get_or_insert_default();
+        }
 
         let mut scratch = T::Scratch::default();
         let seen = (observed.map(|observed| &observed.context), self.unread.latest());
-        let mut tx = Tx::new::<T>(&self.ids, place, me, (last, next), seen);
+        let mut tx = Tx::new::<T>(&self.ids, place, me, next, seen);
         tx.has_all_causes = self.has_all_causes;
         tx.keeps_leftovers = self.source().is_some_and(|source| source.shape.is_some());
         let is_made = edit(T::edit(Some(&self.root), &scratch, &tx));
@@ -295,7 +298,7 @@ impl<T: Crdt> Doc<T> {
             delta.dead.extend(superseded.into_iter().map(|(at, dots)| (id_at(at), dots)));
         }
         if accepts(delta) {
-            tx.advance(me);
+            tx.finish().apply(me);
         } else {
             *delta = Delta::default();
         }

@@ -198,9 +198,8 @@ impl<T: Crdt> Doc<T> {
     /// another clone of the document, into another document, or into a [staged](Doc::stage) delta that is not
     /// merged.
     ///
-    /// Do not write then. First merge the other copy, or create a new [`Replica`](crate::Replica). A
-    /// [`BoundedCounter`](crate::BoundedCounter) would continue an outdated total and lose changes. The other
-    /// counters begin a new sum, up to 16 times.
+    /// Do not change a [`BoundedCounter`](crate::BoundedCounter) then, because it could continue an outdated total and lose
+    /// changes. First merge the other copy. All other types are safe to edit.
     ///
     /// ```
     /// use crdt_core::{Doc, PnCounter, Replica};
@@ -215,7 +214,7 @@ impl<T: Crdt> Doc<T> {
     /// ```
     #[must_use]
     pub fn lacks_writes_of(&self, replica: &Replica) -> bool {
-        self.last_seen(replica.id()) < replica.last()
+        self.seen_of(replica.id()).map_or(0, Intervals::prefix) < replica.last()
     }
 
     /// Returns whether the dot is live.

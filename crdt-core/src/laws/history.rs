@@ -41,7 +41,8 @@ impl fmt::Debug for Blind {
 /// The settings of a whole history.
 #[derive(Clone, Debug)]
 pub(super) struct Setting {
-    /// The ids of the replicas, in any order. The first writer or the first receiver can have any of them.
+    /// The ids of the replicas, in any order. The first writer or the first receiver can have any of them. Equal ids
+    /// stand for copies with one writer.
     pub(super) ids: Vec<u8>,
     /// The time on each replica's clock, if it has one.
     pub(super) clocks: Vec<Option<u64>>,
@@ -54,6 +55,13 @@ pub(super) struct Setting {
     pub(super) observing: bool,
     /// The seed for random choices of the laws.
     pub(super) seed: u64,
+}
+
+impl Setting {
+    /// Returns the first replica with the id of this one. Its writer edits both.
+    pub(super) fn writer(&self, at: usize) -> usize {
+        self.ids[..at].iter().position(|id| *id == self.ids[at]).unwrap_or(at)
+    }
 }
 
 /// One step. Replica indices are taken modulo the number of replicas, and update indices modulo the number of

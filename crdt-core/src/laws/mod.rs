@@ -282,6 +282,14 @@ impl Histories {
     pub fn check_values<S: Specified>(self) -> Result<Coverage, Broken> {
         oracle::check_values_of::<S>(Merges::REAL, self)
     }
+
+    /// Works like [`check_values`], but one [`Replica`](crate::Replica) edits up to three copies, which merge in the end.
+    ///
+    /// # Errors
+    /// If a copy shows another value than the specified one. Of this crate's types, only `BoundedCounter` does.
+    pub fn check_copies<S: Specified>(self) -> Result<Coverage, Broken> {
+        oracle::check_copies_of::<S>(self)
+    }
 }
 
 /// A history contains about twenty steps, so 48 histories are as good as the usual 256 cases of proptest.

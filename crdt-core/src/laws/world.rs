@@ -74,7 +74,6 @@ pub(super) struct Node<T: Crdt> {
     /// The hard cases in its state at the last survey.
     pub(super) has_gap: bool,
     pub(super) siblings: usize,
-    replica: Replica,
 }
 
 /// One transaction and its delta.
@@ -117,6 +116,7 @@ pub(super) struct Prefix<'a, S: Subject> {
 pub(super) struct World<'a, S: Subject> {
     pub(super) setting: Setting,
     pub(super) nodes: Vec<Node<S::Crdt>>,
+    writers: Vec<Replica>,
     pub(super) updates: Vec<Update<S>>,
     pub(super) coverage: Coverage,
     merges: Merges<S::Crdt>,
@@ -145,14 +145,18 @@ impl<'a, S: Subject> World<'a, S> {
             let mut replica = clock.map_or_else(|| Replica::new(id), |ms| Replica::with_clock(id, Fixed(ms)));
             replica.advance(setting.skip + 1, Hlc::default());
             let (name, doc) = (char::from(b'a' + at), Doc::default());
-            Node { name, doc, known: Known::default(), has_gap: false, siblings: 0, replica }
+            (Node { name, doc, known: Known::default(), has_gap: false, siblings: 0 }, replica)
         };
-        let nodes: Vec<_> = (0..).zip(&setting.ids).map(node).collect();
-        let names = nodes.iter().map(|node| format!("{} writes as {:?}", node.name, node.replica.id()));
+        let (nodes, writers): (Vec<_>, Vec<_>) = (0..).zip(&setting.ids).map(node).unzip();
+        let names = nodes
+            .iter()
+            .zip(&writers)
+            .map(|(node, writer)| format!("{} writes as {:?}", node.name, writer.id()));
         story.replace(names.collect());
         Self {
             setting: setting.clone(),
             nodes,
+            writers,
             updates: Vec::new(),
             coverage: Coverage::default(),
             merges,
@@ -228,7 +232,7 @@ impl<'a, S: Subject> World<'a, S> {
 
         let node = &mut self.nodes[at];
         let before = copy(&node.doc);
-        let Ok(((), delta)) = node.doc.stage(&mut node.replica, |editor| {
+        let Ok(((), delta)) = node.doc.stage(&mut self.writers[self.setting.writer(at)], |editor| {
             edits.iter().for_each(|edit| S::apply(&editor, edit));
             Ok::<(), Infallible>(())
         });
@@ -239,7 +243,7 @@ impl<'a, S: Subject> World<'a, S> {
         let causes = node.known;
         node.known.add(number);
         self.survey_edit(&before, &delta);
-        self.updates.push(Update { by: at, edits, delta, causes });
+        self.updates.push(Update { by: self.setting.writer(at), edits, delta, causes });
         watch.edited(&before, &self.updates[number], &self.nodes[at].doc)
     }
 
@@ -330,7 +334,7 @@ impl<'a, S: Subject> World<'a, S> {
 
     fn observe(&mut self, to: usize, delta: &DeltaOf<S>) {
         if self.setting.observing {
-            delta.stamps().for_each(|stamp| self.nodes[to].replica.observe(stamp));
+            delta.stamps().for_each(|stamp| self.writers[self.setting.writer(to)].observe(stamp));
         }
     }
 

@@ -1,6 +1,5 @@
 //! The state of a running edit.
 
-#[cfg(feature = "derive")]
 use alloc::vec::Vec;
 use core::cell::{Cell, RefCell};
 use core::{fmt, mem};
@@ -9,7 +8,7 @@ use super::{Crdt, Ids, LocalDot};
 use crate::clock::{CausalContext, Hlc, Intervals, Stamp};
 use crate::dot::ReplicaId;
 use crate::few::Few;
-use crate::replica::Replica;
+use crate::replica::{Replica, RunEvent, RunLengths};
 
 /// The state that the editors of one update share: the next dot, and the dots superseded so far.
 ///
@@ -30,8 +29,9 @@ pub struct Tx<'a> {
     pub(crate) observed: Option<&'a CausalContext>,
     /// The largest stamp of the unreadable entries. They may have any path.
     unread: Stamp,
-    /// Whether the writer has written something that the document has not seen.
-    is_behind: bool,
+    /// See [`Replica::run_lengths`]. The events change them only when the edit is finished.
+    pub(crate) run_lengths: Option<&'a RunLengths>,
+    run_events: RefCell<Vec<(u64, RunEvent)>>,
     /// See [`Replica::closed`].
     pub(crate) closed: u64,
     /// Whether leftovers may be records from before a required field.
@@ -48,6 +48,13 @@ pub struct Tx<'a> {
     pub(crate) run: Cell<Option<KeyedRun>>,
     #[cfg(feature = "derive")]
     pub(crate) json: JsonRules,
+}
+
+/// The changes that a finished edit makes to its replica.
+pub(crate) struct Progress {
+    next: u64,
+    hlc: Hlc,
+    run_events: Vec<(u64, RunEvent)>,
 }
 
 /// The state of an edit that all nodes of a `Json` share.
@@ -84,16 +91,16 @@ impl<'a> Tx<'a> {
     pub(crate) fn new<T: Crdt>(
         ids: &'a Ids,
         me: u32,
-        replica: &mut Replica,
-        (seen, first): (u64, u64),
+        replica: &'a mut Replica,
+        first: u64,
         (observed, unread): (Option<&'a CausalContext>, Option<Stamp>),
     ) -> Self {
         let now_millis = if T::HAS_STAMPS { replica.now_millis() } else { 0 };
         let (hlc, next) = (Cell::new(replica.hlc()), Cell::new(first));
         let unread = unread.filter(|unread| is_near(*unread, now_millis)).unwrap_or_default();
         let closed = replica.closed;
+        let run_lengths = replica.run_lengths.as_deref();
         let (replica, superseded) = (replica.id(), RefCell::default());
-        let is_behind = first > seen.saturating_add(1);
         Self {
             ids,
             me,
@@ -104,7 +111,8 @@ impl<'a> Tx<'a> {
             first,
             observed,
             unread,
-            is_behind,
+            run_lengths,
+            run_events: RefCell::default(),
             closed,
             keeps_leftovers: false,
             has_all_causes: false,
@@ -127,6 +135,7 @@ impl<'a> Tx<'a> {
         let (hlc, next, run) = (self.hlc.clone(), self.next.clone(), Cell::new(None));
         Tx {
             observed: Some(observed),
+            run_events: RefCell::default(),
             superseded: RefCell::default(),
             removals: Cell::new(0),
             in_runs: Cell::new(0),
@@ -234,10 +243,16 @@ impl<'a> Tx<'a> {
         self.observed.is_none()
     }
 
-    /// Returns whether the writer has written something that the document has not seen. The write went into
-    /// another clone of the document, or into another document.
-    pub(crate) fn is_behind(&self) -> bool {
-        self.is_behind
+    /// Returns whether this edit has created the writer's dot with this number.
+    pub(crate) fn has_minted(&self, seq: u64) -> bool {
+        seq >= self.first
+    }
+
+    /// Notes a change of the writer's counter run that begins at this number.
+    pub(crate) fn note_run(&self, run: u64, event: RunEvent) {
+        if self.run_lengths.is_some() {
+            self.run_events.borrow_mut().push((run, event));
+        }
     }
 
     /// Returns whether the dot is the edit's own, or among the dots that the edit may see.
@@ -276,10 +291,10 @@ impl<'a> Tx<'a> {
         (self.minted() - self.in_runs.get()) as usize
     }
 
-    /// Moves the sequence number and the clock of the replica past those that the edit used.
+    /// Ends an edit that is not cancelled.
     #[inline]
-    pub(crate) fn advance(&self, me: &mut Replica) {
-        me.advance(self.next.get(), self.hlc.get());
+    pub(crate) fn finish(self) -> Progress {
+        Progress { next: self.next.get(), hlc: self.hlc.get(), run_events: self.run_events.into_inner() }
     }
 
     /// Returns the superseded dots by position in the id table. Returns `None` if the edit superseded
@@ -288,6 +303,18 @@ impl<'a> Tx<'a> {
     pub(crate) fn take_superseded(&mut self) -> Option<Few<(u32, Intervals)>> {
         let superseded = self.superseded.get_mut();
         (!superseded.is_empty()).then(|| mem::take(superseded))
+    }
+}
+
+impl Progress {
+    #[inline]
+    pub(crate) fn apply(self, me: &mut Replica) {
+        me.advance(self.next, self.hlc);
+        if let Some(lengths) = &mut me.run_lengths {
+            for (run, event) in self.run_events {
+                lengths.record(run, event);
+            }
+        }
     }
 }
 

@@ -1,4 +1,4 @@
-//! Values against specifications that know neither dots nor deltas.
+//! Values against specifications that know neither dots nor deltas: with a writer for each copy, and with one for several.
 
 use super::subjects::{Entangled, Profile};
 use crdt_core::laws::Broken;
@@ -13,9 +13,17 @@ macro_rules! values {
         #[test]
         fn $name() -> Result<(), Broken> {
             println!("{}", crate::size::HISTORIES.check_values::<$subject>()?);
+            println!("{}", crate::size::HISTORIES.check_copies::<$subject>()?);
             Ok(())
         }
     )+};
+}
+
+/// The law for copies cannot hold here, because two copies can spend the same rights.
+#[test]
+fn a_bounded_counter_is_the_sum_of_what_its_writers_held_rights_for() -> Result<(), Broken> {
+    println!("{}", crate::size::HISTORIES.check_values::<BoundedCounter>()?);
+    Ok(())
 }
 
 values! {
@@ -30,7 +38,6 @@ values! {
     a_minimum_is_the_smallest_value_given: Min<u8>,
     a_flag_is_enabled_if_some_enabling_was_seen_by_no_other_edit: EwFlag,
     a_flag_is_disabled_if_some_disabling_was_seen_by_no_other_edit: DwFlag,
-    a_bounded_counter_is_the_sum_of_what_its_writers_held_rights_for: BoundedCounter,
     a_grow_only_set_has_whatever_was_inserted: GSet<u8>,
     a_remove_wins_set_has_what_no_unseen_removal_keeps_out: RwSet<u8>,
     #[cfg(feature = "exhaustive")]

@@ -12,7 +12,8 @@ pub use past::{Act, Event, Past};
 
 use super::Histories;
 use super::coverage::Coverage;
-use super::report::{self, Broken};
+use super::history::{History, Route, Step};
+use super::report::{self, Broken, Story};
 use super::subject::Subject;
 use super::world::{Check, Merges, Watch, World};
 use crate::clock::Stamp;
@@ -78,14 +79,35 @@ pub(super) fn check_values_of<S: Specified>(
     count: Histories,
 ) -> Result<Coverage, Broken> {
     report::run::<S>("values are as specified", count, S::specified_edits(), |history, story, coverage| {
-        let mut history = history.clone();
-        history.setting.causal = true;
-        history.setting.observing = false;
-        let mut world = World::<S>::new(&history.setting, merges, story);
-        let check = world.play(&history, &mut Values::<S>(Replay::new(&history.setting)));
-        coverage.add(&world.coverage);
-        check
+        compare::<S>(history.clone(), merges, story, coverage)
     })
+}
+
+pub(super) fn check_copies_of<S: Specified>(count: Histories) -> Result<Coverage, Broken> {
+    report::run::<S>("one replica edits copies", count, S::specified_edits(), |history, story, coverage| {
+        let mut history = history.clone();
+        // A fourth replica keeps its own writer.
+        let ids = &mut history.setting.ids;
+        for at in 1..ids.len().min(3) {
+            ids[at] = ids[0];
+        }
+        history.steps.extend((0..ids.len()).map(|from| Step::Send { from, hop: 0, route: Route::Bytes }));
+        compare::<S>(history, Merges::REAL, story, coverage)
+    })
+}
+
+fn compare<S: Specified>(
+    mut history: History,
+    merges: Merges<S::Crdt>,
+    story: &Story,
+    coverage: &mut Coverage,
+) -> Check {
+    history.setting.causal = true;
+    history.setting.observing = false;
+    let mut world = World::<S>::new(&history.setting, merges, story);
+    let check = world.play(&history, &mut Values::<S>(Replay::new(&history.setting)));
+    coverage.add(&world.coverage);
+    check
 }
 
 /// Compares the values with the expected ones.

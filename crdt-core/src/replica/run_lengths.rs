@@ -1,0 +1,74 @@
+//! The lengths of the counter runs of a replica that writes to several copies or documents.
+//!
+//! A counter entry has the sum of a whole run. If two copies continued the same entry, their merge would keep only one of
+//! the two sums. A copy cannot know about the others, but their writer can (I7).
+
+use alloc::collections::BTreeMap;
+
+/// A forgotten open run is not continued, so the next increment adds one entry.
+const MOST_OPEN: usize = 1 << 20;
+/// A forgotten ended run can leave the entry of its removal.
+const MOST_ENDED: usize = 1 << 12;
+
+/// The number of increments in each run, by the sequence number of its first dot.
+#[derive(Default)]
+pub(crate) struct RunLengths {
+    open: BTreeMap<u64, u64>,
+    ended: BTreeMap<u64, u64>,
+}
+
+/// The effect of an edit on a run.
+#[derive(Clone, Copy)]
+pub(crate) enum RunEvent {
+    /// The run now has this length.
+    Grew(u64),
+    /// The edit has dropped the record of the run's removal. A further increment would bring the removed ones back.
+    Ended,
+}
+
+impl RunLengths {
+    pub(crate) fn record(&mut self, run: u64, event: RunEvent) {
+        match event {
+            RunEvent::Grew(length) => insert(&mut self.open, run, length, MOST_OPEN),
+            RunEvent::Ended => {
+                if let Some(length) = self.open.remove(&run) {
+                    insert(&mut self.ended, run, length, MOST_ENDED);
+                }
+            }
+        }
+    }
+
+    /// Returns whether a copy with this many increments of a run may add the next one.
+    pub(crate) fn may_continue(&self, run: u64, count: u64) -> bool {
+        self.open.get(&run).is_some_and(|length| *length <= count)
+    }
+
+    /// Returns whether it is certain that no copy has more increments of a run.
+    pub(crate) fn is_whole(&self, run: u64, count: u64) -> bool {
+        self.open.get(&run).or_else(|| self.ended.get(&run)).is_some_and(|length| *length <= count)
+    }
+}
+
+fn insert(lengths: &mut BTreeMap<u64, u64>, run: u64, length: u64, most: usize) {
+    lengths.insert(run, length);
+    if lengths.len() > most {
+        lengths.pop_first();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_oldest_run_is_forgotten_and_never_continued() {
+        let mut lengths = RunLengths::default();
+        for run in 0..=MOST_ENDED as u64 {
+            lengths.record(run, RunEvent::Grew(1));
+            lengths.record(run, RunEvent::Ended);
+        }
+        assert_eq!((lengths.open.len(), lengths.ended.len()), (0, MOST_ENDED));
+        assert!(!lengths.is_whole(0, 1) && lengths.is_whole(1, 1));
+        assert!(!lengths.may_continue(0, 1) && !lengths.may_continue(1, 1));
+    }
+}
