@@ -23,10 +23,14 @@ type Todos = OrMap<UniqueId, Todo>;
 #[derive(Crdt, Serialize)]
 struct Todo {
     /// If two people change the title at the same time, both titles are shown until a person chooses.
+    #[crdt(tag = 1)]
     title: MvRegister<String>,
+    #[crdt(tag = 2)]
     done: EwFlag,
+    #[crdt(tag = 3)]
     tags: OrSet<String>,
     /// The position in the list. There is always room between two others.
+    #[crdt(tag = 4)]
     place: LwwRegister<f64>,
 }
 
@@ -76,7 +80,7 @@ impl Person {
     }
 
     fn save(&self) -> Result<(), Failed> {
-        Ok(fs::write(&self.file, self.todos.encode()?)?)
+        Ok(fs::write(&self.file, self.todos.encode_named()?)?)
     }
 
     fn lines(&self) -> Vec<String> {

@@ -9,13 +9,17 @@ use serde::{Deserialize, Serialize};
 #[derive(Crdt)]
 pub struct Shop {
     /// Concurrent increments add up.
+    #[crdt(tag = 1)]
     pub likes: PnCounter,
     /// The items in each customer's cart. An addition wins over a removal that has not seen it.
+    #[crdt(tag = 2)]
     pub carts: OrMap<String, OrSet<String>>,
     /// One customer's profile, merged field by field. The latest of several concurrent values shows. The
     /// others stay readable until the next write of the field.
+    #[crdt(tag = 3)]
     pub profile: LwwMap<String, String>,
     /// Numbers of the open orders.
+    #[crdt(tag = 4)]
     pub orders: OrSet<u64>,
 }
 

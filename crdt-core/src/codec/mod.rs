@@ -156,6 +156,7 @@ mod head;
 mod hidden;
 mod initial;
 mod migration;
+pub mod named;
 mod path;
 mod pieces;
 mod serde_impls;
