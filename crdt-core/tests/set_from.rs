@@ -1,10 +1,11 @@
 //! Plain values written into derived structs.
 
+use crdt_core::value::Resolve;
 use crdt_core::{
-    BoundedCounter, Crdt, Doc, EwFlag, GCounter, GSet, Json, List, LwwMap, LwwRegister, Max, OrMap, OrSet,
-    PnCounter, Replica, ReplicaId, SetFrom, Text,
+    BoundedCounter, Crdt, Doc, EwFlag, GCounter, GSet, Json, List, LwwMap, LwwRegister, Max, Min, MvRegister,
+    OrMap, OrSet, PnCounter, RankedRegister, Replica, ReplicaId, ResolvedRegister, SetFrom, Text,
 };
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 #[derive(Clone, Crdt, Serialize)]
@@ -112,4 +113,54 @@ fn a_text_that_is_set_keeps_concurrent_edits_of_other_words() {
     here.merge(there.update(&mut replica(3), |text| text.set("take the dog")));
     assert_eq!(*here, "feed the dog");
     assert!(*here != *there && here.chars().eq("feed the dog".chars()));
+}
+
+#[derive(Crdt, Serialize)]
+struct Sample {
+    last: LwwRegister<f32>,
+    all: MvRegister<f32>,
+    ranked: RankedRegister<(u8, f32)>,
+    resolved: ResolvedRegister<f32, First>,
+    by_key: LwwMap<u8, Vec<f32>>,
+    rows: List<LwwRegister<f32>>,
+    most: Max<Grade>,
+    least: Min<Grade>,
+}
+
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+enum Grade {
+    #[serde(alias = "good")]
+    Good,
+}
+
+struct First;
+
+impl Resolve<f32> for First {
+    fn resolve(siblings: &[&f32]) -> f32 {
+        *siblings[0]
+    }
+}
+
+#[test]
+fn another_spelling_of_a_value_writes_nothing() -> Result<(), crdt_core::json::Error> {
+    let form = |kilos: f32| {
+        json!({
+            "last": kilos, "all": kilos, "ranked": [1, kilos], "resolved": kilos, "by_key": {"1": [kilos]},
+            "rows": [kilos, 0.1_f32], "most": "good", "least": "good",
+        })
+    };
+    let save = |doc: &mut Doc<Sample>, id, form: Value| {
+        doc.try_update(&mut replica(id), |sample| sample.set_from(&form)).map(|((), delta)| delta)
+    };
+    let mut doc = Doc::new();
+    let _ = save(&mut doc, 1, form(1.2))?;
+    assert!(save(&mut doc, 2, form(1.2))?.is_empty());
+
+    doc.merge(save(&mut Doc::new(), 3, form(2.3))?);
+    let with_conflicts = json!(*doc);
+    assert!(save(&mut doc, 4, with_conflicts)?.is_empty());
+
+    let _ = save(&mut doc, 5, form(2.3_f32.next_up()))?;
+    assert_eq!([doc.last.get(), doc.all.get(), doc.rows[0].get()], [Some(&2.3_f32.next_up()); 3]);
+    Ok(())
 }

@@ -49,6 +49,9 @@ use crate::view::Reset;
 /// [`Fork`](crate::Fork) of that time. [Leftovers](crate::OrMap::leftovers) of maps and lists stay, unless the value creates
 /// their record again, because they can be edits that arrived before their record.
 ///
+/// A register compares values as their own type serialises them. Use a `BTreeSet` inside it, because a `HashSet` changes its
+/// order, and is then written again.
+///
 /// **If the rows of a `List` lack fields, give items and rows a field `id`,** with a unique string or number. Without it, a
 /// renamed row looks like a new one in the place of a removed item. That is an error if the item has content in the missing
 /// fields. So is the removal of one of two equal neighbours. A row that is both renamed and moved can count as a new item.
@@ -162,17 +165,23 @@ set_from! {
     [] DwFlagEditor<'_> as Scalar: |flag| flag.is_enabled(),
         |value| if value.to_serde()? { flag.enable() } else { flag.disable() };
     [V: Plain] LwwRegisterEditor<'_, V> as Whole: |register| register.get(),
-        |value| value.to_serde::<Option<V>>()?.map_or_else(|| register.clear(), |new| register.set(new));
+        |value| if !is_same(register.get().as_ref(), value) {
+            value.to_serde::<Option<V>>()?.map_or_else(|| register.clear(), |new| register.set(new))
+        };
     [V: Plain + Ranked] RankedRegisterEditor<'_, V> as Whole: |register| register.get(),
-        |value| value.to_serde::<Option<V>>()?.map_or_else(|| register.clear(), |new| register.set(new));
+        |value| if !is_same(register.get().as_ref(), value) {
+            value.to_serde::<Option<V>>()?.map_or_else(|| register.clear(), |new| register.set(new))
+        };
     [V: Plain] MvRegisterEditor<'_, V> as Siblings: |register| one_or_all(&register.to_vec())?,
         |value| set_values(register, value)?;
     [V: Plain] ResolvedRegisterEditor<'_, V> as Whole: |register| register.get(),
-        |value| value.to_serde::<Option<V>>()?.map_or_else(|| register.clear(), |new| register.set(new));
+        |value| if !is_same(register.get().as_ref(), value) {
+            value.to_serde::<Option<V>>()?.map_or_else(|| register.clear(), |new| register.set(new))
+        };
     [V: Plain + Ord] MaxEditor<'_, V> as Whole: |most| most.get(),
-        |value| require(most.raise(value.to_serde()?), "a `Max` cannot fall")?;
+        |value| require(is_same(most.get().as_ref(), value) || most.raise(value.to_serde()?), "a `Max` cannot fall")?;
     [V: Plain + Ord] MinEditor<'_, V> as Whole: |least| least.get(),
-        |value| require(least.lower(value.to_serde()?), "a `Min` cannot rise")?;
+        |value| require(is_same(least.get().as_ref(), value) || least.lower(value.to_serde()?), "a `Min` cannot rise")?;
     [] PnCounterEditor<'_> as Scalar: |count| count.value(), |value| {
         require(!count.is_stale(), STALE_COUNTER)?;
         let (new, old) = (value.to_serde::<i128>()?, count.value());
@@ -229,7 +238,7 @@ impl<K: Plain + Hash + Eq, V: Plain> SetFrom for LwwMapEditor<'_, K, V> {
         }
         for (text, value) in new {
             let key: K = key_of(text)?;
-            if !self.get(&key).is_some_and(|old| Value::from_serde(&old).is_ok_and(|old| old == *value)) {
+            if !is_same(self.get(&key).as_ref(), value) {
                 self.insert(key, value.to_serde().map_err(|error| error.below(text))?);
             }
         }
@@ -283,8 +292,10 @@ where
 {
     fn set_value(&self, value: &Value) -> Result<(), Error> {
         let new = value.as_list().ok_or_else(|| Error::mismatch("a `List` needs a sequence"))?;
-        let old = self.iter().map(|item| item.to_value()).collect::<Result<Vec<_>, _>>()?;
-        let (sources, is_ambiguous) = rows::sources(&<V::Editor<'a>>::__layout(), old, new);
+        let mut old = self.iter().map(|item| item.to_value()).collect::<Result<Vec<_>, _>>()?;
+        let mut rows = new.to_vec();
+        old.iter_mut().chain(&mut rows).for_each(shorten_floats);
+        let (sources, is_ambiguous) = rows::sources(&<V::Editor<'a>>::__layout(), old, &rows);
         if is_ambiguous {
             // A row that does not fit the type also matches no item. Its own error is the better one.
             for at in (0..new.len()).filter(|at| sources[*at].is_none()) {
@@ -354,10 +365,13 @@ impl Value {
 
 /// Writes one value into a register. If the value does not fit, it may be the list of values that serde writes.
 fn set_values<V: Plain>(register: &MvRegisterEditor<'_, V>, value: &Value) -> Result<(), Error> {
+    let old = register.to_vec();
+    if old.len() == 1 && is_same(old.first(), value) {
+        return Ok(());
+    }
     if let Some(new) = value.as_list().filter(|new| !new.is_empty())
-        && let Ok(Value::List(old)) = Value::from_serde(&register.to_vec())
-        && new.iter().all(|value| old.contains(value))
-        && old.iter().all(|value| new.contains(value))
+        && new.iter().all(|new| old.iter().any(|old| is_same(Some(old), new)))
+        && old.iter().all(|old| new.iter().any(|new| is_same(Some(old), new)))
     {
         return Ok(());
     }
@@ -368,6 +382,30 @@ fn set_values<V: Plain>(register: &MvRegisterEditor<'_, V>, value: &Value) -> Re
     };
     new.map_or_else(|| register.clear(), |new| register.set(new));
     Ok(())
+}
+
+/// Returns whether a form has the old value. It can have another spelling, such as an `f32` with the digits of an `f64`.
+fn is_same<V: Plain>(old: Option<&V>, form: &Value) -> bool {
+    let Some(Ok(old)) = old.map(Value::from_serde) else { return false };
+    old == *form || form.to_serde::<V>().and_then(|new| Value::from_serde(&new)).is_ok_and(|new| new == old)
+}
+
+/// Gives each number that can be a widened `f32` the digits of that `f32`, so that an untouched row finds its item.
+fn shorten_floats(value: &mut Value) {
+    match value {
+        Value::Map(map) => map.values_mut().for_each(shorten_floats),
+        Value::List(items) => items.iter_mut().for_each(shorten_floats),
+        // Two large integers, such as ids, must stay different.
+        Value::Number(number) if number.as_integer().is_none() => {
+            if let Some(wide) = value.as_f64()
+                && f64::from(wide as f32) == wide
+                && let Ok(short) = Value::from_serde(&(wide as f32))
+            {
+                *value = short;
+            }
+        }
+        _ => {}
+    }
 }
 
 pub(super) fn require(condition: bool, cause: &str) -> Result<(), Error> {
