@@ -80,13 +80,15 @@
 //! # How to display a document
 //! Every type serialises as its visible value, in the same order everywhere. Use that for a screen or a web
 //! page. To send a document to another replica, use its [encoding](Doc::encode), which contains all data for
-//! a merge.
+//! a merge. To store it through serde, use [`codec::named`].
 //!
 //! ```
 //! use crdt_core::{Crdt, Doc, EwFlag, LwwRegister, OrMap, OrSet, PnCounter, Replica};
 //!
 //! #[derive(Crdt, serde::Serialize)]
 //! struct Todo {
+//!     #[crdt(required)] // written once; without it, a concurrent vote brings a removed task back
+//!     author: LwwRegister<String>,
 //!     title: LwwRegister<String>,
 //!     done: EwFlag,
 //!     tags: OrSet<String>,
@@ -96,13 +98,14 @@
 //! let (mut me, mut todos) = (Replica::random(), Doc::<OrMap<u32, Todo>>::default());
 //! let _ = todos.update(&mut me, |todos| {
 //!     let milk = todos.entry(&1);
+//!     milk.author.set("Ann".to_owned());
 //!     milk.title.set("milk".to_owned());
 //!     milk.tags.extend(["shop".to_owned(), "food".to_owned()]);
 //!     milk.votes.sub(1);
 //! });
 //! // `*todos` is the visible value.
 //! let json = serde_json::to_string(&*todos)?;
-//! assert_eq!(json, r#"{"1":{"title":"milk","done":false,"tags":["food","shop"],"votes":-1}}"#);
+//! assert_eq!(json, r#"{"1":{"author":"Ann","title":"milk","done":false,"tags":["food","shop"],"votes":-1}}"#);
 //! # Ok::<(), serde_json::Error>(())
 //! ```
 //!

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use crdt_core::codec::{InitialError, Limits};
 use crdt_core::{Crdt, Delta, Digest, Doc, Fork, IdGen, Journal, Replica, SetFrom, UndoLog, UniqueId, json};
-use crdt_core::{EwFlag, Json, List, LwwRegister, OrMap, PnCounter, Text};
+use crdt_core::{EwFlag, Json, List, LwwMap, LwwRegister, OrMap, OrSet, PnCounter, Text};
 use crdt_sync::store::RedbStore;
 use crdt_sync::{Identity, Node, Replicated};
 use serde::{Deserialize, Serialize};
@@ -139,6 +139,7 @@ async fn main() -> Result {
     link_over_tcp(&laptop, &phone).await?;
     send_messages()?;
     upgrade(laptop, phone, &secret, &folder).await?;
+    remove_an_old_label();
     simulate()?;
     println!("All devices agree.");
     Ok(fs::remove_dir_all(folder)?)
@@ -451,6 +452,36 @@ async fn upgrade(laptop: Node<Board>, phone: Node<Board>, secret: &str, folder: 
     Ok(())
 }
 
+#[derive(Crdt)]
+struct Labels {
+    #[crdt(tag = 1)]
+    old_names: OrSet<String>,
+    #[crdt(tag = 2)]
+    colours: LwwMap<String, u32>,
+}
+
+impl Labels {
+    fn colour(&self, name: &str) -> Option<u32> {
+        self.colours.get(name).copied().or(self.old_names.contains(name).then_some(0))
+    }
+}
+
+fn remove_label(labels: &LabelsEditor<'_>, name: &str) {
+    labels.old_names.remove(name);
+    // Only a present key leaves a tombstone, which wins against earlier writes of other devices.
+    labels.colours.insert(name.into(), 0);
+    labels.colours.remove(name);
+}
+
+fn remove_an_old_label() {
+    let (mut laptop, mut phone) = (Doc::<Labels>::new(), Doc::<Labels>::new());
+    phone.merge(laptop.update(&mut Replica::random(), |labels| labels.old_names.insert("home".into())));
+    let _ = laptop.update(&mut Replica::random(), |labels| remove_label(&labels, "home"));
+    let _ = phone.update(&mut Replica::random(), |labels| labels.colours.insert("work".into(), 7));
+    Doc::sync(&mut laptop, &mut phone);
+    assert_eq!((phone.colour("home"), phone.colour("work")), (None, Some(7)));
+}
+
 fn restore(node: &Node<BoardV2>, version: &[u8]) -> Result {
     let mut old = Doc::<BoardV2>::decode(version, &Limits::TRUSTED)?;
     let mut present = node.read(Fork::of)?;
@@ -557,6 +588,9 @@ fn this_program_is_the_code_of_the_guide() -> Result {
     Ok(())
 }
 
+#[cfg(test)]
+#[path = "tasks/removals.rs"]
+mod removals;
 #[cfg(test)]
 #[path = "tasks/upgrades.rs"]
 mod upgrades;

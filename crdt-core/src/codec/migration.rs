@@ -30,7 +30,8 @@ impl<T: Wire> Delta<T> {
     /// |---|---|
     /// | register | Do not copy. Read the field with the later `stamp`. |
     /// | counter | Do not copy. Read the sum of both fields. |
-    /// | text, set or list | Show the old field. Migrate a record just before its first edit. |
+    /// | set | Do not copy. Read both fields, and remove from both. |
+    /// | text or list | Show the old field. Migrate a record just before its first edit. |
     ///
     /// Merge the result, and send it like any delta. After loading the document and after each merge from a peer, call it again
     /// for the migrated records, to remove losing runs.

@@ -20,9 +20,9 @@ use crate::view::{At, Change, Crdt, Ids, Keyed, LocalDot, Look, Reset, Tx};
 /// | different keys | both |
 ///
 /// A removal leaves a tombstone with a timestamp. Nodes of `crdt-sync` remove it when every member has it. If
-/// members are often away for long, use `OrMap<K, LwwRegister<V>>`: its removals leave nothing, and they take
-/// only the writes that they saw. A value that lost stays readable until the next write of its key. There is at most one per
-/// replica.
+/// members are often away for long, `OrMap<K, LwwRegister<V>>` needs less memory. But there, each write that a removal has not
+/// seen brings the key back. A value that lost stays readable until the next write of its key. There is at most one per
+/// copy of the document.
 ///
 /// The settings of a user on two devices:
 ///

@@ -4,6 +4,7 @@
 //! too, and fails unless the design produces the wrong result.
 #![expect(clippy::unwrap_used, reason = "helpers of tests fail their test")]
 
+mod anomalies;
 mod collection;
 mod contexts;
 mod counters;

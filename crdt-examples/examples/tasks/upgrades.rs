@@ -20,7 +20,7 @@ impl Clock for At {
     }
 }
 
-fn writer(time: u64) -> Replica {
+pub(super) fn writer(time: u64) -> Replica {
     Replica::with_clock(ReplicaId::from_u128(time.into()), At(time))
 }
 
