@@ -37,7 +37,7 @@ use crate::dot::{Dot, ReplicaId};
 /// One `Replica` can edit any number of clones, decoded copies and other documents. Edits of two copies merge as concurrent
 /// edits. **The exception is a [`BoundedCounter`](crate::BoundedCounter),** which it may change in only one copy.
 ///
-/// - Such a replica remembers its latest 1,048,576 counter entries, in about 36 bytes each and at most 48 MB. An addition
+/// - Such a replica remembers its latest 1,048,576 counter entries, in about 34 bytes each and at most 48 MB. An addition
 ///   replaces one of these, if no other copy has replaced it. Otherwise the counter gets one more entry.
 /// - A document stores a gap of a few bytes whenever its replica has written elsewhere in between. So give a document
 ///   with very many writes its own `Replica`.

@@ -37,7 +37,7 @@ impl<T: Crdt> Doc<T> {
     /// assert_eq!(delta.entries().len(), 1);
     /// assert!(set.contains(&2) && !set.contains(&1));
     /// ```
-    // The compiler suggests `update` to users who call one of these methods on a document.
+    // A search for one of these methods in rustdoc finds `update`.
     #[doc(alias("transact", "mutate", "add", "clear", "entry", "insert", "push", "remove", "set"))]
     #[doc(alias("inc", "inc_many", "dec", "dec_many", "increment", "rm", "write", "read_ctx"))]
     pub fn update<R>(&mut self, me: &mut Replica, edit: impl FnOnce(T::Editor<'_>) -> R) -> Delta<T> {
