@@ -18,6 +18,8 @@ use crate::{contexts, history};
 ///
 /// # Panics
 /// If a promise is broken.
+// With `inline` on the functions without a type parameter, only the target `decode` compiles this module's many types.
+#[inline]
 pub fn run(input: &[u8]) {
     let [kind, knobs, bytes @ ..] = input else { return };
     let knobs = Knobs(*knobs);
@@ -111,6 +113,7 @@ impl Knobs {
 }
 
 /// Checks that an accepted digest has one encoding, and that the answer to it has exactly the missing data.
+#[inline]
 fn digest(bytes: &[u8], knobs: Knobs) {
     // With trusted limits, a few bytes can describe more data than fits into memory.
     let limits = knobs.limits();
@@ -270,6 +273,7 @@ fn edited<T: Shape>(delta: &Delta<T>, bytes: &[u8], mut doc: Doc<T>, salt: u8) {
 }
 
 /// Checks rights, which other replicas cannot remove.
+#[inline]
 fn bounded(bytes: &[u8], knobs: Knobs) {
     let Ok(delta) = Delta::<BoundedCounter>::decode(bytes, &knobs.limits()) else { return };
     if bytes[0] >= 4 {
@@ -296,6 +300,7 @@ fn bounded(bytes: &[u8], knobs: Knobs) {
 }
 
 /// Decodes a struct, and the same struct in an older build.
+#[inline]
 fn structs(bytes: &[u8], knobs: Knobs) {
     delta::<Shop>(bytes, knobs);
     delta::<OldShop>(bytes, knobs);

@@ -134,8 +134,7 @@ impl Oracle {
     /// Returns the values of the counters that have steps.
     pub fn counts(&self, known: &Knowledge) -> Counts {
         let mut counts = Counts::new();
-        for (index, run) in self.runs.iter().enumerate() {
-            let (taken, upto) = self.reach(known, index);
+        for (run, (taken, upto)) in self.runs.iter().zip(self.reach(known)) {
             if taken < upto {
                 let sum: i128 = run.steps[taken..upto].iter().map(|step| i128::from(*step)).sum();
                 *counts.entry(run.place).or_default() += sum;
@@ -144,19 +143,25 @@ impl Oracle {
         counts
     }
 
-    /// Returns the number of removed steps of a run, and the number of known steps.
-    fn reach(&self, known: &Knowledge, index: usize) -> (usize, usize) {
-        let own = known.events.iter().filter_map(|event| self.own.get(event)).flatten();
-        let mut taken = own.filter(|(run, _)| *run == index).map(|(_, upto)| *upto).max().unwrap_or(0);
-        let mut steps = 0;
-        for fact in known.seen.iter().filter_map(|dot| self.facts.get(dot)) {
-            match fact {
-                Fact::Taken { run, upto } if *run == index => taken = taken.max(*upto),
-                Fact::Steps { run, upto } if *run == index => steps = steps.max(*upto),
+    /// Returns for each run the number of removed steps, and the number of known steps.
+    fn reach(&self, known: &Knowledge) -> Vec<(usize, usize)> {
+        let mut reach = vec![(0, 0); self.runs.len()];
+        let own = self.own.iter().filter(|(event, _)| known.events.contains(event));
+        for &(run, upto) in own.flat_map(|(_, taken)| taken) {
+            reach[run].0 = upto.max(reach[run].0);
+        }
+        for (dot, fact) in &self.facts {
+            match *fact {
+                Fact::Taken { run, upto } if known.seen.contains(dot) => {
+                    reach[run].0 = upto.max(reach[run].0)
+                }
+                Fact::Steps { run, upto } if known.seen.contains(dot) => {
+                    reach[run].1 = upto.max(reach[run].1)
+                }
                 _ => {}
             }
         }
-        (taken, steps)
+        reach
     }
 
     /// Adds the steps of an update by `me`, and ends the runs that it removed.
@@ -169,12 +174,14 @@ impl Oracle {
                 continue;
             };
             let last = self.last_run(me, *place);
-            match last.filter(|run| self.reach(known, *run).0 == 0 && !taken.contains_key(run)) {
+            match last.filter(|run| self.reach(known)[*run].0 == 0 && !taken.contains_key(run)) {
                 Some(run) => self.runs[run].steps.push(*step),
                 None => self.runs.push(Run { owner: me, place: *place, first: None, steps: vec![*step] }),
             }
         }
-        self.own.insert(event, taken.into_iter().collect());
+        if !taken.is_empty() {
+            self.own.insert(event, taken.into_iter().collect());
+        }
     }
 
     fn last_run(&self, owner: ReplicaId, place: Count) -> Option<usize> {
@@ -197,7 +204,7 @@ impl Oracle {
                 let own = run.replica == me;
                 let run = self.run(*run, place);
                 let upto = usize::try_from(tally.count).expect("steps are few");
-                let (taken, steps) = self.reach(known, run);
+                let (taken, steps) = self.reach(known)[run];
                 let known = if own { self.runs[run].steps.len() } else { taken.max(steps) };
                 assert!(upto <= known, "a removal takes {upto} steps of {place:?} where {known} are known");
                 assert_eq!(*tally, self.tally(run, upto), "taken at {place:?}");

@@ -206,9 +206,9 @@ impl Sites {
             Ok::<(), ()>(())
         });
         let Ok(((), delta)) = staged else { unreachable!("it does not fail") };
-        let before = self.sites[at].known.clone();
-        let news = self.record(at, &delta, &draft, before.causes());
-        assert!(!before.is_whole() || draft.changes != delta.is_empty(), "no change, no delta");
+        let causes = self.sites[at].known.causes();
+        let news = self.record(at, &delta, &draft, causes);
+        assert!(!whole || draft.changes != delta.is_empty(), "no change, no delta");
         if let Some(walk) = &mut self.walks[at] {
             walk.steady = None;
         }
@@ -236,9 +236,9 @@ impl Sites {
         draft: &Draft,
         required: BTreeSet<usize>,
     ) -> Knowledge {
-        let (me, known) = (self.sites[at].me.id(), self.sites[at].known.clone());
+        let (me, known) = (self.sites[at].me.id(), &self.sites[at].known);
         self.updates += 1;
-        self.oracle.step(self.updates, me, &known, &draft.acts);
+        self.oracle.step(self.updates, me, known, &draft.acts);
         let mut added = BTreeMap::new();
         for (dot, entry) in delta.entries() {
             assert_eq!(dot.replica, me);
@@ -247,7 +247,7 @@ impl Sites {
                     assert_eq!(added.insert(place, value), None, "two entries at {place:?}");
                     Fact::Cell { place, stamp, value }
                 }
-                Meaning::Count(place, entry) => self.oracle.count_fact(me, place, &entry, &known),
+                Meaning::Count(place, entry) => self.oracle.count_fact(me, place, &entry, known),
             };
             self.follow(&fact, draft);
             self.oracle.record(*dot, fact);

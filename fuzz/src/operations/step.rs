@@ -16,6 +16,8 @@ const MAX_STEPS: usize = 200;
 pub struct Program {
     /// The steps in their order.
     pub steps: Vec<Step>,
+    /// The whole input. The target also reads it as a history of one replica with several copies.
+    pub bytes: Vec<u8>,
 }
 
 /// One event.
@@ -139,11 +141,12 @@ pub enum Edit {
 
 impl<'a> Arbitrary<'a> for Program {
     fn arbitrary(from: &mut Unstructured<'a>) -> Result<Self> {
+        let bytes = from.peek_bytes(from.len()).unwrap_or_default().to_vec();
         let mut steps = Vec::new();
         while !from.is_empty() && steps.len() < MAX_STEPS {
             steps.push(from.arbitrary()?);
         }
-        Ok(Self { steps })
+        Ok(Self { steps, bytes })
     }
 }
 
