@@ -66,6 +66,7 @@ impl Machine {
 
     /// Accepts the parked updates of one link that lack nothing.
     pub(super) fn release(&mut self, from: PeerId, now: Now) {
+        let mut run = None;
         while CAN_BE_MEMBER
             && let Some(peer) = self.peers.get_mut(&from)
             && let Some(ParkedUpdate { number, bytes, .. }) = peer.intake.take_ready(self.state.held())
@@ -76,8 +77,9 @@ impl Machine {
                 let update = Update { number, group: None, bytes: &bytes, at: now.mono, own: false };
                 self.accept(update, &[], from, now).expect("a parked update was checked when it arrived");
             }
-            self.received(from, Some(Run::of(number)));
+            self.received(from, Run::extend(&mut run, number));
         }
+        self.received(from, run);
     }
 }
 

@@ -252,7 +252,7 @@ impl Machine {
                 break;
             }
             peer.pass(place, &update);
-            if peer.has_waiting_updates() {
+            if names.is_empty() && peer.has_waiting_updates() {
                 // The next search must not take this update for a waiting one.
                 peer.sent(Run::of(update.number));
             } else if let Some(ended) = Run::extend(&mut run, update.number) {

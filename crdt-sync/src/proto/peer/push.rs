@@ -197,11 +197,15 @@ impl Peer {
             return false;
         }
         // The peer releases parked updates in the order of their arrival.
-        if self.lead.overtakers.back().is_some_and(|last| last.place >= place) {
+        let last = self.lead.overtakers.back().map(|last| last.place);
+        if last >= Some(place) {
             return false;
         }
         let names = &mut self.search.waiting;
-        names.retain(|name| !self.holdings.known().contains(*name));
+        // A surplus name does no harm, so a burst of writes checks the names once.
+        if last.is_none_or(|last| last + 1 < place) {
+            names.retain(|name| !self.holdings.known().contains(*name));
+        }
         // A name stands for all earlier updates of its writer, so these leave in their order.
         let follows_its_writer = names.iter().any(|name| name.replica == update.number.replica);
         !follows_its_writer
