@@ -137,7 +137,7 @@ pub trait Crdt: Default + 'static {
     const GAINS_RIGHTS: bool = false;
 
     /// Whether an edit that arrives before the value that it edits looks like a [leftover](Crdt::is_leftover), which an
-    /// unrelated write can drop. Nodes then send their updates in the order of their logs.
+    /// unrelated write can drop. Only such types use [`assume_order`](crate::Doc::assume_order).
     #[doc(hidden)]
     const NEEDS_ORDER: bool = false;
 
