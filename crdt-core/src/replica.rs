@@ -49,6 +49,8 @@ pub struct Replica {
     next: u64,
     /// Counters continue no run that began at or before this sequence number.
     pub(crate) closed: u64,
+    /// The highest start of a counter run that this replica has [ended](RunEvent::Ended).
+    pub(crate) last_ended: u64,
     /// `None` until the replica edits a document that lacks one of its writes.
     pub(crate) run_lengths: Option<Box<RunLengths>>,
     hlc: Hlc,
@@ -90,6 +92,7 @@ impl Replica {
             id,
             next: 1,
             closed: 0,
+            last_ended: 0,
             run_lengths: None,
             hlc: Hlc::default(),
             observed: Stamp::default(),

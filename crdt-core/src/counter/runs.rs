@@ -428,7 +428,11 @@ impl RunsEditor<'_> {
         match self.tx.run_lengths {
             Some(lengths) => self.tx.has_minted(run.seq) || lengths.may_continue(run.seq, tally.count),
             // The document has all dots of the writer. But it can lack the removal of a run that a later one has replaced.
-            None => own.taken.last().is_none_or(|taken| taken.run < *run),
+            None => {
+                let is_last = own.runs.last().is_some_and(|last| last.run == *run);
+                (is_last || run.seq > self.tx.last_ended)
+                    && own.taken.last().is_none_or(|taken| taken.run < *run)
+            }
         }
     }
 

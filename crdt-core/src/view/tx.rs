@@ -34,6 +34,8 @@ pub struct Tx<'a> {
     run_events: RefCell<Vec<(u64, RunEvent)>>,
     /// See [`Replica::closed`].
     pub(crate) closed: u64,
+    /// See [`Replica::last_ended`].
+    pub(crate) last_ended: u64,
     /// Whether leftovers may be records from before a required field.
     pub(crate) keeps_leftovers: bool,
     /// Whether no edit can have arrived before its value. A leftover then proves a removal.
@@ -99,6 +101,7 @@ impl<'a> Tx<'a> {
         let (hlc, next) = (Cell::new(replica.hlc()), Cell::new(first));
         let unread = unread.filter(|unread| is_near(*unread, now_millis)).unwrap_or_default();
         let closed = replica.closed;
+        let last_ended = replica.last_ended;
         let run_lengths = replica.run_lengths.as_deref();
         let (replica, superseded) = (replica.id(), RefCell::default());
         Self {
@@ -114,6 +117,7 @@ impl<'a> Tx<'a> {
             run_lengths,
             run_events: RefCell::default(),
             closed,
+            last_ended,
             keeps_leftovers: false,
             has_all_causes: false,
             superseded,
@@ -250,7 +254,7 @@ impl<'a> Tx<'a> {
 
     /// Notes a change of the writer's counter run that begins at this number.
     pub(crate) fn note_run(&self, run: u64, event: RunEvent) {
-        if self.run_lengths.is_some() {
+        if self.run_lengths.is_some() || matches!(event, RunEvent::Ended) {
             self.run_events.borrow_mut().push((run, event));
         }
     }
@@ -310,8 +314,11 @@ impl Progress {
     #[inline]
     pub(crate) fn apply(self, me: &mut Replica) {
         me.advance(self.next, self.hlc);
-        if let Some(lengths) = &mut me.run_lengths {
-            for (run, event) in self.run_events {
+        for (run, event) in self.run_events {
+            if matches!(event, RunEvent::Ended) {
+                me.last_ended = me.last_ended.max(run);
+            }
+            if let Some(lengths) = &mut me.run_lengths {
                 lengths.record(run, event);
             }
         }
