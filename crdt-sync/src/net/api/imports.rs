@@ -63,8 +63,8 @@ impl<T: Replicated> Node<T> {
 impl Node<Json> {
     /// Works like [`try_update_if`](Node::try_update_if), but shares the texts that `edit` makes of plain strings.
     ///
-    /// If it makes any, it is only a trial. Their conversions and `again` follow under the same lock. `again` must write the
-    /// same value, so it needs no second check.
+    /// If it makes any, it is only a trial. Their conversions and `again` follow under the same lock. The rule checks
+    /// `again` too, because another writer can have edited the shared text.
     ///
     /// # Errors
     /// As [`try_update_if`](Node::try_update_if).
@@ -73,7 +73,7 @@ impl Node<Json> {
         &self,
         edit: impl FnOnce(JsonEditor<'_>) -> Result<R, E>,
         again: impl FnOnce(JsonEditor<'_>) -> Result<R, E>,
-        rule: Option<impl FnOnce(&Offered<'_, Json>, &Doc<Json>) -> Result<(), E>>,
+        rule: Option<impl Fn(&Offered<'_, Json>, &Doc<Json>) -> Result<(), E>>,
     ) -> Result<Written<R>, TryError<E>> {
         let strings = RefCell::new(Vec::new());
         let has_rule = rule.is_some();
@@ -83,8 +83,11 @@ impl Node<Json> {
             strings.replace(json.copied_strings());
             Ok(value)
         };
+        let check = |change: &Delta<Json>, doc: &Doc<Json>| {
+            rule.as_ref().map_or(Ok(()), |rule| rule(&doc.offered(change), doc))
+        };
         let accepts = |change: &Delta<Json>, doc: &Doc<Json>| {
-            rule.map_or(Ok(()), |rule| rule(&doc.offered(change), doc)).map_err(Some)?;
+            check(change, doc).map_err(Some)?;
             if strings.borrow().is_empty() { Ok(()) } else { Err(None) }
         };
         Ok(self.write(|engine, now| {
@@ -98,7 +101,7 @@ impl Node<Json> {
                         engine.convert_string(now, string);
                     }
                     engine.assume_order(!has_rule);
-                    engine.write_if(now, None, again, |_, _| Ok(()))
+                    engine.write_if(now, None, again, check)
                 }
             }
         })??)
