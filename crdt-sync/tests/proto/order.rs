@@ -70,6 +70,17 @@ fn a_lost_writer_stalls_nobody() {
 }
 
 #[test]
+fn a_node_that_stops_leaves_no_write_parked() {
+    let mut lab = triangle();
+    lab.insert("b", 2);
+    flush(&mut lab, "b", "c");
+    let now = lab.now;
+    lab.engine("b").leave(now);
+    flush(&mut lab, "b", "c");
+    assert_eq!(lab.shown("c"), [1, 2]);
+}
+
+#[test]
 fn parked_updates_end_with_their_link_and_come_again() {
     let mut lab = triangle();
     lab.insert("b", 2);

@@ -40,13 +40,14 @@ impl Machine {
     pub(crate) fn ready(&mut self, now: Now) -> Vec<PeerId> {
         self.now = now.mono;
         let undurable_from = self.undurable_from();
+        let is_stopping = self.is_stopping();
         let (log, claims, state) = (self.state.log(), self.state.claims(), &self.state);
         let (members, roster) = (&self.members, &self.roster);
         let ready = |(id, peer): (&PeerId, &mut Peer)| {
             peer.await_durable(undurable_from);
             let has_lines = peer.gathers_until.is_none() && (members.waits(*id) || roster.waits(*id));
             let waits = state.outgoing(*id).is_some() || peer.is_live() && has_lines;
-            (peer.is_ready(log, claims, now.mono) || waits).then_some(*id)
+            (peer.is_ready(log, claims, now.mono, is_stopping) || waits).then_some(*id)
         };
         self.peers.iter_mut().filter_map(ready).collect()
     }
@@ -203,6 +204,7 @@ impl Machine {
     /// come first.
     fn updates(&mut self, id: PeerId, budget: usize) -> Option<Vec<u8>> {
         let undurable_from = self.undurable_from();
+        let is_stopping = self.is_stopping();
         let peer = self.peers.get_mut(&id)?;
         if peer.vector_follows || !peer.capabilities.takes_updates {
             return None;
@@ -217,7 +219,7 @@ impl Machine {
         let mut names = Vec::new();
         let mut head = Vec::new();
         while stem.is_none() {
-            let (place, update) = match peer.next(log, self.now) {
+            let (place, update) = match peer.next(log, self.now, is_stopping) {
                 Next::Send(place, update) => (place, update),
                 Next::NeedsTransfer if frame.count() == 0 => {
                     self.tell_too_large(id);

@@ -217,10 +217,12 @@ impl Machine {
     /// Returns whether anything except the tables may go to the peer. The roster goes first then: an heir must know each id
     /// of a retired member whose updates it has, or it takes over rights that are used.
     fn has_other_frames(&mut self, id: PeerId) -> bool {
+        let is_stopping = self.is_stopping();
         let undurable_from = self.undurable_from();
         let Some(peer) = self.peers.get_mut(&id) else { return false };
         peer.await_durable(undurable_from);
-        peer.is_ready(self.state.log(), self.state.claims(), self.now) || self.state.outgoing(id).is_some()
+        peer.is_ready(self.state.log(), self.state.claims(), self.now, is_stopping)
+            || self.state.outgoing(id).is_some()
     }
 
     /// Ends the links to newly retired members, and reports them.

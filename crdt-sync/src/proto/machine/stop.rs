@@ -24,6 +24,11 @@ impl Machine {
         self.escrow_stay();
     }
 
+    /// Returns whether a stop has begun. A host hands its stock over before it calls [`leave`](Self::leave).
+    pub(super) fn is_stopping(&self) -> bool {
+        self.left_with.is_some() || self.escrow.is_leaving()
+    }
+
     /// Returns the updates that depend on this node. Before a stop, these are all.
     ///
     /// Other members keep writing, so a stop that waited for each update would never end. A later update therefore counts only

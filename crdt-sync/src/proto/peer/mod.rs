@@ -492,14 +492,14 @@ impl Peer {
     }
 
     /// Returns whether there may be something to send. It can be wrongly true, but never wrongly false.
-    pub(super) fn is_ready(&mut self, log: &Log, claims: u64, now: Duration) -> bool {
+    pub(super) fn is_ready(&mut self, log: &Log, claims: u64, now: Duration, is_stopping: bool) -> bool {
         match self.phase {
             Phase::Failed => false,
             Phase::Greeting { .. } => self.waiting.hello || self.waiting.shape || self.reports_early(),
             Phase::Live => {
                 let may_have_gap = self.cursor < log.start() || self.claims_seen != Some(claims);
                 let waits = self.waiting.is_something() || self.parts.is_sending();
-                waits || may_have_gap || !matches!(self.next(log, now), Next::Nothing)
+                waits || may_have_gap || !matches!(self.next(log, now, is_stopping), Next::Nothing)
             }
         }
     }

@@ -54,7 +54,7 @@ struct Overtaker {
 
 impl Peer {
     /// Returns the next step for the updates that the peer lacks. Call [`refresh_gap`](Self::refresh_gap) first.
-    pub(in crate::proto) fn next<'a>(&mut self, log: &'a Log, now: Duration) -> Next<'a> {
+    pub(in crate::proto) fn next<'a>(&mut self, log: &'a Log, now: Duration, is_stopping: bool) -> Next<'a> {
         let at_cursor = if self.gap { None } else { self.skip_known(log) };
         if self.gap {
             return Next::NeedsTransfer;
@@ -72,7 +72,8 @@ impl Peer {
                 // The state transfer would wait for the store too. The timer stays off until then.
                 return Next::Nothing;
             }
-            if self.is_due(&oldest, now) {
+            // Parked updates end with their link, so a node that stops sends all that they wait for.
+            if self.is_due(&oldest, now) || is_stopping && !self.lead.overtakers.is_empty() {
                 return Next::Send(place, oldest);
             }
             match self.find_due(log, now) {
