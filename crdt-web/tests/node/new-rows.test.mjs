@@ -68,6 +68,19 @@ test("an equal value replaces each cell once, by its path or in its whole row", 
   }
 });
 
+test("equal rows count once, also after another edit by one of the pages", async () => {
+  const start = { rows: [{ v: "a" }, { v: "b" }] };
+  /** @type {[(page: Page) => void, (page: Page) => void, string][]} */
+  const cases = [
+    [(page) => page.remove("/rows/0"), (page) => page.set("/rows", [{ v: "x" }, { v: "y" }]), "xy"],
+    [(page) => page.set("/rows/0", { v: "q" }), (page) => page.set("/rows/0", { v: "x" }), "xb"],
+  ];
+  for (const [first, same, expected] of cases) {
+    const { rows } = await atOnce(start, [(page) => [first(page), same(page)], same]);
+    assert.equal(rows.map(({ v }) => v).join(""), expected);
+  }
+});
+
 test("a new row is the user's own even if the same write drops the oldest one", async () => {
   const edit = (/** @type {Page} */ page) => page.set("/rows", [["b"], [""]]);
   assert.deepEqual(await atOnce({ rows: [["a"], ["b"]] }, [edit, edit]), { rows: [["b"], [""], [""]] });

@@ -14,6 +14,8 @@ use crate::view::{Crdt, Reset};
 
 /// Names have this many bits. Only items that replicas add to one list at the same time can collide.
 const NAME_BITS: u32 = 48;
+/// The lower half of a name. A row inherits it from the item that it replaces.
+const CELL_MASK: u64 = (1 << (NAME_BITS / 2)) - 1;
 
 /// The source of the ids that `set` gives to new items in and below a node. Later variants take fewer bytes.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -61,8 +63,15 @@ impl<'a> Item<'a> {
     }
 
     /// Returns the hash that names this item in the place of an old one. An index would differ after a concurrent removal.
+    /// All successive rows of one cell give the same result, because another page may have seen only the first one.
     fn key_in_place_of(&self, old: Dot) -> u64 {
-        notes::hash_of(&[self.key, old.replica.as_u128() as u64, old.seq])
+        let name = if old.is_name() {
+            old.seq - 1
+        } else {
+            notes::hash_of(&[old.replica.as_u128() as u64, old.seq])
+        };
+        let cell = name & CELL_MASK;
+        (notes::hash_of(&[self.key, cell]) & !CELL_MASK | cell) << (64 - NAME_BITS)
     }
 
     fn is_container(&self) -> bool {
@@ -173,11 +182,11 @@ impl JsonEditor<'_> {
                 (Some(old), _) if values[old.at].1 && values[old.at].0 == *item.value => continue,
                 (Some(_), _) => self.item(at)?,
                 (None, Naming::Content) => {
-                    let key = match self.is_own_row(item).then(|| replaced[at]) {
-                        Some(Some(old)) => Some(item.key_in_place_of(old)),
-                        // Several new items are often default content, which each page writes.
-                        Some(None) if adds_one => None,
-                        _ => Some(item.key),
+                    // Several new items are often default content, which each page writes.
+                    let key = if adds_one && self.is_own_row(item) {
+                        replaced[at].map(|old| item.key_in_place_of(old))
+                    } else {
+                        Some(item.key)
                     };
                     let below = if item.has_id { Naming::Content } else { Naming::Index };
                     match key {
