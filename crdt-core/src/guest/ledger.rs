@@ -15,6 +15,8 @@ use crate::clock::{CausalContext, Intervals};
 use crate::codec::{Limits, Reader, Wire};
 use crate::doc::{Delta, Doc, Objection};
 use crate::dot::{Dot, ReplicaId};
+#[cfg(feature = "derive")]
+use crate::json::{Content, Json, Value};
 use crate::replica::Replica;
 use crate::view::runs::SeqsOf;
 use crate::view::{Crdt, Look, Opaque};
@@ -128,6 +130,30 @@ impl Ledger {
         if own.iter().any(is_theirs) { Err("another user has made this change".into()) } else { Ok(()) }
     }
 
+    /// Makes the host the writer of each [conversion](Doc::text_conversion) in a change that replaces a string of a member.
+    /// It then gets no receipt and uses no quota. `bytes` is the size of the offer.
+    ///
+    /// The string decides all of its content, and is converted once. The string of a guest is left out, because a guest could
+    /// write and convert strings without end.
+    #[cfg(feature = "derive")]
+    #[doc(hidden)]
+    pub fn adopt_conversions(&mut self, doc: &Doc<Json>, change: &mut Screened<Json>, mut bytes: usize) {
+        let index = self.index(doc.look());
+        let mut adopted = BTreeSet::new();
+        for (write, dot) in
+            Doc::<Json>::new().offered(&change.removed).writes().zip(change.removed.first_dots())
+        {
+            let Content::Value(Value::String(string)) = write.content else { continue };
+            let is_of_guest = index.as_ref().is_some_and(|index| index.guests.contains(&dot.replica));
+            // A small offer must not make the host convert large strings.
+            if !is_of_guest && let Some(left) = bytes.checked_sub(string.len()) {
+                bytes = left;
+                adopted.extend(doc.conversion(dot).map(|conversion| conversion.kind.replica));
+            }
+        }
+        change.guests.retain(|id| !adopted.contains(id));
+    }
+
     /// Adds receipts to a screened change, under dots of the host. `digest` is the hash of the offered bytes.
     ///
     /// The entries, ids and receipts of one user may take `quota` bytes in the document. A change always fits if it has no new
@@ -164,8 +190,10 @@ impl Ledger {
         }
         let Screened { mut delta, guests, removed, .. } = change;
         self.index(doc.look());
+        let charged = delta
+            .renamed(delta.dead.clone(), &|dot| guests.binary_search(&dot.replica).is_ok().then_some(dot));
         let sizes = Sizes {
-            added: bytes_of(&delta),
+            added: bytes_of(&charged),
             freed: &|is_own| {
                 bytes_of(
                     &removed.renamed(CausalContext::default(), &|dot| is_own(dot.replica).then_some(dot)),
@@ -178,7 +206,7 @@ impl Ledger {
             },
             seen: &|id| doc.seen_of(id),
         };
-        let receipts = receipts(user, &guests, changes, &delta.live());
+        let receipts = receipts(user, &guests, changes, &charged.live());
         let receipts = self.charge((user, &guests), receipts, &sizes, (quota, now))?;
         let first = host.next_seq(doc.last_seen(host.id()));
         let mut entries = Vec::new();

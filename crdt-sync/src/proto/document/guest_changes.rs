@@ -1,11 +1,12 @@
 //! The changes of checked guests in the document of a host.
 
+use std::any::Any;
 use std::time::Duration;
 
 use crdt_core::clock::{CausalContext, Stamp};
 use crdt_core::codec::{DecodeError, Limits, Wire};
 use crdt_core::guest::{Ledger, Screened};
-use crdt_core::{Delta, Doc, Objection, Replica, ReplicaId};
+use crdt_core::{Delta, Doc, Json, Objection, Replica, ReplicaId};
 
 use super::typed::{Parts, join_all};
 use crate::proto::checked::{GuestKey, Rule, Terms, sha256};
@@ -125,8 +126,9 @@ impl<T: Wire> GuestChanges for Parts<T> {
         own.extend(ids);
         own.sort_unstable();
         let change = join_all(changes);
-        let shared_removal = if shared.is_empty() { None } else { screen_shared(join_all(shared), &change)? };
-        let change = self.doc.screen(change, &own, offer.latest, read)?;
+        let has_shared = !shared.is_empty();
+        let shared_removal = if has_shared { screen_shared(join_all(shared), &change)? } else { None };
+        let mut change = self.doc.screen(change, &own, offer.latest, read)?;
         if offer.is_partial && change.has_moot() {
             return Err(Objection::Later("this server is still receiving the document".to_owned()).into());
         }
@@ -143,6 +145,13 @@ impl<T: Wire> GuestChanges for Parts<T> {
                 rule(&part.offered(), &self.doc)
                     .map_err(|objection| Rejection { objection, is_of_rule: true })?;
             }
+        }
+        let doc: &Doc<T> = &self.doc;
+        if has_shared
+            && let Some(doc) = (doc as &dyn Any).downcast_ref::<Doc<Json>>()
+            && let Some(change) = (&mut change as &mut dyn Any).downcast_mut()
+        {
+            self.ledger.adopt_conversions(doc, change, offer.bytes());
         }
         self.staged =
             self.ledger.seal_group((&self.doc, host), change, (user, &sources), (terms.quota, offer.now))?;
