@@ -21,11 +21,18 @@ pub const MAX_UNANSWERED: usize = 256;
 pub struct GroupRoom {
     bytes: u64,
     weight: usize,
+    takes_conversions: bool,
 }
 
 impl GroupRoom {
-    pub(super) fn new(bytes: u64) -> Self {
-        Self { bytes, weight: 1 << 20 }
+    pub(super) fn new(bytes: u64, takes_conversions: bool) -> Self {
+        Self { bytes, weight: 1 << 20, takes_conversions }
+    }
+
+    /// Returns whether a group may have the conversion of a string. A host of 0.1.5 takes that only alone.
+    #[must_use]
+    pub fn takes_conversions(&self) -> bool {
+        self.takes_conversions
     }
 
     /// Takes the room for a change. Returns whether it fits.

@@ -76,6 +76,12 @@ impl Chains {
         Chain { judged_at: None, ..chain }
     }
 
+    /// Returns whether a change must be dropped with these chains. A conversion goes with its edit.
+    pub(super) fn drags(&self, name: Name, outbox: &Outbox) -> bool {
+        outbox.items().get(&name).is_some_and(|item| self.has_base_of(item, outbox))
+            || outbox.edit_of(name).is_some_and(|(_, edit)| self.has_base_of(edit, outbox))
+    }
+
     pub(super) fn has_base_of(&self, item: &Item, outbox: &Outbox) -> bool {
         let is_possible =
             !self.all.is_empty() && (!item.bases.is_empty() || needs_any(item, &self.gives, outbox));

@@ -32,6 +32,18 @@ impl Client<Json> {
         Some(conversion)
     }
 
+    /// Runs a write that converts strings and then edits them. A host gives all its changes one verdict.
+    #[doc(hidden)]
+    pub fn with_one_verdict<R>(&mut self, write: impl FnOnce(&mut Self) -> R) -> R {
+        let start = self.outbox.end();
+        let result = write(self);
+        let names: Vec<_> = self.offers.names().filter(|name| *name > start).collect();
+        if let Some((edit, conversions)) = names.split_last() {
+            self.outbox.bind(conversions, *edit);
+        }
+        result
+    }
+
     /// Returns whether an entry is in a change of this page that it has never offered.
     fn is_private(&self, dot: Dot) -> bool {
         let has_dot = |item: &Item| !item.is_update && self.outbox.footprint(item).gives.contains(dot);

@@ -7,6 +7,8 @@
 //! At the end, a chain gets one more verdict if it has grown or the document has changed. If it still fails, the pass
 //! runs again with [loose](Chains::are_loose) chains, and drops the refused ones.
 //!
+//! No offer ends between the conversion of a string and its edit, if the host can take them as a group.
+//!
 //! After a failure, newer changes wait for the next pass. Otherwise an edit could arrive before the value that it edits.
 //!
 //! A host drops a group that arrives in part. So if a link has ended before the verdict on a large group, the next links have a
@@ -232,21 +234,26 @@ impl Offers {
             }
             let mut chain = self.pass.chains.take_with(name, outbox);
             let len = chain.names.len();
+            if self.awaited_edit(name, outbox).is_some() {
+                self.pass.chains.push(chain);
+                continue;
+            }
+            let is_new = !chain.waits && chain.refusal.is_none();
             let only_removes = || outbox.footprint(item).gives.is_empty();
             let may_overtake = chain.waits && chain.refusal.is_none() && item.bases.is_empty();
             // After many changes had to wait, only a removal is worth an offer: it may make room.
             if self.pass.waiting >= MAX_UNANSWERED && !only_removes() {
-                (chain.waits, chain.judged_at) = (true, (len == 1).then_some(self.answered));
+                (chain.waits, chain.judged_at) = (true, is_new.then_some(self.answered));
             } else if may_overtake && (only_removes() || !self.fits(&chain, outbox)) {
                 // The remedy for a waiting change must not wait with it.
                 self.pass.chains.push(chain);
                 return Some(Offer::Chain(Chains::default().take_with(name, outbox), false));
-            } else if (len <= SHORT_CHAIN || len.is_power_of_two()) && self.fits(&chain, outbox) {
+            } else if is_new || (len <= SHORT_CHAIN || len.is_power_of_two()) && self.fits(&chain, outbox) {
                 let is_final =
                     matches!(self.open.get(&name), Some(Open::Part(number)) if *number < self.agreed);
                 return Some(Offer::Chain(chain, is_final));
             }
-            self.hold(chain, len - 1);
+            self.hold(chain, if item.bases.is_empty() { len - 1 } else { 0 });
         }
     }
 
@@ -263,11 +270,31 @@ impl Offers {
                 && !self.pass.chains.has_base_of(item, outbox)
                 && joins(item, &mut room)
         };
-        self.ahead(outbox)
-            .take(self.pass.stride.unwrap_or(most).min(most))
-            .take_while(joins)
-            .map(|it| it.0)
-            .collect()
+        let mut names = Vec::new();
+        let mut awaited = 0;
+        let mut whole = 0;
+        for (name, _) in self.ahead(outbox).take(self.pass.stride.unwrap_or(most).min(most)).take_while(joins)
+        {
+            names.push(name);
+            if outbox.edit_of(name).is_some_and(|(edit, _)| edit > awaited) {
+                awaited = self.awaited_edit(name, outbox).unwrap_or(awaited);
+            }
+            if name >= awaited {
+                whole = names.len();
+            }
+        }
+        names.truncate(whole);
+        names
+    }
+
+    /// Returns the edit of a conversion, if this host can judge them together.
+    fn awaited_edit(&self, conversion: Name, outbox: &Outbox) -> Option<Name> {
+        let (name, edit) = outbox.edit_of(conversion)?;
+        let mut room = self.room.filter(GroupRoom::takes_conversions);
+        let parts = edit.bases.iter().filter_map(|base| outbox.items().get(base));
+        let fits = parts.filter(|part| part.is_conversion()).all(|part| joins(part, &mut room))
+            && joins(edit, &mut room);
+        (fits && self.open.contains_key(&name) && edit.bases.contains(&conversion)).then_some(name)
     }
 
     fn fits(&self, chain: &Chain, outbox: &Outbox) -> bool {
@@ -322,7 +349,7 @@ impl Offers {
         }
         // A change that waits, for example for the rate, may make a refused one valid.
         let is_early = self.pass.waiting > 0 && self.repeats < 2;
-        for chain in chains.into_iter().filter(|chain| !chain.waits && !is_early) {
+        for chain in chains.into_iter().filter(|chain| chain.refusal.is_some() && !chain.waits && !is_early) {
             self.mark(&chain.names, &Open::Dropped(chain.refusal));
         }
         self.has_dropped = self.open.values().any(|open| matches!(open, Open::Dropped(_)));
@@ -439,8 +466,7 @@ impl Offers {
         let mut has_dropped = false;
         let mut chains = Chains::new(true);
         for (name, open) in &mut self.open {
-            let has_base = outbox.items().get(name).is_some_and(|item| chains.has_base_of(item, outbox));
-            if has_base || matches!(open, Open::Waiting | Open::Part(_)) {
+            if chains.drags(*name, outbox) || matches!(open, Open::Waiting | Open::Part(_)) {
                 chains.add(*name, outbox);
                 (*open, has_dropped) = (Open::Dropped(None), true);
             }

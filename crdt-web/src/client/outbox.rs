@@ -51,6 +51,7 @@ pub(super) struct Item {
     /// Whether it is the last change of a large group that has no verdict. It is stored, because a link can end with its page.
     pub(super) is_unanswered: bool,
     /// Changes that it builds on, although it removes none of their dots. For example, it undoes their removals.
+    /// A conversion and its edit [name each other](Outbox::bind).
     pub(super) bases: Vec<Name>,
     /// See [`Outbox::footprint`].
     pub(super) footprint: OnceLock<Footprint>,
@@ -179,6 +180,20 @@ impl Outbox {
             change(item);
             self.note_unsaved(name);
         }
+    }
+
+    /// Ties conversions to the edit that needs them. Alone, a conversion would win against a concurrent removal of its string.
+    pub(super) fn bind(&mut self, conversions: &[Name], edit: Name) {
+        for name in conversions {
+            self.change(*name, &mut |item| item.bases.push(edit));
+            self.change(edit, &mut |item| item.bases.push(*name));
+        }
+    }
+
+    /// Returns the edit of a conversion. No other base follows its change.
+    pub(super) fn edit_of(&self, name: Name) -> Option<(Name, &Item)> {
+        let edit = *self.items.get(&name)?.bases.last().filter(|edit| **edit > name)?;
+        Some((edit, self.items.get(&edit)?))
     }
 
     pub(super) fn note_taken(&mut self, name: Name) {

@@ -161,7 +161,7 @@ impl<T: Wire> Client<T> {
         let is_final = dropped.first().is_some_and(|(name, _)| *name <= self.reprieved);
         let mut chains = Chains::new(is_final);
         for (name, item) in self.outbox.items() {
-            if reason(name).is_some() || !item.is_taken && chains.has_base_of(item, &self.outbox) {
+            if reason(name).is_some() || !item.is_taken && chains.drags(*name, &self.outbox) {
                 chains.add(*name, &self.outbox);
             }
         }
@@ -216,6 +216,7 @@ impl<T: Wire> Client<T> {
     fn convert(&mut self, unsent: Delta<T>, now: Now) {
         let (dots, mut change) = (unsent.context(), Item::default());
         let mut texts = Vec::new();
+        let mut conversions = Vec::new();
         for name in self.outbox.select(&|item| item.is_update) {
             let item = &self.outbox.items()[&name];
             for key in item.keys.iter().filter(|key| dots.get(key.id()).is_some()) {
@@ -232,7 +233,11 @@ impl<T: Wire> Client<T> {
             {
                 texts.push(item.clone());
             } else if !item.delta.is_empty() {
-                change.bases.extend(item.keys.is_empty().then_some(name));
+                if item.is_conversion() {
+                    conversions.push(name);
+                } else if item.keys.is_empty() {
+                    change.bases.push(name);
+                }
                 self.outbox.change(name, &mut |item| item.is_update = false);
             }
         }
@@ -243,7 +248,9 @@ impl<T: Wire> Client<T> {
             .ok()
             .filter(|delta| !unsent.is_empty() && self.engine.merge_change(delta, now).is_ok())
         {
-            bases.push(self.outbox.push(Item { delta, ..change }));
+            let edit = self.outbox.push(Item { delta, ..change });
+            self.outbox.bind(&conversions, edit);
+            bases.push(edit);
         }
         for text in texts {
             self.outbox.push(Item { is_update: false, bases: bases.clone(), ..text });

@@ -232,21 +232,23 @@ impl JsonReplica {
         if strings.is_empty() {
             return first.map(|()| Vec::new());
         }
-        let mut conversions = Vec::new();
-        let mut copies = Vec::new();
-        for (string, end) in strings {
-            if let Some(conversion) = client.convert_string(crate::now(), string) {
-                copies.push((conversion.kind, end));
-                conversions.push(conversion);
+        client.with_one_verdict(|client| {
+            let mut conversions = Vec::new();
+            let mut copies = Vec::new();
+            for (string, end) in strings {
+                if let Some(conversion) = client.convert_string(crate::now(), string) {
+                    copies.push((conversion.kind, end));
+                    conversions.push(conversion);
+                }
             }
-        }
-        write(client, &mut |doc| {
-            for (kind, end) in &copies {
-                doc.skip_copy(*kind, *end);
-            }
-            edit(doc)
-        })?;
-        Ok(conversions)
+            write(client, &mut |doc| {
+                for (kind, end) in &copies {
+                    doc.skip_copy(*kind, *end);
+                }
+                edit(doc)
+            })?;
+            Ok(conversions)
+        })
     }
 }
 

@@ -154,15 +154,93 @@ test("`maxBytes` counts a converted string once", async (t) => {
   await assertAllShow({ note: `!${note}` });
 });
 
+test("`maxBytes` counts a converted string once over HTTP", async (t) => {
+  const note = "x".repeat(4000);
+  const { post, kinds, assertAllShow } = await shared(t, checked, "ruled/posted", { note });
+  assert.notEqual(await post([{ op: "text", at: "/note", insert: note }]), 200);
+  assert.deepEqual(await kinds(), {});
+  assert.equal(await post([{ op: "text", at: "/note", insert: "!" }]), 200);
+  await assertAllShow({ note: `${note}!` });
+});
+
 test("no key overtakes a conversion that waits for the quota", async (t) => {
-  const note = "x".repeat(30_000);
-  const { pages: [ann], assertAllShow } = await shared(t, checked, "quota", { note });
+  const note = "x".repeat(15_000);
+  const { pages: [ann, bob], assertAllShow } = await shared(t, checked, "quota", {});
+  // The conversion of another guest's string counts for Ann.
+  bob.set("/note", note);
+  ann.set("/own", note);
+  await assertAllShow({ note, own: note });
   ann.splice("/note", 0, 0, "a");
   ann.splice("/note", 1, 0, "b");
   ann.set("/other", 1);
   await until(async () => ann.status.waiting && (await checked.read("quota", checked.tokens.ann)).other);
   await ann.discard();
-  await assertAllShow({ note, other: 1 });
+  await assertAllShow({ note, own: note, other: 1 });
+});
+
+test("a discarded first edit takes its conversion with it", async (t) => {
+  const { pages: [ann], kinds, assertAllShow } = await shared(t, checked, "discarded", { note: "Buy milk" });
+  ann.splice("/note", 0, 0, "x".repeat(30_000));
+  await until(() => ann.status.waiting);
+  await ann.discard();
+  await assertAllShow({ note: "Buy milk" });
+  assert.deepEqual(await kinds(), {});
+});
+
+test("a refused first edit wins against no concurrent write", async (t) => {
+  const { pages: [ann, bob], assertAllShow } = await shared(t, checked, "ruled/race", { gone: "milk", set: "milk" });
+  bob.remove("/gone");
+  bob.set("/set", "tea");
+  ann.splice("/gone", 0, 0, "x".repeat(7000));
+  ann.splice("/set", 0, 0, "x".repeat(7000));
+  await assert.rejects(ann.saved({ on: "server" }), { code: 4422 });
+  await until(() => isDeepStrictEqual(ann.value, { set: "tea" }));
+  await assertAllShow({ set: "tea" });
+});
+
+test("only the valid first edits of a backlog leave texts, however many strings each has", async (t) => {
+  const below = random();
+  const lines = Array(60).fill("ab");
+  const { pages: [ann], kinds, assertAllShow } = await shared(t, checked, "ruled/backlog", { lines });
+  const texts = {};
+  ann.reconnect();
+  for (let first = 0; first < lines.length; first += 6) {
+    const isValid = below(2) === 0;
+    ann.change(() => {
+      for (let line = first + below(6); line >= first; line -= 1) {
+        ann.splice(`/lines/${line}`, 1, 1, isValid || line > first ? "!" : "x".repeat(7000));
+        if (isValid) {
+          lines[line] = "a!";
+          texts[`/lines/${line}`] = "text";
+        }
+      }
+    });
+  }
+  await assert.rejects(ann.saved({ on: "server" }), { code: 4422 });
+  await until(() => isDeepStrictEqual(ann.value, { lines }));
+  await assertAllShow({ lines });
+  assert.deepEqual(await kinds(), texts);
+});
+
+test("the conversions of a server's strings use no quota", async (t) => {
+  const lines = Array(80).fill("ab");
+  const { pages: [ann], assertAllShow } = await shared(t, checked, "free", { lines });
+  for (const line of lines.keys()) {
+    ann.splice(`/lines/${line}`, 0, 0, "!");
+  }
+  await until(async () => (await checked.read("free", checked.tokens.ann)).lines.at(-1) === "!ab");
+  await assertAllShow({ lines: lines.fill("!ab") });
+});
+
+test("the quota bounds the replica ids that a user adds with its own strings", async (t) => {
+  const { pages: [ann], assertAllShow } = await shared(t, checked, "bounded", {});
+  const lines = Array(80).fill("ab");
+  ann.set("/lines", lines);
+  await assertAllShow({ lines });
+  ann.change(() => lines.forEach((_, line) => ann.splice(`/lines/${line}`, 0, 0, "!")));
+  await until(() => ann.status.waiting?.includes("quota"));
+  await ann.discard();
+  await assertAllShow({ lines });
 });
 
 test("a host judges an offline card by its last value, also after a first edit in it", async (t) => {

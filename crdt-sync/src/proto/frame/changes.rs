@@ -43,7 +43,7 @@ pub(in crate::proto) fn read_offer<'a>(
     if !single.is_empty() {
         return Ok((keys, vec![single]));
     }
-    let mut room = GroupRoom::new(u64::MAX);
+    let mut room = GroupRoom::new(u64::MAX, true);
     let mut deltas = Vec::new();
     for _ in 0..from.number()? {
         let delta = from.bytes()?;

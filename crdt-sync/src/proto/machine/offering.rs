@@ -86,7 +86,8 @@ impl Machine {
 
     pub(crate) fn group_room(&self, peer: PeerId) -> Option<GroupRoom> {
         let peer = self.peers.get(&peer).filter(|peer| peer.capabilities.checks_groups)?;
-        Some(GroupRoom::new(peer.accepts.update_bytes))
+        // Conversions in groups came with the same release as rewinds.
+        Some(GroupRoom::new(peer.accepts.update_bytes, peer.capabilities.rewinds))
     }
 
     pub(crate) fn fetch_state(&mut self, peer: PeerId, now: Now) {
