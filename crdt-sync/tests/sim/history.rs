@@ -40,6 +40,10 @@ pub(crate) struct History {
     has_groups: bool,
     /// Whether streams deliver all frames in order, as causal order requires.
     has_reliable_streams: bool,
+    /// The time that a node can take to notice the end of a link.
+    detection: Duration,
+    /// Until then, a node can release a parked update of the last crashed node. No vector shows such a copy.
+    parked_until: Duration,
     config: Config,
     oracle: Oracle,
     rng: SimRng,
@@ -60,6 +64,8 @@ impl History {
             has_groups: GROUPED.contains(&config.engine.log_bytes),
             has_reliable_streams: config.frame_loss + config.frame_duplication + config.frame_reordering
                 == 0.0,
+            detection: config.detection,
+            parked_until: Duration::ZERO,
             config: config.engine.clone(),
             cluster: Cluster::new(config, seed).expect("a configuration that works"),
             tally: Tally::default(),
@@ -168,6 +174,7 @@ impl History {
         }
         let acknowledged = self.acknowledged();
         self.cluster.crash(node);
+        self.parked_until = self.cluster.now() + self.detection;
         self.receivers.remove(&node);
         self.came.remove(&node);
         self.tally.count("restarts", 1);
@@ -245,6 +252,11 @@ impl History {
 
     pub(crate) fn run_until(&mut self, end: Duration) {
         while let Some(step) = self.cluster.step(end) {
+            if step.at <= self.parked_until {
+                for (_, engine) in self.cluster.engines() {
+                    self.oracle.found(engine.held());
+                }
+            }
             let mut touched: BTreeSet<usize> = step.events.iter().map(|(node, _)| *node).collect();
             // A chunk causes no event.
             touched.extend(&self.receivers);

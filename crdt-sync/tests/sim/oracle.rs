@@ -82,6 +82,11 @@ impl Oracle {
         (lost, saved)
     }
 
+    /// Takes back the loss of these updates. All nodes must then get them.
+    pub(crate) fn found(&mut self, held: &CausalContext) {
+        self.gone = self.gone.difference(held);
+    }
+
     /// Returns all updates that were never lost.
     pub(crate) fn surviving(&self) -> CausalContext {
         self.updates.keys().copied().collect::<CausalContext>().difference(&self.gone)
