@@ -15,8 +15,6 @@ use crate::clock::{CausalContext, Intervals};
 use crate::codec::{Limits, Reader, Wire};
 use crate::doc::{Delta, Doc, Objection};
 use crate::dot::{Dot, ReplicaId};
-#[cfg(feature = "derive")]
-use crate::json::{Content, Json, Value};
 use crate::replica::Replica;
 use crate::view::runs::SeqsOf;
 use crate::view::{Crdt, Look, Opaque};
@@ -130,28 +128,10 @@ impl Ledger {
         if own.iter().any(is_theirs) { Err("another user has made this change".into()) } else { Ok(()) }
     }
 
-    /// Makes the host the writer of each [conversion](Doc::text_conversion) in a change that replaces a string of a member.
-    /// It then gets no receipt and uses no quota. `bytes` is the size of the offer.
-    ///
-    /// The string decides all of its content, and is converted once. The string of a guest is left out, because a guest could
-    /// write and convert strings without end.
+    /// Returns whether a receipt names this replica id as that of a guest.
     #[cfg(feature = "derive")]
-    #[doc(hidden)]
-    pub fn adopt_conversions(&mut self, doc: &Doc<Json>, change: &mut Screened<Json>, mut bytes: usize) {
-        let index = self.index(doc.look());
-        let mut adopted = BTreeSet::new();
-        for (write, dot) in
-            Doc::<Json>::new().offered(&change.removed).writes().zip(change.removed.first_dots())
-        {
-            let Content::Value(Value::String(string)) = write.content else { continue };
-            let is_of_guest = index.as_ref().is_some_and(|index| index.guests.contains(&dot.replica));
-            // A small offer must not make the host convert large strings.
-            if !is_of_guest && let Some(left) = bytes.checked_sub(string.len()) {
-                bytes = left;
-                adopted.extend(doc.conversion(dot).map(|conversion| conversion.kind.replica));
-            }
-        }
-        change.guests.retain(|id| !adopted.contains(id));
+    pub(crate) fn is_of_guest(&mut self, root: Look<'_>, id: ReplicaId) -> bool {
+        self.index(root).is_some_and(|index| index.guests.contains(&id))
     }
 
     /// Adds receipts to a screened change, under dots of the host. `digest` is the hash of the offered bytes.

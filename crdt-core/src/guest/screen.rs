@@ -16,9 +16,9 @@ const MAX_SEQ: u64 = 1 << 40;
 #[derive(Debug)]
 pub struct Screened<T: Wire> {
     pub(super) delta: Delta<T>,
-    pub(super) removed: Delta<T>,
+    pub(crate) removed: Delta<T>,
     /// The replica ids of the guest that get new dots.
-    pub(super) guests: Vec<ReplicaId>,
+    pub(crate) guests: Vec<ReplicaId>,
     is_whole: bool,
     has_moot: bool,
     overtakes: bool,

@@ -7,16 +7,18 @@
 //! Pages and hosts cancel an edit that [has copied strings](JsonEditor::copied_strings), write their conversions, and run it again.
 
 use alloc::boxed::Box;
+use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use core::convert::Infallible;
 
 use super::creation::strengthened;
 use super::node::child::ChildEntry;
 use super::node::register::Atom;
-use super::{Json, JsonEditor, JsonEntry, Write};
+use super::{Content, Json, JsonEditor, JsonEntry, Value, Write};
 use crate::clock::{CausalContext, Stamp};
 use crate::doc::{Delta, Doc};
 use crate::dot::{Dot, ReplicaId};
+use crate::guest::{Ledger, Screened};
 use crate::list::ListEntry;
 use crate::register::Stamped;
 use crate::replica::Replica;
@@ -102,6 +104,31 @@ impl Doc<Json> {
             dead.insert(dot);
         }
         Some(Conversion { string, kind, text: write(id), removal: Delta::new(Vec::new(), dead) })
+    }
+}
+
+impl Ledger {
+    /// Makes the host the writer of each [conversion](Doc::text_conversion) in a change that replaces a string of a member.
+    /// It then gets no receipt and uses no quota. `bytes` is the size of the offer.
+    ///
+    /// The string decides all of its content, and is converted once. The string of a guest is left out, because a guest could
+    /// write and convert strings without end.
+    #[doc(hidden)]
+    pub fn adopt_conversions(&mut self, doc: &Doc<Json>, change: &mut Screened<Json>, mut bytes: usize) {
+        let mut adopted = BTreeSet::new();
+        for (write, dot) in
+            Doc::<Json>::new().offered(&change.removed).writes().zip(change.removed.first_dots())
+        {
+            let Content::Value(Value::String(string)) = write.content else { continue };
+            // A small offer must not make the host convert large strings.
+            if !self.is_of_guest(doc.look(), dot.replica)
+                && let Some(left) = bytes.checked_sub(string.len())
+            {
+                bytes = left;
+                adopted.extend(doc.conversion(dot).map(|conversion| conversion.kind.replica));
+            }
+        }
+        change.guests.retain(|id| !adopted.contains(id));
     }
 }
 
