@@ -291,7 +291,7 @@ impl Machine {
         }
         let is_early = self.peers.get(&id).is_some_and(|peer| now.mono < peer.transfers.next_start);
         let may_start = !is_early && self.take_place(id, now);
-        let undurable_until = self.disk.as_ref().map_or(0, Disk::undurable_until);
+        let undurable_until = self.disk.as_mut().map_or(0, |disk| disk.hold_state(self.state.applied_end()));
         let Some(peer) = self.peers.get_mut(&id) else { return };
         peer.transfers.last_request = transfer;
         peer.transfers.catching_up = None;

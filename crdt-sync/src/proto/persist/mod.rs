@@ -313,9 +313,16 @@ impl Disk {
         }
     }
 
-    /// Returns the end of the last update that moved rights if the store lacks it, and 0 otherwise.
-    pub(super) fn undurable_until(&self) -> Position {
-        if self.awaiting_durable.1 > self.cursor { self.awaiting_durable.1 } else { 0 }
+    /// Returns the position that the store must reach before a state that ends at `end` leaves, and asks for that write.
+    ///
+    /// If an update with rights waits, the state also waits for the later updates in it. Otherwise a peer could build on an own
+    /// update that the links still hold back, and its answer would pass that update (I15).
+    pub(super) fn hold_state(&mut self, end: Position) -> Position {
+        if self.undurable_from() == Position::MAX {
+            return 0;
+        }
+        self.flush(end);
+        end
     }
 
     /// Returns whether a caller waits for updates that are not durable yet. `held` are the updates of this node.

@@ -216,3 +216,9 @@ fn no_node_shows_an_update_before_its_past() {
     assert!(reached.cut_transfers >= least, "{reached:?}");
     assert!(reached.complete_transfers.min(reached.dropped_while_frozen) >= 20 * least, "{reached:?}");
 }
+
+/// A transfer begins after a sale and a further write of its donor. A second sale then holds that write back on the links.
+#[test]
+fn no_transfer_passes_on_a_write_that_waits_for_the_store() {
+    assert_eq!(play(18_466, &mut Reached::default()), Ok(()));
+}
