@@ -110,8 +110,11 @@ const STATES = {
     refuses: /^(?!.*page\/open)/,
   },
   "no holder": {
-    options({ addresses, placement }) {
-      writeFileSync(placement, holders("oslo lima", addresses));
+    options({ name, addresses, placement }) {
+      // A second write would empty the file while the first host reads it.
+      if (name === "oslo") {
+        writeFileSync(placement, holders("oslo lima", addresses));
+      }
       return { placement };
     },
     async begin({ oslo, lima, placement }) {
