@@ -188,6 +188,8 @@ impl Scene {
     }
 
     fn after(&mut self, names: &[(u8, Option<u8>)]) {
+        // The next frame is then one of updates.
+        self.talk();
         let Ok(written) = self.peer.update(self.now, |set| set.insert(0)) else { return };
         let Some(update) = written.update else { return };
         let Some(inner) = self.peer.poll_transmit(self.link, ROOM, self.now) else { return };
