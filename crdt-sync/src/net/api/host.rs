@@ -133,7 +133,7 @@ impl Host {
             node.loaded().keep(self.hub());
         }
         if node.loaded().is_first_use() {
-            self.hub().offer(name);
+            self.hub().offer_for_use(node.loaded());
             evict::make_room(self.hub(), name).await;
         }
         Ok(node)

@@ -474,6 +474,7 @@ impl<T: Replicated> Node<T> {
     /// If the node was shut down, or the call comes from within the node's own `update` or `read`.
     #[doc(alias("synced", "ready", "loaded"))]
     pub async fn asked(&self, limit: Duration) -> Result<bool, NodeError> {
+        self.hub().offer_once(self.loaded());
         self.loaded().asked(self.hub(), limit).await
     }
 
@@ -485,6 +486,7 @@ impl<T: Replicated> Node<T> {
     /// which keys have changed, and [`delta_of`](Node::delta_of) to follow single updates.
     #[must_use]
     pub fn subscribe(&self) -> Subscription<T> {
+        self.hub().offer_once(self.loaded());
         Subscription::new(
             self.hub(),
             self.loaded(),

@@ -167,6 +167,7 @@ impl Pipe {
         let end = Arc::new(End { wake: Notify::new(), state: Mutex::new(state) });
         let document = DocumentGuard::new(document.clone());
         document.taken();
+        hub.offer_once(&document);
         let pipe = Self { hub: hub.clone(), document, peer: hub.next_peer(), end, is_checked: false };
         pipe.document.attach(hub, pipe.peer, pipe.end.clone(), |engine, now| connect(engine, pipe.peer, now));
         Ok(pipe)

@@ -1,6 +1,7 @@
 //! Tells the loaded documents that periodic tasks must visit from those that they can skip.
 //!
-//! A *dormant* document has no peer and nothing to do. Its figures are kept here, until a use or its deadline wakes it.
+//! A *dormant* document has nothing to do, and its peers have stored the same updates. Its figures are kept here, until a use, a
+//! frame or its deadline wakes it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};

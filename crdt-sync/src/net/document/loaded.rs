@@ -91,6 +91,8 @@ pub(in crate::net) struct Loaded {
     pub(in crate::net) weight: Weight,
     /// Whether the application had a handle since the document is in memory.
     was_used: AtomicBool,
+    /// Whether a use has opened substreams with all peers since then.
+    was_offered: AtomicBool,
     /// Whether each peer that answered lets this host write, by name.
     grants: Mutex<BTreeMap<String, bool>>,
     /// Whether the document was shut down and not opened since.
@@ -152,6 +154,7 @@ impl Loaded {
             attached: AtomicU64::new(0),
             weight: Weight::default(),
             was_used: AtomicBool::new(false),
+            was_offered: AtomicBool::new(false),
             grants: Mutex::default(),
             is_closed: AtomicBool::new(false),
             is_shut_down: watch::Sender::new(false),
@@ -208,6 +211,11 @@ impl Loaded {
     /// Returns whether this is the first handle since the document is in memory.
     pub(in crate::net) fn is_first_use(&self) -> bool {
         !self.was_used.swap(true, Ordering::AcqRel)
+    }
+
+    /// Returns whether this is the first use that needs all peers since the document is in memory.
+    pub(in crate::net) fn is_first_offer(&self) -> bool {
+        !self.was_offered.swap(true, Ordering::AcqRel)
     }
 
     /// Counts the end of a handle.

@@ -5,9 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::Hub;
+use crate::net::document::loaded::Loaded;
+use crate::net::document::reentrancy::Inside;
 use crate::net::env;
 use crate::net::link::connection::Link;
 use crate::net::link::substreams::Substream;
+use crate::proto::eviction::needs_peers_at_once;
 use crate::proto::policy::{self, LinkContext};
 use crate::proto::tombstones::Tombstones;
 use crate::proto::{Backlog, CloseReason, Digest, Key, Machine, Mux, Now, PeerId, Terms};
@@ -28,7 +31,25 @@ impl Hub {
         self.each_link(|link| policy::open(&mut self.port(link), name));
     }
 
-    /// Does the same for a caller that waits for copies.
+    /// Opens the substreams that a document needs when a program begins to use it.
+    pub(in crate::net) fn offer_for_use(&self, document: &Loaded) {
+        // Without a lasting store, a document leaves memory only after a peer has confirmed its copy.
+        if self.store_handle.is_volatile || document.read(needs_peers_at_once) {
+            self.offer_once(document);
+        } else {
+            self.each_link(|link| policy::open_for_use(&mut self.port(link), &document.name));
+        }
+    }
+
+    /// Opens substreams with all peers, for a caller that wants their writes at once. Later calls do nothing.
+    pub(in crate::net) fn offer_once(&self, document: &Loaded) {
+        // The caller can hold the lock of the document. The next change then opens the substreams.
+        if !document.is_root() && Inside::enter(document).is_ok() && document.is_first_offer() {
+            self.offer(&document.name);
+        }
+    }
+
+    /// Opens substreams with all peers, for a caller that waits for copies.
     pub(in crate::net) fn offer_for_copy(&self, name: &str) {
         let early_data = |_: &LinkPort<'_>| {
             let document = self.find(name).filter(|document| !document.is_unsettled())?;
@@ -47,6 +68,8 @@ impl Hub {
                     policy::open(&mut self.port(link), &name);
                 }
             }
+            // A read opens no substream, so only a comparison finds the documents that the peer may see from now on.
+            policy::compare_again(&mut self.port(link));
         });
     }
 

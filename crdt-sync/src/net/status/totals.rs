@@ -1,7 +1,7 @@
 //! Sums over the documents of a host.
 
 use super::conflicts::ConflictCounts;
-use crate::proto::{Counters, LimitUse, PeerState, Status};
+use crate::proto::{Counters, LimitUse, PeerState, PeerStatus, Status};
 
 /// The figures of documents that do not depend on a connection.
 #[derive(Clone, Debug, Default)]
@@ -55,7 +55,7 @@ impl Totals {
     }
 }
 
-/// The figures of loaded documents that have no peer and nothing to do.
+/// The figures of loaded documents that have nothing to do, and nothing to exchange with a peer.
 #[derive(Clone, Debug, Default)]
 pub(in crate::net) struct Figures {
     pub(in crate::net) totals: Totals,
@@ -69,9 +69,10 @@ impl Figures {
     pub(in crate::net) fn of(totals: Totals, status: &Status) -> Option<Self> {
         let Status { replicas, log_len, log_bytes, .. } = *status;
         let is_busy = status.partial || status.frozen || status.held > 0 || status.donor_walks > 0;
-        let is_alone = status.peers.is_empty() && status.guests.is_empty();
+        let is_level = |peer: &PeerStatus| peer.state == PeerState::Live && peer.too_large.is_none();
+        let is_silent = status.peers.iter().all(is_level) && status.guests.is_empty();
         let is_stored = status.durable.is_none_or(|durable| durable >= status.updates);
-        (!is_busy && is_alone && is_stored).then_some(Self { totals, replicas, log_len, log_bytes })
+        (!is_busy && is_silent && is_stored).then_some(Self { totals, replicas, log_len, log_bytes })
     }
 
     pub(in crate::net) fn sum<'a>(all: impl Iterator<Item = &'a Self>) -> Self {

@@ -155,7 +155,7 @@ fn evict_if_idle(hub: &mut Driver, document: DocumentGuard, rest_after: Duration
 
 /// Returns the facts about a document that stays in memory, if nothing changes them before its next use.
 fn as_dormant(hub: &Hub, document: &DocumentGuard, usage: &Usage) -> Option<Dormant> {
-    if usage.idle < DORMANT_AFTER || document.has_peers() {
+    if usage.idle < DORMANT_AFTER || document.has_peers() && !usage.has_silent_peers() {
         return None;
     }
     let (totals, status) = document.survey(Duration::ZERO, hub.started.elapsed());

@@ -362,6 +362,12 @@ pub(super) fn is_datagram(bytes: &[u8]) -> bool {
     matches!(bytes, [version, kind, ..] if version & UPDATES == 0 && *kind == Kind::Digest as u8)
 }
 
+/// Returns whether these bytes are the confirmation of a mesh.
+#[cfg(feature = "sim")]
+pub(super) fn is_confirmation(bytes: &[u8]) -> bool {
+    open_joined(bytes).is_ok_and(|(kind, _)| kind == Kind::Confirm)
+}
+
 /// Like `open`, for a frame that arrived in parts.
 pub(super) fn open_joined(bytes: &[u8]) -> Result<(Kind, Reader<'_>), PeerError> {
     let mut reader = Reader::new(bytes);

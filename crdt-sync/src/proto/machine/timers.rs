@@ -17,7 +17,8 @@ use crate::proto::time::Now;
 
 /// On a busy link, a donor waits this many further times `walk_timeout` for an answer.
 const ANSWER_TIMEOUTS: u32 = 5;
-/// On a busy link, a new substream has no exchange for this long. Most of them end sooner, and their end compares the documents.
+/// A new substream has no exchange for this long, because each one wakes the document on both hosts. Substreams lose no frames.
+/// Most of them end sooner, and their end compares the documents.
 const FIRST_EXCHANGE: Duration = Duration::from_secs(60);
 
 impl Machine {
@@ -165,11 +166,8 @@ impl Machine {
 
     /// Starts an exchange with a random peer. Guests start it themselves, unless they are nodes.
     fn choose_partner(&mut self) {
-        let (now, every) = (self.now, self.config.exchange_every);
-        let is_busy =
-            |peer: &Peer| peer.activity.as_ref().is_some_and(|link| now < link.sent.progressed() + every);
-        let is_put_off =
-            |peer: &Peer| peer.is_substream && now < peer.relay.since + FIRST_EXCHANGE && is_busy(peer);
+        let now = self.now;
+        let is_put_off = |peer: &Peer| peer.is_substream && now < peer.relay.since + FIRST_EXCHANGE;
         let is_partner = |peer: &Peer| {
             peer.is_live()
                 && (peer.is_member() || peer.capabilities.is_attached_node)

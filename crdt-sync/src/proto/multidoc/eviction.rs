@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use super::mux::CloseReason;
 use crate::proto::config::Config;
+use crate::proto::machine::Machine;
 
 /// The interval between two searches for idle documents.
 pub(crate) const SWEEP: Duration = Duration::from_millis(200);
@@ -91,6 +92,12 @@ impl Usage {
         !self.has_handles && !self.has_peers && !is_recent && !self.is_only_copy && !self.awaits_donor()
     }
 
+    /// Returns whether the substreams of the document only wait for the end of its [patience](Self::patience).
+    #[cfg(feature = "quic")]
+    pub(crate) fn has_silent_peers(&self) -> bool {
+        self.is_settled && self.is_stored && self.idle < self.patience()
+    }
+
     /// Returns whether the document stays for its pending chunks. Otherwise it would never pass a link that breaks often.
     pub(crate) fn awaits_donor(&self) -> bool {
         self.has_pending_chunks && !self.is_full
@@ -148,6 +155,12 @@ impl Reach {
             (false, false) => Self::Nobody,
         }
     }
+}
+
+/// Returns whether a document needs substreams with all peers as soon as a program opens it. An empty or unfinished one needs
+/// their data, and stock needs their units before the first sale.
+pub(crate) fn needs_peers_at_once(engine: &Machine) -> bool {
+    engine.vector().is_empty() || engine.has_rights() || engine.is_partial() || engine.has_pending_chunks()
 }
 
 /// Returns whether a peer must wait for memory. The program can keep it full for good, so the documents that only peers use

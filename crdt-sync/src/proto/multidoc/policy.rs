@@ -104,6 +104,11 @@ pub(crate) enum Payload<'a> {
 }
 
 impl Payload<'_> {
+    #[cfg(feature = "sim")]
+    pub(crate) fn is_confirmation(&self) -> bool {
+        matches!(self, Self::Frame(bytes) if crate::proto::frame::is_confirmation(bytes))
+    }
+
     pub(crate) fn deliver(&self, engine: &mut Machine, peer: PeerId, now: Now) -> Result<(), PeerError> {
         match self {
             Self::Frame(bytes) => engine.handle_frame(peer, bytes, now),
@@ -156,9 +161,7 @@ pub(crate) fn handle<'a, H: LinkContext>(
         MuxEvent::Asked(name, theirs) => {
             // A document that is in use comes before its digest.
             let key = port.key_of(&name);
-            if port.name_of(&key).is_none()
-                && port.mux(|mux| mux.keeps_all() && mux.peer_keeps_all() == Some(true))
-            {
+            if port.name_of(&key).is_none() && are_both_keepers(port) {
                 note_new(port, &[key]);
             }
             note_request(port, &name);
@@ -181,6 +184,32 @@ pub(crate) fn open(port: &mut impl LinkContext, name: &str) {
     if let Some(terms) = port.terms(name) {
         port.mux(|mux| mux.open(name, terms));
     }
+}
+
+/// Opens a substream for a document that a program begins to use, unless the peer brings each change by itself.
+///
+/// Two hosts that keep all documents compare them at the start of their link, and open a substream with each later change. A
+/// substream for a read would only load the document on the peer.
+pub(crate) fn open_for_use(port: &mut impl LinkContext, name: &str) {
+    let key = port.key_of(name);
+    let is_level =
+        port.backlog(|backlog| backlog.is_compared() && !backlog.is_expected(&key) && !backlog.lacks(&key));
+    // A running substream must learn of the use, or it would end after a second.
+    if !is_level || !are_both_keepers(port) || port.mux(|mux| mux.is_open(name)) {
+        open(port, name);
+    }
+}
+
+/// Compares all documents again, if both hosts keep all. Call it when the peer may see further ones.
+pub(crate) fn compare_again(port: &mut impl LinkContext) {
+    if port.backlog(|backlog| backlog.is_compared()) && are_both_keepers(port) {
+        port.backlog(Backlog::compare_again);
+        compare_all(port);
+    }
+}
+
+fn are_both_keepers(port: &mut impl LinkContext) -> bool {
+    port.mux(|mux| mux.keeps_all() && mux.peer_keeps_all() == Some(true))
 }
 
 /// Asks the peer to send a document before others, because a caller here waits for it.
@@ -329,10 +358,8 @@ pub(crate) fn tick(port: &mut impl LinkContext) {
         return;
     }
     let Some(missing) = port.backlog(|backlog| backlog.stalled(now)) else { return };
-    if port.mux(|mux| mux.keeps_all() && mux.peer_keeps_all() == Some(true)) {
-        port.backlog(Backlog::compare_again);
-        compare_all(port);
-        return;
+    if are_both_keepers(port) {
+        return compare_again(port);
     }
     fence(port);
     for key in missing {
@@ -371,14 +398,9 @@ fn is_receiving(port: &mut impl LinkContext, now: Duration) -> bool {
 pub(crate) fn renew_comparison(port: &mut impl LinkContext, thawed: Option<Duration>) {
     let is_outdated = port.backlog(|backlog| backlog.begun() < thawed);
     if port.backlog(|backlog| backlog.is_compared())
-        && port.mux(|mux| {
-            (mux.notes.take_new_trust() || is_outdated)
-                && mux.keeps_all()
-                && mux.peer_keeps_all() == Some(true)
-        })
+        && (port.mux(|mux| mux.notes.take_new_trust()) || is_outdated)
     {
-        port.backlog(Backlog::compare_again);
-        compare_all(port);
+        compare_again(port);
     }
 }
 

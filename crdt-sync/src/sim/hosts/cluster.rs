@@ -227,6 +227,20 @@ impl<T: Wire> Hosts<T> {
         self.hosts[host].engine(name).is_some_and(|engine| engine.is_partial())
     }
 
+    /// Returns whether a loaded document has a part of a state transfer beside it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_pending_chunks(&self, host: usize, name: &str) -> bool {
+        self.hosts[host].engine(name).is_some_and(|engine| engine.has_pending_chunks())
+    }
+
+    /// Returns how many confirmations of a mesh the documents of a host have received since its start.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn confirmations(&self, host: usize) -> u64 {
+        self.hosts[host].confirmations
+    }
+
     /// Returns whether a host knows that all members have this version.
     #[doc(hidden)]
     pub fn all_keep_promises(&mut self, host: usize) -> bool {
@@ -292,7 +306,8 @@ impl<T: Wire> Hosts<T> {
     /// Ends a host, and replaces its disk by a copy of this one.
     pub fn restore(&mut self, host: usize, backup: &HostDisk<T>) {
         self.hosts[host].disk = backup.clone();
-        self.hosts[host].settings.is_replaced = true;
+        // A single host has no cluster that it must join.
+        self.hosts[host].settings.is_replaced = self.hosts.len() > 1;
         self.crash(host);
     }
 

@@ -19,7 +19,7 @@ use crate::proto::drain::Drain;
 use crate::proto::duties::effects::HostEffects;
 use crate::proto::duties::stock::Reclaim;
 use crate::proto::duties::{deletions, idle};
-use crate::proto::eviction::{Reach, SWEEP, Usage, named_config};
+use crate::proto::eviction::{Reach, SWEEP, Usage, named_config, needs_peers_at_once};
 use crate::proto::expiry::ExpiredNameWait;
 use crate::proto::keepers::completeness::Completeness;
 use crate::proto::moves::MoveTask;
@@ -87,6 +87,8 @@ pub(super) struct Host<T: Wire> {
     /// The link and the document of each engine's peer.
     pub(super) substreams: BTreeMap<PeerId, (usize, String)>,
     pub(super) next_peer: u64,
+    /// The number of confirmations of a mesh that its documents have received.
+    pub(super) confirmations: u64,
     pub(super) duties: Duties,
     /// The duties that keep documents in memory, each with the time of its beginning.
     pub(super) reclaim: Option<(Reclaim<Self>, Duration)>,
@@ -209,6 +211,7 @@ impl<T: Wire> Host<T> {
             unsaved: DeletionBatch::default(),
             links: BTreeMap::new(),
             absent: BTreeMap::new(),
+            confirmations: 0,
             substreams: BTreeMap::new(),
             next_peer: 0,
             duties: Duties::default(),
@@ -370,8 +373,11 @@ impl<T: Wire> Host<T> {
         let Some(loaded) = self.loaded.get_mut(name) else { return Ok(()) };
         if !std::mem::replace(&mut loaded.is_open, true) {
             loaded.visits += u64::from(is_whole);
-            if loaded.visits <= 1 {
+            let is_first_use = loaded.visits <= 1;
+            if is_first_use && needs_peers_at_once(loaded.machine.any()) {
                 self.offer(name);
+            } else if is_first_use {
+                self.each_link(|port| policy::open_for_use(port, name));
             }
         }
         Ok(())

@@ -161,6 +161,7 @@ impl<T: Wire> LinkPort<'_, T> {
             Action::Attach(name, theirs) => self.attach(&name, theirs),
             Action::Deliver(peer, payload) => {
                 let Some((_, name)) = self.host.substreams.get(&peer).cloned() else { return Ok(()) };
+                self.host.confirmations += u64::from(payload.is_confirmation());
                 let taken = self.host.input(&name, |machine, now| payload.deliver(machine, peer, now));
                 assert!(matches!(taken, None | Some(Ok(()))), "a frame about {name} is refused: {taken:?}");
             }
