@@ -22,6 +22,7 @@ pub(crate) struct Answer {
     pub(crate) expires: Option<SystemTime>,
     /// The time that the search has taken.
     pub(crate) duration: Duration,
+    pub(crate) is_incomplete: bool,
 }
 
 /// The matches so far.
@@ -48,6 +49,13 @@ impl Answer {
     /// Returns the answer without a match.
     pub(crate) fn empty(query: &Query) -> Result<Self, QueryError> {
         Matches::new(query).into_answer(&[], |_| Ok(String::new()))
+    }
+
+    /// Adds the field that says that the host lacks documents of its peers.
+    pub(crate) fn mark_incomplete(&mut self) {
+        debug_assert!(self.json.ends_with('}') && !self.is_incomplete);
+        self.json.insert_str(self.json.len() - 1, r#","incomplete":true"#);
+        self.is_incomplete = true;
     }
 }
 
@@ -120,7 +128,7 @@ impl<'a> Matches<'a> {
             json += &format!(r#","parts":{}"#, json!(other_parts));
         }
         json.push('}');
-        Ok(Answer { json, expires: self.expires, duration: Duration::ZERO })
+        Ok(Answer { json, expires: self.expires, duration: Duration::ZERO, is_incomplete: false })
     }
 }
 

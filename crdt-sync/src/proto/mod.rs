@@ -157,6 +157,8 @@ pub use event::{Event, WalkOutcome, WalkRole};
 #[doc(hidden)]
 pub use keepers::absence::{AbsenceCheck, Need, Obstacle};
 pub use keepers::bootstrap::HostState;
+#[doc(hidden)]
+pub use keepers::coverage::Coverage;
 #[cfg(any(feature = "quic", feature = "sim"))]
 pub(crate) use keepers::review;
 pub use keepers::view::Silent;

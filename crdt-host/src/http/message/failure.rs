@@ -26,6 +26,9 @@ pub(crate) struct Advice {
     /// Whether the host lacks the state of a session token.
     #[serde(skip_serializing_if = "Not::not")]
     pub(crate) session: bool,
+    /// Whether a host that has declined is not ready. A client then takes another one as its last resort.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub(crate) starting: bool,
     /// Whether a repeat of a written change, with its key, can still succeed. Only clients of version 0.1.4 read it.
     #[serde(skip_serializing_if = "Not::not")]
     pub(crate) retry: bool,
@@ -61,7 +64,11 @@ impl Failure {
 
     pub(crate) fn written(text: impl Into<String>, retry: bool) -> Self {
         let problem = Problem::new(StatusCode::SERVICE_UNAVAILABLE, text);
-        Self { problem, advice: Advice { reason: Reason::Written, session: false, retry }, isolated: false }
+        Self {
+            problem,
+            advice: Advice { reason: Reason::Written, retry, ..Advice::default() },
+            isolated: false,
+        }
     }
 
     pub(crate) fn body(&self) -> impl Serialize {

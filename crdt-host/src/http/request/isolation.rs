@@ -7,13 +7,14 @@ use std::future::pending;
 use std::time::Duration;
 
 use axum::http::{HeaderMap, StatusCode};
+use crdt_sync::proto::Coverage;
 use tokio::time::sleep;
 
 use super::placement::later;
 use crate::http::app::App;
 use crate::http::auth::caller::Caller;
 use crate::http::message::conditions::preference;
-use crate::http::message::failure::{Failure, Reason};
+use crate::http::message::failure::{Advice, Failure, Reason};
 use crate::http::message::problem::Problem;
 
 /// The interval between two checks of an open event stream.
@@ -44,14 +45,17 @@ impl HostPreference {
         if self == Self::Any || !host.is_isolated(name) || !host.holds(name) {
             return Ok(());
         }
+        let is_starting = host.coverage(name) == Coverage::Starting;
         let (cause, reason) = match host.check_copies(name, 1) {
+            _ if is_starting => ("this host is not ready", Reason::Busy),
             Ok(()) => ("this host has not caught up with its peers", Reason::Busy),
             // The only other holder is isolated too.
             Err((_, away)) if away.names.len() == 1 => return Ok(()),
             Err((_, away)) => ("this host reaches no other holder", Reason::Away { members: away.names }),
         };
         let problem = later(&format!("{cause}, and the request has `Prefer: host=linked`"));
-        Err(Failure { isolated: true, ..Failure::new(problem, reason) })
+        let advice = Advice { reason, starting: is_starting, ..Advice::default() };
+        Err(Failure { problem, advice, isolated: true })
     }
 
     /// The same for a list. A user without a right learns nothing about the holders.

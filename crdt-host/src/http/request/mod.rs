@@ -3,10 +3,10 @@
 // The layers. Each one uses only those above it.
 // - `wait`: the deadline of a request, and waits that end if members are away
 // - `session`: session tokens, with which a client reads its own writes
-// - `overview`: the session of a request about many documents
 // - `sketch`: a version vector in a fixed size
 // - `seen`: the header `crdt-seen`
 // - `placement`: redirects to a host that holds the document
+// - `overview`: the waits and the marks of a request about many documents
 // - `isolation`: the requests that an isolated host leaves to a linked one
 // - `reuse`: the requests that keep no document in memory
 // - `call`: the name, the user and the parameters

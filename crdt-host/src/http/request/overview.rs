@@ -1,15 +1,46 @@
-//! The session of a request about all documents below a prefix.
+//! The waits before an answer about all documents below a prefix, and the marks of an answer that can lack some.
 
-use axum::http::{HeaderMap, StatusCode};
-use crdt_sync::proto::Need;
+use std::time::Duration;
 
+use axum::http::{HeaderMap, HeaderValue, StatusCode};
+use crdt_sync::proto::{Coverage, Need};
+use crdt_sync::{Host, Silent};
+use tokio::time::sleep;
+
+use super::placement::ARRIVAL;
 use super::session::{ALL, LIMIT, late, tokens};
-use super::wait::{Deadline, unless_away};
+use super::wait::{Deadline, Unmet, for_arrival, poll, unless_away};
 use crate::http::app::App;
 use crate::http::message::failure::Failure;
 use crate::http::message::problem::Problem;
 
-/// Waits for the states that the headers name. Returns whether they name any.
+/// The time for which a call about one name waits behind the other documents of a new link.
+const MOMENT: Duration = Duration::from_secs(3);
+
+/// The reasons why an answer can lack documents or changes.
+#[derive(Debug, Default)]
+pub(crate) struct Gaps {
+    /// Whether the host knows of documents that it lacks.
+    pub(crate) is_incomplete: bool,
+    /// The members that a wait has left out. It is `None` without a wait.
+    pub(crate) silent: Option<Silent>,
+}
+
+impl Gaps {
+    pub(crate) fn headers(&self) -> HeaderMap {
+        let mut headers = HeaderMap::new();
+        if self.is_incomplete {
+            headers.insert("crdt-incomplete", HeaderValue::from_static("true"));
+        }
+        if let Some(silent) = self.silent.as_ref().filter(|silent| !silent.names.is_empty()) {
+            let names = HeaderValue::try_from(silent.names.join(", ").escape_default().to_string());
+            headers.insert("crdt-silent", names.expect("an escaped text is visible ASCII"));
+        }
+        headers
+    }
+}
+
+/// Waits for the states that the headers name. If they name any, returns the members that have not answered.
 ///
 /// A token does not tell its document. So the host gets the changes of all linked hosts.
 pub(crate) async fn wait_below(
@@ -17,22 +48,52 @@ pub(crate) async fn wait_below(
     prefix: &str,
     headers: &HeaderMap,
     deadline: Deadline,
-) -> Result<bool, Failure> {
+) -> Result<Option<Silent>, Failure> {
     if tokens(headers).any(|token| token == ALL.as_bytes()) {
         let host = app.documents.host();
         let wait = |limit| host.catch_up_below(prefix, limit);
         let heard = unless_away(host, (prefix, Need::AllBelow), deadline.limit(LIMIT), wait).await;
         heard.map_err(|unmet| unmet.refusal(|silent| late(&silent.to_string())))?;
+        Ok(Some(Silent::default()))
     } else if tokens(headers).next().is_some() {
-        hear_links(app, prefix, deadline).await?;
+        Ok(Some(hear_links(app, prefix, deadline).await?))
     } else {
-        return Ok(false);
+        Ok(None)
     }
-    Ok(true)
 }
 
-/// Gets the changes of the linked hosts below a prefix. Fails if they still arrive after the limit.
-pub(crate) async fn hear_links(app: &App, prefix: &str, deadline: Deadline) -> Result<(), Problem> {
+/// Waits for a moment if the host starts, or has a new link.
+///
+/// # Errors
+/// If the host is still not ready.
+pub(crate) async fn wait_for_new_links(host: &Host, prefix: &str, deadline: Deadline) -> Result<(), Unmet> {
+    let waited = for_arrival(host, prefix, deadline.limit(ARRIVAL), || host.coverage(prefix).is_answerable());
+    match waited.await {
+        // A ready host has answered without that link, so it still does.
+        Err(_) if host.coverage(prefix) != Coverage::Starting => Ok(()),
+        result => result,
+    }
+}
+
+/// Gets a document that a linked host may have just created.
+pub(crate) async fn hear_links_about(app: &App, name: &str, deadline: Deadline) -> Result<(), Problem> {
+    let host = app.documents.host();
+    // The answer of a new link follows all its documents, but the comparison already tells whether this one is among them.
+    let is_elsewhere = || host.is_catching_up() && !host.contains(name) && host.may_report_missing_of(name);
+    let not_on_its_way = async {
+        sleep(deadline.limit(MOMENT)).await;
+        poll(|| is_elsewhere().then_some(())).await;
+    };
+    tokio::select! {
+        biased;
+        () = not_on_its_way => Ok(()),
+        heard = hear_links(app, name, deadline) => heard.map(drop),
+    }
+}
+
+/// Gets the changes of the linked hosts below a prefix, and returns the members that have not answered. Fails if changes
+/// still arrive after the limit.
+async fn hear_links(app: &App, prefix: &str, deadline: Deadline) -> Result<Silent, Problem> {
     app.documents.host().hear_links_below(prefix, deadline.limit(LIMIT)).await.map_err(|busy| {
         let hosts = busy.names.join(", ");
         let text = format!("nothing was read or written: changes from {hosts} are still arriving; try again, or use that host");

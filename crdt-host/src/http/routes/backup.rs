@@ -19,6 +19,7 @@ use tokio::time::timeout;
 use crate::http::app::App;
 use crate::http::auth::caller::Caller;
 use crate::http::message::problem::Problem;
+use crate::http::request::overview::Gaps;
 use crate::http::request::wait::Deadline;
 
 /// The parts of a backup that wait for the client.
@@ -88,7 +89,7 @@ pub(crate) async fn send(
         (header::CONTENT_LENGTH, size.to_string()),
         (header::CONTENT_DISPOSITION, "attachment; filename=\"documents.redb\"".to_owned()),
     ];
-    let silent = silent.map(|silent| [("crdt-silent", silent.names.join(", ").escape_default().to_string())]);
+    let silent = Gaps { silent, ..Gaps::default() }.headers();
     Ok((headers, silent, Body::from_stream(poll_fn(move |context| parts.poll_recv(context)))).into_response())
 }
 

@@ -11,7 +11,7 @@ use crate::http::message::conditions::Conditions;
 use crate::http::message::failure::Failure;
 use crate::http::message::{body, download};
 use crate::http::request::call::Call;
-use crate::http::request::overview::hear_links;
+use crate::http::request::overview::hear_links_about;
 use crate::http::request::read;
 use crate::http::write::change::Head;
 
@@ -32,7 +32,7 @@ pub(crate) async fn change(call: Call, request: Request) -> Result<Response, Fai
     let is_deletion = request.method() == Method::DELETE && parameters.at.is_empty();
     if is_deletion && caller.0.right(name) >= Right::Write && !app.documents.host().is_listed(name) {
         // A deletion removes only what this host has. The document can be on its way here.
-        hear_links(app, name, call.until).await?;
+        hear_links_about(app, name, call.until).await?;
     }
     let head = Head::new(call, request.method().clone(), Some(request.headers()))?;
     let body = if head.has_body() { body::decoded(request, most, &share).await? } else { Bytes::new() };

@@ -28,7 +28,7 @@ use crate::http::message::failure::Failure;
 use crate::http::message::problem::{Problem, json_bytes, json_response};
 use crate::http::message::{body, download, media};
 use crate::http::request::isolation::HostPreference;
-use crate::http::request::overview::wait_below;
+use crate::http::request::overview::{Gaps, wait_below};
 use crate::http::request::session::LIMIT;
 use crate::http::request::wait::Deadline;
 
@@ -81,7 +81,9 @@ pub(crate) async fn list(
     let after =
         asked.after.as_deref().filter(|text| *text != NOW).map(|text| decode(text, scope)).transpose()?;
     let host = app.documents.host();
-    if wait_below(&app, &asked.prefix, &headers, until).await? {
+    let silent = wait_below(&app, &asked.prefix, &headers, until).await?;
+    let gaps = Gaps { is_incomplete: !host.coverage(&asked.prefix).is_complete(), silent };
+    if gaps.silent.is_some() {
         host.durable_below(&asked.prefix, until.limit(LIMIT))
             .await
             .map_err(|error| unavailable(&error.to_string()))?;
@@ -123,7 +125,7 @@ pub(crate) async fn list(
     })?;
     room?;
     share.try_resize(page.len())?;
-    let answer = ([(header::CACHE_CONTROL, "no-store")], json_bytes(StatusCode::OK, page));
+    let answer = ([(header::CACHE_CONTROL, "no-store")], gaps.headers(), json_bytes(StatusCode::OK, page));
     Ok(download::with_share(answer.into_response(), share))
 }
 
@@ -174,6 +176,7 @@ fn is_complete(host: &Host) -> bool {
         )
     };
     host.members().iter().all(|member| member.state != MemberState::Missed)
+        && host.may_report_missing()
         && !host.readiness().reasons.iter().any(lacks)
 }
 

@@ -8,6 +8,7 @@ use axum::extract::{Query, State};
 use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri, header};
 use axum::response::Response;
 use crdt_sync::Host;
+use crdt_sync::proto::Coverage;
 use serde::Deserialize;
 
 use crate::access::Right;
@@ -18,9 +19,8 @@ use crate::http::message::download;
 use crate::http::message::failure::Failure;
 use crate::http::message::problem::{Problem, json_response};
 use crate::http::request::isolation::HostPreference;
-use crate::http::request::overview::wait_below;
-use crate::http::request::placement::ARRIVAL;
-use crate::http::request::wait::{Deadline, for_arrival};
+use crate::http::request::overview::{Gaps, wait_below, wait_for_new_links};
+use crate::http::request::wait::Deadline;
 
 /// The number of names that one look at the documents copies. Other requests wait meanwhile.
 const CHUNK: usize = 256;
@@ -51,18 +51,16 @@ pub(crate) async fn list(
     if let Some(detour) = app.route_list(&page.prefix, &caller, until).await {
         return Ok(detour.answer(&uri, &headers));
     }
-    wait_below(&app, &page.prefix, &headers, until).await?;
+    let silent = wait_below(&app, &page.prefix, &headers, until).await?;
     let host = app.documents.host();
     // Operators also list the documents of a host that is not ready, so a list is never refused.
-    let is_complete = host.may_report_missing()
-        || host.readiness().is_ready()
-            && for_arrival(host, &page.prefix, until.limit(ARRIVAL), || host.may_report_missing())
-                .await
-                .is_ok();
-    let mut answer = heavy::run(host.document_count() > heavy::ENTRIES / 4, || page.of(host, &caller));
-    if !is_complete {
-        answer.headers_mut().insert("crdt-incomplete", HeaderValue::from_static("true"));
+    if host.coverage(&page.prefix) == Coverage::Arriving {
+        let _ = wait_for_new_links(host, &page.prefix, until).await;
     }
+    // The last documents can arrive while the names are copied, so the mark comes first.
+    let gaps = Gaps { is_incomplete: !host.coverage(&page.prefix).is_complete(), silent };
+    let mut answer = heavy::run(host.document_count() > heavy::ENTRIES / 4, || page.of(host, &caller));
+    answer.headers_mut().extend(gaps.headers());
     let others = app.parts_elsewhere(&page.prefix, &caller);
     if !others.is_empty() {
         let pairs = others.iter().map(|part| ("prefix", part));

@@ -12,6 +12,7 @@ use axum::http::{HeaderMap, StatusCode, Uri, header};
 use axum::response::sse::{Event, KeepAlive, Sse};
 use axum::response::{IntoResponse, Response};
 use crdt_sync::WaitError;
+use crdt_sync::proto::Coverage;
 use futures_util::future::try_join_all;
 use futures_util::stream::unfold;
 use serde::Deserialize;
@@ -30,23 +31,25 @@ use crate::http::message::failure::Failure;
 use crate::http::message::problem::{Problem, json_bytes, json_response};
 use crate::http::message::{body, download, numbers};
 use crate::http::request::isolation::HostPreference;
-use crate::http::request::overview::wait_below;
+use crate::http::request::overview::{Gaps, wait_below, wait_for_new_links};
 use crate::http::request::placement::{Detour, joining, later};
 use crate::http::request::session::{AFTER, After, SESSION, tokens};
-use crate::http::request::wait::{Deadline, for_arrival, until_sure};
+use crate::http::request::wait::{Deadline, until_sure};
 use crate::query::{Answer, Asker, Change, Queries, Query, QueryError};
 
 /// The time that a query waits for other hosts, and for the store.
 const WAIT: Duration = Duration::from_secs(10);
 /// The time that a query waits for the documents of a new holder.
 const ARRIVAL: Duration = Duration::from_secs(5);
+/// The time that a query waits for the commit of documents that have just arrived.
+const COMMIT: Duration = Duration::from_secs(1);
 /// This much time of a query counts as one request for the rate.
 const REQUEST: Duration = Duration::from_millis(5);
 /// A stream pauses for at least this time, for `SHARE` times its query, and for `BYTE` for each byte of its event.
 const PAUSE: Duration = Duration::from_millis(200);
 const SHARE: u32 = 20;
 const BYTE: Duration = Duration::from_micros(1);
-/// The pause of a stream whose user has no rate or memory left.
+/// The pause of a stream whose user has no rate or memory left, or whose last answer was incomplete.
 const RETRY: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Deserialize)]
@@ -68,12 +71,12 @@ pub(crate) async fn ask(
     let share = app.memory.share(&caller.0.name);
     let json = body::decoded(request, app.limits.request_bytes, &share).await?;
     let asked = Asked::new(app, caller, &json, &headers)?;
-    let answer = match asked.first_answer(&headers).await {
-        Ok(answer) => answer.json.into_bytes(),
+    let (answer, gaps) = match asked.first_answer(&headers).await {
+        Ok((answer, gaps)) => (answer.json.into_bytes(), gaps),
         Err(refusal) => return Ok(refusal.answer(&uri, &headers)),
     };
     share.try_resize(answer.len())?;
-    let answer = ([(header::CACHE_CONTROL, "no-store")], json_bytes(StatusCode::OK, answer));
+    let answer = ([(header::CACHE_CONTROL, "no-store")], gaps.headers(), json_bytes(StatusCode::OK, answer));
     Ok(download::with_share(answer.into_response(), share))
 }
 
@@ -96,7 +99,7 @@ pub(crate) async fn follow(
         })?;
     let (changes, reloads) = (asked.queries()?.subscribe(), app.reloads.subscribe());
     let first = match asked.first_answer(&headers).await {
-        Ok(answer) => answer,
+        Ok((answer, _)) => answer,
         Err(refusal) => return Ok(refusal.answer(&uri, &headers)),
     };
     let share = app.memory.share(&caller.0.name);
@@ -154,7 +157,7 @@ impl Asked {
         self.app.queries.as_ref().ok_or_else(|| Problem::new(StatusCode::NOT_IMPLEMENTED, text))
     }
 
-    async fn first_answer(&self, headers: &HeaderMap) -> Result<Answer, Refusal> {
+    async fn first_answer(&self, headers: &HeaderMap) -> Result<(Answer, Gaps), Refusal> {
         check_tokens(headers)?;
         self.while_allowed(self.answer(&self.states()?, headers)).await
     }
@@ -169,11 +172,11 @@ impl Asked {
         }
     }
 
-    async fn answer(&self, states: &[(&str, After)], headers: &HeaderMap) -> Result<Answer, Refusal> {
+    async fn answer(&self, states: &[(&str, After)], headers: &HeaderMap) -> Result<(Answer, Gaps), Refusal> {
         let Self { app, asker, query, preference } = self;
         // A user without a right gets the same answer from each host.
         if !asker.user.reads_below(&query.prefix) {
-            return Ok(Answer::empty(query).map_err(problem)?);
+            return Ok((Answer::empty(query).map_err(problem)?, Gaps::default()));
         }
         preference.check(app, &query.prefix)?;
         let queries = self.queries()?;
@@ -182,7 +185,9 @@ impl Asked {
         let (parts, other_parts) = self.parts();
         self.check_held(&parts, until).await?;
         let host = app.documents.host();
-        let has_waited = wait_below(app, &query.prefix, headers, until).await?;
+        let silent = wait_below(app, &query.prefix, headers, until).await?;
+        let has_waited = silent.is_some();
+        let gaps = Gaps { is_incomplete: !self.stores_all(until).await, silent };
         // The feed has only stored changes. Documents from former holders can still be in memory only.
         let has_arrivals = app.stored_placement.load(Ordering::SeqCst) != placement;
         if has_waited || has_arrivals {
@@ -196,12 +201,26 @@ impl Asked {
         }
         let states = states.iter().filter(|(name, _)| !other_parts.iter().any(|part| name.starts_with(part)));
         try_join_all(states.map(|(name, state)| wait_for_store(app, name, state, until))).await?;
-        let answer = queries.ask(query, &other_parts, asker).await.map_err(problem)?;
+        let mut answer = queries.ask(query, &other_parts, asker).await.map_err(problem)?;
         let (parts_now, others_now) = self.parts();
         if others_now != other_parts || !parts.iter().chain(&parts_now).all(|part| host.holds(part)) {
             return Err(later("the placement has changed").into());
         }
-        Ok(answer)
+        if gaps.is_incomplete {
+            answer.mark_incomplete();
+        }
+        Ok((answer, gaps))
+    }
+
+    /// Returns whether the store, and so the copy for queries, has all documents that this host knows of.
+    async fn stores_all(&self, until: Deadline) -> bool {
+        let host = self.app.documents.host();
+        match host.coverage(&self.query.prefix) {
+            Coverage::JustArrived => {
+                host.durable_below(&self.query.prefix, until.limit(COMMIT)).await.is_ok()
+            }
+            coverage => coverage.is_complete(),
+        }
     }
 
     /// Returns the states in `after` that can affect the answer.
@@ -239,7 +258,7 @@ impl Asked {
         (parts, others)
     }
 
-    /// Checks that this host has all documents of these parts.
+    /// Checks that this host holds these parts, and has lost none of their documents.
     async fn check_held(&self, parts: &[String], until: Deadline) -> Result<(), Refusal> {
         let app = &self.app;
         let host = app.documents.host();
@@ -251,10 +270,9 @@ impl Asked {
             app.route(part, until).await.map_err(Refusal::Detour)?;
             let lack = |silent| later(&format!("this host may lack documents, and {silent}"));
             until_sure(host, part, until.limit(ARRIVAL)).await.map_err(|unmet| unmet.refusal(lack))?;
-            let ready = for_arrival(host, part, until.limit(ARRIVAL), || host.may_report_missing()).await;
-            ready.map_err(|unmet| unmet.refusal(|_| joining()))?;
         }
-        Ok(())
+        let ready = wait_for_new_links(host, &self.query.prefix, until).await;
+        Ok(ready.map_err(|unmet| unmet.refusal(|_| joining()))?)
     }
 }
 
@@ -306,10 +324,12 @@ impl Follower {
             // The answer has all changes so far.
             self.changes = self.changes.resubscribe();
             match asked.answer(&[], &HeaderMap::new()).await {
-                Ok(answer) if self.share.try_resize(answer.json.len()).is_ok() => match self.event(answer) {
-                    Some(event) => return Ok(event),
-                    None => is_due = false,
-                },
+                Ok((answer, _)) if self.share.try_resize(answer.json.len()).is_ok() => {
+                    match self.event(answer) {
+                        Some(event) => return Ok(event),
+                        None => is_due = false,
+                    }
+                }
                 Ok(_)
                 | Err(Refusal::Failure(Failure {
                     problem: Problem { status: StatusCode::TOO_MANY_REQUESTS, .. },
@@ -327,7 +347,9 @@ impl Follower {
     fn event(&mut self, answer: Answer) -> Option<Event> {
         let bytes = u32::try_from(answer.json.len()).unwrap_or(u32::MAX);
         self.pause = PAUSE.max(SHARE * answer.duration).max(bytes * BYTE);
-        self.expires = answer.expires;
+        // The mark can end without a change in the feed.
+        let next_look = answer.is_incomplete.then(|| SystemTime::now() + RETRY);
+        self.expires = answer.expires.into_iter().chain(next_look).min();
         let hash = digest(answer.json.as_bytes());
         let is_new = self.sent.replace(hash) != Some(hash);
         is_new.then(|| Event::default().event("value").data(without_line_breaks(&answer.json)))

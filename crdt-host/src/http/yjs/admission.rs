@@ -18,7 +18,7 @@ use crate::http::app::App;
 use crate::http::limits::followers::{Permit, SocketPlaces};
 use crate::http::message::failure::Failure;
 use crate::http::message::problem::Problem;
-use crate::http::request::overview::hear_links;
+use crate::http::request::overview::hear_links_about;
 use crate::http::request::placement::joining;
 use crate::http::request::wait::{Deadline, for_arrival, until_sure};
 use crate::http::routes::replica::{self, FURTHER_DOCUMENT};
@@ -90,7 +90,7 @@ pub(super) async fn wait_for_document(app: &App, name: &str, until: Deadline) ->
     let host = app.documents.host();
     until_sure(host, name, until.limit(CERTAINTY)).await.map_err(|unmet| unmet.refusal(|_| joining()))?;
     if !host.is_listed(name) {
-        hear_links(app, name, until).await.map_err(|_| joining())?;
+        hear_links_about(app, name, until).await.map_err(|_| joining())?;
         let known = for_arrival(host, name, until.limit(CERTAINTY), || app.documents.knows(name)).await;
         known.map_err(|unmet| unmet.refusal(|_| joining()))?;
     }

@@ -3,6 +3,7 @@
 use super::host::Host;
 use crate::proto::Silent;
 use crate::proto::keepers::absence::{self, AbsenceCheck, Obstacle};
+use crate::proto::keepers::coverage::{Coverage, coverage};
 
 impl Host {
     /// Checks that a wait can still end without the members that are away.
@@ -23,11 +24,32 @@ impl Host {
         absence::check_copies(&mut &**self.hub(), name, count)
     }
 
+    /// Returns whether the host has no member and no configured peer.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_single(&self) -> bool {
+        absence::is_single(&mut &**self.hub())
+    }
+
+    /// Returns whether the host still gets the documents that differed at the start of a link.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_catching_up(&self) -> bool {
+        absence::is_catching_up(&mut &**self.hub())
+    }
+
+    /// Returns how far the host has the documents of its peers, of those with this beginning.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn coverage(&self, prefix: &str) -> Coverage {
+        coverage(&mut &**self.hub(), prefix)
+    }
+
     /// Returns whether the host may take each document that it lacks for missing.
     #[doc(hidden)]
     #[must_use]
     pub fn may_report_missing(&self) -> bool {
-        absence::may_report_missing(&mut &**self.hub())
+        self.coverage("").is_complete()
     }
 
     /// The same for one document, which need not wait for the others.
@@ -37,7 +59,8 @@ impl Host {
         absence::may_report_missing_of(&mut &**self.hub(), name)
     }
 
-    /// Returns whether the other keepers of a name should serve its calls, because this host is cut off from them or behind them.
+    /// Returns whether the other keepers of a name should serve its calls, because this host starts, is cut off from them or
+    /// is behind them.
     #[doc(hidden)]
     #[must_use]
     pub fn is_isolated(&self, name: &str) -> bool {

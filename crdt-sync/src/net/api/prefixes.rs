@@ -18,13 +18,14 @@ impl Host {
     /// # Errors
     /// The members that have not answered within the limit.
     pub async fn catch_up_below(&self, prefix: &str, limit: Duration) -> Result<(), Silent> {
-        catch_up(self.hub(), prefix, false, limit).await
+        catch_up(self.hub(), prefix, limit).await
     }
 
-    /// Waits like [`catch_up_below`](Host::catch_up_below), but not for members whose link is down or silent.
+    /// Waits like [`catch_up_below`](Host::catch_up_below), but not for members whose link is down or silent. Returns these
+    /// members. The error has those whose changes still arrive after the limit.
     #[doc(hidden)]
-    pub async fn hear_links_below(&self, prefix: &str, limit: Duration) -> Result<(), Silent> {
-        catch_up(self.hub(), prefix, true, limit).await
+    pub async fn hear_links_below(&self, prefix: &str, limit: Duration) -> Result<Silent, Silent> {
+        hear_links(self.hub(), prefix, limit).await
     }
 
     /// Waits until the store has the present state of all documents with this beginning, so that the [feed](Host::feed) has it.
@@ -59,18 +60,20 @@ impl Host {
 }
 
 #[inline(never)]
-fn catch_up<'a>(
-    hub: &'a Hub,
-    prefix: &'a str,
-    links_only: bool,
-    limit: Duration,
-) -> Boxed<'a, Result<(), Silent>> {
-    let (mut question, begun) = (SyncBarrier::below(prefix), hub.started.elapsed());
-    hub.boxed(until(hub, limit, move |site| {
-        let answers = question.poll(site);
-        match answers.check_hosts_below(prefix) {
-            Err(_) if links_only => question.check_links(site, &answers, begun),
-            result => result,
+fn catch_up<'a>(hub: &'a Hub, prefix: &'a str, limit: Duration) -> Boxed<'a, Result<(), Silent>> {
+    let mut question = SyncBarrier::below(prefix);
+    hub.boxed(until(hub, limit, move |host| question.poll(host).check_hosts_below(prefix)))
+}
+
+#[inline(never)]
+fn hear_links<'a>(hub: &'a Hub, prefix: &'a str, limit: Duration) -> Boxed<'a, Result<Silent, Silent>> {
+    let mut question = SyncBarrier::below(prefix);
+    let begun = hub.started.elapsed();
+    hub.boxed(until(hub, limit, move |host| {
+        let answers = question.poll(host);
+        if answers.check_hosts_below(prefix).is_err() {
+            question.check_links(host, &answers, begun)?;
         }
+        Ok(answers.silent_below(prefix))
     }))
 }

@@ -13,7 +13,7 @@ use crate::proto::keepers::context::{Dialling, HostContext, LinkParts};
 use crate::proto::keepers::view::ClusterView;
 use crate::proto::review::{Review, review};
 use crate::proto::tombstones::Tombstones;
-use crate::proto::{Key, Machine, Member, MemberState, Now};
+use crate::proto::{Backlog, Key, Machine, Member, MemberState, Now};
 
 /// Call these methods without the lock of a document.
 impl Hub {
@@ -99,6 +99,12 @@ impl<H: Deref<Target = Hub>> HostContext for H {
                 link.substreams.wake.notify_one();
             }
         });
+    }
+
+    fn each_lost_link(&mut self, mut each: impl FnMut(&str, &mut Backlog)) {
+        for (peer, backlog) in self.absent.lock().iter_mut() {
+            each(peer, backlog);
+        }
     }
 
     fn offer(&mut self, name: &str) {

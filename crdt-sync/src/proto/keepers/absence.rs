@@ -147,7 +147,8 @@ pub(crate) fn are_away(site: &mut impl HostContext, silent: &Silent) -> bool {
     silent.names.iter().all(|name| away.contains(name))
 }
 
-/// Returns whether the other keepers of a name should serve its calls, because this host is cut off from them or behind them.
+/// Returns whether the other keepers of a name should serve its calls, because this host starts, is cut off from them or
+/// is behind them.
 pub(crate) fn is_isolated(host: &mut impl HostContext, name: &str) -> bool {
     if is_settled(host) {
         return false;
@@ -176,17 +177,23 @@ pub(crate) fn check_copies(
     if others.len() >= count { Ok(()) } else { Silent::check(absent).map_err(|away| (others.len(), away)) }
 }
 
-/// Returns whether the host may take each document that it lacks for missing. Until then a query waits, with
-/// [`Need::Certainty`].
-pub(crate) fn may_report_missing(host: &mut impl HostContext) -> bool {
-    if is_settled(host) {
-        return true;
-    }
-    review(host);
-    host.certainty(|ours| ours.bootstrap.has_all_names())
+/// Returns whether the host knows of no other host: it has no member, and no configured peer.
+pub(crate) fn is_single(host: &mut impl HostContext) -> bool {
+    let view = ClusterView::of(host);
+    view.members.is_empty() && view.dialling.unreached.is_empty()
 }
 
-/// The same for one document, which need not wait for the others.
+/// Returns whether the host still compares its documents with a linked one, or gets those that differed.
+pub(crate) fn is_catching_up(host: &mut impl HostContext) -> bool {
+    let mut is_behind = false;
+    host.each_link(|link| {
+        let has_arrived = link.backlog.is_compared() && link.backlog.missing() == 0;
+        is_behind |= link.mux.peer_keeps_all() == Some(true) && !has_arrived;
+    });
+    is_behind
+}
+
+/// Returns whether the host may take a document that it lacks for missing. Until then a call waits, with [`Need::Certainty`].
 pub(crate) fn may_report_missing_of(host: &mut impl HostContext, name: &str) -> bool {
     if !is_settled(host) {
         let keepers = review_keepers(host, name);
@@ -203,7 +210,7 @@ pub(crate) fn may_report_missing_of(host: &mut impl HostContext, name: &str) -> 
     !is_expected
 }
 
-fn is_settled(host: &mut impl HostContext) -> bool {
+pub(super) fn is_settled(host: &mut impl HostContext) -> bool {
     let now = host.now().mono;
     host.certainty(|ours| ours.bootstrap.is_settled(now, !ours.placement().is_empty()))
 }

@@ -286,6 +286,11 @@ impl Acks {
         self.check(self.survey.hosts_below(prefix), false)
     }
 
+    /// Returns those of them that have not answered, and that no other member relays.
+    pub(crate) fn silent_below(&self, prefix: &str) -> Silent {
+        self.check(self.survey.hosts_below(prefix), true).err().unwrap_or_default()
+    }
+
     /// Checks that no keeper has a later deadline for a name than this host. `exchanged` is as for [`ClusterView::keepers`].
     pub(crate) fn check_deadline(
         &self,

@@ -4,12 +4,14 @@
 //!  not ready          │ ready
 //!                     │                 all other hosts are away
 //! start ─▶ Joining ◀──┼──▶ Complete ───────────────────────────────▶ Isolated
-//!                     │     │    ▲                                    │    ▲
-//!                     │ new link,│ the documents               new link    │ the link
-//!                     │ or freeze│ have arrived                       │    │ ends
-//!                     │     ▼    │                                    │    │
-//! any ───▶ Refused    │   CatchingUp ◀────────────────────────────────┘    │
-//!                     │        └───────────────────────────────────────────┘
+//!             │       │     │    ▲                                    │ ▲  ▲
+//!             │       │ new link,│ the documents               new link │  │ no peer
+//!             │       │ or freeze│ have arrived                       │ │  │ answers
+//!             │       │     ▼    │                                    │ │  │
+//!             │       │   CatchingUp ◀────────────────────────────────┘ │  │
+//!             │       │        └─────────────── the link ends ──────────┘  │
+//!             └───────┼────────────────────────────────────────────────────┘
+//! any ───▶ Refused    │
 //! ```
 //!
 //! The first row that applies is the state. The driver adds reasons that are not about peers, such as a failing store.
@@ -18,7 +20,7 @@
 //! |---|---|---|---|
 //! | `Refused` | if a peer has found the store older than the tombstones; until the host ends | no | waits if the store is restored |
 //! | `Joining` | by the rules J1 to J8 | no | waits |
-//! | `CatchingUp` | by the rules C1 to C7 | yes | waits until the host knows whether a peer has it |
+//! | `CatchingUp` | by the rules C1 to C6 | yes | waits for a moment, until the host knows whether a peer has it |
 //! | `Isolated` | if no other host is in reach, and one is away | yes | gets "missing"; other hosts should serve first |
 //! | `Complete` | otherwise | yes | gets "missing" |
 //!
@@ -51,17 +53,17 @@
 //! # Catching up
 //!
 //! No host knows which side of a cut has taken writes, so both sides apply these rules. A host is *outnumbered* if it and
-//! its [current](Contact::Current) peers are at most half of the hosts.
+//! its [current](Contact::Current) peers are at most half of the hosts. While it is behind, such a host asks clients to prefer
+//! another one. Each of two hosts is outnumbered on each new link, so that fact must never delay a call.
 //!
 //! | | rule | history that the rule prevents |
 //! |---|---|---|
 //! | C1 | a host is behind a new link until the documents of its comparison have arrived | after a cut, a host denies the logins of its absence |
 //! | C2 | after a gap of [`FREEZE`] in its own timer, a host is behind all links, and only a later comparison counts | a thawed host takes old packets for live links, and a deletion finds nothing to delete |
 //! | C3 | if such a link ends, the peer is away; but a thawed host waits [`AWAY_AFTER`] for the next link | a thawed host denies documents between its dead links and the new ones |
-//! | C4 | a host that is not outnumbered waits only for [`GRACE`], and sends no calls away | one host returns on a slow link, and stops the healthy ones |
-//! | C5 | a host stops waiting for a comparison without progress for [`PATIENCE`] | a hung peer, or a document that never rests, keeps a host behind forever |
-//! | C6 | documents that only differ delay a query for at most [`GRACE`] | the survivor of an outage refuses queries until its peers have its changes |
-//! | C7 | a peer with an empty or restored store counts only while it has a document that the host lacks, or after a freeze | a lone host waits for the join of its first peer |
+//! | C4 | a call waits for new links at most for [`GRACE`] | a link returns, and stops the hosts that have served during the cut |
+//! | C5 | a host is not behind a comparison without progress for [`PATIENCE`] | a hung peer, or a document that never rests, keeps a host behind forever |
+//! | C6 | a peer with an empty or restored store counts only while it has a document that the host lacks, or after a freeze | a lone host waits for the join of its first peer |
 //!
 //! A shorter freeze, and a cut that the links survive, are ordinary lag.
 
@@ -74,7 +76,7 @@ pub(super) const AWAY_AFTER: Duration = Duration::from_secs(10);
 /// With the default keep-alive and idle timeout, a peer can end its link after a pause of this length.
 const FREEZE: Duration = Duration::from_secs(5);
 /// It is below the time limits of requests, so such a wait ends with an answer.
-const GRACE: Duration = Duration::from_secs(3);
+pub(super) const GRACE: Duration = Duration::from_secs(3);
 /// It is above the default idle timeout, so a dead link ends first.
 const PATIENCE: Duration = Duration::from_secs(20);
 
@@ -173,7 +175,7 @@ enum Contact {
         progressed: Duration,
         stage: Stage,
     },
-    /// The peer has an empty or restored store, and no document that the host lacks (C7).
+    /// The peer has an empty or restored store, and no document that the host lacks (C6).
     Unsure {
         link: u64,
     },
@@ -323,7 +325,7 @@ impl Bootstrap {
         let side = self.side(|_| true);
         self.state = if is_joining {
             HostState::Joining
-        } else if side.awaited.is_some() {
+        } else if side.awaited.is_some() || side.is_outnumbered {
             HostState::CatchingUp
         } else if side.is_cut_off {
             HostState::Isolated
@@ -382,23 +384,32 @@ impl Bootstrap {
 
     /// Returns whether the other keepers of a name should serve its calls.
     pub(super) fn is_isolated(&self, is_keeper: impl Fn(&str) -> bool) -> bool {
+        let is_starting = !self.state.is_ready() && self.contacts.keys().any(|name| is_keeper(name));
         let side = self.side(is_keeper);
-        side.is_cut_off || side.is_outnumbered && side.awaited.is_some()
+        is_starting || side.is_cut_off || side.is_outnumbered
     }
 
-    /// Returns whether the host knows which documents it lacks, of those that these keepers have.
+    /// Returns whether a call about a name of these keepers need not wait for the list of their documents.
     pub(super) fn knows_names(&self, is_keeper: impl Fn(&str) -> bool) -> bool {
         self.has_data() && self.side(is_keeper).awaited != Some(Stage::Comparing)
     }
 
-    /// Returns whether the host may answer a question about all documents.
-    pub(super) fn has_all_names(&self) -> bool {
+    /// Returns whether a question about all documents should wait for a new link.
+    pub(super) fn awaits_documents(&self) -> bool {
         let side = self.side(|_| true);
-        let awaits_changes = side.is_outnumbered && side.is_in_grace; // C6
-        self.has_data() && !awaits_changes && side.awaited.is_none_or(|stage| stage > Stage::Lacking)
+        // If documents only differ, the larger side more likely has the changes.
+        side.awaited.is_some_and(|stage| stage <= Stage::Lacking || side.is_outnumbered)
     }
 
-    fn has_data(&self) -> bool {
+    /// Returns whether a linked host can have documents that no comparison has found yet.
+    pub(super) fn is_comparing(&self) -> bool {
+        self.contacts
+            .values()
+            .any(|contact| matches!(contact, Contact::Behind { stage: Stage::Comparing, .. }))
+    }
+
+    /// Returns whether the host may answer from its own data.
+    pub(super) fn has_data(&self) -> bool {
         match self.state {
             HostState::Refused => self.certainty != Certainty::Unsure,
             state => state.is_ready(),
@@ -476,7 +487,7 @@ impl Bootstrap {
             Some(Contact::Behind { link: known, since, progressed, .. }) if known == link => {
                 (since, progressed.max(comparison.progressed))
             }
-            _ => (self.now, self.now),
+            _ => (self.start_of_grace(), self.now),
         };
         let is_outdated = comparison.begun < self.thawed; // C2
         let stage = if is_outdated { Stage::Comparing } else { comparison.stage };
@@ -484,10 +495,24 @@ impl Bootstrap {
         if stage == Stage::Arrived || is_stalled {
             Contact::Current { link }
         } else if is_unsure && stage != Stage::Lacking {
-            Contact::Unsure { link } // C7
+            Contact::Unsure { link } // C6
         } else {
             Contact::Behind { link, since, progressed, stage } // C1
         }
+    }
+
+    /// Returns the time from which a new link may delay calls. It joins a running wait, because a call would otherwise wait
+    /// for one returning peer after the other (C4).
+    fn start_of_grace(&self) -> Duration {
+        let running = self.contacts.values().filter_map(|contact| match contact {
+            Contact::Behind { since, .. } if self.is_in_grace(*since) => Some(*since),
+            _ => None,
+        });
+        running.min().unwrap_or(self.now)
+    }
+
+    fn is_in_grace(&self, since: Duration) -> bool {
+        self.now < since + GRACE
     }
 
     fn side(&self, counts: impl Fn(&str) -> bool) -> Side {
@@ -495,32 +520,26 @@ impl Bootstrap {
         let current = contacts().filter(|contact| matches!(contact, Contact::Current { .. })).count();
         let is_donor = |contact: &Contact| !matches!(contact, Contact::Passive | Contact::Unsure { .. });
         let others = contacts().filter(is_donor).count() - current;
-        let mut side = Side {
+        let is_behind = contacts().any(|contact| matches!(contact, Contact::Behind { .. }));
+        let awaited = contacts().filter_map(|contact| match contact {
+            Contact::Behind { since, stage, .. } if self.is_in_grace(since) => Some(stage),
+            _ => None,
+        });
+        Side {
             is_cut_off: contacts().all(|contact| matches!(contact, Contact::Unlinked | Contact::Away))
                 && contacts().any(|contact| contact == Contact::Away),
-            is_outnumbered: current < others,
-            is_in_grace: false,
-            awaited: None,
-        };
-        for contact in contacts() {
-            let Contact::Behind { since, stage, .. } = contact else { continue };
-            let is_in_grace = self.now < since + GRACE; // C4
-            side.is_in_grace |= is_in_grace;
-            if is_in_grace || side.is_outnumbered {
-                side.awaited = Some(side.awaited.map_or(stage, |other| other.min(stage)));
-            }
+            is_outnumbered: is_behind && current < others,
+            awaited: awaited.min(),
         }
-        side
     }
 }
 
 /// The position of a host among all other hosts, or among the keepers of a name.
 struct Side {
     is_cut_off: bool,
+    /// Whether the host is behind a link, and is outnumbered.
     is_outnumbered: bool,
-    /// Whether the host has been behind a link for less than [`GRACE`].
-    is_in_grace: bool,
-    /// The earliest stage of the links that the host waits for.
+    /// The earliest stage of the links that may still delay a call (C4).
     awaited: Option<Stage>,
 }
 

@@ -26,6 +26,8 @@ pub(crate) trait HostContext {
     fn input<R>(&mut self, name: &str, input: impl FnOnce(&mut Machine, Now) -> R) -> Option<R>;
     /// Afterwards, the host sends the frames that wait in each mux.
     fn each_link(&mut self, each: impl FnMut(LinkParts<'_, Self::Peer>));
+    /// Visits the backlog of each host whose link has ended, with the name of that host.
+    fn each_lost_link(&mut self, each: impl FnMut(&str, &mut Backlog));
     /// Opens substreams for a document with all peers that may see it.
     fn offer(&mut self, name: &str);
     fn dialling(&self) -> Dialling;

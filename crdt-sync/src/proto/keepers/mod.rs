@@ -5,16 +5,18 @@
 //! - `context`: a whole host, as the following layers see it
 //! - `view`: the rule that says which members must answer about a name
 //! - `shares`: when a host may take its share of a delivery
-//! - `review`: the question *sure*
+//! - `review`: decides whether this host has all its data
 //! - `sole_holder`: whether a host alone decides about a name
-//! - `barrier`: the question *heard*
+//! - `barrier`: decides whether all keepers have answered
 //! - `absence`: the members that are away, and the waits that cannot end without them
+//! - `coverage`: whether a list or a query can lack documents
 
 pub(crate) mod absence;
 pub(crate) mod barrier;
 pub(crate) mod bootstrap;
 pub(crate) mod completeness;
 pub(crate) mod context;
+pub(crate) mod coverage;
 pub(crate) mod review;
 pub(crate) mod shares;
 mod sole_holder;

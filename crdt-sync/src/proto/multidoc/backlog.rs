@@ -37,6 +37,8 @@ pub(crate) struct Backlog {
     missing: BTreeSet<Key>,
     /// Documents of the peer that this host did not have at all during the comparison, until they arrive.
     new: BTreeSet<Key>,
+    /// The same from before the running comparison.
+    earlier_new: BTreeSet<Key>,
     /// The number of missing documents that have arrived.
     arrived: usize,
     /// Documents whose exchange waits for memory. Until the next attempt, no substream shows that the peer may have more.
@@ -114,8 +116,11 @@ impl Backlog {
         let mut earlier = std::mem::take(&mut self.earlier);
         earlier.append(&mut self.unconfirmed);
         let unstored = std::mem::take(&mut self.unstored);
+        let mut earlier_new = std::mem::take(&mut self.earlier_new);
+        earlier_new.append(&mut self.new);
         *self = Self {
             earlier,
+            earlier_new,
             unstored,
             deferred: std::mem::take(&mut self.deferred),
             tombstones: std::mem::take(&mut self.tombstones),
@@ -140,7 +145,7 @@ impl Backlog {
     pub(super) fn fence_answered(&mut self) {
         self.fences = self.fences.map(|fences| fences.saturating_sub(1));
         if self.is_compared() {
-            (self.earlier, self.asked, self.recalled) = Default::default();
+            (self.earlier, self.earlier_new, self.asked, self.recalled) = Default::default();
         }
     }
 
@@ -366,6 +371,22 @@ impl Backlog {
         !self.new.is_disjoint(&self.missing)
     }
 
+    /// Returns whether that holds, or held before the running comparison.
+    pub(crate) fn may_lack_new(&self) -> bool {
+        self.lacks_new() || !self.earlier_new.is_empty()
+    }
+
+    /// Returns a document of the peer that this host did not have at all, and that this peer has not brought.
+    pub(crate) fn first_new(&self) -> Option<Key> {
+        self.new.first().or(self.earlier_new.first()).copied()
+    }
+
+    /// Notes that a new document is here. If another peer has brought it, this one can still have more of it.
+    pub(crate) fn new_arrived(&mut self, key: &Key) {
+        self.new.remove(key);
+        self.earlier_new.remove(key);
+    }
+
     pub(super) fn is_new(&self, key: &Key) -> bool {
         self.new.contains(key)
     }
@@ -480,7 +501,7 @@ impl Backlog {
     fn received(&mut self, key: &Key, now: Duration) {
         self.failed.remove(key);
         self.deferred.remove(key);
-        self.new.remove(key);
+        self.new_arrived(key);
         if self.missing.remove(key) {
             self.arrived += 1;
             self.progressed = now;

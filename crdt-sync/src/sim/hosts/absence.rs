@@ -5,6 +5,7 @@ use crdt_core::codec::Wire;
 use super::Hosts;
 use crate::proto::Silent;
 use crate::proto::keepers::absence::{self, AbsenceCheck, Obstacle};
+use crate::proto::keepers::coverage::{Coverage, coverage};
 use crate::proto::keepers::view::ClusterView;
 
 #[doc(hidden)]
@@ -21,8 +22,12 @@ impl<T: Wire> Hosts<T> {
         self.act(host, |host| absence::check_copies(host, name, count))
     }
 
+    pub fn coverage(&mut self, host: usize, prefix: &str) -> Coverage {
+        self.act(host, |host| coverage(host, prefix))
+    }
+
     pub fn may_report_missing(&mut self, host: usize) -> bool {
-        self.act(host, absence::may_report_missing)
+        self.coverage(host, "").is_complete()
     }
 
     pub fn may_report_missing_of(&mut self, host: usize, name: &str) -> bool {

@@ -11,7 +11,7 @@ use crate::proto::keepers::completeness::{Completeness, HISTORY, Start};
 use crate::proto::keepers::context::{Dialling, HostContext, LinkParts};
 use crate::proto::moves::MoveTask;
 use crate::proto::tombstones::{HEAD, Tombstones};
-use crate::proto::{Key, Machine, Now, PeerId, key_of};
+use crate::proto::{Backlog, Key, Machine, Now, PeerId, key_of};
 
 /// A host waits this long after its start for the first link to each configured peer.
 pub(super) const HANDSHAKE: Duration = Duration::from_secs(5);
@@ -82,6 +82,12 @@ impl<T: Wire> HostContext for Host<T> {
         for link in self.links.values_mut() {
             let (mux, backlog) = (&mut link.mux, &mut link.backlog);
             each(LinkParts { id: link.peer.0, name: &link.name, mux, backlog });
+        }
+    }
+
+    fn each_lost_link(&mut self, mut each: impl FnMut(&str, &mut Backlog)) {
+        for (peer, backlog) in &mut self.absent {
+            each(&name_of_host(*peer), backlog);
         }
     }
 

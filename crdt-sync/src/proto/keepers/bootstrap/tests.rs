@@ -88,10 +88,48 @@ fn beside_peer(stage: Stage, is_unsure: bool, seconds: u64) -> Bootstrap {
 }
 
 #[test]
-fn a_query_waits_briefly_for_changes_and_long_for_new_documents() {
-    assert!(!beside_peer(Stage::Differing, false, 2).has_all_names());
-    assert!(beside_peer(Stage::Differing, false, 3).has_all_names());
-    assert!(!beside_peer(Stage::Lacking, false, 60).has_all_names());
+fn one_of_two_hosts_delays_calls_only_briefly_and_then_still_lets_clients_prefer_another() {
+    for stage in [Stage::Comparing, Stage::Lacking, Stage::Differing] {
+        let early = beside_peer(stage, false, 2);
+        assert!(early.awaits_documents());
+        assert_eq!(early.knows_names(|_| true), stage != Stage::Comparing);
+        let late = beside_peer(stage, false, 3);
+        assert!(!late.awaits_documents() && late.knows_names(|_| true));
+        assert!(late.is_isolated(|_| true));
+        assert_eq!(late.is_comparing(), stage == Stage::Comparing);
+    }
+}
+
+#[test]
+fn peers_that_return_one_after_the_other_share_one_wait() {
+    let mut bootstrap = beside_peer(Stage::Comparing, false, 1);
+    for now in [2, 3].map(Duration::from_secs) {
+        let hosts = [("peer", 1), ("later", 2)].map(|(name, link)| {
+            let comparison = Comparison { link, begun: Some(now), progressed: now, stage: Stage::Comparing };
+            (name.to_owned(), Reach::Linked { comparison, is_unsure: false })
+        });
+        bootstrap.advance(Event::Reviewed {
+            now,
+            links: ALONE,
+            proof: Proof::default(),
+            hosts: hosts.into(),
+        });
+        assert_eq!(bootstrap.knows_names(|_| true), now == GRACE);
+    }
+}
+
+#[test]
+fn a_host_that_is_not_ready_leaves_calls_to_any_other_keeper() {
+    let mut bootstrap = Bootstrap::new(Origin { is_confirmed: true, ..Origin::default() }, true);
+    let comparison = Comparison { link: 1, begun: None, progressed: Duration::ZERO, stage: Stage::Arrived };
+    let hosts = vec![("peer".to_owned(), Reach::Linked { comparison, is_unsure: false })];
+    bootstrap.advance(Event::Reviewed {
+        now: Duration::ZERO,
+        links: LACKING,
+        proof: Proof::default(),
+        hosts,
+    });
+    assert!(bootstrap.is_isolated(|_| true) && !bootstrap.is_isolated(|_| false));
 }
 
 #[test]

@@ -1,0 +1,109 @@
+//! Whether a list or a query of a host can lack documents that its peers have.
+//!
+//! A document that a linked peer has just created is ordinary lag, and does not count.
+
+use std::time::Duration;
+
+use super::absence::is_settled;
+use super::bootstrap::GRACE;
+use super::context::HostContext;
+use super::review::review;
+use crate::proto::digest::Key;
+use crate::proto::machine::Machine;
+use crate::proto::tombstones::twin;
+
+/// How far a host has the documents of its peers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Coverage {
+    /// The host is not ready, and gives no answer about all documents.
+    Starting,
+    /// A link has just begun. A question about all documents should wait for a moment.
+    Arriving,
+    /// The host knows that it can lack documents. It answers, and says so.
+    Incomplete,
+    /// The last missing documents have just arrived, so the store can still lack them.
+    JustArrived,
+    /// The host knows of no missing document.
+    Complete,
+}
+
+impl Coverage {
+    /// Returns whether the host may take each document that it lacks for missing.
+    #[must_use]
+    pub fn is_complete(self) -> bool {
+        matches!(self, Self::JustArrived | Self::Complete)
+    }
+
+    /// Returns whether a question about all documents needs no wait.
+    #[must_use]
+    pub fn is_answerable(self) -> bool {
+        !matches!(self, Self::Starting | Self::Arriving)
+    }
+}
+
+/// Returns the coverage of the names with this beginning. A comparison has only hashes of names, so a document that has not
+/// arrived counts for each prefix.
+pub(crate) fn coverage(host: &mut impl HostContext, prefix: &str) -> Coverage {
+    if !is_settled(host) {
+        review(host);
+        if !host.certainty(|ours| ours.bootstrap.has_data()) {
+            return Coverage::Starting;
+        }
+        if host.certainty(|ours| ours.bootstrap.awaits_documents()) {
+            return Coverage::Arriving;
+        }
+    }
+    let mut lacks_new = false;
+    let mut failed = Vec::new();
+    let mut last_arrival = Duration::ZERO;
+    host.each_link(|link| {
+        if link.mux.peer_keeps_all() == Some(true) {
+            lacks_new |= link.backlog.may_lack_new();
+            failed.extend(link.backlog.failed_keys());
+            last_arrival = last_arrival.max(link.backlog.progressed());
+        }
+    });
+    let has_failed = failed.iter().any(|key| host.name_of(key).is_none_or(|name| name.starts_with(prefix)));
+    let is_comparing = host.certainty(|ours| ours.bootstrap.is_comparing());
+    if is_comparing || lacks_new || has_failed || lacks_documents_of_lost_links(host) {
+        Coverage::Incomplete
+    } else if !last_arrival.is_zero() && host.now().mono < last_arrival + GRACE {
+        Coverage::JustArrived
+    } else {
+        Coverage::Complete
+    }
+}
+
+/// Returns whether a link has ended before its new documents arrived, and no other peer has brought them since.
+fn lacks_documents_of_lost_links(host: &mut impl HostContext) -> bool {
+    let mut firsts = Vec::new();
+    loop {
+        host.each_lost_link(|peer, backlog| {
+            firsts.extend(backlog.first_new().map(|key| (peer.to_owned(), key)))
+        });
+        if !firsts.is_empty() {
+            let retired = host.root(Machine::retired);
+            firsts.retain(|(peer, _)| !retired.contains(peer));
+        }
+        if firsts.is_empty() {
+            return false;
+        }
+        for (_, key) in firsts.drain(..) {
+            if !has_arrived(host, &key) {
+                return true;
+            }
+            // Each key is checked once, so later questions need no search.
+            host.each_lost_link(|_, backlog| backlog.new_arrived(&key));
+        }
+    }
+}
+
+/// Returns whether the host has the document or the tombstone that a key of a comparison names.
+fn has_arrived(host: &mut impl HostContext, key: &Key) -> bool {
+    let state = host.name_of(key).and_then(|name| host.state_of(&name));
+    // A first transfer that was cut leaves an empty document.
+    let has_document = state.is_some_and(|state| state != Machine::empty_state_hash());
+    has_document
+        || host.tombstones(|known| known.contains(&twin(*key)) || known.record(key).deletions_hash() != 0)
+}
