@@ -1,5 +1,6 @@
 //! The answer to a change, after the wait for the store and for other hosts.
 
+use std::future::pending;
 use std::time::Duration;
 
 use axum::http::StatusCode;
@@ -8,7 +9,7 @@ use crdt_core::view::Crdt;
 use crdt_sync::{Health, Host, Node, NodeError, Silent, Token, WaitError};
 use serde::Serialize;
 use serde_json::value::RawValue;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 use crate::http::message::conditions::{self, Digest};
 use crate::http::message::failure::{Advice, Failure, Reason};
@@ -23,6 +24,8 @@ use crate::http::write_gate::Unwritable;
 const LIMIT: Duration = Duration::from_secs(10);
 /// The time that the store gets even after the deadline of the request.
 const COMMIT: Duration = Duration::from_millis(200);
+/// The time for which a single host waits for a copy. Its first peer can be about to link.
+const FIRST_PEER: Duration = Duration::from_secs(1);
 
 /// A request that has reached its document, and waits for its answer.
 pub(crate) struct Pending {
@@ -111,7 +114,8 @@ impl Applied {
         }
     }
 
-    /// Waits for the copies that are possible. Returns their number, and the members whose absence has lowered it.
+    /// Waits for the copies that are possible. Returns their number, and the members whose absence has lowered it. A single
+    /// host names none.
     async fn copies(&self, call: &Call) -> Result<(usize, Option<Silent>), WaitError> {
         let (host, end) = (call.app.documents.host(), call.until.within(LIMIT));
         let (mut count, mut away) = (call.parameters.copies, None);
@@ -120,6 +124,7 @@ impl Applied {
                 biased;
                 copied = self.replicated(host, count, end.limit(LIMIT)) => return copied.map(|()| (count, away)),
                 (fewer, absent) = poll(|| host.check_copies(&call.name, count).err()) => (count, away) = (fewer, Some(absent)),
+                () = stays_single(host) => return Ok((0, Some(Silent::default()))),
             }
         }
         Ok((0, away))
@@ -129,6 +134,14 @@ impl Applied {
     fn counts_once(&self, host: &Host) -> bool {
         let Some((node, _)) = &self.update else { return false };
         host.all_keep_promises() || node.read(|doc| !doc.has_rights()) == Ok(true)
+    }
+}
+
+/// Returns if the host has neither a member nor a configured peer after a moment. Otherwise it never returns.
+async fn stays_single(host: &Host) {
+    sleep(FIRST_PEER).await;
+    if !host.is_single() {
+        pending::<()>().await;
     }
 }
 
@@ -175,6 +188,11 @@ async fn acknowledge(call: &Call, change: &Applied, has_key: bool, begun: Instan
     let mut advice = Advice::default();
     match change.copies(call).await {
         Ok((_, None)) => {}
+        Ok((_, Some(away))) if away.names.is_empty() => {
+            receipt.copies = 0;
+            let text = "this is the only host, so no other one can store a copy; add a host, or use copies=0";
+            receipt.waiting.get_or_insert(text.to_owned());
+        }
         Ok((count, Some(away))) => {
             receipt.copies = count;
             receipt.waiting.get_or_insert(format!("{count} of {copies} copies are stored, and {away}"));
