@@ -60,7 +60,7 @@ enum Failure {
     /// A required option is missing.
     Usage(&'static str),
     Task(String),
-    /// A backup is written, but these members did not answer.
+    /// A backup or an export is written, but these members did not answer.
     Silent(String),
 }
 
@@ -101,7 +101,10 @@ fn perform(task: Task, settings: &Settings) -> Result<(), Failure> {
             let database = settings.mirror.database.as_ref();
             cli::mirror::run(settings, database.ok_or(Failure::Usage("mirror needs --database URL"))?)
         }
-        Task::Export => transfer::export::run(settings),
+        Task::Export => match transfer::export::run(settings) {
+            Ok(Some(silent)) => return Err(Failure::Silent(silent)),
+            done => done.map(drop),
+        },
         Task::Import { from } => transfer::import::run(settings, &from),
         Task::Recover { from, patterns } => transfer::recover::run(settings, from.as_ref(), &patterns),
         Task::Status => status::show(settings),

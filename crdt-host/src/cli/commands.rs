@@ -73,6 +73,7 @@ pub(crate) const ALL: &[Command] = &[
         .details(RECOVER)
         .options(&["write", "kinds", "prefix"]),
     Command::new(Kind::Running, &["export"], "", "print the documents as JSON Lines")
+        .details(EXPORT)
         .options(&["prefix", "plain", "force"]),
     Command::new(Kind::Running, &["import"], "FILE", "create documents from an export, JSON or CSV")
         .details(IMPORT)
@@ -136,6 +137,11 @@ const GAPS: &str = "\
 Without --url or its variable, the command copies the store in --data, whatever --http says.
 A running host gives no backup while it lacks the documents of its peers, or while its store fails. If only a member
 does not answer, the command writes the file, names the member, and exits with 3.
+";
+
+const EXPORT: &str = "\
+The output has all changes that the linked hosts had at the start. If a member does not answer, the command writes the
+output, names the member, and exits with 3.
 ";
 
 const RIGHTS: &str = "\

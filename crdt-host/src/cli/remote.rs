@@ -23,6 +23,8 @@ const MAX_ANSWER: usize = 32 << 20;
 pub(crate) const NEEDS_TOKEN: &str = "set CRDT_HOST_TOKEN or --token-file to a valid token";
 pub(crate) const FOREIGN_ANSWER: &str = "the answer is not from crdt-host";
 pub(crate) const JSON: &[(&str, &str)] = &[("content-type", "application/json")];
+/// Lets a list or the feed wait for the changes of the linked hosts. Any value except `all` has this effect there.
+pub(crate) const AFTER_LINKED: &[(&str, &str)] = &[("crdt-after", "linked")];
 
 /// One connection for many requests, so that a load balancer keeps the host.
 #[derive(Default)]

@@ -33,6 +33,7 @@ mod refusals;
 mod regions;
 mod released;
 mod replicas;
+mod returns;
 mod routes;
 mod rules;
 mod secret;

@@ -113,6 +113,7 @@ impl Mirror<'_> {
         let mut table = Table::open(self.database.connect().await?, &self.names, self.prefix).await?;
         let (mut sweep_at, mut sweep_pause) = (Instant::now(), SWEEP.0);
         let (first_page, mut has_more) = (self.pages, true);
+        let mut has_caught_up = false;
         loop {
             let next = Instant::now() + PACE;
             let wait = if has_more { 0 } else { WAIT };
@@ -144,7 +145,13 @@ impl Mirror<'_> {
             if has_more {
                 continue;
             }
-            if table.has_leftovers() && sweep_at <= Instant::now() {
+            let is_sweep_due = table.has_leftovers() && sweep_at <= Instant::now();
+            if is_sweep_due && !has_caught_up {
+                // Documents can still be on their way to the host. The sweep follows their pages.
+                has_caught_up = self.source.has_caught_up().await?;
+                has_more = has_caught_up;
+            } else if is_sweep_due {
+                has_caught_up = false;
                 sweep(&mut self.source, &mut table, size).await?;
                 sweep_at = Instant::now() + sweep_pause;
                 sweep_pause = SWEEP.1.min(2 * sweep_pause);

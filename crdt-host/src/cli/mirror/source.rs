@@ -65,16 +65,27 @@ impl<'a> Source<'a> {
             .append_pair("prefix", &self.settings.prefix)
             .extend_pairs(after.map(|after| ("after", after)))
             .finish();
-        match self.ask(Method::GET, &format!("/changes?{query}"), Body::empty()).await? {
+        match self.ask(Method::GET, &format!("/changes?{query}"), &[], Body::empty()).await? {
             // 400 means that somebody has edited the stored position.
             (StatusCode::GONE | StatusCode::BAD_REQUEST, body) if after.is_some() => Ok(Err(reason(&body))),
             answer => self.parse(answer).map(Ok),
         }
     }
 
+    /// Returns whether the feed has all changes that the linked hosts have now.
+    pub(super) async fn has_caught_up(&mut self) -> Result<bool, Failure> {
+        let path = format!("/changes?after=now&prefix={}", remote::encoded(&self.settings.prefix));
+        // The mirror copies nothing during this wait.
+        let headers = [remote::AFTER_LINKED, &[("prefer", "wait=3")]].concat();
+        match self.ask(Method::GET, &path, &headers, Body::empty()).await? {
+            (StatusCode::SERVICE_UNAVAILABLE, _) => Ok(false),
+            answer => self.parse::<Page>(answer).map(|_| true),
+        }
+    }
+
     pub(super) async fn absent(&mut self, names: Vec<String>) -> Result<Absent, Failure> {
         loop {
-            match self.ask(Method::POST, "/changes/absent", json!(names).to_string().into()).await? {
+            match self.ask(Method::POST, "/changes/absent", &[], json!(names).to_string().into()).await? {
                 // A new attempt would begin with the first name again.
                 (StatusCode::TOO_MANY_REQUESTS, _) => tokio::time::sleep(Duration::from_secs(1)).await,
                 answer => return self.parse(answer),
@@ -82,11 +93,18 @@ impl<'a> Source<'a> {
         }
     }
 
-    async fn ask(&mut self, method: Method, path: &str, body: Body) -> Result<(StatusCode, Bytes), Failure> {
+    async fn ask(
+        &mut self,
+        method: Method,
+        path: &str,
+        headers: &[(&str, &str)],
+        body: Body,
+    ) -> Result<(StatusCode, Bytes), Failure> {
         let url = remote::url(self.settings);
         // This reads the file of the token again.
-        let (uri, request) = remote::prepare(self.settings, &url, method, path, remote::JSON, body)
-            .map_err(Failure::lasting)?;
+        let (uri, request) =
+            remote::prepare(self.settings, &url, method, path, &[remote::JSON, headers].concat(), body)
+                .map_err(Failure::lasting)?;
         let answer = self.connection.send(self.settings, &uri, request).await;
         let answer = answer.map_err(|error| Failure::passing(format!("no answer from {url}: {error}")))?;
         self.is_redirected = answer.status() == StatusCode::TEMPORARY_REDIRECT;

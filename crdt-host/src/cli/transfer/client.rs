@@ -26,6 +26,8 @@ pub(super) const BATCH_ITEMS: usize = 1_000;
 pub(super) const BATCH_BYTES: usize = 1 << 20;
 /// The time for which a host may be unavailable.
 const OUTAGE: Duration = Duration::from_secs(30);
+/// The time for which a command waits for a member without an answer, whose link may be about to return.
+const RECONNECTION: Duration = Duration::from_secs(3);
 const MAX_REDIRECTS: usize = 8;
 /// The commands visit each document once, so the hosts need not keep it in memory.
 const SINGLE_USE: (&str, &str) = ("prefer", "use=once");
@@ -46,6 +48,14 @@ pub(super) struct Found {
     pub(super) etag: String,
     pub(super) is_yjs: bool,
     is_partial: bool,
+}
+
+/// The result of a wait for the changes of linked hosts.
+pub(super) struct CaughtUp {
+    /// The names of the members that have not answered.
+    pub(super) silent: Option<String>,
+    /// The parts of the prefix that only other hosts hold. The wait does not cover them.
+    pub(super) elsewhere: Vec<String>,
 }
 
 pub(super) struct Client {
@@ -77,6 +87,12 @@ impl Answer {
 
     pub(super) fn field(&self, name: &str) -> Value {
         serde_json::from_slice::<Value>(&self.body).unwrap_or_default()[name].clone()
+    }
+
+    /// Returns the parts of a listed prefix that only other hosts hold.
+    pub(super) fn parts_elsewhere(&self) -> Vec<String> {
+        let query = self.headers.get("crdt-elsewhere").map(String::as_bytes).unwrap_or_default();
+        form_urlencoded::parse(query).map(|(_, prefix)| prefix.into_owned()).collect()
     }
 
     pub(super) fn cause(&self) -> String {
@@ -169,15 +185,31 @@ impl Client {
         }
     }
 
-    /// Asks for a list of names. Without `--force`, it waits while the host lacks documents of its peers.
-    pub(super) async fn list(&mut self, path: &str) -> Result<Answer, String> {
+    /// Waits until the holder of a prefix has all changes that its linked peers have now. Fails if they still arrive after
+    /// the time for an outage.
+    pub(super) async fn catch_up(&mut self, prefix: &str) -> Result<CaughtUp, String> {
+        let path = format!("/documents?limit=1&prefix={}", remote::encoded(prefix));
+        let begun = Instant::now();
+        loop {
+            let answer = self.request(&path, remote::AFTER_LINKED, None).await?;
+            answer.parse::<Vec<String>>()?;
+            let silent = answer.headers.get("crdt-silent").cloned();
+            if silent.is_none() || begun.elapsed() >= RECONNECTION {
+                return Ok(CaughtUp { silent, elsewhere: answer.parts_elsewhere() });
+            }
+            tokio::time::sleep(Duration::from_millis(500)).await;
+        }
+    }
+
+    /// Asks for a list of names, and waits while the host lacks documents of its peers.
+    pub(super) async fn complete_list(&mut self, path: &str) -> Result<Answer, String> {
         let mut outage = Outage::default();
         loop {
             let answer = self.request(path, &[], None).await?;
-            if self.settings.is_forced || !answer.headers.contains_key("crdt-incomplete") {
+            if !answer.headers.contains_key("crdt-incomplete") {
                 return Ok(answer);
             }
-            let body = "the host is still receiving documents; --force exports the others".into();
+            let body = "the host lacks documents of its peers; --force exports the others".into();
             outage.pause(&Answer { status: NO_ANSWER, body, ..Answer::default() }).await?;
         }
     }

@@ -12,19 +12,25 @@ use crate::cli::remote::encoded;
 use crate::cli::settings::Settings;
 use crate::cli::{block_on, counted};
 
-/// Prints the documents as JSON Lines, sorted by name.
-pub(crate) fn run(settings: &Settings) -> Result<(), String> {
-    let count = block_on(export(settings))?;
-    eprintln!("exported {}", counted(count, "document"));
-    Ok(())
+/// Prints the documents as JSON Lines, sorted by name. Returns the members that did not answer, if there are any.
+pub(crate) fn run(settings: &Settings) -> Result<Option<String>, String> {
+    block_on(async {
+        let mut client = Client::new(settings, None);
+        let mut silent = None;
+        if !settings.is_forced {
+            client.check_ready().await?;
+            silent = client.catch_up(&settings.prefix).await?.silent;
+        }
+        // The documents of a silent member do not arrive, and the exit code already says so.
+        let needs_all = !settings.is_forced && silent.is_none();
+        let count = export(client, settings, needs_all).await?;
+        eprintln!("exported {}", counted(count, "document"));
+        Ok(silent)
+    })
 }
 
-async fn export(settings: &Settings) -> Result<u64, String> {
-    let mut client = Client::new(settings, None);
-    if !settings.is_forced {
-        client.check_ready().await?;
-    }
-    let mut names = page(&mut client, settings, "").await?;
+async fn export(mut client: Client, settings: &Settings, needs_all: bool) -> Result<u64, String> {
+    let mut names = page(&mut client, settings, "", needs_all).await?;
     let mut out = BufWriter::with_capacity(64 << 10, stdout().lock());
     let unwritable = |error| format!("cannot write the export: {error}");
     let is_plain = settings.transfer.is_plain;
@@ -50,7 +56,7 @@ async fn export(settings: &Settings) -> Result<u64, String> {
             progress.show(bytes);
         }
         if names.is_empty() {
-            names = page(&mut client, settings, &last).await?;
+            names = page(&mut client, settings, &last, needs_all).await?;
         }
     }
     if !is_plain {
@@ -60,17 +66,21 @@ async fn export(settings: &Settings) -> Result<u64, String> {
 }
 
 /// Returns the next names.
-async fn page(client: &mut Client, settings: &Settings, after: &str) -> Result<Vec<String>, String> {
+async fn page(
+    client: &mut Client,
+    settings: &Settings,
+    after: &str,
+    needs_all: bool,
+) -> Result<Vec<String>, String> {
     let path = format!(
         "/documents?limit={BATCH_ITEMS}&prefix={}&after={}",
         encoded(&settings.prefix),
         encoded(after)
     );
-    let answer = client.list(&path).await?;
-    if !settings.is_forced
-        && let Some(others) = answer.headers.get("crdt-elsewhere")
-    {
-        let others: Vec<_> = form_urlencoded::parse(others.as_bytes()).map(|(_, prefix)| prefix).collect();
+    let answer =
+        if needs_all { client.complete_list(&path).await? } else { client.request(&path, &[], None).await? };
+    let others = answer.parts_elsewhere();
+    if !settings.is_forced && !others.is_empty() {
         return Err(format!(
             "this host holds only a part of the prefix, and other hosts have {others:?}; export each part with --prefix, \
              or the documents of this host with --force"

@@ -15,7 +15,7 @@ use crdt_host::signals::{Signal, Signals};
 use crdt_sync::store::{DeletionBatch, MemoryStore, RedbStore, Store, StoreFile};
 use crdt_sync::{Host, Identity};
 
-use super::client::{BATCH_ITEMS, Client, Found};
+use super::client::{BATCH_ITEMS, CaughtUp, Client, Found};
 use super::record::{Fields, Kinds, Record, raw, unquoted};
 use super::stocks::Stocks;
 use super::write::{self, Outcome, Write};
@@ -114,6 +114,14 @@ fn id_fields(declared: &Kinds) -> Kinds {
         );
     }
     ids
+}
+
+/// Returns the longest beginning that all names have, unless there is no name.
+fn common_prefix(names: &[String]) -> Option<&str> {
+    let first = names.iter().min()?;
+    let last = names.iter().max()?;
+    let shared = first.chars().zip(last.chars()).take_while(|(one, other)| one == other);
+    Some(&first[..shared.map(|(letter, _)| letter.len_utf8()).sum()])
 }
 
 /// Removes the copy of the backup, and exits. It needs its own task, because reading a backup blocks the main one.
@@ -226,10 +234,29 @@ fn client_of(host: &Host, mut settings: Settings, keeps_removed: bool) -> Result
 }
 
 impl Recovery<'_> {
+    /// Lets the holders of these documents get the changes of their peers. A document that is still on its way would count as
+    /// missing, and its old value would be added to the present one.
+    async fn catch_up(&mut self, names: &[String]) -> Result<(), String> {
+        let targets: Vec<String> = names.iter().map(|name| format!("{}{name}", self.prefix)).collect();
+        let Some(prefix) = common_prefix(&targets) else { return Ok(()) };
+        let CaughtUp { silent, elsewhere } = self.cluster.catch_up(prefix).await?;
+        let mut silent = BTreeSet::from_iter(silent);
+        for part in elsewhere.iter().filter(|part| targets.iter().any(|name| name.starts_with(*part))) {
+            silent.extend(self.cluster.catch_up(part).await?.silent);
+        }
+        for names in silent {
+            eprintln!(
+                "crdt-host: warning: no answer from {names}; a document that only they have counts as missing"
+            );
+        }
+        Ok(())
+    }
+
     async fn run(mut self, chosen: &Chosen) -> Result<Totals, String> {
         for (name, reason) in &chosen.unreadable {
             self.leave_out(name, reason, !name.is_empty())?;
         }
+        self.catch_up(&chosen.names).await?;
         let mut planned = Vec::new();
         let mut names = &chosen.names[..];
         while !names.is_empty() {

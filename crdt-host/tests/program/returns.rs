@@ -1,0 +1,158 @@
+//! Two hosts while their link returns, and a host that has no peer.
+
+use std::net::{SocketAddr, UdpSocket};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use crate::{Dir, Host, expect, header, run, until};
+
+const ORDERS: usize = 60;
+const COUNT_POSTS: &str = r#"{"prefix": "posts/", "selector": {}, "limit": 0, "count": true}"#;
+/// Acknowledgements are shorter, so they keep a stalled link alive.
+const SHORT_PACKET: usize = 150;
+
+/// Carries the packets between a host and the one peer that dials it.
+struct Relay {
+    address: String,
+    /// The bytes that the host may still send in long packets.
+    budget: Arc<AtomicI64>,
+}
+
+impl Relay {
+    fn to(host: &Host) -> Self {
+        let target: SocketAddr = host.links.parse().unwrap();
+        let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
+        socket.set_read_timeout(Some(Duration::from_millis(200))).unwrap();
+        let relay =
+            Self { address: socket.local_addr().unwrap().to_string(), budget: Arc::new(i64::MAX.into()) };
+        let budget = Arc::downgrade(&relay.budget);
+        std::thread::spawn(move || {
+            let mut packet = vec![0; 1 << 16];
+            let mut peer = None;
+            while let Some(budget) = budget.upgrade() {
+                let Ok((len, sender)) = socket.recv_from(&mut packet) else { continue };
+                let receiver = if sender == target { peer } else { Some(target) };
+                if sender != target {
+                    peer = Some(sender);
+                } else if len > SHORT_PACKET && budget.fetch_sub(len as i64, Ordering::Relaxed) <= 0 {
+                    continue;
+                }
+                if let Some(receiver) = receiver {
+                    let _ = socket.send_to(&packet[..len], receiver);
+                }
+            }
+        });
+        relay
+    }
+
+    fn allow(&self, bytes: i64) {
+        self.budget.store(bytes, Ordering::Relaxed);
+    }
+}
+
+fn start(dir: &Dir, name: &str, more: &[&str]) -> Host {
+    let certs = dir.join("certs");
+    Host::start(&dir.0.join(name), &[&["--certs", &certs, "--name", name, "--only-peers"], more].concat())
+}
+
+/// Returns Tokyo, Lima and the relay between them. Both have a post.
+fn pair(dir: &Dir) -> (Host, Host, Relay) {
+    expect(&["certs", "--dir", &dir.join("certs"), "tokyo", "lima"], 0, "");
+    let lima = start(dir, "lima", &[]);
+    let relay = Relay::to(&lima);
+    let tokyo = start(dir, "tokyo", &["--peer", &relay.address]);
+    until("the link", || tokyo.ask("PUT /documents/posts/1?copies=1", "1").0 == 200);
+    for host in [&tokyo, &lima] {
+        until("all have answered", || host.ask_with("GET /documents", "crdt-after: all\r\n", "").0 == 200);
+    }
+    (tokyo, lima, relay)
+}
+
+/// Writes orders that do not compress.
+fn take_orders(host: &Host) {
+    let text = || String::from_iter((0..100).map(|_| crdt_sync::Identity::new_secret()));
+    let order = |number| json!({ "method": "PUT", "name": format!("orders/{number}"), "body": text() });
+    host.change("POST /batch", &Value::from_iter((0..ORDERS).map(order)).to_string());
+}
+
+/// Returns the exit code, the number of orders and the messages of an export.
+fn export(host: &Host) -> (i32, usize, String) {
+    let done = run(&["export", "--plain", "--prefix", "orders/", "--url", &host.url()]);
+    let orders = String::from_utf8(done.stdout).unwrap().lines().count();
+    (done.status.code().unwrap(), orders, String::from_utf8(done.stderr).unwrap())
+}
+
+#[test]
+fn a_host_of_two_serves_during_a_transfer_and_marks_its_answers() {
+    let dir = Dir::new();
+    let (tokyo, lima, relay) = pair(&dir);
+    tokyo.change("POST /admin/cut", "");
+    take_orders(&lima);
+    relay.allow(60_000);
+    tokyo.change("POST /admin/heal", "");
+    until("the comparison", || tokyo.get("/status")["documents_missing"].as_u64() > Some(0));
+
+    let (head, answer) = tokyo.exchange("POST /query", "", COUNT_POSTS);
+    let marked = json!({ "docs": [], "bookmark": null, "count": 1, "incomplete": true });
+    assert_eq!(serde_json::from_str::<Value>(&answer).unwrap(), marked);
+    assert_eq!(header(&head, "crdt-incomplete"), Some("true"));
+    for list in ["GET /documents", "GET /changes"] {
+        assert_eq!(header(&tokyo.exchange(list, "", "").0, "crdt-incomplete"), Some("true"), "{list}");
+    }
+    assert_eq!(tokyo.ask_with("PUT /documents/logins/1", "If-None-Match: *\r\n", "1").0, 200);
+    assert_eq!(tokyo.ask("DELETE /documents/logins/ended", "").0, 200);
+    let (code, orders, messages) = export(&tokyo);
+    assert!(code != 0 && orders < ORDERS && messages.contains("lima"), "{code}, {orders}: {messages}");
+
+    let query = String::from_iter(form_urlencoded::byte_serialize(COUNT_POSTS.as_bytes()));
+    let mut events = tokyo.events(&format!("/query/events?q={query}"), "");
+    assert!(events.next().unwrap().contains("incomplete"));
+    relay.allow(i64::MAX);
+    assert!(!events.next().unwrap().contains("incomplete"));
+    let all = tokyo.ask("POST /query", &COUNT_POSTS.replace("posts/", "orders/")).1;
+    assert_eq!(all["count"], ORDERS);
+}
+
+#[test]
+fn an_export_has_the_documents_that_another_host_has_just_taken_or_names_that_host() {
+    let dir = Dir::new();
+    let (tokyo, lima, relay) = pair(&dir);
+    relay.allow(0);
+    take_orders(&lima);
+    let (code, orders, messages) = export(&tokyo);
+    assert!(code != 0 && orders < ORDERS && messages.contains("lima"), "{code}, {orders}: {messages}");
+    relay.allow(i64::MAX);
+    until("a whole export", || {
+        let (code, orders, messages) = export(&tokyo);
+        assert!(code != 0 || orders == ORDERS, "{orders} orders: {messages}");
+        code == 0
+    });
+    drop(lima);
+    let (code, orders, messages) = export(&tokyo);
+    assert_eq!((code, orders), (3, ORDERS));
+    assert!(messages.contains("no answer from lima"), "{messages}");
+    expect(&["export", "--force", "--prefix", "posts/", "--url", &tokyo.url()], 0, "exported 1 document");
+}
+
+#[test]
+fn a_host_that_is_not_ready_says_so_when_it_declines() {
+    let dir = Dir::new();
+    expect(&["certs", "--dir", &dir.join("certs"), "tokyo"], 0, "");
+    let silent = UdpSocket::bind("127.0.0.1:0").unwrap();
+    let tokyo = start(&dir, "tokyo", &["--must-join", "--peer", &silent.local_addr().unwrap().to_string()]);
+    let (status, answer) = tokyo.ask_with("GET /documents/d", "Prefer: host=linked\r\n", "");
+    assert_eq!(json!([status, answer["isolated"], answer["starting"]]), json!([503, true, true]));
+}
+
+#[test]
+fn a_single_host_says_that_it_can_have_no_copy() {
+    let dir = Dir::new();
+    let host = Host::start(&dir.0, &[]);
+    let (status, receipt) = host.ask("PUT /documents/d?copies=1", "1");
+    assert_eq!((status, &receipt["copies"]), (202, &json!(0)));
+    assert!(receipt["waiting"].as_str().unwrap().contains("the only host"), "{receipt}");
+    assert_eq!(host.get("/documents/d"), 1);
+}
