@@ -10,6 +10,7 @@ class Unconfirmed extends Unavailable {} // written, but not yet stored or copie
 /** The results of one pass over the hosts. */
 final class CrdtRound {
     public array $declined = []; // the URLs of isolated hosts that have left the request to a linked one
+    public array $starting = []; // those of them that are not ready
     public ?object $away = null; // the last answer with that reason
     public ?object $fallback = null; // "missing" or "sold out" from an isolated host; it holds unless another host knows more
     public bool $needsAbsentMember = false;
@@ -85,7 +86,7 @@ final class Crdt {
         $this->remember($name, $read->session);
     }
 
-    /** Returns `docs` and `bookmark`. Each field of `$equal` must have its value. */
+    /** Returns `docs`, `bookmark`, and `incomplete` for a host that lacks documents. Each field of `$equal` must have its value. */
     public function find(string $prefix, array $equal, ?string $sort = null, int $limit = 25, ?string $bookmark = null): object {
         $query = ['prefix' => $prefix, 'selector' => new stdClass(), 'limit' => $limit] + array_filter(['bookmark' => $bookmark]);
         foreach ($equal as $field => $value) $query['selector']->{self::pointer(...explode('.', $field))} = ['$eq' => $value];
@@ -93,7 +94,9 @@ final class Crdt {
         $after = array_combine(array_map(self::bytes(...), array_keys($this->tokens)), $this->tokens);
         $after = array_filter($after, fn ($name) => str_starts_with($name, $prefix), ARRAY_FILTER_USE_KEY);
         $send = fn ($after) => $this->send('POST', '/query', self::json($query + ['after' => (object) $after]), []);
-        return $this->withTokens($after, $send, 200)->body;
+        $page = $this->withTokens($after, $send, 200)->body;
+        $page->incomplete ??= false;
+        return $page;
     }
 
     private function write(string $method, string $name, mixed $body, array $headers, array $query,
@@ -163,6 +166,10 @@ final class Crdt {
                 if ($unsure && ($method === 'DELETE' || in_array($status, [401, 403, 500, 507]))) break 2;
                 if ($status === 503 && !empty($answer->body->isolated)) {
                     $round->declined[] = $url;
+                    if (!empty($answer->body->starting)) {
+                        $round->starting[] = $url;
+                        @touch($this->marker("starting $url"));
+                    }
                     continue;
                 } elseif ($status >= 400 && !empty($answer->body->isolated)) {
                     [$round->fallback, $answer->reason] = [$answer, 'away'];
@@ -181,7 +188,7 @@ final class Crdt {
                     break;
                 }
             }
-            if ($round->fallback && !$unsure && !($round->declined && $round->needsAbsentMember)) return $round->fallback;
+            if ($round->fallback && !$unsure && !$round->needsAbsentMember) return $round->fallback;
             if ($round->away && !$round->isBusy) {
                 $cause = $round->away->body->error ?? $cause;
                 // A single URL can be a load balancer. Its next host can have more links, or the visitor's write.
@@ -198,7 +205,9 @@ final class Crdt {
     /** Yields the hosts of a round, and as the last resort those that have declined. */
     private function candidates(CrdtRound $round, bool $writes, bool $sellsAlone): Generator {
         [$urls, $alive] = [$this->urls, null];
-        usort($urls, fn ($one, $other) => ($this->ranks[$one] ?? 0) <=> ($this->ranks[$other] ?? 0));
+        // Without the preference, a starting host would answer from its old data.
+        $rank = fn ($url) => max($this->ranks[$url] ?? 0, !$round->prefersLinked && $this->isMarked("starting $url") ? 1 : 0);
+        usort($urls, fn ($one, $other) => $rank($one) <=> $rank($other));
         foreach ($urls as $index => $url) {
             if ($round->away && ($this->ranks[$url] ?? 0) > 1) continue;
             // This host can be out of reach. It would delay the call, and leave the result of a write unknown.
@@ -216,7 +225,9 @@ final class Crdt {
         if ($writes && $round->needsAbsentMember && !$sellsAlone) return;
         if ($round->declined && !$round->away && !$round->isBusy) @touch($this->marker('alone'));
         $round->prefersLinked = false;
-        yield from array_unique($round->declined);
+        yield from array_unique(array_diff($round->declined, $round->starting));
+        // A starting host can still have a document that a ready one has deleted.
+        if (!$round->fallback) yield from array_unique($round->starting);
     }
 
     /** Returns the hosts that give a sign of life within 0.7 seconds. The others count as silent. */

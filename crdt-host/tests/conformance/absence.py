@@ -25,6 +25,18 @@ def cut_off(passage):
         passage.relay()
 
 
+def behind(**more):
+    """Declines a request like a host that catches up."""
+
+    def fault(passage):
+        if "host=linked" in passage.headers.get("prefer", ""):
+            status(503, {"error": "behind", "reason": "busy", "isolated": True, **more})(passage)
+        else:
+            passage.relay()
+
+    return fault
+
+
 def preferences(proxy):
     return ["host=linked" in request.headers["prefer"] for request in proxy.seen if request.path != "/ready"]
 
@@ -121,6 +133,40 @@ def an_isolated_host_is_the_last_resort(rig):
         near, far = Proxy(rig.lima, PUT=[cut_off] * 2), Proxy(rig.tokyo, GET=[READY], PUT=faults)
         rig.visitor(near, far).put("away/resort", 1)
         equal([preferences(near), preferences(far)], [expected, [True]])
+
+
+def a_ready_host_comes_before_a_starting_one(rig):
+    starting = Proxy(rig.lima, PUT=[behind(starting=True)] * 9, GET=[status(503, {"ready": False})] * 9)
+    ready = Proxy(rig.tokyo, PUT=[behind()] * 9, GET=[READY] * 9)
+    db = rig.visitor(starting, ready)
+    for number in range(3):
+        db.put("away/ready", number)
+    equal([all(preferences(starting)), preferences(ready).count(False)], [True, 3])
+    # Without another host, the starting one serves.
+    rig.visitor(Proxy(rig.lima, PUT=[behind(starting=True)] * 2), rig.closed_url()).put("away/ready", 4)
+
+
+def a_starting_host_does_not_bring_back_a_document_that_a_ready_one_lacks(rig):
+    rig.lima.write("PUT", "away/ended", 1)
+    missing = status(404, {"error": "missing", "isolated": True})
+    ready = Proxy(rig.tokyo, GET=[READY, behind(), missing])
+    equal(rig.visitor(Proxy(rig.lima, GET=[behind(starting=True)] * 2), ready).get("away/ended"), None)
+
+
+def a_sold_out_half_of_a_pair_does_not_hide_the_units_of_the_other(rig):
+    db = rig.visitor(Proxy(rig.tokyo, POST=[away("lima")]), Proxy(rig.lima, GET=[READY], POST=[ISOLATED]))
+    error = failure(db.change, "away/pair", SALE)
+    equal([error.error, error.unsure], ["Unavailable", False])
+
+
+@case()
+def an_incomplete_answer_has_a_mark(rig):
+    marked = status(200, {"docs": [], "bookmark": None, "count": 7, "incomplete": True})
+    db = rig.visitor(Proxy(rig.tokyo, POST=[marked]))
+    equal([db.find("away/none/", {}).get("incomplete") for _ in range(2)], [True, None])
+    if rig.language != "php":
+        db = rig.visitor(Proxy(rig.tokyo, POST=[marked]))
+        equal([db.count_with_mark("away/none/") for _ in range(2)], [[7, True], [0, False]])
 
 
 def an_isolated_host_does_not_overrule_a_linked_one(rig):
@@ -223,6 +269,9 @@ ALONE[-1:-1] = [
     case([])(the_refusal_of_an_isolated_host_holds_if_no_other_answers),
     case([])(the_refusal_of_an_isolated_host_does_not_hide_a_lost_answer),
     case([])(an_isolated_host_is_the_last_resort),
+    case([])(a_ready_host_comes_before_a_starting_one),
+    case([])(a_starting_host_does_not_bring_back_a_document_that_a_ready_one_lacks),
+    case([])(a_sold_out_half_of_a_pair_does_not_hide_the_units_of_the_other),
     case([])(an_isolated_host_does_not_overrule_a_linked_one),
     case([])(a_long_cut_ends_impossible_calls_and_no_others),
 ]

@@ -32,13 +32,16 @@ function edit(root, verb, path, value) {
 }
 
 function replace(_, value) {
-  if (value instanceof library.Page) return { docs: [...value], bookmark: value.bookmark };
+  if (value instanceof library.Page) {
+    return { docs: [...value], bookmark: value.bookmark, ...(value.incomplete && { incomplete: true }) };
+  }
   if (value instanceof Map) return Object.fromEntries(value);
   return typeof value === "bigint" ? { $big: String(value) } : value;
 }
 
 async function call(db, { call: name, arguments: given, options }) {
   if (name === "next") return (await streams[given[0]].next()).value;
+  if (name === "count_with_mark") return [await db.count(...given), db.incomplete];
   const method = name.replace(/_(.)/, (_, letter) => letter.toUpperCase());
   const result = await db[method](...given, ...(Object.keys(options).length > 0 ? [options] : []));
   return name.startsWith("follow") ? streams.push(result) - 1 : (result ?? null);

@@ -31,7 +31,9 @@ while ($text = fgets(STDIN)) {
     try {
         $reply = ['result' => $db->{$line->call}(...$arguments, ...$options)];
         if ($line->call === 'find') {
-            $reply['result'] = ['docs' => array_map(fn ($doc) => [$doc->name, $doc->value], $reply['result']->docs)];
+            $page = $reply['result'];
+            $reply['result'] = ['docs' => array_map(fn ($doc) => [$doc->name, $doc->value], $page->docs)];
+            $reply['result'] += array_filter(['incomplete' => $page->incomplete]);
         }
     } catch (Throwable $error) {
         $reply = ['error' => $error::class, 'text' => $error->getMessage(), 'status' => $error->getCode()];

@@ -41,6 +41,8 @@ def edit(document, verb, path, value=None):
 def call(db, name, arguments, options):
     if name == "next":
         return next(streams[arguments[0]])
+    if name == "count_with_mark":
+        return [db.count(*arguments), db.incomplete]
     if name == "change":
         arguments = [arguments[0], *arguments[1]]
     result = getattr(db, name)(*arguments, **options)
@@ -56,6 +58,7 @@ def answer(line, client):
         reply = {"result": call(db, line["call"], line["arguments"], line["options"])}
         if isinstance(page := reply["result"], crdt_client.Page):
             reply["result"] = {"docs": list(page.items()), "bookmark": page.bookmark}
+            reply["result"] |= {"incomplete": True} if page.incomplete else {}
     except Exception as error:
         reply = {"error": type(error).__name__, "text": str(error), **vars(error)}
     with output:

@@ -106,6 +106,7 @@ class Miss:
     cause: str
     absent: int = 0  # the number of members that are away
     lacks_session: bool = False
+    is_starting: bool = False  # whether a host that has declined is not ready
     fallback: Answer | None = None  # "missing" or "sold out" from an isolated host
     retry_after: int = 0  # in seconds
 
@@ -229,19 +230,20 @@ class Hosts:
             if request.unsure and request.method == "DELETE":
                 raise request.unavailable(result.cause)  # a repeat could delete the next document of the name
             misses.append(result)
-        if request.unsure or (misses.having("declined") and misses.needs_absent_member()):
+        if request.unsure or misses.needs_absent_member():
             return None
         return next((miss.fallback for miss in misses if miss.fallback), None)
 
     def candidates(self, request: Request, misses: Round) -> Iterator[str]:
         """Yields the hosts of a round, and as the last resort those that have declined. Each one adds to `misses`."""
-        urls, probes, declined = self.order(), dict[str, Callable[[], bool]](), list[str]()
+        urls, probes = self.order(), dict[str, Callable[[], bool]]()
+        declined, starting = list[str](), list[str]()
         for index, base in enumerate(urls):
             hints = misses.having("away", "declined")
             if hints and self.is_silent(base):
                 continue
             # This host can be out of reach. It would delay the call, and leave the result of a write unknown.
-            if declined or any(miss.fallback or (request.writes and miss.absent < 2) for miss in hints):
+            if declined or starting or any(miss.fallback or (request.writes and miss.absent < 2) for miss in hints):
                 probes = probes or {url: self.probe(url) for url in urls[index:]}
                 if not probes[base]():
                     continue
@@ -250,14 +252,17 @@ class Hosts:
                 if misses[-1].reason != "declined":
                     break
             else:
-                declined.append(base)
+                (starting if misses[-1].is_starting else declined).append(base)
         # An isolated host must not overrule a linked one. It can only sell its own units, and gets no copy of that.
         if request.writes and misses.needs_absent_member() and (request.needs_copies or not request.is_sale):
             return
-        if declined and not misses.having("away", "busy"):
+        if (declined or starting) and not misses.having("away", "busy"):
             self.alone_until = time.monotonic() + FAILED_SECONDS
         request.prefers_linked = False
         yield from declined
+        # A starting host can still have a document that a ready one has deleted.
+        if not any(miss.fallback for miss in misses):
+            yield from starting
 
     def attempt(self, base: str, request: Request, end: float) -> Answer | Miss:
         has_all = request.unsure and request.needs_all
@@ -288,7 +293,7 @@ class Hosts:
         except (OSError, HTTPException) as error:
             miss = Miss("silent", repr(error))
         if url == base + request.path:
-            self.note(base, miss.reason, miss.absent)
+            self.note(base, "busy" if miss.is_starting else miss.reason, miss.absent)
         elif miss.reason == "silent":
             miss.reason = "away" if is_holder_away else "busy"
             request.keeps_session |= is_holder_away
@@ -382,7 +387,7 @@ def miss_of(request: Request, answer: Answer) -> Miss | None:
     """Returns the reason for another attempt, if the answer has one."""
     reason, cause = answer.field("reason"), answer.cause
     if answer.status == 503 and answer.field("isolated"):
-        return Miss("declined", cause, answer.absent)
+        return Miss("declined", cause, answer.absent, is_starting=bool(answer.field("starting")))
     if answer.status >= 400 and answer.field("isolated"):
         request.keeps_session = True
         return Miss("away", cause, fallback=answer)

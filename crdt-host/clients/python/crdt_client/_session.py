@@ -41,11 +41,15 @@ class Options(TypedDict, total=False):
 
 
 class Page(dict[str, Any]):
-    """The values of documents by their names, in the order of the query. `bookmark` is `None` on the last page."""
+    """The values of documents by their names, in the order of the query. `bookmark` is `None` on the last page.
+
+    If `incomplete`, the host knew that it lacked documents of other hosts.
+    """
 
     def __init__(self, answer: Mapping[str, Any]) -> None:
         super().__init__((doc["name"], doc["value"]) for doc in answer["docs"])
         self.bookmark: str | None = answer["bookmark"]
+        self.incomplete = bool(answer.get("incomplete"))
 
 
 class Client:
@@ -71,11 +75,15 @@ class Client:
 
 
 class Session:
-    """Reads and writes for one visitor. Each call can raise `Refused` or `Unavailable`."""
+    """Reads and writes for one visitor. Each call can raise `Refused` or `Unavailable`.
+
+    `incomplete` says whether the last `find`, `count` or `sum` came from a host that knew that it lacked documents.
+    """
 
     def __init__(self, hosts: Hosts, cookie: str | None) -> None:
         self._hosts = hosts
         self._lock = threading.Lock()
+        self.incomplete = False
         self._tokens: dict[str, str] = {}  # the oldest first; replaced and never changed, so a read needs no lock
         for entry in cookie.split("~") if cookie and len(cookie) <= COOKIE_BYTES else []:
             name, _, token = entry.partition(".")
@@ -210,7 +218,9 @@ class Session:
     ) -> Page:
         """Returns one page of the documents that meet all conditions. `sort="-date"` begins with the highest date."""
         query = present(sort=order(sort) or None, fields=fields, bookmark=bookmark)
-        return Page(self._query(prefix, {"selector": selector(where, equal), "limit": limit, **query}).body)
+        page = Page(self._query(prefix, {"selector": selector(where, equal), "limit": limit, **query}).body)
+        self.incomplete = page.incomplete
+        return page
 
     def count(self, prefix: str, /, *where: Where, **equal: Any) -> int:
         """Returns the number of documents that meet all conditions."""
@@ -271,6 +281,7 @@ class Session:
                 answer = self._query(part, {**query, "part": True}, end=end)
                 parts += answer.body["parts"]
             answers.append(checked(answer, ()).body)
+        self.incomplete = any(answer.get("incomplete") for answer in answers)
         return answers
 
     def _query(

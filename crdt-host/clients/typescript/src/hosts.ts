@@ -76,6 +76,8 @@ interface Miss {
   /** The number of members that are away. */
   absent?: number;
   lacksSession?: boolean;
+  /** Whether a host that has declined is not ready. */
+  isStarting?: boolean;
   /** "Missing" or "sold out" from an isolated host. */
   fallback?: Answer;
   retryAfterMs?: number;
@@ -180,7 +182,7 @@ export class Hosts {
       if (request.unsure && request.method === "DELETE") throw unavailable(request, result.cause);
       misses.push(result);
     }
-    if (request.unsure || (having(misses, "declined").length > 0 && needsAbsentMember(misses))) return undefined;
+    if (request.unsure || needsAbsentMember(misses)) return undefined;
     return misses.find((miss) => miss.fallback)?.fallback;
   }
 
@@ -188,27 +190,31 @@ export class Hosts {
   async *#candidates(request: Request, misses: Miss[]): AsyncGenerator<string> {
     const urls = this.#order();
     const declined: string[] = [];
+    const starting: string[] = [];
+    const hasLastResort = () => declined.length + starting.length > 0;
     const hasDeclined = () => misses.at(-1)?.reason === "declined";
     let probes: Map<string, Promise<boolean>> | undefined;
     for (const [index, base] of urls.entries()) {
       const hints = having(misses, "away", "declined");
       if (hints.length > 0 && this.#silentSince(base) < Infinity) continue;
       // This host can be out of reach. It would delay the call, and leave the result of a write unknown.
-      if (declined.length > 0 || hints.some((miss) => miss.fallback || (request.writes && (miss.absent ?? 0) < 2))) {
+      if (hasLastResort() || hints.some((miss) => miss.fallback || (request.writes && (miss.absent ?? 0) < 2))) {
         probes ??= new Map(urls.slice(index).map((url) => [url, this.#check(url)]));
         if (!(await probes.get(base))) continue;
       }
       do yield base;
       while (hasDeclined() && urls.length === 1 && misses.length < BALANCED_DECLINES);
-      if (hasDeclined()) declined.push(base);
+      if (hasDeclined()) (misses.at(-1)?.isStarting ? starting : declined).push(base);
     }
     // An isolated host must not overrule a linked one. It can only sell its own units, and gets no copy of that.
     if (request.writes && needsAbsentMember(misses) && (request.needsCopies || !request.isSale)) return;
-    if (declined.length > 0 && having(misses, "away", "busy").length === 0) {
+    if (hasLastResort() && having(misses, "away", "busy").length === 0) {
       this.#aloneUntil = performance.now() + FAILED_MS;
     }
     request.prefersLinked = false;
     yield* declined;
+    // A starting host can still have a document that a ready one has deleted.
+    if (!misses.some((miss) => miss.fallback)) yield* starting;
   }
 
   /** Returns busy hosts late, and the longest silent one last. A probe in the background brings one back. */
@@ -261,7 +267,7 @@ export class Hosts {
     const missed = (miss: Miss): Miss => {
       request.stream?.throwIfAborted();
       if (url === base + request.path) {
-        this.#note(base, miss.reason, miss.absent);
+        this.#note(base, miss.isStarting ? "busy" : miss.reason, miss.absent);
       } else if (miss.reason === "silent") {
         miss.reason = isHolderAway ? "away" : "busy";
         request.keepsSession ||= isHolderAway;
@@ -363,7 +369,8 @@ async function readText(response: Response, onPart: (bytes: number) => void): Pr
 function missOf(request: Request, answer: Answer): Miss | undefined {
   const [reason, cause] = [field(answer, "reason"), causeOf(answer)];
   if (answer.status >= 400 && field(answer, "isolated")) {
-    if (answer.status === 503) return { reason: "declined", cause, absent: absentOf(answer) };
+    const isStarting = Boolean(field(answer, "starting"));
+    if (answer.status === 503) return { reason: "declined", cause, absent: absentOf(answer), isStarting };
     request.keepsSession = true;
     return { reason: "away", cause, fallback: answer };
   }

@@ -34,17 +34,20 @@ export interface FindOptions {
   bookmark?: string | null;
 }
 
-type Found<T> = { docs: { name: string; value: T }[]; bookmark: string | null };
+type Found<T> = { docs: { name: string; value: T }[]; bookmark: string | null; incomplete?: boolean };
 type Tokens = [name: string, token: string][];
 
 /** The values of documents by their names, in the order of the query. `bookmark` is `null` on the last page. */
 export class Page<T> extends Map<string, T> {
   readonly bookmark: string | null;
+  /** Whether the host knew that it lacked documents of other hosts. */
+  readonly incomplete: boolean;
   /** @internal */
   constructor(answer: unknown) {
-    const { docs, bookmark } = answer as Found<T>;
+    const { docs, bookmark, incomplete = false } = answer as Found<T>;
     super(docs.map(({ name, value }) => [name, value]));
     this.bookmark = bookmark;
+    this.incomplete = incomplete;
   }
 }
 
@@ -67,6 +70,7 @@ export class Session {
   readonly #hosts: Hosts;
   /** The oldest first. */
   #tokens: Tokens = [];
+  #incomplete = false;
 
   /** @internal */
   constructor(hosts: Hosts, cookie: unknown) {
@@ -79,6 +83,11 @@ export class Session {
         continue;
       }
     }
+  }
+
+  /** Whether the last `find`, `count` or `sum` came from a host that knew that it lacked documents. */
+  get incomplete(): boolean {
+    return this.#incomplete;
   }
 
   /** The value for the visitor's cookie. Save it after the last call, also if that call has failed. */
@@ -239,7 +248,9 @@ export class Session {
   /** Returns one page of the documents that meet all conditions. */
   async find<T = Json>(prefix: string, ...rest: [where?: Where, options?: FindOptions]): Promise<Page<T>> {
     const options = only(rest[1] ?? {}, "sort", "limit", "fields", "bookmark");
-    return new Page((await this.#query(prefix, query(rest, options))).body);
+    const page = new Page<T>((await this.#query(prefix, query(rest, options))).body);
+    this.#incomplete = page.incomplete;
+    return page;
   }
 
   /** Returns the number of documents that meet all conditions. */
@@ -288,6 +299,7 @@ export class Session {
       }
       answers.push(checked(answer, []));
     }
+    this.#incomplete = answers.some((answer) => field(answer, "incomplete"));
     return answers;
   }
 
