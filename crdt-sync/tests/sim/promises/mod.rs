@@ -8,6 +8,7 @@
 //! - `client`, `outage`: the calls while one host is away, at the end of each history
 //! - `life`: a cluster that grows and shrinks, for each tenth seed
 //! - `returns`: the calls directly after a cut, a freeze or a restart, for each seventh seed
+//! - `regions`: the calls of a client with one host, also during a long transfer
 //! - `written`: histories for races that few seeds meet
 //!
 //! `PROMISE_SEEDS=20000` sets the number of histories, and `PROMISE_SEEDS=500..600` their seeds.
@@ -18,6 +19,7 @@ mod life;
 mod oracle;
 mod outage;
 mod plan;
+mod regions;
 mod returns;
 mod whole;
 mod world;
@@ -32,8 +34,9 @@ use self::plan::Plan;
 use self::world::World;
 
 /// Each of these must happen in 200 histories, so that no check is idle.
-const EXERCISED: [&str; 26] = [
+const EXERCISED: [&str; 27] = [
     "crashes",
+    "cut transfers",
     "deletions",
     "empty disks",
     "expiries",
@@ -68,6 +71,9 @@ fn play(plan: &Plan) -> (World, Verdict) {
         world.judge()?;
         world.story.clear();
         plan.steps.iter().try_for_each(|step| world.perform(*step))?;
+        if (0..plan.hosts).any(|host| world.hosts.confirmations(host) > 0) {
+            world.oracle.count("meshes with confirmations");
+        }
         world.finish()?;
         world.outage(plan.seed)
     });
@@ -110,12 +116,15 @@ fn seeds() -> Range<u64> {
     number(first)..number(end)
 }
 
-#[test]
-fn random_histories_keep_all_promises() {
-    let (mut tally, mut broken) = (BTreeMap::<_, usize>::new(), BTreeMap::<_, Vec<u64>>::new());
-    for seed in seeds() {
-        let (world, verdict) = play(&Plan::random(seed));
-        world.oracle.tally.into_iter().for_each(|(what, count)| *tally.entry(what).or_default() += count);
+/// Plays the histories of these seeds. Returns how often each kind of event has happened.
+fn play_all(seeds: impl Iterator<Item = u64>, plan_of: fn(u64) -> Plan) -> BTreeMap<&'static str, usize> {
+    let mut tally = BTreeMap::new();
+    let mut broken = BTreeMap::<_, Vec<u64>>::new();
+    for seed in seeds {
+        let (world, verdict) = play(&plan_of(seed));
+        for (what, count) in world.oracle.tally {
+            *tally.entry(what).or_default() += count;
+        }
         if let Err(Broken(promise, _)) = verdict {
             broken.entry(promise).or_default().push(seed);
         }
@@ -123,13 +132,28 @@ fn random_histories_keep_all_promises() {
     println!("{tally:#?}");
     for (promise, seeds) in &broken {
         println!("\n{promise}, with {} seeds: {seeds:?}", seeds.len());
-        println!("{}", report(&shrink(Plan::random(seeds[0]), promise)).unwrap_or_default());
+        println!("{}", report(&shrink(plan_of(seeds[0]), promise)).unwrap_or_default());
     }
     assert!(broken.is_empty(), "broken: {:?}", broken.keys());
+    tally
+}
+
+fn assert_exercised(tally: &BTreeMap<&str, usize>, events: &[&str]) {
     if seeds().count() >= 200 {
-        let idle: Vec<_> = EXERCISED.into_iter().filter(|what| tally.get(what) < Some(&3)).collect();
+        let idle: Vec<_> = events.iter().filter(|what| tally.get(*what) < Some(&3)).collect();
         assert!(idle.is_empty(), "the histories have too few of {idle:?}");
     }
+}
+
+#[test]
+fn random_histories_keep_all_promises() {
+    assert_exercised(&play_all(seeds(), Plan::random), &EXERCISED);
+}
+
+#[test]
+fn random_histories_of_one_to_seven_hosts_keep_all_promises() {
+    let tally = play_all(seeds().filter(|seed| seed % 4 == 0), Plan::of_any_size);
+    assert_exercised(&tally, &["meshes with confirmations", "outages by a cut", "sales"]);
 }
 
 #[test]
@@ -174,5 +198,12 @@ fn histories_with_rare_races_keep_all_promises() {
         (7002, "peers close their substreams between two looks of an agreement"),
     ] {
         assert_eq!(report(&Plan::random(seed)), None, "{race}");
+    }
+}
+
+#[test]
+fn histories_with_broken_transfers_keep_all_promises_on_slow_links() {
+    for seed in [1974, 3757, 4137] {
+        assert_eq!(report(&Plan::random(seed).on_slow_links()), None);
     }
 }

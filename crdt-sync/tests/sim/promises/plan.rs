@@ -23,6 +23,8 @@ pub(super) struct Plan {
     pub(super) hosts: usize,
     /// The holders of the two lines at the start.
     pub(super) holders: Holders,
+    /// A host that is the only one for some clients. It must never keep their calls waiting for long.
+    pub(super) only_host: Option<usize>,
     pub(super) steps: Vec<Step>,
 }
 
@@ -48,6 +50,8 @@ pub(super) enum Step {
     SlowLinks,
     /// Ends the links of a host, which dials again at once.
     BreakLinks(usize),
+    /// Waits for the middle of a state transfer, and then does that to its receiver.
+    BreakTransfer,
     Crash(usize),
     Stop(usize),
     Start(usize),
@@ -130,6 +134,31 @@ impl Plan {
     pub(super) fn random(seed: u64) -> Self {
         let mut rng = SimRng::seed_from_u64(seed);
         let hosts = [3, 3, 3, 3, 4, 4, 5][rng.random_range(0..7)];
+        let plan = Self::of(seed, hosts, rng);
+        if seed % 10 >= 8 { plan.on_slow_links() } else { plan }
+    }
+
+    /// Returns a history of one, two, four or seven hosts. In every third one, all clients reach only one host.
+    pub(super) fn of_any_size(seed: u64) -> Self {
+        let mut rng = SimRng::seed_from_u64(seed);
+        let hosts = [1, 2, 2, 2, 2, 4, 7][rng.random_range(0..7)];
+        let only_host = rng.random_range(0..hosts);
+        let has_one_entrance = rng.random_ratio(1, 3);
+        let is_slow = rng.random_bool(0.5);
+        let mut plan = Self { only_host: Some(only_host), ..Self::of(seed, hosts, rng) };
+        for step in plan.steps.iter_mut().filter(|_| has_one_entrance) {
+            if let Step::Send(host, _)
+            | Step::Write(host, ..)
+            | Step::Shorten(host, ..)
+            | Step::Delete(host, _) = step
+            {
+                *host = only_host;
+            }
+        }
+        if is_slow { plan.on_slow_links() } else { plan }
+    }
+
+    fn of(seed: u64, hosts: usize, mut rng: SimRng) -> Self {
         let names = match rng.random_range(0..10) {
             0..3 => vec![ACCOUNTS[0]],
             3..5 => vec![STOCKS[0]],
@@ -169,15 +198,14 @@ impl Plan {
             }
             author.steps.push(Step::Judge);
         }
-        let plan = Self { seed, hosts, holders, steps: author.steps };
-        if seed % 10 >= 8 { plan.on_slow_links() } else { plan }
+        Self { seed, hosts, holders, only_host: None, steps: author.steps }
     }
 }
 
 impl Author {
     fn write(&mut self, theme: Theme) {
         let (host, name) = (self.host(), self.name());
-        let other = (host + self.rng.random_range(1..self.hosts)) % self.hosts;
+        let other = (host + self.rng.random_range(1..self.hosts.max(2))) % self.hosts;
         match theme {
             Theme::Request => self.request(host, name),
             Theme::Repeat => self.repeat(host, name),

@@ -105,6 +105,10 @@ fails expected-document $PROTO/keepers/absence.rs 'link.backlog.is_expected(&key
 fails next-document $PROTO/multidoc/deletion.rs 'mux.shares_deletions() && mux.keeps_all()'
 switch tombstones-at-stop $PROTO/duties/drain.rs 'if has_other_members' 'if !OFF && has_other_members'
 holds complete-backup $PROTO/keepers/review.rs 'self.state != HostState::Refused && self.unsure.is_empty()'
+switch whole-transfer $MACHINE/transfers.rs '        let is_member = self.peers.get(&peer).is_some_and(|peer| peer.is_member());' \
+    'if OFF { self.state.doc_mut().merge_pending(); self.state.doc_mut().begin_pending(&CausalContext::default()); }
+    let is_member = self.peers.get(&peer).is_some_and(|peer| peer.is_member());'
+holds reporters-of-mesh $MACHINE/mesh.rs 'reporters.contains(&tag)'
 # P5
 fails age-of-store $PROTO/tombstones/table.rs 'one.covered_ms < other.purged'
 fails inherited-age $PROTO/tombstones/table.rs 'self.inherits && theirs.covered_ms > 0'
@@ -119,6 +123,9 @@ switch missing-when-ready $BOOTSTRAP 'state => state.is_ready()' 'state => OFF |
 switch away-at-start $BOOTSTRAP '(_, Reach::Passive) =>' '(None, Reach::Unlinked) if OFF => Contact::Unlinked, (_, Reach::Passive) =>'
 fails outnumbered $BOOTSTRAP 'current < others'
 holds grace $BOOTSTRAP 'self.now < since + GRACE'
+fails mark-of-comparison $PROTO/keepers/coverage.rs 'host.certainty(|ours| ours.bootstrap.is_comparing())'
+fails mark-of-new-documents $PROTO/keepers/coverage.rs 'link.backlog.may_lack_new()'
+switch mark-of-lost-links $PROTO/keepers/coverage.rs 'if !has_arrived(' 'if !OFF && !has_arrived('
 fails patience $BOOTSTRAP 'self.now >= progressed + PATIENCE'
 holds end-of-thaw $BOOTSTRAP 'self.now < at + AWAY_AFTER'
 fails comparison-after-freeze $PROTO/multidoc/policy.rs 'backlog.begun() < thawed'

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crdt_sync::proto::HostState;
+use crdt_sync::proto::{Coverage, HostState};
 use crdt_sync::sim::rand::RngExt;
 use crdt_sync::sim::{Hosts, HostsConfig, LinkSpeed};
 
@@ -119,7 +119,14 @@ fn hung_peer(client: &mut Client<'_>) -> Verdict {
     client.hosts.cut(0, 1);
     client.hosts.link(0, 1);
     client.hosts.freeze(0);
-    client.wait(if client.members.len() > 2 { 3_000 } else { 20_000 });
+    client.wait(3_000);
+    // The hung peer can have further documents, so an answer about all of them has a mark at first.
+    let answers =
+        client.hosts.coverage(1, "") == Coverage::Incomplete && client.hosts.may_report_missing_of(1, NEVER);
+    let is_preferred =
+        client.hosts.state(1) == Some(HostState::Complete) && !client.hosts.is_isolated(1, NEVER);
+    require!(answers && is_preferred == (client.members.len() > 2), "P6: a host stays behind", "host 1");
+    client.wait(17_000);
     client.check_serves(1, HostState::Complete)
 }
 

@@ -12,6 +12,7 @@ use super::oracle::{
     Broken, Oracle, Run, Runs, Share, Verdict, has_stock, read, require, runs_at, runs_in, runs_on,
 };
 use super::plan::{Body, DELIVERY, Holders, KEEP, NEVER, Name, Plan, Request, Step};
+use super::regions::Visitor;
 use super::whole;
 
 /// The pause between two attempts to dial.
@@ -44,8 +45,9 @@ pub(super) struct World {
     /// For a host with a backup, the runs in it.
     restored: BTreeMap<usize, Runs>,
     pub(super) has_small_chunks: bool,
-    /// The fingerprints of the states that have passed the check for half updates.
-    pub(super) whole_states: BTreeSet<u128>,
+    /// The hosts with the fingerprints of their states that have passed the check for half updates.
+    pub(super) whole_states: BTreeSet<(usize, u128)>,
+    pub(super) visitor: Option<Visitor>,
     pub(super) story: Vec<String>,
 }
 
@@ -107,6 +109,7 @@ impl World {
             restored: BTreeMap::new(),
             has_small_chunks,
             whole_states: BTreeSet::new(),
+            visitor: plan.only_host.map(Visitor::of),
             story: Vec::new(),
         }
     }
@@ -130,7 +133,8 @@ impl World {
             Step::Isolate(host) => (0..self.all).for_each(|other| self.cut(host, other)),
             Step::Heal => self.cuts.clear(),
             Step::SlowLinks => self.set_speed(whole::SLOW),
-            Step::BreakLinks(host) => (0..self.all).for_each(|other| self.hosts.cut(host, other)),
+            Step::BreakLinks(host) => self.break_links(host),
+            Step::BreakTransfer => self.break_transfer()?,
             Step::Crash(host) => self.crash(host),
             Step::Stop(host) => self.stop(host),
             Step::Start(host) => self.start(host),
@@ -175,6 +179,9 @@ impl World {
                 self.handle(event)?;
             }
             self.check_loaded()?;
+            if let Some(visitor) = &mut self.visitor {
+                visitor.call(&mut self.hosts)?;
+            }
         }
         Ok(())
     }

@@ -20,7 +20,8 @@ const PURGED: Step = Wait(3 * KEEP);
 
 fn check(hosts: usize, holders: Holders, steps: &[Step]) {
     for seed in 0..6 {
-        let broken = report(&Plan { seed, hosts, holders, steps: [steps, &[Judge]].concat() });
+        let broken =
+            report(&Plan { seed, hosts, holders, only_host: None, steps: [steps, &[Judge]].concat() });
         assert!(broken.is_none(), "{}", broken.unwrap_or_default());
     }
 }
@@ -72,7 +73,7 @@ fn a_host_that_has_agreed_to_an_expiry_extends_nothing_after_a_restart_with_a_wr
         let restart =
             [Isolate(1), Crash(1), Clock(1, -200_000), Start(1), Write(1, SESSION, Some(NEVER)), Judge];
         let steps = [&[Write(0, SESSION, Some(3_000)), Wait(time)], &restart[..]].concat();
-        let broken = report(&Plan { seed: 0, hosts: 3, holders: None, steps });
+        let broken = report(&Plan { seed: 0, hosts: 3, holders: None, only_host: None, steps });
         assert!(broken.is_none(), "{}", broken.unwrap_or_default());
     }
 }
@@ -246,7 +247,13 @@ fn a_transfer_whose_donor_loses_its_disk_breaks_no_promise() {
     let steps = [&deleted[..], &written, &lost].concat();
     // With these seeds, the last disk is lost between a chunk and the end of its transfer.
     for seed in [3757, 3770, 3851] {
-        let broken = report(&Plan { seed, hosts: 3, holders: Some([0b101, 0b011]), steps: steps.clone() });
+        let broken = report(&Plan {
+            seed,
+            hosts: 3,
+            holders: Some([0b101, 0b011]),
+            only_host: None,
+            steps: steps.clone(),
+        });
         assert!(broken.is_none(), "{}", broken.unwrap_or_default());
     }
 }
