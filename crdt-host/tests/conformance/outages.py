@@ -1,4 +1,4 @@
-"""Three hosts with nginx in front, of which `tokyo` can be stopped, frozen or cut off."""
+"""Two hosts, or three with nginx in front, of which `tokyo` can be stopped, frozen or cut off."""
 
 import contextlib
 import http.client
@@ -56,19 +56,23 @@ class Network:
 class Cluster:
     """Each host alone holds the prefix with its name. All programs end with `cleanup`."""
 
-    def __init__(self, program, folder, outage, cleanup):
+    def __init__(self, program, folder, outage, cleanup, count=3):
         self.program, self.folder, self.outage, self.cleanup = program, folder, outage, cleanup
+        self.names = NAMES[:count]
         ports = free_ports(7)
         urls = [f"http://{LOOPBACK}:{port}" for port in ports]
-        self.urls, self.proxies, self.balancer = urls[:3], urls[3:6], urls[6]
-        self.ports = dict(zip(NAMES, ports[:3], strict=True))
+        self.urls, self.proxies, self.balancer = urls[:count], urls[3:6], urls[6]
+        self.ports = dict(zip(self.names, ports[:count], strict=True))
         self.network = Network(self.ports)
-        self.command("certs", "--dir", "certs", *NAMES).check_returncode()
+        self.command("certs", "--dir", "certs", *self.names).check_returncode()
         self.token = self.command("token", "--tokens", "tokens", "site", "*=write", "admin", "unlimited").stdout.strip()
-        lines = [f"{name}/ = {name}\nhost {name} {url}\n" for name, url in zip(NAMES, self.urls, strict=True)]
+        lines = [f"{name}/ = {name}\nhost {name} {url}\n" for name, url in zip(self.names, self.urls, strict=True)]
         (folder / "placement").write_text("".join(lines))
-        self.tokyo, self.oslo, self.lima = map(self.start, NAMES)
-        self.start_nginx(ports[3:6], ports[6])
+        self.tokyo, *self.others = map(self.start, self.names)
+        self.oslo = self.others[0]
+        if count == 3:
+            self.lima = self.others[1]
+            self.start_nginx(ports[3:6], ports[6])
         self.wait_for_links()
 
     def command(self, *arguments):
@@ -85,7 +89,7 @@ class Cluster:
         own = f"{LOOPBACK}:{self.ports[name]}"
         options = f"--name {name} --data {name} --certs certs --tokens tokens --placement placement"
         options += f" --http {own} --listen {own} --advertise {self.network.address(name)}"
-        options += "".join(f" --peer {self.network.address(other)}" for other in NAMES if other != name)
+        options += "".join(f" --peer {self.network.address(other)}" for other in self.names if other != name)
         return Host(self.spawn(self.program, *options.split()), self.token)
 
     def start_nginx(self, proxy_ports, balancer_port):
@@ -113,17 +117,17 @@ class Cluster:
             return [answer.status, body.get("reason"), body.get("members")]
 
     def wait_for_links(self):
-        until(lambda: all(self.ask_all(host)[0] == 404 for host in (self.tokyo, self.oslo, self.lima)))
+        until(lambda: all(self.ask_all(host)[0] == 404 for host in (self.tokyo, *self.others)))
 
     def begin_outage(self):
         """Returns when all running hosts have noticed it."""
         if self.outage == "cut":
             self.network.blocked = "tokyo"
-            until(lambda: self.ask_all(self.tokyo)[2] == ["lima", "oslo"])
+            until(lambda: self.ask_all(self.tokyo)[2] == sorted(self.names[1:]))
         else:
             self.tokyo.process.send_signal(signal.SIGSTOP if self.outage == "frozen" else signal.SIGKILL)
             self.network.blocked = None
-        until(lambda: all(self.ask_all(host)[1] == "away" for host in (self.oslo, self.lima)))
+        until(lambda: all(self.ask_all(host)[1] == "away" for host in self.others))
 
     def end_outage(self):
         """Returns as soon as `tokyo` runs or has a link, and so before it has caught up."""

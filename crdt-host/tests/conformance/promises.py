@@ -1,4 +1,4 @@
-"""Tests each row of "While a host is away" in docs/concepts/promises.md.
+"""Tests each row of "While a host is away" in docs/concepts/promises.md. `pair.py` has the column for two hosts.
 
 Usage: `python3 crdt-host/tests/conformance/promises.py PATH/crdt-host [stopped] [frozen] [cut]`. It needs tsc, php and
 nginx. A test is a generator that yields the phase in which it continues, so all tests share one outage.
@@ -37,12 +37,13 @@ class Site:
         self.is_cut, self.is_php, self.is_balanced = cluster.outage == "cut", driver.language == "php", len(urls) == 1
 
     def check_everywhere(self, name, expected):
-        equal([host.get(name) for host in (self.cluster.tokyo, self.cluster.oslo, self.cluster.lima)], [expected] * 3)
+        for host in (self.cluster.tokyo, *self.cluster.others):
+            equal(host.get(name), expected)
 
 
-def row(beginning):
+def row(beginning, tests=TESTS):
     """Registers a test for the row with this beginning. It gets a site, and a name of its own."""
-    return lambda test: TESTS.append((beginning, test))
+    return lambda test: tests.append((beginning, test)) or test
 
 
 def fails_at_once(expected, call, *arguments, **options):
@@ -245,6 +246,15 @@ def a_backup_names_the_absent_host(site, _):
     equal([done.returncode, "tokyo" in done.stderr, file.stat().st_size > 0], [3, True, True])
 
 
+@row("a backup")
+def an_export_names_the_absent_host(site, name):
+    site.visitor().put(f"{name}/order", 1, copies=len(site.cluster.others))
+    yield Phase.AWAY
+    cluster = site.cluster
+    done = cluster.command("export", "--plain", "--url", cluster.urls[1], f"--token={cluster.token}", "--prefix", name)
+    equal([done.returncode, "tokyo" in done.stderr, len(done.stdout.splitlines())], [3, True, 1])
+
+
 class Run:
     """One test with one site. `phase` is `None` after its end."""
 
@@ -262,15 +272,15 @@ class Run:
 
 
 def sites_of(cluster, adapters):
-    tokyo, oslo, lima = cluster.urls
+    tokyo, oslo, *more = cluster.urls
     is_frozen = cluster.outage == "frozen"
     # PHP and the load balancer remember no frozen host, so each of their calls would wait for it.
     routes = [
         ("python", "python", cluster.urls),
         ("typescript", "typescript", cluster.urls),
-        ("php", "php", [oslo, tokyo, lima] if is_frozen else cluster.urls),
-        ("nginx", "python", cluster.proxies),
-        *([] if is_frozen else [("balancer", "python", [cluster.balancer])]),
+        ("php", "php", [oslo, tokyo, *more] if is_frozen else cluster.urls),
+        *([("nginx", "python", cluster.proxies)] if more else []),
+        *([("balancer", "python", [cluster.balancer])] if more and not is_frozen else []),
     ]
     for title, language, urls in routes:
         driver = Driver(cluster.folder.parent, language, cluster.cleanup, cluster.token)
@@ -278,11 +288,11 @@ def sites_of(cluster, adapters):
         yield Site(title, cluster, driver, urls)
 
 
-def check(cluster, adapters):
+def check(cluster, adapters, tests):
     """Takes all tests through one outage, and returns their runs."""
     sites = list(sites_of(cluster, adapters))
     # The class for PHP has no streams.
-    runs = [Run(test, site) for _, test in TESTS for site in sites if not (site.is_php and "streams" in test.__name__)]
+    runs = [Run(test, site) for _, test in tests for site in sites if not (site.is_php and "streams" in test.__name__)]
 
     def advance(phase):
         for run in runs:
@@ -306,17 +316,17 @@ def check(cluster, adapters):
     return runs
 
 
-def check_that_each_row_has_a_test():
+def check_that_each_row_has_a_test(tests):
     section = (ROOT / "docs/concepts/promises.md").read_text().split("## While a host is away")[1].split("\n## ")[0]
     rows = re.findall(r"^\| (.*?) \|", section, re.MULTILINE)[1:]
-    for call, beginning in zip(rows, dict(TESTS), strict=True):
+    for call, beginning in zip(rows, dict(tests), strict=True):
         assert call.startswith(beginning), f"the row {call!r} has no test"
 
 
-def main():
+def main(usage, count, tests):
     if len(sys.argv) < 2 or not set(sys.argv[2:]) <= set(OUTAGES):
-        sys.exit(__doc__)
-    check_that_each_row_has_a_test()
+        sys.exit(usage)
+    check_that_each_row_has_a_test(tests)
     signal.signal(signal.SIGTERM, lambda *_: sys.exit("stopped"))
     runs = []
     with tempfile.TemporaryDirectory() as root:
@@ -325,8 +335,9 @@ def main():
             folder = Path(root, outage)
             folder.mkdir()
             with contextlib.ExitStack() as cleanup:
-                runs += check(Cluster(Path(sys.argv[1]).resolve(), folder, outage, cleanup), adapters)
+                runs += check(Cluster(Path(sys.argv[1]).resolve(), folder, outage, cleanup, count), adapters, tests)
     sys.exit(any(run.has_failed for run in runs))
 
 
-main()
+if __name__ == "__main__":
+    main(__doc__, 3, TESTS)
