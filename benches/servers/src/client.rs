@@ -67,6 +67,17 @@ impl Client {
         String::from_utf8_lossy(&self.body).trim().parse().map_err(|_| self.unexpected())
     }
 
+    /// Returns a gauge of `crdt-host`.
+    pub(crate) async fn metric(&mut self, name: &str) -> Result<u64> {
+        self.http("GET /metrics", "")?;
+        self.exchange(1).await?;
+        let text = String::from_utf8_lossy(&self.body);
+        let line =
+            text.lines().find(|line| line.strip_prefix(name).is_some_and(|rest| rest.starts_with('{')));
+        let value = line.and_then(|line| line.rsplit(' ').next()?.parse().ok());
+        value.ok_or_else(|| Error::other(format!("the host has no metric {name}")))
+    }
+
     fn http(&mut self, target: &str, body: &str) -> Result<()> {
         write!(self.request, "{target} HTTP/1.1\r\nhost: localhost\r\n")?;
         if !body.is_empty() {

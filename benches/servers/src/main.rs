@@ -1,6 +1,7 @@
-//! Runs the same requests against `crdt-host` and Redis. `README.md` has the method.
+//! Runs the same requests against `crdt-host` and Redis, or against one host and three. `README.md` has the method.
 
 mod client;
+mod cluster;
 mod load;
 mod server;
 
@@ -15,7 +16,8 @@ use client::Protocol;
 use load::{Counters, Load, Measured};
 use server::Server;
 
-const USAGE: &str = "usage: servers --host PROGRAM [--redis PROGRAM] [--folder DIR] [--json FILE] [--quick]";
+const USAGE: &str =
+    "usage: servers --host PROGRAM [--redis PROGRAM] [--folder DIR] [--json FILE] [--quick] [--cluster]";
 
 const LOADS: [Load; 4] = [
     Load { clients: 50, additions: 1 },
@@ -51,6 +53,7 @@ struct Options {
     folder: PathBuf,
     json: Option<PathBuf>,
     is_quick: bool,
+    is_cluster: bool,
 }
 
 fn main() -> ExitCode {
@@ -74,6 +77,7 @@ fn options() -> Result<Options, lexopt::Error> {
 
     let (mut host, mut redis, mut folder) = (None, "redis-server".into(), ".".into());
     let (mut json, mut is_quick, mut parser) = (None, false, lexopt::Parser::from_env());
+    let mut is_cluster = false;
     while let Some(argument) = parser.next()? {
         match argument {
             Long("host") => host = Some(parser.value()?.into()),
@@ -81,14 +85,18 @@ fn options() -> Result<Options, lexopt::Error> {
             Long("folder") => folder = parser.value()?.into(),
             Long("json") => json = Some(parser.value()?.into()),
             Long("quick") => is_quick = true,
+            Long("cluster") => is_cluster = true,
             _ => return Err(argument.unexpected()),
         }
     }
-    Ok(Options { host: host.ok_or("--host is missing")?, redis, folder, json, is_quick })
+    Ok(Options { host: host.ok_or("--host is missing")?, redis, folder, json, is_quick, is_cluster })
 }
 
 fn run(options: &Options) -> Result<(), Box<dyn Error>> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    if options.is_cluster {
+        return runtime.block_on(compare_sizes(options));
+    }
     let rounds = runtime.block_on(measure(options))?;
     println!("| | unit | crdt-host | Redis | our advantage | aim |\n|:---|:---|---:|---:|---:|---:|");
     let mut rows = Vec::new();
@@ -108,6 +116,25 @@ fn run(options: &Options) -> Result<(), Box<dyn Error>> {
     let Some(file) = &options.json else { return Ok(()) };
     std::fs::write(file, serde_json::to_vec_pretty(&rows)?)
         .map_err(|error| format!("cannot write {}: {error}", file.display()).into())
+}
+
+/// Prints the processor time of three hosts over that of a single one.
+async fn compare_sizes(options: &Options) -> Result<(), Box<dyn Error>> {
+    if options.json.is_some() {
+        return Err("--cluster prints a table, and takes no --json".into());
+    }
+    let documents = if options.is_quick { 1_000 } else { 50_000 };
+    let one = cluster::measure(&options.host, &options.folder, 1, documents).await?;
+    let three = cluster::measure(&options.host, &options.folder, 3, documents).await?;
+    println!(
+        "| processor time | unit | one host | three hosts | ratio | aim |\n|:---|:---|---:|---:|---:|---:|"
+    );
+    for (row, one, three, aim) in
+        [("a read", one.read, three.read, 1.5), ("an addition", one.addition, three.addition, 6.0)]
+    {
+        println!("| {row} | µs | {:.0} | {:.0} | {:.2} × | {aim} × |", one * 1e6, three * 1e6, three / one);
+    }
+    Ok(())
 }
 
 /// Returns the rounds by load and server. The servers take turns.
