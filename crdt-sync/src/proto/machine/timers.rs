@@ -33,19 +33,17 @@ impl Machine {
         let stability = self.stability_due();
         let absences = self.absences.as_ref().map(|absences| absences.due());
         let mesh = self.mesh.as_ref().and_then(|mesh| mesh.due());
-        let own = [
-            live.then(|| self.exchange.due()),
-            report,
-            rights,
-            self.transfer_due(),
-            members,
-            stability,
-            mesh,
-            absences,
-        ];
+        let own =
+            [self.exchange_due(), report, rights, self.transfer_due(), members, stability, mesh, absences];
         let outgoing_transfers =
             self.state.outgoing_transfers().iter().map(|(_, outgoing)| outgoing.deadline);
         peers.chain(own.into_iter().flatten()).chain(outgoing_transfers).min()
+    }
+
+    /// Returns the time of the next exchange. A timer without a partner would only wake the document.
+    fn exchange_due(&self) -> Option<Duration> {
+        let first = self.peers.values().filter(|peer| peer.is_live()).map(first_exchange).min()?;
+        Some(self.exchange.due().max(first))
     }
 
     fn transfer_due(&self) -> Option<Duration> {
@@ -167,12 +165,11 @@ impl Machine {
     /// Starts an exchange with a random peer. Guests start it themselves, unless they are nodes.
     fn choose_partner(&mut self) {
         let now = self.now;
-        let is_put_off = |peer: &Peer| peer.is_substream && now < peer.relay.since + FIRST_EXCHANGE;
         let is_partner = |peer: &Peer| {
             peer.is_live()
                 && (peer.is_member() || peer.capabilities.is_attached_node)
                 && !peer.owes_answer
-                && !is_put_off(peer)
+                && first_exchange(peer) <= now
         };
         let live = self.peers.values().filter(|peer| is_partner(peer)).count() as u64;
         if live == 0 {
@@ -197,4 +194,9 @@ impl Machine {
             peer.waiting.offer = true;
         }
     }
+}
+
+/// Returns the time from which a peer can be the partner of an exchange.
+fn first_exchange(peer: &Peer) -> Duration {
+    if peer.is_substream { peer.relay.since + FIRST_EXCHANGE } else { Duration::ZERO }
 }
