@@ -106,7 +106,9 @@ pub(crate) async fn list(
     let (share, mut room) = (app.memory.share(&caller.0.name), Ok(()));
     let page = async {
         if asked.values {
-            feed.values(reader(&share, &mut room)).await.map(|page| encode(&page, scope, write_with_value))
+            let mut page = feed.values(reader(&share, &mut room)).await?;
+            page.entries.retain(|entry| !is_on_its_way(host, entry));
+            Ok(encode(&page, scope, write_with_value))
         } else {
             feed.names()
                 .await
@@ -189,8 +191,20 @@ fn admit(app: &App, caller: &Caller) -> Result<Permit, Problem> {
     })
 }
 
-/// The JSON of a document, if it has a value.
-type Value = Option<Vec<u8>>;
+/// The content of a changed document.
+#[derive(Debug, PartialEq, Eq)]
+enum Value {
+    Json(Vec<u8>),
+    /// An edit has removed the value.
+    Removed,
+    /// The document has no update. A host creates it when the first transfer from a peer begins.
+    Unwritten,
+}
+
+/// Returns whether an entry only announces a document. It must not look like a deletion, unless it replaces the entry of one.
+fn is_on_its_way(host: &Host, entry: &FeedEntry<Value>) -> bool {
+    entry.value == Some(Value::Unwritten) && !host.deletion_mark(&entry.name).has_deletion()
+}
 
 /// Each value counts for `share` at once, with its later copy in the page. If it does not fit, `room` gets the error.
 fn reader(
@@ -203,9 +217,14 @@ fn reader(
         bytes += json.as_ref().map_or(0, Vec::len);
         *room = room.and_then(|()| share.try_resize(2 * bytes));
         if room.is_err() {
-            return ControlFlow::Break(None);
+            return ControlFlow::Break(Value::Removed);
         }
-        if bytes < PAGE_BYTES { ControlFlow::Continue(json) } else { ControlFlow::Break(json) }
+        let value = match json {
+            Some(json) => Value::Json(json),
+            None if doc.context().is_empty() => Value::Unwritten,
+            None => Value::Removed,
+        };
+        if bytes < PAGE_BYTES { ControlFlow::Continue(value) } else { ControlFlow::Break(value) }
     }
 }
 
@@ -247,14 +266,15 @@ fn write_head(name: &str, kind: ChangeKind, to: &mut Vec<u8>) {
 
 fn write_with_value(entry: &FeedEntry<Value>, to: &mut Vec<u8>) {
     // A document without a value is absent for all other requests too.
-    let kind = if entry.value == Some(None) { ChangeKind::Deleted } else { entry.kind };
+    let is_absent = matches!(entry.value, Some(Value::Removed | Value::Unwritten));
+    let kind = if is_absent { ChangeKind::Deleted } else { entry.kind };
     write_head(&entry.name, kind, to);
     match &entry.value {
-        Some(Some(json)) if json.len() <= MAX_VALUE => {
+        Some(Value::Json(json)) if json.len() <= MAX_VALUE => {
             to.extend(br#","value":"#);
             to.extend(json);
         }
-        Some(Some(_)) => to.extend(br#","error":"the value has more than 64 MiB""#),
+        Some(Value::Json(_)) => to.extend(br#","error":"the value has more than 64 MiB""#),
         None if kind == ChangeKind::Changed => {
             to.extend(br#","error":"the document is no JSON, or is damaged""#)
         }
