@@ -102,6 +102,8 @@ fn a_host_of_two_serves_during_a_transfer_and_marks_its_answers() {
     for list in ["GET /documents", "GET /changes"] {
         assert_eq!(header(&tokyo.exchange(list, "", "").0, "crdt-incomplete"), Some("true"), "{list}");
     }
+    until("the feed lists an order", || tokyo.exchange("GET /changes", "", "").1.contains("orders/"));
+    assert!(!tokyo.exchange("GET /changes?values=true", "", "").1.contains("deleted"));
     assert_eq!(tokyo.ask_with("PUT /documents/logins/1", "If-None-Match: *\r\n", "1").0, 200);
     assert_eq!(tokyo.ask("DELETE /documents/logins/ended", "").0, 200);
     let (code, orders, messages) = export(&tokyo);
@@ -135,6 +137,22 @@ fn an_export_has_the_documents_that_another_host_has_just_taken_or_names_that_ho
     assert_eq!((code, orders), (3, ORDERS));
     assert!(messages.contains("no answer from lima"), "{messages}");
     expect(&["export", "--force", "--prefix", "posts/", "--url", &tokyo.url()], 0, "exported 1 document");
+}
+
+#[test]
+fn one_of_two_cut_off_hosts_declines_if_it_knows_that_the_other_has_more() {
+    let dir = Dir::new();
+    let (tokyo, lima, relay) = pair(&dir);
+    tokyo.change("POST /admin/cut", "");
+    take_orders(&lima);
+    relay.allow(60_000);
+    tokyo.change("POST /admin/heal", "");
+    until("the comparison", || tokyo.get("/status")["documents_missing"].as_u64() > Some(0));
+    tokyo.change("POST /admin/cut", "");
+    let query = |host: &Host| host.ask_with("POST /query", "Prefer: host=linked\r\n", COUNT_POSTS);
+    until("lima is away", || query(&tokyo).1["reason"] == "away");
+    until("lima serves", || query(&lima).0 == 200);
+    assert_eq!(tokyo.ask("POST /query", COUNT_POSTS).1["incomplete"], true);
 }
 
 #[test]

@@ -45,12 +45,13 @@ impl HostPreference {
         if self == Self::Any || !host.is_isolated(name) || !host.holds(name) {
             return Ok(());
         }
-        let is_starting = host.coverage(name) == Coverage::Starting;
+        let coverage = host.coverage(name);
+        let is_starting = coverage == Coverage::Starting;
         let (cause, reason) = match host.check_copies(name, 1) {
             _ if is_starting => ("this host is not ready", Reason::Busy),
             Ok(()) => ("this host has not caught up with its peers", Reason::Busy),
-            // The only other holder is isolated too.
-            Err((_, away)) if away.names.len() == 1 => return Ok(()),
+            // The only other holder is isolated too, and is not known to have more.
+            Err((_, away)) if away.names.len() == 1 && coverage.is_complete() => return Ok(()),
             Err((_, away)) => ("this host reaches no other holder", Reason::Away { members: away.names }),
         };
         let problem = later(&format!("{cause}, and the request has `Prefer: host=linked`"));

@@ -15,7 +15,7 @@ use crate::http::message::failure::Failure;
 use crate::http::message::problem::Problem;
 
 /// The time for which a call about one name waits behind the other documents of a new link.
-const MOMENT: Duration = Duration::from_secs(3);
+const MOMENT: Duration = Duration::from_secs(2);
 
 /// The reasons why an answer can lack documents or changes.
 #[derive(Debug, Default)]

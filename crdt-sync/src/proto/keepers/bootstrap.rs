@@ -44,11 +44,12 @@
 //! | | exception and end | history that the rule prevents |
 //! |---|---|---|
 //! | J5 | a host that has served documents alone stays ready until a peer shows a new one | an empty host takes the first host out of service |
-//! | J6 | the join ends when the host waits for nothing and is not unsure; if it started empty or lacked a document, it also needs a link | a new host starts during a cut, and stays ready when it finds its cluster |
+//! | J6 | the join ends when the host waits for nothing and is not unsure; if it started empty, it also needs a link | a new host starts during a cut, and stays ready when it finds its cluster |
 //! | J7 | a new store records its join before the first document of a peer, and a restart continues that join | a host with a third of the documents restarts, and takes itself for the first one |
 //! | J8 | while an empty host waits by J1, only a sure peer can make it sure | two new hosts meet just before their donor answers, and take themselves for the whole cluster |
 //!
-//! After the end of its join, a host is never `Joining` again. Otherwise a network fault could stop a whole cluster.
+//! After the end of its join, a host is never `Joining` again. Otherwise a network fault could stop a whole cluster. So
+//! an intact host that has lost its link during the join, and has served alone, only catches up on the next link.
 //!
 //! # Catching up
 //!
@@ -436,9 +437,8 @@ impl Bootstrap {
             return !keeps_serving;
         }
         join.was_alone |= links.hosts == 0;
-        let needs_link = join.started_empty || has_lacked; // J6
-        if !is_unsure && (links.hosts > 0 || !needs_link) {
-            self.join = None;
+        if !is_unsure && (links.hosts > 0 || !join.started_empty) {
+            self.join = None; // J6
         }
         false
     }

@@ -1,4 +1,4 @@
-//! Whether a list or a query of a host can lack documents that its peers have.
+//! Whether a list or a query of a host can lack documents or changes from before a link.
 //!
 //! A document that a linked peer has just created is ordinary lag, and does not count.
 
@@ -20,7 +20,7 @@ pub enum Coverage {
     Starting,
     /// A link has just begun. A question about all documents should wait for a moment.
     Arriving,
-    /// The host knows that it can lack documents. It answers, and says so.
+    /// The host knows that it can lack documents or their changes. It answers, and says so.
     Incomplete,
     /// The last missing documents have just arrived, so the store can still lack them.
     JustArrived,
@@ -54,19 +54,20 @@ pub(crate) fn coverage(host: &mut impl HostContext, prefix: &str) -> Coverage {
             return Coverage::Arriving;
         }
     }
-    let mut lacks_new = false;
+    let mut is_receiving = false;
     let mut failed = Vec::new();
     let mut last_arrival = Duration::ZERO;
     host.each_link(|link| {
         if link.mux.peer_keeps_all() == Some(true) {
-            lacks_new |= link.backlog.may_lack_new();
+            // Hashes do not tell which side has more of a document that differs, so both sides mark their answers.
+            is_receiving |= link.backlog.is_receiving();
             failed.extend(link.backlog.failed_keys());
             last_arrival = last_arrival.max(link.backlog.progressed());
         }
     });
     let has_failed = failed.iter().any(|key| host.name_of(key).is_none_or(|name| name.starts_with(prefix)));
     let is_comparing = host.certainty(|ours| ours.bootstrap.is_comparing());
-    if is_comparing || lacks_new || has_failed || lacks_documents_of_lost_links(host) {
+    if is_comparing || is_receiving || has_failed || lacks_documents_of_lost_links(host) {
         Coverage::Incomplete
     } else if !last_arrival.is_zero() && host.now().mono < last_arrival + GRACE {
         Coverage::JustArrived

@@ -371,9 +371,9 @@ impl Backlog {
         !self.new.is_disjoint(&self.missing)
     }
 
-    /// Returns whether that holds, or held before the running comparison.
-    pub(crate) fn may_lack_new(&self) -> bool {
-        self.lacks_new() || !self.earlier_new.is_empty()
+    /// Returns whether documents are missing, or new ones were before the running comparison.
+    pub(crate) fn is_receiving(&self) -> bool {
+        !self.missing.is_empty() || !self.earlier_new.is_empty()
     }
 
     /// Returns a document of the peer that this host did not have at all, and that this peer has not brought.

@@ -155,6 +155,11 @@ impl Plan {
                 *host = only_host;
             }
         }
+        if hosts == 7 {
+            // Only a document with several updates enters a mesh.
+            let burst = (0..hosts).flat_map(|host| [Step::Write(host, SESSIONS[0], None), Step::Wait(150)]);
+            plan.steps.splice(0..0, burst);
+        }
         if is_slow { plan.on_slow_links() } else { plan }
     }
 

@@ -124,7 +124,7 @@ switch away-at-start $BOOTSTRAP '(_, Reach::Passive) =>' '(None, Reach::Unlinked
 fails outnumbered $BOOTSTRAP 'current < others'
 holds grace $BOOTSTRAP 'self.now < since + GRACE'
 fails mark-of-comparison $PROTO/keepers/coverage.rs 'host.certainty(|ours| ours.bootstrap.is_comparing())'
-fails mark-of-new-documents $PROTO/keepers/coverage.rs 'link.backlog.may_lack_new()'
+fails mark-of-transfers $PROTO/keepers/coverage.rs 'link.backlog.is_receiving()'
 switch mark-of-lost-links $PROTO/keepers/coverage.rs 'if !has_arrived(' 'if !OFF && !has_arrived('
 fails patience $BOOTSTRAP 'self.now >= progressed + PATIENCE'
 holds end-of-thaw $BOOTSTRAP 'self.now < at + AWAY_AFTER'

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use crdt_core::Json;
+use crdt_sync::proto::Coverage;
 use crdt_sync::sim::rand::RngExt;
 use crdt_sync::sim::{Hosts, HostsConfig, LinkSpeed};
 
@@ -134,6 +135,28 @@ impl Client<'_> {
         }
         self.wait(3_000);
         names
+    }
+}
+
+#[test]
+fn a_total_has_a_mark_until_the_changes_of_a_cut_have_arrived() {
+    let mut hosts = Hosts::cluster(&HostsConfig::new(3), 0).expect("the default configuration");
+    let mut client = Client::new(&mut hosts, (0..3).collect(), 0);
+    let names = client.upload(1);
+    client.wait(6_000);
+    client.cut_off.insert(0);
+    client.wait(12_000);
+    client.upload(1);
+    for other in [1, 2] {
+        client.hosts.set_speed(0, other, LinkSpeed::new(BITS_PER_SECOND, Duration::from_millis(80)));
+    }
+    client.cut_off.clear();
+    client.wait(4_000);
+    assert_eq!(client.hosts.coverage(0, ""), Coverage::Incomplete);
+    assert!(client.eventually(|client| client.hosts.coverage(0, "").is_complete()));
+    for name in &names {
+        let value = |host| read(client.hosts, host, name, |json| json.value_at(""));
+        assert_eq!(value(0), value(1), "{name}");
     }
 }
 

@@ -47,10 +47,14 @@ fn a_host_is_ready_after_it_had_everything_once() {
 #[test]
 fn an_interrupted_or_late_join_is_no_complete_one() {
     assert_eq!(ready(true, &[LACKING, ALONE, COMPARING, EQUAL]), [false, false, false, true]);
-    assert_eq!(ready(false, &[LACKING, ALONE, COMPARING, EQUAL]), [false, true, false, true]);
     assert_eq!(ready(true, &[ALONE, LinkSummary { is_empty: true, ..COMPARING }]), [true, false]);
     assert_eq!(ready(true, &[ALONE, COMPARING, LACKING]), [true, true, false]);
     assert_eq!(ready(false, &[ALONE, COMPARING, LACKING]), [true, true, true]);
+}
+
+#[test]
+fn an_intact_host_that_has_served_after_a_lost_link_stays_ready_on_the_next_one() {
+    assert_eq!(ready(false, &[LACKING, ALONE, COMPARING, LACKING]), [false, true, true, true]);
 }
 
 #[test]
