@@ -39,7 +39,7 @@ pub struct GCounter {
 }
 
 impl GCounter {
-    /// Returns the sum.
+    /// Returns the sum. The time does not grow with the number of writers.
     #[must_use]
     pub fn value(&self) -> u128 {
         self.runs.totals().0
@@ -76,7 +76,7 @@ impl GCounterEditor<'_> {
     /// Returns the sum, including the changes of this update.
     #[must_use]
     pub fn value(&self) -> u128 {
-        self.runs.seen().totals().0
+        self.runs.totals().0
     }
 
     /// Removes the increments that this replica has seen. Concurrent increments stay completely.

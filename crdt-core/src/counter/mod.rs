@@ -5,6 +5,7 @@ mod grow;
 mod overflow_tree;
 mod pn;
 mod runs;
+mod sums;
 mod undo;
 mod vet;
 

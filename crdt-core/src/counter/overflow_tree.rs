@@ -1,20 +1,22 @@
 //! The entries of a counter with many concurrent ones, as a tree.
 
 use alloc::collections::{BTreeMap, BTreeSet};
+use core::ops::RangeInclusive;
 
-use super::runs::{Kind, Lists, Record, Tally, sum};
+use super::runs::{Kind, Lists, Record, Tally};
+use super::sums::Sums;
 use crate::dot::{Dot, ReplicaId};
 use crate::view::LocalDot;
 
-/// Finds, adds and removes a record in logarithmic time, and knows whether any increment counts. It can list
+/// Finds, adds and removes a record in logarithmic time, and knows the sums of the counter. It can list
 /// all records, or those of one replica, in order.
 #[derive(Clone, Debug, Default)]
 pub(super) struct OverflowTree {
     by_dot: BTreeMap<LocalDot, (Kind, Record)>,
     runs: BTreeSet<Record>,
     taken: BTreeSet<Record>,
-    /// The number of runs with increments that count.
-    shown: usize,
+    /// Each start of a writer leaves a run, so a read must not add them up.
+    sums: Sums,
 }
 
 impl OverflowTree {
@@ -22,8 +24,8 @@ impl OverflowTree {
         self.by_dot.len()
     }
 
-    pub(super) fn is_shown(&self) -> bool {
-        self.shown > 0
+    pub(super) fn sums(&self) -> &Sums {
+        &self.sums
     }
 
     /// The estimate assumes that tree nodes are half full.
@@ -43,15 +45,9 @@ impl OverflowTree {
         [&self.runs, &self.taken].map(|records| records.range(least(run)..=most(run)).next_back())
     }
 
-    /// Returns the sums of all increments and decrements that count.
-    #[cold]
-    pub(super) fn totals(&self) -> (u128, u128) {
-        let mut taken = newest(&self.taken).peekable();
-        sum(newest(&self.runs).map(|run| {
-            while taken.next_if(|taken| taken.run < run.run).is_some() {}
-            let gone = taken.peek().filter(|taken| taken.run == run.run);
-            run.tally.without(gone.map_or_else(Tally::default, |taken| taken.tally))
-        }))
+    /// Returns the owners of the runs that the records with these dots are about.
+    pub(super) fn owners(&self, dots: RangeInclusive<LocalDot>) -> impl Iterator<Item = ReplicaId> + '_ {
+        self.by_dot.range(dots).map(|(_, (_, record))| record.run.replica)
     }
 
     /// Copies all records, or those for the runs of one replica.
@@ -79,35 +75,24 @@ impl OverflowTree {
         }
     }
 
-    /// Changes the records of one run, and updates the number of runs that count.
+    /// Changes the records of one run, and updates the sums.
     fn change(&mut self, kind: Kind, run: Dot, change: impl FnOnce(&mut BTreeSet<Record>)) {
-        let before = self.shows(run);
-        change(match kind {
-            Kind::Run => &mut self.runs,
-            Kind::Taken => &mut self.taken,
-        });
-        self.shown = self.shown + usize::from(self.shows(run)) - usize::from(before);
-    }
-
-    fn shows(&self, run: Dot) -> bool {
-        let longest = |records: &BTreeSet<Record>| {
-            let last = records.range(least(run)..=most(run)).next_back();
-            last.map_or(0, |record| record.tally.count)
+        let before = (longest(&self.runs, run), longest(&self.taken, run));
+        let mut after = before;
+        let (records, tally) = match kind {
+            Kind::Run => (&mut self.runs, &mut after.0),
+            Kind::Taken => (&mut self.taken, &mut after.1),
         };
-        longest(&self.taken) < longest(&self.runs)
+        change(records);
+        *tally = longest(records, run);
+        self.sums.remove(before);
+        self.sums.add(after);
     }
 }
 
-/// Returns the last record of each run.
-fn newest(records: &BTreeSet<Record>) -> impl Iterator<Item = &Record> + '_ {
-    let mut records = records.iter().peekable();
-    core::iter::from_fn(move || {
-        let mut last = records.next()?;
-        while let Some(next) = records.next_if(|next| next.run == last.run) {
-            last = next;
-        }
-        Some(last)
-    })
+/// Returns the tally of the last record of a run.
+fn longest(records: &BTreeSet<Record>, run: Dot) -> Tally {
+    records.range(least(run)..=most(run)).next_back().map_or_else(Tally::default, |record| record.tally)
 }
 
 /// Returns a bound below every record of a run.

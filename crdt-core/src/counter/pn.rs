@@ -40,7 +40,8 @@ pub struct PnCounter {
 }
 
 impl PnCounter {
-    /// Returns the sum. It saturates at the limits of `i128`, which no history reaches.
+    /// Returns the sum. It saturates at the limits of `i128`, which no history reaches. The time does not grow with
+    /// the number of writers.
     #[must_use]
     pub fn value(&self) -> i128 {
         net(self.runs.totals())
@@ -92,7 +93,7 @@ impl PnCounterEditor<'_> {
     /// Returns the sum, including the changes of this update.
     #[must_use]
     pub fn value(&self) -> i128 {
-        net(self.runs.seen().totals())
+        net(self.runs.totals())
     }
 
     /// Removes the increments that this replica has seen. Concurrent increments stay completely.

@@ -10,6 +10,7 @@ use alloc::vec::Vec;
 use core::cell::RefCell;
 
 use super::overflow_tree::OverflowTree;
+use super::sums::Sums;
 use crate::dot::{Dot, ReplicaId};
 use crate::few::MANY;
 use crate::replica::RunEvent;
@@ -201,7 +202,7 @@ impl Runs {
     pub(super) fn totals(&self) -> (u128, u128) {
         match self {
             Self::Few(lists) => lists.totals(),
-            Self::Many(tree) => tree.totals(),
+            Self::Many(tree) => tree.sums().totals(),
         }
     }
 
@@ -229,7 +230,7 @@ impl Runs {
     pub(super) fn is_empty(&self) -> bool {
         match self {
             Self::Few(lists) => lists.is_empty(),
-            Self::Many(tree) => !tree.is_shown(),
+            Self::Many(tree) => tree.sums().is_empty(),
         }
     }
 
@@ -303,7 +304,12 @@ impl Lists {
 
     /// Returns the sums of all increments and decrements that count.
     pub(super) fn totals(&self) -> (u128, u128) {
-        sum(self.newest().map(|run| run.tally.without(self.longest_taken(run.run))))
+        sum(self.tallies().map(|(newest, taken)| newest.without(taken)))
+    }
+
+    /// Returns the newest tally and the longest removed prefix of every run.
+    fn tallies(&self) -> impl Iterator<Item = (Tally, Tally)> + '_ {
+        self.newest().map(|record| (record.tally, self.longest_taken(record.run)))
     }
 
     /// Returns whether no increment counts.
@@ -373,6 +379,41 @@ impl RunsEditor<'_> {
     /// Returns the entries that the edit sees: the base without superseded entries, and its own entries.
     pub(super) fn seen(self) -> Lists {
         self.select(None, |dot| self.tx.is_superseded(dot))
+    }
+
+    /// Returns the sums of the increments and decrements that the edit sees.
+    pub(super) fn totals(self) -> (u128, u128) {
+        self.sums_of_many().map_or_else(|| self.seen().totals(), |sums| sums.totals())
+    }
+
+    /// Returns whether the edit sees no increment that counts.
+    pub(super) fn is_empty(self) -> bool {
+        self.sums_of_many().map_or_else(|| self.seen().is_empty(), |sums| sums.is_empty())
+    }
+
+    /// Corrects the sums of a large base by the runs that the edit has changed. Returns `None` if all entries must be read.
+    fn sums_of_many(self) -> Option<Sums> {
+        let Some(Runs::Many(tree)) = self.base else { return None };
+        if !self.tx.sees_all() || self.tx.superseded_runs() > tree.len() {
+            return None;
+        }
+        let mut changed = Vec::new();
+        self.tx.each_superseded(|dots| changed.extend(tree.owners(dots)));
+        self.scratch.borrow().read(None, |runs, taken| {
+            changed.extend(runs.iter().chain(taken).map(|record| record.run.replica));
+        });
+        sort::ascending(&mut changed);
+        changed.dedup();
+        let mut sums = *tree.sums();
+        for owner in changed {
+            for run in tree.lists(Some(owner)).tallies() {
+                sums.remove(run);
+            }
+            for run in self.select(Some(owner), |dot| self.tx.has_superseded(dot)).tallies() {
+                sums.add(run);
+            }
+        }
+        Some(sums)
     }
 
     /// Returns whether an observed run has changed since the observation. The edit then cannot tell the observed sum.
@@ -575,7 +616,7 @@ macro_rules! counter_of_runs {
             }
 
             fn reads_empty(editor: &Self::Editor<'_>) -> bool {
-                editor.runs.seen().is_empty()
+                editor.runs.is_empty()
             }
 
             fn drain(scratch: &mut Self::Scratch, out: impl FnMut(u64, RunEntry)) {

@@ -2,6 +2,7 @@
 
 use alloc::vec::Vec;
 use core::cell::{Cell, RefCell};
+use core::ops::RangeInclusive;
 use core::{fmt, mem};
 
 use super::{Crdt, Ids, LocalDot};
@@ -270,6 +271,20 @@ impl<'a> Tx<'a> {
         let superseded = self.superseded.borrow();
         let at = superseded.binary_search_by_key(&dot.replica(), |(place, _)| *place);
         at.is_ok_and(|at| superseded[at].1.contains(dot.seq()))
+    }
+
+    /// Returns the number of ranges that [`each_superseded`](Self::each_superseded) passes on.
+    pub(crate) fn superseded_runs(&self) -> usize {
+        self.superseded.borrow().iter().map(|(_, numbers)| numbers.runs()).sum()
+    }
+
+    /// Calls `each` with the ranges of dots that the edit has marked as gone.
+    pub(crate) fn each_superseded(&self, mut each: impl FnMut(RangeInclusive<LocalDot>)) {
+        for (replica, numbers) in self.superseded.borrow().iter() {
+            for (first, last) in numbers.iter() {
+                each(LocalDot::new(*replica, first)..=LocalDot::new(*replica, last));
+            }
+        }
     }
 
     /// Returns the number of the next dot.

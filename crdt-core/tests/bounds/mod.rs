@@ -14,6 +14,7 @@ mod replicas;
 mod room;
 mod samples;
 mod short_lists;
+mod starts;
 mod text;
 
 #[cfg(feature = "exhaustive")]

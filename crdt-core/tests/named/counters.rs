@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crdt_core::{Doc, Dot, GCounter, OrMap, OrSet, PnCounter, RunEntry};
+use crdt_core::{Doc, Dot, GCounter, OrMap, OrSet, PnCounter, Replica, ReplicaId, RunEntry};
 
 use super::model::Model;
 use super::sites::{Dice, Site, both_orders, every_order, same, settled};
@@ -267,4 +267,29 @@ fn a_reset_keeps_unseen_increments() {
         let all = settled(&[&a, &b, &c]);
         assert_eq!((all.value(), all.is_empty()), (-4, false));
     });
+}
+
+/// A counter with many writers keeps its sums, and an editor corrects them by its changes.
+#[test]
+fn a_counter_of_many_writers_has_the_right_value_in_and_after_each_edit() {
+    let mut doc = Doc::<PnCounter>::default();
+    let mut writers: Vec<_> = (1..=90).map(|id| Replica::new(ReplicaId::from_u128(id))).collect();
+    let mut dice = Dice::new(1);
+    let mut expected = 0;
+    for _ in 0..1_000 {
+        let _ = doc.update(&mut writers[dice.below(90)], |counter| {
+            for _ in 0..3 {
+                let amount = dice.below(200) as i64 - 100;
+                if dice.below(400) == 0 {
+                    counter.reset();
+                    expected = 0;
+                } else {
+                    counter.add_signed(amount);
+                    expected += i128::from(amount);
+                }
+                assert_eq!(counter.value(), expected);
+            }
+        });
+        assert_eq!(doc.value(), expected);
+    }
 }
