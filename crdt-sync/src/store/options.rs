@@ -97,6 +97,9 @@ impl RedbOptions {
     /// Such a commit is as durable as others, and takes a fraction of their time. The log is the file `NAME.journal`. Its
     /// data moves into the store each second, and the file disappears when commits become rare or the store closes.
     ///
+    /// The journal does not cover the document of [`Node::builder`](crate::Node::builder). Each commit of that document is a
+    /// transaction, so use [`Host::open`](crate::Host::open) for data with frequent commits.
+    ///
     /// After a crash, keep the two files together. Each store reads a journal that it finds, whatever this setting is.
     /// Without it, the store refuses to open. So does version 0.1.1, until a later version has opened the file.
     pub fn journal(mut self, journal: bool) -> Self {
