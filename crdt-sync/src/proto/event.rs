@@ -206,6 +206,10 @@ impl Events {
         full
     }
 
+    pub(super) fn len(&self) -> usize {
+        self.waiting.len()
+    }
+
     /// Returns the next event. A loss is reported first, in the position of the lost events.
     pub(super) fn pop(&mut self) -> Option<Event> {
         match std::mem::take(&mut self.lost) {

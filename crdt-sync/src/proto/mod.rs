@@ -23,7 +23,7 @@
 //!    state with one random peer. If the vectors differ, the nodes exchange them and send the missing updates
 //!    from the log. If the vectors are equal and the fingerprints differ, there is a fault. The node reports
 //!    it ([`Event::Diverged`]) and state transfers repair it.
-//! 3. *State transfer.* If the log is too short, or much larger than a state with texts or lists, the donor sends its
+//! 3. *State transfer.* If the log is too short, or the logs of all peers would cost more than a state, one donor sends its
 //!    state as of the start of the transfer.
 //!    It sends the live entries first, each with its own dot only, and then the dots of removed entries. If
 //!    there are many of these dots, the two nodes first compare hashes of ranges to find the blocks that

@@ -155,7 +155,7 @@ pub struct PeerStatus {
     /// is unknown.
     pub lag_updates: Option<u64>,
     /// Bytes of these updates. `None` unless the connection is [`PeerState::Live`], for example while the peer
-    /// needs a state transfer.
+    /// needs a state transfer. Beyond the first 64 updates, it is an estimate from their mean size.
     pub lag_bytes: Option<u64>,
     /// The age of the oldest update that the peer has not reported. `None` if it has reported all, or while
     /// this is unknown.
@@ -181,7 +181,7 @@ pub struct AbsentPeer {
     /// Bytes of these updates. `None` if the log has dropped some of them. The peer will then need a state
     /// transfer.
     pub lag_bytes: Option<u64>,
-    /// The age of the oldest of these updates in the log, or `None` if the peer lacks nothing in the log.
+    /// The age of the oldest of these updates, or `None` if there is none.
     pub lag: Option<Duration>,
 }
 
@@ -230,7 +230,7 @@ pub struct Counters {
     pub unresolved: u64,
     /// Updates sent, counted once per peer.
     pub sent: u64,
-    /// Updates that were dropped from the log because it was full.
+    /// Updates that were dropped from the log because they were delivered, or the log was full.
     pub trimmed: u64,
     /// Updates that were merged into groups because the log was full.
     pub compacted: u64,

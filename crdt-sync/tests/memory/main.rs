@@ -5,7 +5,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use cap::Cap;
-use crdt_core::{Doc, Dot, LwwMap, OrSet, Replica, ReplicaId};
+use crdt_core::{Doc, Dot, GCounter, LwwMap, OrMap, OrSet, Replica, ReplicaId};
 use crdt_sync::proto::{Config, Engine, Now, PeerId, Record, Stored};
 
 #[global_allocator]
@@ -177,4 +177,27 @@ fn a_resting_document_takes_little_memory() {
     let taken = HEAP.allocated() - before;
     assert_eq!(host.resting() as u64, DOCUMENTS);
     assert!(taken as u64 <= 190 * DOCUMENTS, "{taken} bytes");
+}
+
+/// The peer takes nothing during the first writes, so the log grows far beyond its usual length.
+#[test]
+fn the_heap_of_a_node_follows_its_counters_and_not_their_additions() {
+    if !is_alone() {
+        return;
+    }
+    let now = Now::default();
+    let before = HEAP.allocated();
+    let mut engine =
+        Engine::<OrMap<u32, GCounter>>::new(Config::new("heap"), seed(1), now).expect("it works");
+    engine.connected(PeerId(1), "slow", now);
+    for number in 0..75_000 {
+        if number == 70_000 {
+            assert!(HEAP.allocated() - before > 12_000_000);
+            engine.disconnected(PeerId(1), now);
+        }
+        engine.update(now, |hits| hits.entry(&(number % 1_000)).add(1)).expect("a small write");
+        while engine.poll_event().is_some() {}
+    }
+    let taken = HEAP.allocated() - before;
+    assert!(taken <= 10_000_000, "{taken} bytes");
 }

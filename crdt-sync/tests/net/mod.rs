@@ -4,6 +4,7 @@
 
 mod admission;
 mod compression;
+mod costs;
 mod deletions;
 mod distance;
 mod documents;

@@ -3,6 +3,7 @@
 mod atomic;
 mod compact;
 mod conflicts;
+mod costs;
 mod counterexamples;
 mod damaged;
 mod durable;

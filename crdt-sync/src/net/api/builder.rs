@@ -5,7 +5,6 @@ use std::fmt;
 use std::marker::PhantomData;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tracing::Instrument;
@@ -41,6 +40,7 @@ use crate::net::transport::socket;
 use crate::net::transport::trust::{Trust, explain};
 use crate::proto::keepers::bootstrap::Origin;
 use crate::proto::keepers::completeness::{Completeness, Start};
+use crate::proto::keepers::join::Join;
 use crate::proto::{Config, Machine, Now, Placement, PlacementError, Typed};
 use crate::store::Store;
 
@@ -200,7 +200,8 @@ impl<T> Builder<T> {
     /// Says that the cluster exists already. A node that starts empty is then not [ready](Node::readiness) until it has the data of
     /// a member, or each configured peer has answered. With [`few_links`](Self::few_links), one peer is enough.
     ///
-    /// By default, a node takes itself for the first one if no peer answers.
+    /// By default, an empty node waits for one attempt to dial each configured address, and for the data of all peers that
+    /// answer. It takes itself for the first one if no peer with data answers.
     #[doc(alias("replace", "bootstrap"))]
     pub fn must_join(mut self) -> Self {
         self.settings.must_join = true;
@@ -388,9 +389,10 @@ fn start_tasks(hub: &Arc<Hub>, peers: Vec<DialTarget>, history: Vec<u8>) {
     }
     spawn(hub, presence::refresh(hub.clone()));
     spawn(hub, monitor::expire(hub.clone()));
-    // A node that starts with data, or without peers, has no data to wait for.
-    let has_data = hub.read(|engine| engine.status().updates > 0 && !engine.is_partial());
-    hub.root.joined.store(has_data || peers.is_empty(), Ordering::Relaxed);
+    if hub.has_root {
+        let join = hub.read(|engine| Join::new(engine, !peers.is_empty()));
+        *hub.placed.join.lock() = join;
+    }
     for peer in peers {
         dial_too(hub, peer);
     }

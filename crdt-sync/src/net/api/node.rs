@@ -311,8 +311,9 @@ impl<T: Replicated> Node<T> {
     /// Returns the changes of one update, for example after [`Event::Applied`](crate::proto::Event::Applied):
     /// its entries, each with its path, and the dots of the entries that it removed.
     ///
-    /// Returns `None` if the log has dropped the update or merged it into a group. A newly applied update is
-    /// available, unless it arrived in a group, which can happen if the node was away for long. Updates that
+    /// Returns `None` if the log has dropped the update or merged it into a group. Within
+    /// [`Config::log_bytes`](crate::Config::log_bytes), the log keeps an update until each subscriber has taken the event after
+    /// it. An update that arrived in a group has no delta, which can happen if the node was far behind. Updates that
     /// are deferred while the node is [frozen](Node::freeze) are available too. Read the document if there is
     /// no delta, and after a state transfer.
     ///
@@ -414,6 +415,10 @@ impl<T: Replicated> Node<T> {
 
     /// Waits until all updates of the token are in this node's store. They then survive a crash of the
     /// process or the machine, and the node starts with them again.
+    ///
+    /// Each wait costs a commit of about 30 kB, which concurrent callers share. For many single writes, use a named document
+    /// from [`Host::open`](crate::Host::open), and a store with `RedbOptions::journal`. The journal does not cover the
+    /// document without a name.
     ///
     /// ```
     /// # #[cfg(feature = "redb")]

@@ -47,8 +47,6 @@ pub(in crate::net) struct Loaded {
     /// Whether the type of the document is a struct, so that hosts without the type can keep it.
     pub(in crate::net) is_struct: bool,
     pub(in crate::net) conflicts: Arc<ConflictWatch>,
-    /// Whether the node had data when it started, or has since received all data of its peers.
-    pub(in crate::net) joined: AtomicBool,
     pub(in crate::net) engine: Arc<SharedMachine>,
     /// Rings at each input, access and end of a handle.
     pub(in crate::net) alarm: Alarm,
@@ -131,7 +129,6 @@ impl Loaded {
             name: name.to_owned(),
             is_struct,
             conflicts: Arc::default(),
-            joined: AtomicBool::new(false),
             engine,
             alarm: Alarm::default(),
             uses: AtomicUsize::new(0),
@@ -429,6 +426,11 @@ impl Loaded {
             // It is no error if there are no subscribers.
             let _ = notices.send(notice);
         }
+    }
+
+    /// Returns how many notices the slowest subscriber has not taken, and one more for the notice that it handles.
+    pub(in crate::net) fn unread_notices(&self) -> usize {
+        self.notices.get().map_or(0, |notices| notices.len() + 1)
     }
 
     /// Returns a receiver that can be this many notices behind.

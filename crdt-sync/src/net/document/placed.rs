@@ -8,11 +8,14 @@ use tokio::sync::Notify;
 
 use crate::proto::Placement;
 use crate::proto::keepers::completeness::Completeness;
+use crate::proto::keepers::join::Join;
 
 /// The placement of a host. No other lock is taken while one of these is held.
 #[derive(Default)]
 pub(in crate::net) struct Placed {
     pub(in crate::net) certainty: RwLock<Completeness>,
+    /// The join of the document without a name.
+    pub(in crate::net) join: Mutex<Join>,
     /// Signals a new setting, or news of a peer, to the task for the handover.
     pub(in crate::net) changed: Notify,
     /// The same for the task that reviews the links.

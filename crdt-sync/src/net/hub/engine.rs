@@ -242,6 +242,9 @@ impl Loaded {
             self.note(hub, &event);
             self.notify(Notice::Event(event));
         }
+        if is_changed {
+            engine.keep_deltas(self.unread_notices());
+        }
         is_changed
     }
 

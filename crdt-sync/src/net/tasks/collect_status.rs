@@ -69,12 +69,12 @@ pub(in crate::net) fn with_refusals(mut status: NodeStatus, document: &Loaded) -
 impl Links {
     /// Returns one entry for each target, and for each other peer.
     fn peers(&self, revoked: &BTreeSet<String>, engine: &Status) -> Vec<KnownPeer> {
-        let named = |name: &str| self.peers.targets().any(|target| self.name_at(target) == Some(name));
+        let named: BTreeSet<&str> = self.peers.targets().filter_map(|target| self.name_at(target)).collect();
         let targets = self.peers.targets().map(|target| {
             let met = self.name_at(target).and_then(|name| Some((name, self.peers.met().get(name)?)));
             self.known(Some(target), met, engine)
         });
-        let others = self.peers.met().iter().filter(|(name, _)| !named(name));
+        let others = self.peers.met().iter().filter(|(name, _)| !named.contains(name.as_str()));
         let others = others.map(|(name, met)| self.known(None, Some((name, met)), engine));
         let mut peers: Vec<KnownPeer> = targets.chain(others).collect();
         let is_revoked =
@@ -162,11 +162,11 @@ fn lag(
 ) -> Option<(Option<u64>, Option<Duration>)> {
     match linked {
         Some(id) => engine.peers.iter().find(|peer| peer.peer == id).map(|peer| (peer.lag_updates, peer.lag)),
-        None => engine
-            .absent
-            .iter()
-            .find(|peer| Some(peer.name.as_str()) == name)
-            .map(|peer| (Some(peer.lag_updates), peer.lag)),
+        None => {
+            let name = name?;
+            let at = engine.absent.binary_search_by(|peer| peer.name.as_str().cmp(name)).ok()?;
+            Some((Some(engine.absent[at].lag_updates), engine.absent[at].lag))
+        }
     }
 }
 

@@ -98,7 +98,7 @@ fn counted(status: &NodeStatus) -> impl IntoIterator<Item = (&'static str, &'sta
         ("crdt_sync_updates_applied_total", "Updates of other nodes that were applied", sums.applied),
         ("crdt_sync_updates_received_twice_total", "Updates that arrived again", sums.duplicates),
         ("crdt_sync_updates_sent_total", "Updates sent, once for each peer", sums.sent),
-        ("crdt_sync_updates_trimmed_total", "Updates that left the full log", sums.trimmed),
+        ("crdt_sync_updates_trimmed_total", "Updates that left the log", sums.trimmed),
         ("crdt_sync_updates_compacted_total", "Updates that were merged with others in the full log", sums.compacted),
         ("crdt_sync_updates_not_held_total", "Updates for which a frozen node had no room", sums.not_held),
         ("crdt_sync_differences_total", "Exchanges that found a difference", sums.differences),

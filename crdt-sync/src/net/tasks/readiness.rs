@@ -11,13 +11,14 @@ use super::collect_status::add_named;
 use crate::net::document::reentrancy::Inside;
 use crate::net::env;
 use crate::net::hub::Hub;
-use crate::net::link::peer_table::{Failure, Phase};
+use crate::net::link::peer_table::{DialTarget, Failure, Phase};
 use crate::net::link::table::Links;
 use crate::net::status::readiness::{Readiness, Reason};
 use crate::net::status::store_health::Health;
 use crate::proto::keepers::bootstrap::HostState;
+use crate::proto::keepers::join::{Dials, Untried};
 use crate::proto::review::Review;
-use crate::proto::{Machine, PeerState, Status};
+use crate::proto::{Machine, Status};
 
 /// The time limit for reading the document during a readiness check.
 const BUSY: Duration = Duration::from_secs(1);
@@ -46,15 +47,21 @@ pub(in crate::net) fn readiness(hub: &Hub) -> Readiness {
     reasons.extend(store(hub));
     reasons.extend(clocks(hub));
     let inside = Inside::enter(&hub.root).ok();
-    let read = |engine: &Machine| (engine.status(), engine.is_partial());
-    let Some((mut status, is_root_partial)) = inside.and_then(|_inside| hub.root.try_read(BUSY, read)) else {
+    let dials = dials(hub);
+    let is_joining =
+        |engine: &Machine, dials| hub.placed.join.lock().advance(engine, dials, hub.started.elapsed());
+    let read = |engine: &Machine| {
+        (engine.status(), engine.is_partial(), dials.is_some_and(|dials| is_joining(engine, dials)))
+    };
+    let Some((mut status, is_root_partial, is_joining)) =
+        inside.and_then(|_inside| hub.root.try_read(BUSY, read))
+    else {
         reasons.push(Reason::Busy);
         return Readiness::new(reasons);
     };
     if hub.has_root && status.frozen {
         reasons.push(Reason::Frozen { held: status.held });
     }
-    let is_joining = hub.has_root && is_joining(hub, &status);
     let (_, blocked) = add_named(hub, &mut status);
     reasons.extend((blocked >= NAMED_BUSY).then_some(Reason::Busy));
     let review = hub.review();
@@ -193,21 +200,19 @@ fn document_problems(status: &Status) -> Vec<Reason> {
     reasons
 }
 
-/// Returns whether the node started without data and still lacks data of its peers. After it has received
-/// everything once, the answer stays `false`. Later updates are no reason to keep requests away from it.
-fn is_joining(hub: &Hub, status: &Status) -> bool {
-    if hub.root.joined.load(Ordering::Relaxed) {
-        return false;
+/// Returns the facts for the join of the document without a name, unless it has ended.
+fn dials(hub: &Hub) -> Option<Dials> {
+    if hub.placed.join.lock().has_ended() {
+        return None;
     }
-    let is_linked = |state: PeerState| matches!(state, PeerState::Live | PeerState::Reconciling);
-    if !status.peers.iter().any(|peer| is_linked(peer.state)) {
-        let links = hub.links();
-        return !links.all_tried() || status.updates == 0 && links.is_rejected();
-    }
-    let has_all = status.peers.iter().any(|peer| peer.missing_updates == Some(0));
-    let lacks = !has_all || status.partial || status.receiving_walk.is_some();
-    hub.root.joined.store(!lacks, Ordering::Relaxed);
-    lacks
+    let links = hub.links();
+    Some(Dials {
+        untried: links.untried(),
+        links: links.live.len(),
+        is_starting: hub.started.elapsed() < hub.net.handshake_timeout,
+        dials_members: hub.net.dial_members && !hub.few_links,
+        is_rejected: links.is_rejected(),
+    })
 }
 
 impl Links {
@@ -228,10 +233,15 @@ impl Links {
         Some((met().filter_map(|met| met.heard).max(), failures.max_by_key(|failure| failure.at)))
     }
 
-    /// Returns whether every configured peer was dialled without success, so that there is no peer to wait
-    /// for.
-    fn all_tried(&self) -> bool {
-        self.peers.targets().all(|target| target.failure.is_some() || target.phase == Phase::Own)
+    /// Looks at each address of each configured host, because one name can lead to old and new nodes.
+    fn untried(&self) -> Untried {
+        let state = |target: &DialTarget| match target.phase {
+            _ if target.failure.is_some() || self.reach(target) => Untried::None,
+            Phase::Own => Untried::None,
+            Phase::Idle => Untried::Postponed,
+            Phase::Dialling | Phase::Pausing => Untried::Dialling,
+        };
+        self.peers.numbered().map(|(_, target)| state(target)).max().unwrap_or_default()
     }
 }
 

@@ -70,14 +70,15 @@ pub struct Config {
     pub max_runs: usize,
 
     /// Bytes of recent updates, kept for all peers together. At least `max_update_bytes` or 1 MiB, whichever is less.
-    /// The newest update always stays. If a peer was away
-    /// for too long, the log no longer has all the updates that it lacks. The peer then needs a state
-    /// transfer, which costs more.
+    /// The newest update always stays. Default 64 MiB.
+    ///
+    /// The log grows to this size only while a linked peer, the store or a reader of events lags. Of the updates that all of
+    /// them have, it keeps 4 MiB, or two bytes for each live entry if that is more. A peer that lacks a dropped update gets a
+    /// state transfer.
     ///
     /// A full log merges the updates in its older half into groups if this saves two thirds or more. The log
     /// then covers about 70 times as many updates of a counter. For small elements, or a hundred keys that
-    /// are written in turn, it covers several times as many. Default 64 MiB: ten minutes at 1,000 writes per
-    /// second of 100 bytes that cannot be merged.
+    /// are written in turn, it covers several times as many.
     pub log_bytes: usize,
 
     /// Bytes by which the log may exceed `log_bytes` during a state transfer. Beyond that, the transfer

@@ -75,7 +75,7 @@ pub(crate) const CHECKS_CHANGES: u64 = 131_072;
 pub(crate) const IS_UNSURE: u64 = 262_144;
 /// The receiver of the hello may offer several changes for one verdict.
 pub(crate) const CHECKS_GROUPS: u64 = 524_288;
-/// The node has frozen this named document.
+/// The node has frozen this document. Up to version 0.1.5, a node says so only about named documents.
 pub(crate) const IS_FROZEN: u64 = 1_048_576;
 
 /// The node can confirm its updates for a whole mesh, and accepts such confirmations.

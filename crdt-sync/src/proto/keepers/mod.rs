@@ -1,6 +1,7 @@
 //! The members that must answer about a name, and the questions that a host asks them.
 //!
 //! - `bootstrap`: the state machine that says whether a host is ready, and whether it is behind
+//! - `join`: the same for the document without a name
 //! - `completeness`: the placement of a host, and the lines that it is not sure of
 //! - `context`: a whole host, as the following layers see it
 //! - `view`: the rule that says which members must answer about a name
@@ -17,6 +18,7 @@ pub(crate) mod bootstrap;
 pub(crate) mod completeness;
 pub(crate) mod context;
 pub(crate) mod coverage;
+pub(crate) mod join;
 pub(crate) mod review;
 pub(crate) mod shares;
 mod sole_holder;

@@ -25,11 +25,21 @@ pub(in crate::proto) struct Group {
 /// group gets the whole group and continues after it.
 #[derive(Debug, Default)]
 pub(super) struct Groups {
-    /// Each group with the position after it.
-    list: VecDeque<(Position, Group)>,
+    list: VecDeque<Placed>,
     /// The position of the first group.
     start: Position,
     pub(super) bytes: usize,
+    /// The bytes of all deltas that were ever in `list`.
+    pushed: u64,
+}
+
+#[derive(Debug)]
+struct Placed {
+    group: Group,
+    /// The position after the group.
+    end: Position,
+    /// The value of [`Groups::pushed`] before the group.
+    offset: u64,
 }
 
 impl Group {
@@ -47,11 +57,13 @@ impl Groups {
             self.start = places.start;
         }
         self.bytes += group.as_update().cost();
-        self.list.push_back((places.end, group));
+        let offset = self.pushed;
+        self.pushed += group.bytes.len() as u64;
+        self.list.push_back(Placed { group, end: places.end, offset });
     }
 
     pub(super) fn pop(&mut self) -> Option<Group> {
-        let (end, group) = self.list.pop_front()?;
+        let Placed { group, end, .. } = self.list.pop_front()?;
         self.start = end;
         self.bytes -= group.as_update().cost();
         Some(group)
@@ -64,16 +76,22 @@ impl Groups {
 
     /// Returns the group at a position, and the position after it.
     pub(super) fn get(&self, position: Position) -> Option<(Update<'_>, Position)> {
-        let (end, group) = self.list.get(self.place(position)).filter(|_| position >= self.start)?;
+        let Placed { group, end, .. } =
+            self.list.get(self.place(position)).filter(|_| position >= self.start)?;
         Some((group.as_update(), *end))
     }
 
     /// Returns the groups from a position on.
     pub(super) fn since(&self, position: Position) -> impl Iterator<Item = Update<'_>> {
-        self.list.range(self.place(position)..).map(|(_, group)| group.as_update())
+        self.list.range(self.place(position)..).map(|placed| placed.group.as_update())
+    }
+
+    /// Returns the bytes of the deltas from a position on.
+    pub(super) fn bytes_since(&self, position: Position) -> u64 {
+        self.list.get(self.place(position)).map_or(0, |placed| self.pushed - placed.offset)
     }
 
     fn place(&self, position: Position) -> usize {
-        self.list.partition_point(|(end, _)| *end <= position)
+        self.list.partition_point(|placed| placed.end <= position)
     }
 }

@@ -47,6 +47,8 @@ pub(super) struct Log {
     bytes: usize,
     /// The number of updates in the log.
     updates: u64,
+    /// The bytes of all updates that were ever in `entries`.
+    pushed: u64,
     segments: VecDeque<Vec<u8>>,
     /// The last dropped segment. It is used again, so that a full log allocates no memory.
     spare: Vec<u8>,
@@ -65,6 +67,16 @@ struct Entry {
     segment: u64,
     begin: usize,
     len: usize,
+    /// The value of [`Log::pushed`] before this update.
+    offset: u64,
+}
+
+/// The updates in the log that a peer lacks.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Lacking {
+    pub(super) bytes: u64,
+    /// When the oldest one was applied here.
+    pub(super) since: Option<Duration>,
 }
 
 /// The cost of an update in addition to its bytes. Empty updates therefore count too.
@@ -76,6 +88,10 @@ const SEGMENT: usize = 64 << 10;
 /// Bytes of the first segment. Each later one is as large as the log, up to [`SEGMENT`], so that a node with few
 /// updates uses little memory.
 const FIRST_SEGMENT: usize = 512;
+/// The log gives back the room for entries above this number, when most of it is unused.
+const KEPT_ENTRIES: usize = 256;
+/// [`Log::lacking`] reads this many updates.
+const READ_FOR_LAG: usize = 64;
 
 impl<'a> Update<'a> {
     /// Returns a group of merged updates.
@@ -123,7 +139,8 @@ impl Log {
         self.updates += update.count();
         let Update { number, at, own, .. } = update;
         let group = update.group.cloned().map(Box::new);
-        self.entries.push_back(Entry { number, group, at, own, segment, begin, len });
+        self.entries.push_back(Entry { number, group, at, own, segment, begin, len, offset: self.pushed });
+        self.pushed += len as u64;
     }
 
     /// Returns the last segment. Adds one if the last has less than `len` bytes left.
@@ -169,6 +186,10 @@ impl Log {
         oldest.add_to(numbers);
         let segment = self.entries.pop_front()?.segment;
         self.start += 1;
+        // A slow peer can have made the log many times as long as it usually is.
+        if self.entries.capacity() > KEPT_ENTRIES.max(2 * self.entries.len()) {
+            self.entries.shrink_to(self.entries.len() + self.entries.len() / 4);
+        }
         // The last segment stays, because new updates go there.
         let needed = self.entries.front().map_or(segment, |first| first.segment);
         while self.dropped < needed {
@@ -204,7 +225,7 @@ impl Log {
     }
 
     fn update<'a>(&'a self, entry: &'a Entry) -> Update<'a> {
-        let &Entry { number, ref group, at, own, segment, begin, len } = entry;
+        let &Entry { number, ref group, at, own, segment, begin, len, .. } = entry;
         let segment = &self.segments[(segment - self.dropped) as usize];
         Update { number, group: group.as_deref(), bytes: &segment[begin..begin + len], at, own }
     }
@@ -248,6 +269,42 @@ impl Log {
         let skipped = usize::try_from(position.saturating_sub(self.start)).unwrap_or(usize::MAX);
         let as_came = self.entries.iter().skip(skipped).map(|entry| self.update(entry));
         self.groups.since(position).chain(as_came)
+    }
+
+    /// Returns the bytes of the updates from a position on, without reading them.
+    pub(super) fn bytes_since(&self, position: Position) -> u64 {
+        let skipped = usize::try_from(position.saturating_sub(self.start)).unwrap_or(usize::MAX);
+        let as_came = self.entries.get(skipped).map_or(0, |entry| self.pushed - entry.offset);
+        self.groups.bytes_since(position) + as_came
+    }
+
+    /// Measures the `count` updates that a version vector lacks. It has all updates before the position `from`.
+    ///
+    /// A status holds the lock of the document, so only the first updates are read. The others count with the mean size
+    /// of the rest of the log. That is exact if the vector lacks all of it.
+    pub(super) fn lacking(&self, vector: &CausalContext, from: Position, mut count: u64) -> Lacking {
+        let mut lacking = Lacking::default();
+        let mut position = from.max(self.start());
+        let mut read = 0;
+        while count > 0
+            && let Some((update, end)) = self.get(position)
+        {
+            if read == READ_FOR_LAG {
+                let rest = self.end() - position;
+                let share = u128::from(self.bytes_since(position)) * u128::from(count.min(rest));
+                lacking.bytes += (share / u128::from(rest)) as u64;
+                lacking.since.get_or_insert(update.at);
+                break;
+            }
+            if !update.is_in(vector) {
+                lacking.bytes += update.bytes.len() as u64;
+                lacking.since.get_or_insert(update.at);
+                count = count.saturating_sub(update.count());
+            }
+            position = end;
+            read += 1;
+        }
+        lacking
     }
 }
 
@@ -352,6 +409,33 @@ mod tests {
         assert_eq!(log.bytes(), before - 5 * (OVERHEAD + 10) + 2 * (OVERHEAD + ORIGIN + 5));
         assert_eq!(log.bytes_as_came(), 4 * (OVERHEAD + 10));
         assert_eq!((log.find(first.number), log.find(update(6, 0).number)), (None, Some(update(6, 10))));
+    }
+
+    #[test]
+    fn the_bytes_from_each_position_on_are_known_without_a_scan() {
+        let mut log = Log::starting_at(100);
+        (1..=9).for_each(|seq| log.push(update(seq, 10 * seq as usize)));
+        log.replace(3, group(&[1, 2, 3]));
+        log.replace(2, group(&[4, 5]));
+        while log.len() > 0 {
+            for position in 99..=110 {
+                let scanned: usize = log.since(position).map(|update| update.bytes.len()).sum();
+                assert_eq!(log.bytes_since(position), scanned as u64, "from {position}");
+            }
+            log.trim(0, &mut CausalContext::default());
+        }
+    }
+
+    /// A scan would find the size of the last update.
+    #[test]
+    fn only_the_first_updates_are_read_for_a_lag() {
+        let mut log = Log::default();
+        (1..=1_063).for_each(|seq| log.push(update(seq, 10)));
+        log.push(update(1_064, 1_010));
+        let has = |first: u64, last: u64| (first..=last).map(|seq| update(seq, 0).number).collect();
+        assert_eq!(log.lacking(&has(2, 1_063), 0, 2).bytes, 10 + 11);
+        assert_eq!(log.lacking(&has(1, 4), 4, 1_060).bytes, 1_060 * 10 + 1_000);
+        assert_eq!(log.lacking(&has(1, 1_064), 0, 0), Lacking::default());
     }
 
     #[test]

@@ -206,6 +206,7 @@ impl Machine {
         self.counters.duplicates += numbers.len() - news;
         let Some(peer) = self.peers.get_mut(&id) else { return Ok(brought) };
         peer.holdings.reported(&numbers);
+        peer.advance_reported(self.state.log());
         peer.await_store();
         peer.holdings.limit(self.state.held(), self.config.max_runs);
         Ok(brought)
@@ -346,6 +347,8 @@ impl Machine {
             peer.holdings.limit(self.state.held(), self.config.max_runs);
             return;
         }
+        // A peer sends no report about its own updates.
+        peer.advance_reported(self.state.log());
         peer.await_store();
         if CAN_BE_MEMBER && peer.role == Role::Guest {
             // No other member has a link to this guest.

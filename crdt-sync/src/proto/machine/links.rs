@@ -74,7 +74,7 @@ impl Machine {
         {
             self.tell(Event::PeerDown { peer, name: gone.name.clone() });
             if CAN_BE_MEMBER && gone.is_member() {
-                self.absent.left(gone, now.mono, self.config.max_peers);
+                self.absent.left(gone, self.state.own(), now.mono, self.config.max_peers);
             }
         }
         self.tell_members();

@@ -21,6 +21,7 @@ mod output;
 mod persist;
 mod query;
 mod reports;
+mod retention;
 mod roster;
 mod saved;
 mod shapes;
@@ -49,10 +50,11 @@ use self::imports::MigrationRepair;
 pub(crate) use self::lineage::Lineage;
 use self::mesh::Mesh;
 use self::offering::Offering;
+pub(crate) use self::query::Source;
 use self::warnings::Unreported;
 #[cfg(any(feature = "quic", feature = "sim"))]
 pub(crate) use self::write::ParkedWriter;
-use super::config::{Config, PeerLimits};
+use super::config::{CAN_BE_MEMBER, Config, PeerLimits};
 use super::document::{Document, Form, Nothing, Typed};
 use super::error::{ConfigError, PeerError};
 use super::event::{Event, Events};
@@ -76,6 +78,7 @@ use super::transfer::receiver::Receiver;
 /// `dyn Document` and is therefore compiled once, not for each document type.
 pub(crate) struct Machine<D: ?Sized = dyn Document> {
     config: Config,
+    kind: Kind,
     rng: ChaCha12Rng,
     /// Random for each start. A node recognises a connection to itself by this value.
     nonce: [u8; 16],
@@ -120,6 +123,8 @@ pub(crate) struct Machine<D: ?Sized = dyn Document> {
     /// Set while this node has links to most members of a large cluster.
     mesh: Option<Box<Mesh>>,
     events: Events,
+    /// The number of events that the driver has taken, and whose deltas a subscriber can still ask for.
+    unread_events: usize,
     refused: VecDeque<(PeerId, PeerError)>,
     /// A buffer for the bytes of one received update.
     unpacked: Vec<u8>,
@@ -131,6 +136,16 @@ pub(crate) struct Machine<D: ?Sized = dyn Document> {
     /// The last field, because only the last one can be unsized. `Machine<Typed<T>>` then coerces to
     /// `Machine<dyn Document>`.
     state: State<D>,
+}
+
+/// The two kinds of document. They follow the same rules with different sizes, because a host has thousands of named
+/// documents, and only one without a name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Kind {
+    /// It has the first stream of each link, and its peers are all linked members.
+    Unnamed,
+    /// It has a substream to a linked member only while the two have something to exchange.
+    Named,
 }
 
 /// The access of a machine to its document.
@@ -175,7 +190,9 @@ impl<T: Wire> Machine<Typed<T>> {
             (false, true) => Form::Short,
             (false, false) => Form::Delimited,
         });
-        Self::of(doc, config, seed, now)
+        let mut machine = Self::of(doc, config, seed, now)?;
+        machine.kind = Kind::Named;
+        Ok(machine)
     }
 
     /// Returns the machine without the type of its document.
@@ -231,6 +248,7 @@ impl<D> Machine<D> {
             exchange: Exchange::new(&config, now.mono, &mut rng),
             absences: (members.is_kept() && config.retire_after.is_some()).then(Box::default),
             config,
+            kind: Kind::Unnamed,
             rng,
             nonce,
             peers: ByPeer::default(),
@@ -258,6 +276,7 @@ impl<D> Machine<D> {
             mesh: None,
             left_with: None,
             events: Events::default(),
+            unread_events: 0,
             refused: VecDeque::new(),
             unpacked: Vec::new(),
             brought: Vec::new(),
@@ -281,6 +300,9 @@ impl Machine {
             self.exchange.changed(&self.config, now.mono, &mut self.rng);
         }
         self.report_soon();
+        if CAN_BE_MEMBER {
+            self.absent.grown(self.state.held(), now.mono);
+        }
         self.mesh_after_change();
         self.escrow_after_change(now);
         if self.state.pack() {
@@ -296,7 +318,6 @@ impl Machine {
     fn share_vector(&mut self) {
         let own = self.state.applied();
         self.peers.values_mut().for_each(|peer| peer.share(own));
-        self.absent.share(own);
         if let Some(disk) = &mut self.disk {
             disk.share(own);
         }

@@ -104,7 +104,7 @@ impl Machine {
         let follows = if follows { VECTOR_FOLLOWS } else { 0 };
         let access = if peer.role == Role::Reader { READ_ONLY } else { 0 };
         let checks = if peer.checked.is_some() { CHECKS_CHANGES | CHECKS_GROUPS } else { 0 };
-        let frozen = if peer.is_substream && self.state.is_frozen() { IS_FROZEN } else { 0 };
+        let frozen = if self.state.is_frozen() { IS_FROZEN } else { 0 };
         let is_member = peer.is_member();
         let hello = Hello {
             features: peer.shape_features

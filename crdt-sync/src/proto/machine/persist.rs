@@ -6,7 +6,7 @@ use std::time::Duration;
 use crdt_core::clock::CausalContext;
 use rand::Rng;
 
-use super::{Content, Machine};
+use super::{Content, Kind, Machine};
 use crate::proto::config::{CAN_BE_MEMBER, StoreFormat};
 use crate::proto::error::RecoverError;
 use crate::proto::event::Event;
@@ -212,8 +212,8 @@ impl Machine {
         let first = !state.is_saving() && disk.wants_snapshot(state.log(), state.claims(), &self.config);
         if first {
             disk.begins_snapshot();
-            // Only named documents are many. Their engines have a roster, but no name of their own.
-            let is_named = self.roster.is_kept() && self.config.name.is_empty();
+            // Only named documents are so many that the size of a small one in the store matters.
+            let is_named = self.kind == Kind::Named;
             // A checked guest also has changes without an update.
             let has_history = self.offering.is_none() && state.is_all_in_log();
             if is_named && has_history && disk.can_begin_empty(state.log(), &self.config) {

@@ -10,8 +10,6 @@ use siphasher::sip::SipHasher24;
 
 use super::Machine;
 use crate::proto::config::{CAN_BE_MEMBER, Config};
-use crate::proto::log::Position;
-use crate::proto::peer::disconnected::Report;
 use crate::proto::peer::{Peer, Phase, Role};
 use crate::proto::peer_id::PeerId;
 use crate::proto::status::{AbsentPeer, PeerState, PeerStatus, Status};
@@ -21,6 +19,19 @@ use crate::proto::wire::vector;
 
 /// The memory of a machine with a few peers and without data, in bytes.
 const ENGINE: usize = 8 << 10;
+
+/// A connected member, as a node sees it that waits for its first data.
+pub(crate) struct Source<'a> {
+    pub(crate) id: PeerId,
+    pub(crate) name: &'a str,
+    pub(crate) has_greeted: bool,
+    /// `None` until its whole version vector has arrived.
+    pub(crate) updates: Option<&'a CausalContext>,
+    /// Whether its hello said that it has the data of its cluster.
+    pub(crate) is_sure: bool,
+    /// Whether this node knows all members that it knows.
+    pub(crate) has_same_roster: bool,
+}
 
 impl Machine {
     pub(crate) fn vector(&self) -> &CausalContext {
@@ -76,6 +87,24 @@ impl Machine {
         let held = self.state.held();
         let has_all = |peer: &Peer| peer.is_live() && !peer.vector_follows && peer.holdings.beyond(held) == 0;
         !self.state.is_partial() && self.peers.values().any(has_all)
+    }
+
+    /// Returns the connected members.
+    pub(crate) fn sources(&self) -> impl Iterator<Item = Source<'_>> {
+        let members = self.peers.iter().filter(|(_, peer)| peer.is_member());
+        members.map(|(id, peer)| Source {
+            id: *id,
+            name: &peer.name,
+            has_greeted: peer.is_live(),
+            updates: (peer.is_live() && !peer.vector_follows).then(|| peer.holdings.applied()),
+            is_sure: !peer.capabilities.is_unsure && !peer.capabilities.has_no_document,
+            has_same_roster: self.roster.is_shared_with(*id),
+        })
+    }
+
+    /// Returns whether the document has a fragment, or a state transfer is bringing new updates.
+    pub(crate) fn awaits_state(&self) -> bool {
+        self.state.is_partial() || self.is_receiving()
     }
 
     /// Returns the lag of a peer, and whether this node has everything that the peer has. Returns `None` until the peer
@@ -199,7 +228,7 @@ impl Machine {
             log_bytes: self.state.log().bytes(),
             unreadable: self.state.doc().unreadable_len(),
             hidden_records: self.hidden_records,
-            partial: self.state.is_partial() || self.is_receiving(),
+            partial: self.awaits_state(),
             store_cloned: self.is_store_cloned(),
             stranded_rights: self.escrow.stranded_rights(),
             frozen: self.state.is_frozen(),
@@ -226,28 +255,7 @@ impl Machine {
             self.peers.values().filter(|peer| peer.greeted).map(|peer| peer.name.as_str()).collect();
         // With few links, links to running members end all the time. These members get everything from others.
         let is_away = |name: &str| !self.config.few_links || !self.members.is_here(name);
-        let absent = self.absent.iter().filter(|(name, _)| !connected.contains(name) && is_away(name));
-        let line = |(name, report): (&str, &Report)| {
-            let (bytes, lag) = self.lag(&report.applied, report.reported, now);
-            let in_log = report.applied.is_superset(self.state.lost());
-            AbsentPeer {
-                name: name.to_owned(),
-                lag_updates: self.state.missing(&report.applied).len(),
-                lag_bytes: in_log.then_some(bytes),
-                lag,
-            }
-        };
-        absent.map(line).collect()
-    }
-
-    /// Returns the bytes of all updates in the log that the peer lacks, and the age of the oldest one.
-    fn lag(&self, applied: &CausalContext, reported: Position, now: Duration) -> (u64, Option<Duration>) {
-        let (mut bytes, mut oldest) = (0, None);
-        for update in self.state.log().since(reported).filter(|update| !update.is_in(applied)) {
-            bytes += update.bytes.len() as u64;
-            oldest.get_or_insert(update.at);
-        }
-        (bytes, oldest.map(|at| now.saturating_sub(at)))
+        self.absent.lags(|name| !connected.contains(name) && is_away(name), self.state.own(), now)
     }
 
     fn peer_status(&self, id: PeerId, peer: &Peer, now: Duration) -> PeerStatus {
@@ -259,14 +267,14 @@ impl Machine {
         };
         let (live, applied) = (peer.is_live() && !peer.vector_follows, peer.holdings.applied());
         let lag_updates = live.then(|| self.state.missing(applied).len());
-        let (bytes, lag) = if live { self.lag(applied, peer.reported, now) } else { (0, None) };
+        let lacking = self.state.log().lacking(applied, peer.reported, lag_updates.unwrap_or(0));
         PeerStatus {
             peer: id,
             name: peer.name.clone(),
             state,
             lag_updates,
-            lag_bytes: (live && state == PeerState::Live).then_some(bytes),
-            lag,
+            lag_bytes: (live && state == PeerState::Live).then_some(lacking.bytes),
+            lag: lacking.since.map(|since| now.saturating_sub(since)),
             missing_updates: live.then(|| peer.holdings.beyond(self.state.held())),
             partial: peer.partial,
             too_large: peer.stuck.or(peer.too_large).map(|large| large.size),

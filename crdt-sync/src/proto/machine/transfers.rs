@@ -1,4 +1,4 @@
-//! State transfers in both directions, and the limits of the log during a transfer.
+//! State transfers in both directions.
 
 use std::time::Duration;
 
@@ -6,16 +6,15 @@ use crdt_core::Span;
 use crdt_core::clock::CausalContext;
 use rand::RngExt;
 
-use super::Machine;
+use super::{Kind, Machine};
 use crate::proto::config::CAN_BE_MEMBER;
 use crate::proto::document::MaxChunk;
 use crate::proto::error::PeerError;
 use crate::proto::event::{Event, WalkOutcome, WalkRole};
 use crate::proto::frame::{AbortReason, max_spans};
 use crate::proto::log::Position;
-use crate::proto::membership::stability::Keepers;
-use crate::proto::peer::TooLarge;
 use crate::proto::peer::anti_entropy::spread_around;
+use crate::proto::peer::{Peer, TooLarge};
 use crate::proto::peer_id::PeerId;
 use crate::proto::persist::Disk;
 use crate::proto::time::Now;
@@ -32,8 +31,10 @@ const GUEST_SHARE: u64 = 4;
 const SMALL_STATE: usize = 64;
 /// A peer that lacks fewer bytes of the log gets them, which saves a round trip.
 const SHORT_BACKLOG: usize = 64 << 10;
-/// The same if other donors would send these bytes too.
-const SHORT_DUPLICATE: usize = 512;
+/// The same if other donors would send these bytes too. Each link costs about this much anyway.
+const SHORT_DUPLICATE: usize = 8 << 10;
+/// The same for a named document, which shares the link with thousands of others.
+const SHORT_NAMED_DUPLICATE: usize = 512;
 
 /// The receiver's side.
 impl Machine {
@@ -253,30 +254,52 @@ const FIRST_CHUNK_OF_PAGE: usize = 4 << 10;
 impl Machine {
     /// Decides whether a peer that has just told its updates gets the state, although the log would do.
     ///
-    /// The log has each removed value, and in texts and lists each path again. A new replica must not see removed values.
+    /// The log has each removed value, and in texts and lists each path again. Each donor would push its log, whereas the
+    /// peer takes only one state. A new replica must not see removed values.
     pub(super) fn prefer_state(&mut self, id: PeerId) {
+        let has_other_donors = self.has_other_donors(id);
         let Some(peer) = self.peers.get_mut(&id).filter(|peer| !peer.capabilities.has_no_document) else {
             return;
         };
+        peer.transfers.has_other_donors = has_other_donors;
         let (doc, known) = (self.state.doc(), peer.holdings.known());
-        let has_other_donors = peer.transfers.has_other_donors;
-        if !known.is_empty() && !peer.capabilities.takes_trees && !has_other_donors {
+        let removed = || doc.context().len().saturating_sub(doc.live_len() as u64);
+        // The log also brings deltas and conflicts one by one. So it stays the way if a state cannot be much smaller.
+        let is_mostly_stale = || self.state.applied().difference(known).len().div_ceil(2) <= removed();
+        let can_save = has_other_donors
+            || peer.capabilities.takes_trees
+            || peer.capabilities.takes_states && is_mostly_stale();
+        if !known.is_empty() && !can_save {
             return;
         }
         let is_new = known.is_empty() && (peer.capabilities.takes_trees || !peer.is_member());
-        let mut room = match has_other_donors {
-            // A transfer scans the whole document.
-            true => (doc.live_len() / 2).max(SHORT_DUPLICATE),
-            false => doc.live_len().saturating_mul(2).max(SHORT_BACKLOG),
+        // A transfer scans the whole document.
+        let mut room = match (has_other_donors, self.kind) {
+            (true, Kind::Unnamed) => (doc.live_len() / 2).max(SHORT_DUPLICATE),
+            (true, Kind::Named) => (doc.live_len() / 2).max(SHORT_NAMED_DUPLICATE),
+            (false, _) => doc.live_len().saturating_mul(2).max(SHORT_BACKLOG),
         };
         let mut lacking = self.state.log().since(peer.reported).filter(|update| !update.is_in(known));
         let is_long = lacking.any(|update| {
             room = room.saturating_sub(update.cost());
             room == 0
         });
-        if is_long || is_new && doc.context().len() > doc.live_len() as u64 {
+        if is_long || is_new && removed() > 0 {
             peer.skipped = self.state.applied().difference(known);
         }
+    }
+
+    /// Returns whether another member has the oldest update in the log that this peer lacks.
+    fn has_other_donors(&self, id: PeerId) -> bool {
+        let Some(peer) = self.peers.get(&id) else { return false };
+        // Most donors of a named document have no substream, so only the host knows them.
+        if self.kind == Kind::Named {
+            return peer.transfers.has_other_donors;
+        }
+        let Some((oldest, _)) = self.state.log().get(peer.reported) else { return false };
+        let is_donor =
+            |other: &Peer| other.is_live() && other.is_member() && oldest.is_in(other.holdings.applied());
+        CAN_BE_MEMBER && peer.capabilities.takes_states && self.peers.values().any(is_donor)
     }
 
     /// Starts a state transfer on a peer's request. The start scans the whole document, so the time between
@@ -411,82 +434,6 @@ impl Machine {
             self.stop_receiving(WalkOutcome::Cut, now);
         }
         if let Some(peer) = self.peers.get_mut(&id) {
-            peer.transfers.catching_up = None;
-        }
-    }
-
-    /// Trims the log to its limits. State transfers, and peers that have just completed one, may keep it
-    /// above `log_bytes`, by at most `pinned_bytes`. Beyond that, the transfers stop and the log is trimmed.
-    pub(super) fn trim(&mut self) {
-        let limit = self.config.log_bytes;
-        if self.state.wants_compaction(&self.config) {
-            self.compact();
-        }
-        // A host has many named documents, so their logs must stay short.
-        if CAN_BE_MEMBER && self.stability.keepers != Keepers::Roster {
-            self.trim_delivered();
-        }
-        while self.state.may_trim(limit) {
-            if self.pins_at_start() {
-                if self.state.log().bytes() <= limit.saturating_add(self.config.pinned_bytes) {
-                    return;
-                }
-                self.release_pins();
-            }
-            let Some(dropped) = self.state.trim(limit) else { return };
-            self.counters.trimmed += dropped;
-        }
-    }
-
-    /// Drops old updates that the store and all linked peers have. A peer that returns without them gets a state transfer.
-    fn trim_delivered(&mut self) {
-        let limit = self.state.doc().live_len().saturating_mul(2).max(self.config.store_log_bytes);
-        let stored = self.disk.as_ref().map_or(Position::MAX, Disk::cursor);
-        let delivered = self.peers.values().map(|peer| peer.reported).fold(stored, Position::min);
-        while self.state.may_trim(limit) && !self.pins_at_start() {
-            let log = self.state.log();
-            if log.get(log.start()).is_none_or(|(_, end)| end > delivered) {
-                return;
-            }
-            self.counters.trimmed += self.state.trim(limit).unwrap_or(0);
-        }
-    }
-
-    /// Compacts the log, unless a connected member does not support groups. Such a peer would need state
-    /// transfers.
-    ///
-    /// Updates that are not in the store yet stay separate, because the store needs each one with its own
-    /// position.
-    fn compact(&mut self) {
-        if self
-            .peers
-            .values()
-            .any(|peer| peer.is_live() && peer.is_member() && !peer.capabilities.takes_groups)
-        {
-            return;
-        }
-        let before = self.disk.as_ref().map_or(Position::MAX, Disk::cursor);
-        self.counters.compacted += self.state.compact(before, &self.config);
-    }
-
-    fn pins_at_start(&self) -> bool {
-        let start = self.state.log().start();
-        let transfer = self.state.outgoing_transfers().iter().any(|(_, outgoing)| outgoing.pin <= start);
-        transfer
-            || self
-                .peers
-                .values()
-                .any(|peer| peer.transfers.is_catching_up(peer.cursor) && peer.cursor <= start)
-    }
-
-    fn release_pins(&mut self) {
-        let start = self.state.log().start();
-        let pinned = self.state.outgoing_transfers().iter().filter(|(_, outgoing)| outgoing.pin <= start);
-        let pinned: Vec<PeerId> = pinned.map(|(id, _)| *id).collect();
-        for id in pinned {
-            self.abort(id, AbortReason::Overflow);
-        }
-        for peer in self.peers.values_mut().filter(|peer| peer.cursor <= start) {
             peer.transfers.catching_up = None;
         }
     }

@@ -5,8 +5,8 @@ use crdt_core::codec::Shape;
 use super::Peer;
 use crate::proto::config::CAN_BE_MEMBER;
 use crate::proto::frame::{
-    ASKS_TO_SAVE, CHECKS_CHANGES, CHECKS_GROUPS, CONFIRMS, HAS_NO_DOCUMENT, Hello, IS_UNSURE, IS_UNTYPED,
-    KEEPS_ROSTER, LIMITS_EACH_LINK, PARKS, READ_ONLY, REWINDS, TAKES_BUCKETS, TAKES_GROUPS, Tag,
+    ASKS_TO_SAVE, CHECKS_CHANGES, CHECKS_GROUPS, CONFIRMS, HAS_NO_DOCUMENT, Hello, IS_FROZEN, IS_UNSURE,
+    IS_UNTYPED, KEEPS_ROSTER, LIMITS_EACH_LINK, PARKS, READ_ONLY, REWINDS, TAKES_BUCKETS, TAKES_GROUPS, Tag,
 };
 
 /// The features of a peer, as far as this node can use them.
@@ -39,6 +39,9 @@ pub(in crate::proto) struct Capabilities {
     pub(in crate::proto) takes_buckets: bool,
     /// Whether it is a member that parks updates. Nodes up to version 0.1.5 do not.
     pub(in crate::proto) parks: bool,
+    /// Whether it is a member that takes a state as well as the log. A frozen node takes none. Nodes up to version 0.1.5 do
+    /// not always say that they are frozen, and those up to 0.1.4 show fragments during a transfer.
+    pub(in crate::proto) takes_states: bool,
     /// Whether it rewinds on request. Nodes and pages up to version 0.1.5 do not.
     pub(in crate::proto) rewinds: bool,
     /// Its name in confirmations, if it is a member that takes part in them.
@@ -75,6 +78,7 @@ impl Capabilities {
             limits_each_link: has(LIMITS_EACH_LINK),
             takes_buckets: has(TAKES_BUCKETS),
             parks: CAN_BE_MEMBER && peer.is_member() && has(PARKS),
+            takes_states: CAN_BE_MEMBER && peer.is_member() && has(PARKS) && !has(IS_FROZEN),
             rewinds: has(REWINDS),
             tag: (CAN_BE_MEMBER && peer.is_member() && has(CONFIRMS)).then(|| Tag::of(hello.nonce)),
         }

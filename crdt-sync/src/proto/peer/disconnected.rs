@@ -6,42 +6,112 @@ use std::time::Duration;
 use crdt_core::clock::CausalContext;
 
 use super::Peer;
-use crate::proto::log::Position;
+use crate::proto::log::{Lacking, Log, Position};
+use crate::proto::status::AbsentPeer;
 
-/// The last report of each disconnected peer, by name.
+/// The lag of each disconnected peer at the end of its connection, by name.
+///
+/// Such a peer lacks all later updates, so counts are enough. With version vectors, each status would compare all replica
+/// ids for each former member.
 #[derive(Debug, Default)]
 pub(in crate::proto) struct Absent {
     peers: BTreeMap<String, Report>,
+    /// Whether one of them may lack nothing. Only then do new updates change a report.
+    has_current: bool,
 }
 
-/// The updates that a peer had when its connection ended.
+/// The updates of this node.
+#[derive(Clone, Copy)]
+pub(in crate::proto) struct Own<'a> {
+    pub(in crate::proto) held: &'a CausalContext,
+    pub(in crate::proto) log: &'a Log,
+    /// Those that the log lacks.
+    pub(in crate::proto) lost: &'a CausalContext,
+    /// Grows with each state transfer that brings data.
+    pub(in crate::proto) claims: u64,
+}
+
+/// The position of a peer when its connection ended.
 #[derive(Debug)]
-pub(in crate::proto) struct Report {
-    /// The updates that the peer had reported.
-    pub(in crate::proto) applied: CausalContext,
+struct Report {
+    /// The number of updates that both nodes had.
+    shared: u64,
+    /// The updates that only the peer had.
+    ahead: CausalContext,
+    lacking: Lacking,
     /// The peer had all updates of the log before this position.
-    pub(in crate::proto) reported: Position,
+    reported: Position,
+    /// The end of the log.
+    end: Position,
+    /// The value of [`Own::claims`], if the log had all updates that the peer lacked.
+    claims: Option<u64>,
     left: Duration,
 }
 
 impl Absent {
     /// Stores the report of a disconnected peer. If there are already `most`, removes the oldest one.
-    pub(in crate::proto) fn left(&mut self, peer: Peer, now: Duration, most: usize) {
+    pub(in crate::proto) fn left(&mut self, mut peer: Peer, own: Own<'_>, now: Duration, most: usize) {
         if !self.peers.contains_key(&peer.name) && self.peers.len() >= most {
             let first = self.peers.iter().min_by_key(|(_, report)| report.left).map(|(name, _)| name.clone());
             first.and_then(|name| self.peers.remove(&name));
         }
-        let report = Report { applied: peer.holdings.applied().clone(), reported: peer.reported, left: now };
+        peer.advance_reported(own.log);
+        let applied = peer.holdings.applied();
+        let missing = own.held.difference(applied).len();
+        let report = Report {
+            shared: own.held.len() - missing,
+            ahead: applied.difference(own.held),
+            lacking: own.log.lacking(applied, peer.reported, missing),
+            reported: peer.reported,
+            end: own.log.end(),
+            claims: applied.is_superset(own.lost).then_some(own.claims),
+            left: now,
+        };
         self.peers.insert(peer.name, report);
+        self.has_current = true;
+        self.grown(own.held, now);
     }
 
-    /// Lets the reports share memory with the vector of this node.
-    pub(in crate::proto) fn share(&mut self, own: &CausalContext) {
-        self.peers.values_mut().for_each(|report| report.applied.share(own));
+    /// Notes the time at which a peer begins to lag. The log can drop that update long before the peer returns.
+    pub(in crate::proto) fn grown(&mut self, held: &CausalContext, now: Duration) {
+        if !std::mem::take(&mut self.has_current) {
+            return;
+        }
+        let count = held.len();
+        for report in self.peers.values_mut().filter(|report| report.lacking.since.is_none()) {
+            if report.missing(held, count) > 0 {
+                report.lacking.since = Some(now);
+            } else {
+                self.has_current = true;
+            }
+        }
     }
 
-    /// Returns all reports. A peer that has connected again is still among them.
-    pub(in crate::proto) fn iter(&self) -> impl Iterator<Item = (&str, &Report)> {
-        self.peers.iter().map(|(name, report)| (name.as_str(), report))
+    /// Returns the lag of the chosen peers, sorted by name. A peer that has connected again still has a report.
+    pub(in crate::proto) fn lags(
+        &self,
+        is_chosen: impl Fn(&str) -> bool,
+        own: Own<'_>,
+        now: Duration,
+    ) -> Vec<AbsentPeer> {
+        let count = own.held.len();
+        let line = |(name, report): (&String, &Report)| {
+            let lag_updates = report.missing(own.held, count);
+            let is_in_log = report.claims == Some(own.claims) && own.log.start() <= report.reported;
+            let lag_bytes = match lag_updates {
+                0 => Some(0),
+                _ => is_in_log.then(|| report.lacking.bytes + own.log.bytes_since(report.end)),
+            };
+            let lag = report.lacking.since.map(|since| now.saturating_sub(since));
+            AbsentPeer { name: name.clone(), lag_updates, lag_bytes, lag }
+        };
+        self.peers.iter().filter(|(name, _)| is_chosen(name)).map(line).collect()
+    }
+}
+
+impl Report {
+    /// Returns how many of the `count` updates in `held` the peer lacks.
+    fn missing(&self, held: &CausalContext, count: u64) -> u64 {
+        count.saturating_sub(self.shared).saturating_sub(self.ahead.intersection(held).len())
     }
 }

@@ -392,9 +392,14 @@ impl Peer {
         self.max_update = (theirs < own).then_some(theirs);
     }
 
-    /// Returns whether the log may contain updates that the peer does not accept.
+    /// Returns whether the log may contain updates that the peer does not accept, besides the skipped ones.
     pub(super) fn is_limited(&self) -> bool {
-        !self.capabilities.takes_groups || self.max_update.is_some() || !self.skipped.is_empty()
+        !self.capabilities.takes_groups || self.max_update.is_some()
+    }
+
+    /// Returns whether this node sends updates to the peer, now or after its hello.
+    pub(super) fn reads_log(&self) -> bool {
+        self.phase != Phase::Failed && self.capabilities.takes_updates && !self.capabilities.has_no_document
     }
 
     /// Returns whether the peer accepts the update as it is in the log. Other updates reach it by a state

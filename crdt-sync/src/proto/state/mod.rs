@@ -20,6 +20,7 @@ use super::document::{Document, MaxChunk, is_tree};
 use super::error::UpdateError;
 use super::log::{Log, Position, Update};
 use super::peer::Peer;
+use super::peer::disconnected::Own;
 use super::peer_id::PeerId;
 use super::persist::Head;
 use super::persist::snapshot::{Saved, Saving};
@@ -510,11 +511,16 @@ impl State {
     /// the peer does not accept.
     pub(super) fn walked(&self, peer: &Peer) -> CausalContext {
         let mut walked = self.lost.clone();
+        walked.union_with(&peer.skipped);
         if peer.is_limited() {
             let refused = self.log.since(self.log.start()).filter(|update| !peer.takes_update(update));
             refused.for_each(|update| update.add_to(&mut walked));
         }
         walked
+    }
+
+    pub(super) fn own(&self) -> Own<'_> {
+        Own { held: self.held(), log: &self.log, lost: &self.lost, claims: self.claims }
     }
 
     pub(super) fn lost(&self) -> &CausalContext {

@@ -1,0 +1,188 @@
+//! The join of the document without a name: may a node that started empty answer from its own data?
+//!
+//! ```text
+//!  not ready        │ ready
+//!                   │   ┌──▶ Alone ──┐     no peer answers
+//! start ─▶ Waiting ◀┼───┼──▶ Empty ──┤     no peer has data
+//!                   │   └────────────┴──▶ Ended
+//! ```
+//!
+//! A node with data or without peers starts in `Ended`. The rules follow those of a [host](super::bootstrap). They are a
+//! machine of their own, because version vectors prove here what a comparison of documents proves there.
+//!
+//! | | the node waits | history that the rule prevents |
+//! |---|---|---|
+//! | N1 | for the first attempt to dial each configured address, and for the hello on each link | the first peer to answer is new too |
+//! | N2 | for the updates that each linked member had at first; later writes add nothing | a new peer has only its own first write |
+//! | N3 | at its start, for the members and addresses that it knows, unless a peer is [sure](super::review) | its only peer is new, and still fetches the data |
+//! | N4 | while it has no data and no link, and a configured peer rejects it | a pod with a wrong certificate serves nothing |
+//!
+//! | | exception and end | history that the rule prevents |
+//! |---|---|---|
+//! | N5 | N2 ends [`PATIENCE`] after a sure peer has delivered its data; beside a link, N1 has the same limit | one hung member keeps all new nodes out of service |
+//! | N6 | the join ends only with a link and with data; until then, a peer with data resumes it | a node starts during a cut, and stays ready when it finds its cluster |
+//!
+//! After the end, the node never waits again. Otherwise a network fault could stop a whole cluster.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crdt_core::clock::CausalContext;
+
+use crate::proto::machine::{Machine, Source};
+use crate::proto::membership::list::MemberState;
+use crate::proto::peer_id::PeerId;
+
+/// It is above the default idle timeout, so a dead link ends first.
+const PATIENCE: Duration = Duration::from_secs(20);
+
+/// The state of a join. [`Join::advance`] makes all transitions.
+#[derive(Debug, Default)]
+pub(crate) enum Join {
+    /// The node is not ready.
+    Waiting(Wait),
+    /// No peer has answered.
+    Alone,
+    /// Neither this node nor a linked member had data.
+    Empty,
+    #[default]
+    Ended,
+}
+
+/// The progress of a node that is not ready.
+#[derive(Debug, Default)]
+pub(crate) struct Wait {
+    /// For each linked member with data, its updates that this node lacked when it first saw them.
+    awaited: BTreeMap<PeerId, CausalContext>,
+    /// When a sure peer had delivered its data.
+    served: Option<Duration>,
+    /// When the node last lacked data of a linked member.
+    lacked: Duration,
+}
+
+/// The facts about the dials of a node.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Dials {
+    pub(crate) untried: Untried,
+    /// The number of links. The engine learns of a new one a moment later.
+    pub(crate) links: usize,
+    /// Whether the node is younger than the time limit of one dial.
+    pub(crate) is_starting: bool,
+    /// Whether the node dials all members that its peers name.
+    pub(crate) dials_members: bool,
+    /// Whether a configured peer runs, and one side does not accept the other.
+    pub(crate) is_rejected: bool,
+}
+
+/// The configured addresses that have no link, and at which no dial has failed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Untried {
+    #[default]
+    None,
+    /// The node does not dial them now, for example because it has few links.
+    Postponed,
+    Dialling,
+}
+
+impl Join {
+    /// Returns the state of a node at its start.
+    pub(crate) fn new(engine: &Machine, has_peers: bool) -> Self {
+        let has_data = !engine.vector().is_empty() && !engine.is_partial();
+        if has_data || !has_peers { Self::Ended } else { Self::Waiting(Wait::default()) }
+    }
+
+    pub(crate) fn has_ended(&self) -> bool {
+        matches!(self, Self::Ended)
+    }
+
+    /// Makes the transition for the present facts. Returns whether the node must wait.
+    pub(crate) fn advance(&mut self, engine: &Machine, dials: Dials, now: Duration) -> bool {
+        let is_empty = engine.held().is_empty();
+        let has_link = engine.sources().any(|source| source.has_greeted);
+        match self {
+            Self::Ended => return false,
+            // The node has followed its cluster from the first write on.
+            Self::Empty if !is_empty => {}
+            Self::Alone | Self::Empty => {
+                let mut wait = Wait::default();
+                if wait.lacks_data(engine, now) {
+                    *self = Self::Waiting(wait); // N6
+                    return true;
+                }
+            }
+            Self::Waiting(wait) => {
+                let is_shut_out = is_empty && !has_link && dials.is_rejected; // N4
+                if wait.lacks_data(engine, now) || wait.lacks_peers(engine, dials, now) || is_shut_out {
+                    return true;
+                }
+            }
+        }
+        let has_had_link = has_link || matches!(self, Self::Empty);
+        *self = match (has_had_link, is_empty) {
+            (false, _) => Self::Alone,
+            (true, true) => Self::Empty,
+            (true, false) => Self::Ended,
+        };
+        false
+    }
+}
+
+impl Wait {
+    /// Applies the rules N2 and N5.
+    fn lacks_data(&mut self, engine: &Machine, now: Duration) -> bool {
+        let held = engine.held();
+        let mut earlier = std::mem::take(&mut self.awaited);
+        let mut lacks = false;
+        for source in engine.sources().filter(|source| source.has_greeted) {
+            let Some(updates) = source.updates else {
+                lacks = true;
+                continue;
+            };
+            if updates.is_empty() {
+                continue;
+            }
+            let awaited = earlier.remove(&source.id).unwrap_or_else(|| updates.difference(held));
+            if !held.is_superset(&awaited) {
+                lacks = true;
+            } else if source.is_sure {
+                self.served.get_or_insert(now);
+            }
+            self.awaited.insert(source.id, awaited);
+        }
+        if lacks {
+            self.lacked = now;
+        }
+        let has_patience = self.served.is_none_or(|served| now < served + PATIENCE);
+        lacks && has_patience || engine.awaits_state()
+    }
+
+    /// Applies the rules N1 and N3.
+    fn lacks_peers(&self, engine: &Machine, dials: Dials, now: Duration) -> bool {
+        let peers: Vec<Source<'_>> = engine.sources().filter(|source| source.has_greeted).collect();
+        if peers.is_empty() {
+            return dials.links > 0 || dials.untried != Untried::None;
+        }
+        let is_connecting = dials.untried == Untried::Dialling || peers.len() < dials.links;
+        if !dials.is_starting {
+            // The link to the only donor can have ended.
+            return is_connecting && self.served.is_none() && now < self.lacked + PATIENCE;
+        }
+        // Two new nodes that have only met each other say that they are sure, so that does not end N1.
+        let is_postponed = dials.untried == Untried::Postponed;
+        if is_connecting || is_postponed && !engine.config().few_links {
+            return true;
+        }
+        !peers.iter().any(|peer| peer.is_sure)
+            && (is_postponed || dials.dials_members && lacks_members(engine, &peers))
+    }
+}
+
+/// Returns whether the peers can know a running member to which this node has no link.
+fn lacks_members(engine: &Machine, peers: &[Source<'_>]) -> bool {
+    let is_linked = |name: &str| peers.iter().any(|peer| peer.name == name);
+    peers.iter().any(|peer| !peer.has_same_roster)
+        || engine.members().iter().any(|member| member.state == MemberState::Here && !is_linked(&member.name))
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,191 @@
+use crdt_core::OrSet;
+
+use super::*;
+use crate::proto::config::Config;
+use crate::proto::document::Typed;
+use crate::proto::time::Now;
+
+type Node = Machine<Typed<OrSet<u8>>>;
+
+const SECOND: Duration = Duration::from_secs(1);
+
+/// Returns a node with this many writes. Its number is also its id on the links of others.
+fn node(number: u8, writes: u8, is_sure: bool) -> Node {
+    let config = Config { name: number.to_string(), ..Config::new("join") };
+    let mut node = Node::new(config, [number; 32], Now::default()).unwrap();
+    node.any_mut().set_sure(is_sure);
+    node.any_mut().set_addresses(vec![format!("10.0.0.{number}:1")], Now::default());
+    for element in 0..writes {
+        write(&mut node, element);
+    }
+    node
+}
+
+fn write(node: &mut Node, element: u8) {
+    node.update(Now::default(), None, |set| set.insert(element)).unwrap();
+}
+
+fn id(node: &Node) -> PeerId {
+    PeerId(node.any().config().name.parse().unwrap())
+}
+
+/// Delivers one frame. Returns whether there was one.
+fn send(from: &mut Node, to: &mut Node) -> bool {
+    let (sender, receiver) = (id(from), id(to));
+    let Some(frame) = from.any_mut().poll_transmit(receiver, 1 << 16, Now::default()) else { return false };
+    to.any_mut().handle_frame(sender, &frame, Now::default()).unwrap();
+    true
+}
+
+fn connect(one: &mut Node, other: &mut Node) {
+    let peer = id(other);
+    one.any_mut().connected(peer, &peer.0.to_string(), Now::default());
+    let peer = id(one);
+    other.any_mut().connected(peer, &peer.0.to_string(), Now::default());
+}
+
+/// Connects two nodes, and delivers only their hellos.
+fn greet(one: &mut Node, other: &mut Node) {
+    connect(one, other);
+    assert!(send(one, other) && send(other, one));
+}
+
+fn settle(one: &mut Node, other: &mut Node) {
+    while send(one, other) | send(other, one) {}
+}
+
+/// A new node with configured peers.
+struct Pod {
+    node: Node,
+    join: Join,
+    dials: Dials,
+    now: Duration,
+}
+
+impl Pod {
+    fn new() -> Self {
+        let node = node(0, 0, false);
+        let dials = Dials { is_starting: true, dials_members: true, ..Dials::default() };
+        Self { join: Join::new(node.any(), true), node, dials, now: Duration::ZERO }
+    }
+
+    fn meet(&mut self, other: &mut Node) {
+        greet(&mut self.node, other);
+        settle(&mut self.node, other);
+    }
+
+    fn is_ready(&mut self) -> bool {
+        self.dials.links = self.node.any().sources().count();
+        !self.join.advance(self.node.any(), self.dials, self.now)
+    }
+}
+
+#[test]
+fn a_node_with_data_or_without_peers_waits_for_nothing() {
+    assert!(Join::new(node(1, 1, true).any(), true).has_ended());
+    assert!(Join::new(node(1, 0, true).any(), false).has_ended());
+}
+
+/// The new peer can have registered itself, and can take itself for sure.
+#[test]
+fn a_new_peer_that_answers_first_does_not_end_the_join() {
+    for (writes, is_sure) in [(0, false), (1, false), (0, true), (1, true)] {
+        let mut pod = Pod::new();
+        let mut old = node(2, 9, true);
+        pod.dials.untried = Untried::Dialling;
+        pod.meet(&mut node(1, writes, is_sure));
+        assert!(!pod.is_ready(), "a dial runs");
+        pod.dials.untried = Untried::None;
+        connect(&mut pod.node, &mut old);
+        assert!(!pod.is_ready(), "a hello is missing");
+        assert!(send(&mut pod.node, &mut old) && send(&mut old, &mut pod.node));
+        assert!(!pod.is_ready(), "data is missing");
+        settle(&mut pod.node, &mut old);
+        assert!(pod.is_ready() && pod.join.has_ended());
+        assert_eq!(pod.node.doc().len(), 9);
+    }
+}
+
+#[test]
+fn a_new_cluster_is_ready_and_stays_so_at_its_first_writes() {
+    let mut pod = Pod::new();
+    let mut peer = node(1, 0, false);
+    pod.meet(&mut peer);
+    pod.dials.is_starting = false;
+    assert!(pod.is_ready());
+    connect(&mut pod.node, &mut node(2, 0, false));
+    assert!(pod.is_ready(), "a further empty node");
+    write(&mut peer, 1);
+    settle(&mut pod.node, &mut peer);
+    greet(&mut pod.node, &mut node(3, 1, true));
+    assert!(pod.is_ready() && pod.join.has_ended());
+}
+
+#[test]
+fn a_node_that_found_no_data_waits_again_when_a_peer_has_some() {
+    for meets_empty_peer in [false, true] {
+        let mut pod = Pod::new();
+        let mut old = node(2, 9, true);
+        if meets_empty_peer {
+            pod.meet(&mut node(1, 0, true));
+        }
+        assert!(pod.is_ready());
+        greet(&mut pod.node, &mut old);
+        assert!(!pod.is_ready());
+        settle(&mut pod.node, &mut old);
+        assert!(pod.is_ready());
+        greet(&mut pod.node, &mut node(3, 1, true));
+        assert!(pod.is_ready(), "the join has ended");
+    }
+}
+
+#[test]
+fn a_node_waits_for_the_members_that_its_new_peer_knows() {
+    let mut pod = Pod::new();
+    let mut peer = node(1, 0, false);
+    let mut old = node(2, 0, true);
+    greet(&mut peer, &mut old);
+    settle(&mut peer, &mut old);
+    greet(&mut pod.node, &mut peer);
+    assert!(!pod.is_ready(), "the list of members is on its way");
+    settle(&mut pod.node, &mut peer);
+    assert!(!pod.is_ready(), "a member has no link");
+    pod.meet(&mut old);
+    assert!(pod.is_ready());
+}
+
+#[test]
+fn a_node_that_loses_its_donor_waits_for_the_next_dial_but_not_forever() {
+    let mut pod = Pod::new();
+    let mut old = node(2, 9, true);
+    pod.meet(&mut node(1, 0, true));
+    greet(&mut pod.node, &mut old);
+    pod.dials.is_starting = false;
+    pod.now = 60 * SECOND;
+    assert!(!pod.is_ready());
+    pod.node.any_mut().disconnected(id(&old), Now::default());
+    pod.dials.untried = Untried::Dialling;
+    pod.now += SECOND;
+    assert!(!pod.is_ready());
+    pod.now += PATIENCE;
+    assert!(pod.is_ready());
+}
+
+#[test]
+fn a_hung_member_delays_a_node_with_the_data_of_another_one_only_for_a_while() {
+    let mut pod = Pod::new();
+    greet(&mut pod.node, &mut node(1, 1, true));
+    pod.now = 3 * PATIENCE;
+    assert!(!pod.is_ready(), "no peer has delivered");
+    pod.meet(&mut node(2, 9, true));
+    assert!(!pod.is_ready());
+    pod.now += PATIENCE;
+    assert!(pod.is_ready());
+}
+
+#[test]
+fn a_rejected_node_without_data_is_not_ready() {
+    let mut pod = Pod::new();
+    pod.dials.is_rejected = true;
+    assert!(!pod.is_ready());
+}

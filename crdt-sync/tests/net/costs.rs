@@ -1,0 +1,89 @@
+//! The log and the join of real nodes.
+
+use std::time::Duration;
+
+use crdt_core::LwwRegister;
+use crdt_sync::certs::Ca;
+use crdt_sync::{Event, Host, Node, Notice};
+
+use crate::net::proxy::{FAIR, Proxy, Weather};
+use crate::net::support::{add, builder, has, loopback, pace, until};
+
+type Value = Node<LwwRegister<String>>;
+
+fn set(node: &Value, bytes: usize) {
+    node.update(|value| value.set("x".repeat(bytes))).unwrap();
+}
+
+fn log_bytes(node: &Value) -> usize {
+    node.status().unwrap().engine.log_bytes
+}
+
+async fn start(ca: &Ca) -> Value {
+    Value::builder().listen(loopback()).identity(ca.issue("a").unwrap()).start().await.unwrap()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_subscriber_gets_the_delta_of_each_event_in_its_queue_and_the_log_is_short_afterwards() {
+    let unnamed = start(&Ca::generate("test").unwrap()).await;
+    let named: Value = unnamed.host().open("named").await.unwrap();
+    for (node, bytes, kept) in [(&unnamed, 10_000, 4 << 20), (&named, 100, 8 << 10)] {
+        let mut events = node.subscribe();
+        for _ in 0..1_000 {
+            set(node, bytes);
+        }
+        // The store takes the updates, so only the subscriber still needs them.
+        tokio::time::sleep(Duration::from_secs(5)).await;
+        set(node, bytes);
+        let mut deltas = 0;
+        while deltas <= 1_000 {
+            if let Notice::Event(Event::Applied { update, .. }) = events.next().await.unwrap() {
+                assert!(node.delta_of(update).unwrap().is_some(), "{update:?} with {bytes} bytes");
+                deltas += 1;
+            }
+        }
+        set(node, bytes);
+        set(node, bytes);
+        assert!(log_bytes(node) <= kept, "{} bytes", log_bytes(node));
+    }
+}
+
+/// Such a host never reports an update of that document.
+#[tokio::test(start_paused = true)]
+async fn a_linked_host_without_the_unnamed_document_does_not_keep_its_log_long() {
+    pace();
+    let ca = Ca::generate("test").unwrap();
+    let node = start(&ca).await;
+    let host = Host::builder().listen(loopback()).identity(ca.issue("b").unwrap());
+    let _host = host.peers([node.local_addr()]).start().await.unwrap();
+    let has_hello = || node.status().unwrap().engine.peers.iter().any(|peer| peer.lag_updates.is_some());
+    until("they are linked", has_hello).await;
+    for _ in 0..100 {
+        set(&node, 50_000);
+    }
+    assert!(log_bytes(&node) <= 4 << 20, "{} bytes", log_bytes(&node));
+}
+
+#[tokio::test(start_paused = true)]
+async fn new_nodes_that_meet_each_other_first_are_ready_only_with_the_data_of_the_cluster() {
+    pace();
+    let ca = Ca::generate("test").unwrap();
+    let old = builder(&ca, "old").start().await.unwrap();
+    add(&old, "data");
+    let mut new = Vec::new();
+    let mut proxies = Vec::new();
+    for name in ["a", "b", "c"] {
+        let far = Proxy::before(old.local_addr(), 1).await;
+        far.weather(Weather { distance: Duration::from_millis(200), ..FAIR });
+        let near = new.iter().map(Node::local_addr).collect::<Vec<_>>();
+        let node = builder(&ca, name).peers(near).peers([far.address]).start().await.unwrap();
+        add(&node, name);
+        new.push(node);
+        proxies.push(far);
+    }
+    until("all are ready", || {
+        let ready = new.iter().filter(|node| node.readiness().is_ready());
+        ready.inspect(|node| assert!(has(node, "data"))).count() == new.len()
+    })
+    .await;
+}
