@@ -20,6 +20,11 @@ pub(super) fn instant() -> Instant {
     Instant::now()
 }
 
+/// Returns the time until the next whole second since `start`. Periodic tasks sleep until then, and so share one wake-up.
+pub(super) fn until_tick(start: Instant) -> Duration {
+    Duration::from_secs(1) - Duration::from_nanos(start.elapsed().subsec_nanos().into())
+}
+
 /// Returns the time of the system clock.
 pub(super) fn wall() -> SystemTime {
     SystemTime::now()

@@ -14,9 +14,11 @@ use super::substreams::Substreams;
 use crate::net::document::loaded::PeerSink;
 use crate::net::env;
 use crate::net::status::report::{LinkStatus, Traffic};
+use crate::net::tls::validity::Validity;
 use crate::net::transport::link_error::Close;
 use crate::net::transport::quic::DATAGRAM_BUFFER;
 use crate::net::transport::socket::canonical;
+use crate::net::transport::trust::chain_of;
 use crate::proto::activity::{Activity, STEP};
 use crate::proto::{PeerError, PeerId};
 
@@ -24,8 +26,6 @@ use crate::proto::{PeerError, PeerId};
 pub(in crate::net) const PROBE: Duration = Duration::from_millis(1_000);
 /// The number of probes in that time, since datagrams can be lost.
 const PROBES: u32 = 4;
-/// The interval between checks for received packets.
-const LISTEN: Duration = Duration::from_secs(1);
 /// A link may be silent for this many round trips, even beyond its idle timeout. QUIC allows about as many for its repeats.
 const SILENT_ROUND_TRIPS: u32 = 9;
 /// The first byte of the driver's datagrams. The engine's datagrams begin with its protocol version, which
@@ -54,6 +54,8 @@ pub(in crate::net) struct Link {
     /// The substreams for named documents.
     pub(in crate::net) substreams: Arc<Substreams>,
     pub(in crate::net) activity: Arc<Activity>,
+    /// The time in which the certificates of the peer are valid.
+    pub(in crate::net) validity: Option<Validity>,
     heard: Mutex<Heard>,
     /// The number of the last probe. `answered` has the number of the last probe that the peer answered.
     asked: AtomicU64,
@@ -96,6 +98,7 @@ impl Link {
             name,
             incarnation,
             dialled,
+            validity: chain_of(&connection).and_then(|chain| Validity::of(&chain)),
             connection,
             wake: Notify::new(),
             frames_sent: AtomicU64::new(0),
@@ -130,7 +133,10 @@ impl Link {
 
     /// Returns the time of the last received packet, as of the last check.
     pub(in crate::net) fn heard(&self) -> Instant {
-        let packets = self.connection.stats().udp_rx.datagrams;
+        self.note_packets(self.connection.stats().udp_rx.datagrams)
+    }
+
+    fn note_packets(&self, packets: u64) -> Instant {
         let mut heard = self.heard.lock();
         if heard.packets != packets {
             *heard = Heard { at: env::instant(), packets };
@@ -138,15 +144,17 @@ impl Link {
         heard.at
     }
 
-    /// Checks regularly for received packets, and measures the link. Returns when the peer has been silent for too long.
+    /// Checks each second for received packets, and measures the link. Returns when the peer has been silent for too long.
     ///
     /// QUIC begins its idle timeout again with the first unanswered packet. A dead link could so last 17 seconds instead of ten,
     /// and a host would count itself as linked while its peers count it as away.
     pub(in crate::net) async fn listen(self: Arc<Self>, started: Instant, idle_timeout: Duration) {
         let mut before = self.connection.stats();
+        let mut checked = started.elapsed();
         loop {
             let stats = self.connection.stats();
-            if self.heard().elapsed() >= idle_timeout.max(stats.path.rtt * SILENT_ROUND_TRIPS) {
+            let silence = self.note_packets(stats.udp_rx.datagrams).elapsed();
+            if silence >= idle_timeout.max(stats.path.rtt * SILENT_ROUND_TRIPS) {
                 return;
             }
             self.activity.set_round_trip(stats.path.rtt);
@@ -154,10 +162,11 @@ impl Link {
             if stats.frame_rx.stream > before.frame_rx.stream
                 && stats.udp_rx.bytes - before.udp_rx.bytes >= STEP
             {
-                self.activity.received.note_progress(started.elapsed().saturating_sub(LISTEN));
+                self.activity.received.note_progress(checked);
             }
             before = stats;
-            sleep(LISTEN).await;
+            checked = started.elapsed();
+            sleep(env::until_tick(started)).await;
         }
     }
 

@@ -42,7 +42,7 @@ pub(in crate::net) async fn run(hub: Arc<Hub>) {
         (Driver(hub.clone()), ExpiryTask::default(), Shrinking::default());
     let mut pause = Duration::from_secs(1);
     loop {
-        sleep(pause).await;
+        sleep(pause.min(env::until_tick(hub.started))).await;
         if pause > POLL {
             report_expired(&hub).await;
             shrinking.tick(&hub).await;

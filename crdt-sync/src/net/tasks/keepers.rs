@@ -28,7 +28,7 @@ pub(in crate::net) async fn run(hub: Arc<Hub>) {
             // The store gets the shorter history of the placement.
             hub.placed.changed.notify_one();
         }
-        let limit = if is_sure && !is_in_doubt { TICK } else { pause };
+        let limit = if is_sure && !is_in_doubt { env::until_tick(hub.started) } else { pause };
         let has_news = within(limit, hub.placed.needs_review.notified()).await.is_some();
         pause = if has_news { POLL } else { TICK.min(pause * 2) };
         if has_news && hub.links().live.len() >= FEW_PEERS {

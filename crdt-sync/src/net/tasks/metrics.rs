@@ -17,14 +17,13 @@ use tokio::time::sleep;
 
 use super::collect_status;
 use super::readiness;
+use crate::net::env;
 use crate::net::hub::Hub;
 use crate::net::status::readiness::{Readiness, Reason};
 use crate::net::status::report::{LinkState, NodeStatus};
 use crate::net::status::store_health::Health;
 use crate::proto::{MemberState, PeerState};
 
-/// The interval between two exports.
-const EVERY: Duration = Duration::from_secs(1);
 /// The number of nodes whose sums are kept. Beyond it, a new node replaces another.
 const REMEMBERED: usize = 1_024;
 
@@ -34,7 +33,7 @@ type Sums = BTreeMap<&'static str, u64>;
 /// The sums of all nodes with one name. The key is the address of the recorder and the name.
 static GIVEN: Mutex<BTreeMap<(usize, String), Sums>> = Mutex::new(BTreeMap::new());
 
-/// Exports the metrics until the node ends, and once more after that.
+/// Exports the metrics each second until the node ends, and once more after that.
 pub(in crate::net) fn spawn(hub: &Arc<Hub>) {
     let (hub, mut ended) = (hub.clone(), hub.ended());
     hub.runtime.clone().spawn(async move {
@@ -47,7 +46,7 @@ pub(in crate::net) fn spawn(hub: &Arc<Hub>) {
                 return;
             }
             tokio::select! {
-                () = sleep(EVERY) => {}
+                () = sleep(env::until_tick(hub.started)) => {}
                 _ = ended.changed() => {}
             }
         }

@@ -15,9 +15,7 @@ use crate::net::status::readiness::{Readiness, Reason};
 use crate::net::transport::socket::Replacement;
 use crate::proto::{policy, review};
 
-/// The interval between two comparisons of the clock. It is short, so that short steps are noticed.
-const TICK: Duration = Duration::from_secs(1);
-/// The number of ticks between two complete checks.
+/// The number of seconds between two complete checks.
 const LOOK: u32 = 5;
 /// The time that a reason must last before it is logged, if it may pass without help.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -53,8 +51,8 @@ async fn look_after(hub: &Hub) {
     loop {
         told.tell(hub, &readiness::readiness(hub));
         for _ in 0..LOOK {
-            sleep(TICK).await;
-            // This call also notices steps of the clock.
+            sleep(env::until_tick(hub.started)).await;
+            // This call runs each second, so that it also notices short steps of the clock.
             let thawed = review::tick(&mut &*hub);
             hub.each_link(|link| {
                 policy::tick(&mut hub.port(link));
@@ -99,11 +97,16 @@ impl Told {
     }
 }
 
-/// Checks the certificates of linked peers again and again. A certificate can expire during a connection.
+/// Closes the links whose certificates have expired. A revocation or a new authority checks all links by itself.
 pub(in crate::net) async fn expire(hub: Arc<Hub>) {
     loop {
-        sleep(hub.net.idle_timeout).await;
-        hub.recheck_all();
+        sleep(env::until_tick(hub.started)).await;
+        let now = env::wall();
+        hub.each_link(|link| {
+            if link.validity.is_none_or(|validity| !validity.contains(now)) {
+                let _ = hub.recheck(link);
+            }
+        });
     }
 }
 

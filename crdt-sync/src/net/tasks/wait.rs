@@ -186,7 +186,10 @@ struct Demand<'a> {
 impl<'a> Demand<'a> {
     fn new(hub: &'a Hub, links: usize) -> Self {
         hub.links().demands.push(links);
-        hub.links_changed();
+        // Any other node already dials all members.
+        if hub.few_links {
+            hub.links_changed();
+        }
         Self { hub, links }
     }
 }

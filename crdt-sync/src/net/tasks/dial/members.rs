@@ -24,8 +24,6 @@ use crate::proto::{Backoff, Calls, Member, PeerId, Plan};
 
 /// The number of concurrent handshakes with members.
 const HANDSHAKES: usize = 16;
-/// The interval between reads of the table if there are no events.
-const LOOK: Duration = Duration::from_secs(1);
 /// Changes of links are gathered for this long.
 const GATHER: Duration = Duration::from_millis(10);
 /// The delay between two addresses of one member.
@@ -48,8 +46,8 @@ pub(in crate::net) async fn link_members(hub: Arc<Hub>) {
             under_way.spawn(call.instrument(hub.span()));
         }
         let now = hub.now().mono;
-        let pause =
-            next.then.into_iter().chain(spare).map(|at| at.saturating_sub(now)).fold(LOOK, Duration::min);
+        let waits = next.then.into_iter().chain(spare).map(|at| at.saturating_sub(now));
+        let pause = waits.fold(env::until_tick(hub.started), Duration::min);
         tokio::select! {
             () = sleep(pause) => {}
             Some(ended) = under_way.join_next() => {
@@ -177,7 +175,7 @@ mod tests {
         let mut config = Config::new("c");
         (config.name, config.missed_after, config.max_peers) =
             ("a".to_owned(), Duration::from_secs(10), 2_000);
-        let mut calls = Calls::new(&config, Backoff::new(GATHER, LOOK));
+        let mut calls = Calls::new(&config, Backoff::new(GATHER, Duration::from_secs(1)));
         let member = |at| Member {
             name: format!("m{at:04}"),
             addresses: vec![format!("m{at}:1")],
