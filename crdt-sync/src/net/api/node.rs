@@ -528,8 +528,9 @@ impl<T: Replicated> Node<T> {
     /// data as applied. Updates that other members write meanwhile do not count.
     ///
     /// Returns `true` if no data depends on this process any more: all linked peers and the store have
-    /// everything. Returns `false` if one of them lacks data, or if there is neither a linked peer nor a
-    /// store. In that case the last handle may hold the only copy of some data.
+    /// everything, or a peer has stored it. So a peer that has just crashed delays the stop, but does not fail it. Otherwise
+    /// the result is `false`, also if there is neither a linked peer nor a store. The last handle may then hold the only copy
+    /// of some data.
     ///
     /// The rights of [`BoundedCounter`](crdt_core::BoundedCounter)s stay in the store, and the next start from it
     /// has them again. A node without a store, or whose store lacks [`begin_start`](crate::store::Store::begin_start), first

@@ -67,7 +67,8 @@ pub struct DocumentCounts {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct DrainReport {
-    /// Whether the store and all linked peers had everything in time. [`Host::shutdown`](crate::Host::shutdown) returns this.
+    /// Whether the store and all linked peers had everything in time, or nothing is only here.
+    /// [`Host::shutdown`](crate::Host::shutdown) returns this.
     pub is_complete: bool,
     /// Documents with data, a deletion or a deadline that no peer has reported as stored since the start of this host.
     /// Changes that arrive during the stop do not count.

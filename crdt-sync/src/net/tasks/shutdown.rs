@@ -130,8 +130,10 @@ fn report(hub: &Arc<Hub>, drain: &mut Drain<Driver>, flushed: bool, has_tombston
     if loses_rights {
         tracing::warn!(node = %hub.name, "stock rights lost: the store does not list starts, and no peer took them");
     }
+    // A peer that has just crashed keeps the flush from ending, although other peers have stored all data.
+    let is_delivered = flushed || left.only_here + documents == 0;
     DrainReport {
-        is_complete: flushed && left.unsaved == 0 && !loses_rights,
+        is_complete: is_delivered && left.unsaved == 0 && !loses_rights,
         only_here: left.only_here,
         unsaved: left.unsaved,
         stock_documents: documents,
@@ -179,7 +181,10 @@ impl Loaded {
             };
             let flushed = within(hub.net.drain_timeout, flush).await.is_some();
             self.is_shut_down.send_replace(self.is_closed.load(Ordering::Acquire));
-            flushed && self.read(|engine| is_stored(engine) || is_received(engine))
+            self.read(|engine| {
+                let is_copied = is_elsewhere(engine) && !engine.would_lose_rights();
+                if flushed { is_stored(engine) || is_received(engine) } else { is_copied }
+            })
         })
     }
 }
