@@ -2,6 +2,7 @@
 
 mod connections;
 mod disks;
+mod lines;
 mod members;
 mod nodes;
 
@@ -12,6 +13,7 @@ use crdt_core::codec::Wire;
 use rand::Rng;
 
 use self::disks::recover;
+use self::lines::Line;
 use super::SimRng;
 use super::chance::{Chance, draws};
 use super::config::SimConfig;
@@ -78,6 +80,7 @@ struct Node<T: Wire> {
     ahead: Duration,
     starts: usize,
     wake: Option<Duration>,
+    line: Line,
 }
 
 /// A scheduled event.
@@ -100,6 +103,10 @@ enum Happening {
         pair: (usize, usize),
         epoch: u64,
         side: usize,
+    },
+    /// The line of a node has carried a frame.
+    Carried {
+        node: usize,
     },
     /// The disk finishes a batch.
     Stored {
@@ -162,7 +169,14 @@ impl<T: Wire> Cluster<T> {
             let skew = cluster.config.skew;
             let ahead = between((Duration::ZERO, skew), &mut cluster.draws(Chance::Skew, (node, node)));
             let disk = cluster.config.disk.map(|_| FaultyStore::default());
-            cluster.nodes.push(Node { engine: None, disk, ahead, starts: 0, wake: None });
+            cluster.nodes.push(Node {
+                engine: None,
+                disk,
+                ahead,
+                starts: 0,
+                wake: None,
+                line: Line::default(),
+            });
         }
         for node in 0..cluster.config.nodes {
             cluster.start(node)?;
@@ -381,7 +395,9 @@ impl<T: Wire> Cluster<T> {
             && let Some((_, happening)) = self.agenda.pop_first()
         {
             self.now = at;
-            self.happen(happening);
+            if let Some(happening) = self.pass_line(happening) {
+                self.happen(happening);
+            }
         }
         Some(Step { at: self.now, events: std::mem::take(&mut self.events) })
     }
@@ -392,6 +408,7 @@ impl<T: Wire> Cluster<T> {
             Happening::Connect { pair, side } => self.connect(pair, side),
             Happening::Look { node, start } => self.look(node, start),
             Happening::Notice { pair, epoch, side } => self.notice(pair, epoch, side),
+            Happening::Carried { node } => self.carried(node),
             Happening::Stored { node, batch } => self.stored(node, &batch),
             Happening::Frame { pair, epoch, side, bytes, settles } => {
                 self.arrive(pair, epoch, side, bytes, settles);

@@ -49,6 +49,9 @@ pub struct SimConfig {
     pub detection: Duration,
     /// The shortest and the longest time until two nodes connect again.
     pub reconnect: (Duration, Duration),
+    /// The longest pause between two calls to one member, with [`Links::Members`]. All absent members together get three
+    /// calls in this time. Default 1 s, so that nodes meet soon after a partition. Real nodes have 30 s.
+    pub dial_backoff_max: Duration,
     /// The number of bytes in flight at which a stream accepts no more frames, for each direction of a
     /// connection.
     pub window: usize,
@@ -80,6 +83,7 @@ impl SimConfig {
             datagram_duplication: 0.0,
             detection: Duration::from_secs(2),
             reconnect: (Duration::from_millis(100), Duration::from_millis(1_500)),
+            dial_backoff_max: Duration::from_secs(1),
             window: 64 * 1024,
             frame_budget: 16 * 1024,
             disk: None,

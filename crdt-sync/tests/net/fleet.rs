@@ -1,13 +1,15 @@
 //! Real nodes that come and go.
 
+use std::collections::BTreeSet;
 use std::net::UdpSocket;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use crdt_sync::certs::Ca;
 use crdt_sync::proto::{Config, MemberState};
 use crdt_sync::store::{DiskFault, FaultyStore};
-use crdt_sync::{Builder, NetConfig, Node};
-use tokio::time::sleep;
+use crdt_sync::{Builder, NetConfig, Node, Reason};
+use tokio::time::{Instant, sleep};
 
 use crate::net::proxy::{FAIR, Proxy, Weather};
 use crate::net::support::{LIMIT, Set, add, builder, has, loopback, names_of, pace, peers, until};
@@ -100,10 +102,58 @@ async fn a_node_departs_although_one_peer_hangs() {
     let (reader, proxies) = far_reader(builder(&ca, "reader"), &pods).await;
     proxies[1].weather(Weather { lost: 1.0, ..FAIR });
     add(&reader, "last");
-    reader.shutdown().await;
+    assert!(reader.shutdown().await, "the other peer has the write");
     until("the link has ended", || peers(&pods[0]) == 1).await;
     assert!(pods.iter().all(|pod| has(pod, "last")));
     assert_eq!(pods[0].status().unwrap().engine.blockers, []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stop_beside_a_dead_peer_succeeds_only_if_another_store_has_the_data() {
+    pace();
+    for (name, has_copy) in [("", true), ("", false), ("board", true), ("board", false)] {
+        let ca = Ca::generate("test").unwrap();
+        let disk = FaultyStore::default();
+        let pods = [
+            builder(&ca, "a").store(disk.clone()).start().await.unwrap(),
+            builder(&ca, "b").store(FaultyStore::default()).start().await.unwrap(),
+        ];
+        let (writer, proxies) = far_reader(builder(&ca, "writer").store(FaultyStore::default()), &pods).await;
+        let mut documents = Vec::new();
+        for node in [&writer, &pods[0], &pods[1]] {
+            documents.push(if name.is_empty() {
+                node.clone()
+            } else {
+                node.host().open(name).await.unwrap()
+            });
+        }
+        documents[0].replicated(&add(&documents[0], "first"), 2, LIMIT).await.unwrap();
+        proxies[1].weather(Weather { lost: 1.0, ..FAIR });
+        disk.fail((!has_copy).then_some(DiskFault::Full));
+        add(&documents[0], "last");
+        assert_eq!(documents[0].shutdown().await, has_copy, "{name:?}");
+    }
+}
+
+#[test]
+fn an_idle_node_wakes_up_once_a_second_for_all_its_periodic_tasks() {
+    let moments = Arc::new(Mutex::new(BTreeSet::new()));
+    let noted = moments.clone();
+    let mut runtime = tokio::runtime::Builder::new_current_thread();
+    runtime.on_thread_unpark(move || _ = noted.lock().unwrap().insert(Instant::now()));
+    runtime.enable_all().start_paused(true).build().unwrap().block_on(async {
+        let steps = pace();
+        let pods = mesh(&Ca::generate("test").unwrap(), 10).await;
+        sleep(SECOND).await;
+        steps.abort();
+        sleep(30 * SECOND).await;
+        moments.lock().unwrap().clear();
+        sleep(30 * SECOND).await;
+        // Nine links add about two keep-alives a second, and their acknowledgements.
+        let each = moments.lock().unwrap().len() as f64 / 30.0 / 10.0;
+        assert!(each <= 7.0, "{each} wake-ups a second");
+        assert!(pods.iter().all(|pod| peers(pod) == 9));
+    });
 }
 
 #[tokio::test(start_paused = true)]
@@ -220,6 +270,9 @@ async fn retired_nodes_refuse_writes_although_they_have_a_link_to_each_other() {
     }
     until("both are retired", || most.iter().all(|pod| pod.status().unwrap().members.len() == 2)).await;
     sleep(5 * SECOND).await;
+    let blocked = Reason::RetirementBlocked { members: ["a", "b", "c"].map(str::to_owned).into() };
+    assert!(few.iter().all(|pod| pod.readiness().is_ready() && pod.readiness().reasons.contains(&blocked)));
+    assert!(most.iter().all(|pod| !names_of(&pod.readiness()).contains(&blocked.name())));
     for pod in few {
         pod.heal();
         until("it refuses writes", || pod.update(|_| ()) == Err(crdt_sync::NodeError::Retired)).await;

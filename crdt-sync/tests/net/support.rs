@@ -59,14 +59,15 @@ pub(crate) async fn start_when_free(builder: &(dyn Fn() -> Builder<Set> + Sync))
 ///
 /// Nodes and QUIC read this clock. It moves only when no task has work, so the load of the machine does not change
 /// any duration. Without the steps, it would jump to the next timeout while a packet is on its way.
-pub(crate) fn pace() {
+pub(crate) fn pace() -> tokio::task::AbortHandle {
     tokio::spawn(async {
         loop {
             tokio::time::sleep(Duration::from_millis(1)).await;
             // Gives the operating system time to deliver the packets of this step.
             std::thread::sleep(Duration::from_micros(100));
         }
-    });
+    })
+    .abort_handle()
 }
 
 /// Returns the names of the reasons, except for a step of the clock. A node sees one if a paused clock stands while a minute passes.

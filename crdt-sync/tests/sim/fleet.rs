@@ -139,6 +139,105 @@ fn new_members_do_not_make_the_smaller_side_a_majority() {
     assert_eq!(retired(&mut fleet, 5 * MINUTE), [3, 4].into());
 }
 
+/// Starts only the first nodes. The others are later pods.
+fn start_some(config: SimConfig, running: usize, seed: u64) -> Fleet {
+    let mut fleet = Fleet::new(config, seed).unwrap();
+    (running..fleet.len()).for_each(|node| fleet.crash(node));
+    fleet.run_for(5 * SECOND);
+    fleet
+}
+
+#[test]
+fn rolling_deployments_retire_all_former_pods_even_if_one_is_killed() {
+    for (pods, deployments, killed) in [(3, 1, None), (3, 3, None), (3, 2, Some(4)), (10, 1, Some(0))] {
+        let former = pods * deployments;
+        let mut fleet = start_some(config(former + pods, Some(2 * MINUTE)), pods, 1);
+        for old in 0..former {
+            fleet.restart(old + pods).unwrap();
+            fleet.run_for(5 * SECOND);
+            if killed == Some(old) { fleet.crash(old) } else { fleet.stop(old) }
+        }
+        leave_tombstone(&mut fleet, former, 0);
+        assert_eq!(
+            retired(&mut fleet, 4 * MINUTE),
+            (0..former).collect(),
+            "{pods} pods, {deployments} times"
+        );
+        assert_eq!(entries(&fleet), 0);
+    }
+}
+
+#[test]
+fn the_rest_of_a_scale_in_retires_the_stopped_members_and_later_losses() {
+    let mut fleet = start(config(9, Some(MINUTE)), 1);
+    (3..9).for_each(|node| fleet.stop(node));
+    assert_eq!(retired(&mut fleet, MINUTE - 2 * SECOND), [].into());
+    assert_eq!(retired(&mut fleet, 10 * SECOND), (3..9).collect());
+    fleet.crash(2);
+    assert_eq!(retired(&mut fleet, 2 * MINUTE), [2].into());
+}
+
+#[test]
+fn members_that_stop_and_start_behind_a_cut_give_the_smaller_side_no_majority() {
+    for seed in 0..size(20, 400) {
+        let mut rng = SimRng::seed_from_u64(seed);
+        let nodes = rng.random_range(3..9);
+        let few: Vec<usize> = (0..rng.random_range(1..=(nodes - 1) / 2)).collect();
+        // If all others stop, two or more nodes see a scale-in.
+        let stopped = rng.random_range(few.len() + usize::from(few.len() > 1)..nodes)..nodes;
+        let mut config = config(nodes, Some(20 * SECOND));
+        config.disk = Some((Duration::from_millis(1), Duration::from_millis(50)));
+        let mut fleet = start(config, seed);
+        stopped.clone().for_each(|node| fleet.stop(node));
+        fleet.run_for(rng.random_range(0..18) * SECOND);
+        fleet.partition(&[&few]);
+        stopped.clone().for_each(|node| fleet.restart(node).unwrap());
+        let found = retired(&mut fleet, 3 * MINUTE);
+        assert!(found.iter().all(|node| few.contains(node)), "seed {seed}: {few:?}, {stopped:?}, {found:?}");
+    }
+}
+
+#[test]
+fn a_member_counts_again_after_its_restart() {
+    let mut fleet = start(config(5, Some(MINUTE)), 1);
+    for node in 2..5 {
+        fleet.stop(node);
+        fleet.restart(node).unwrap();
+        fleet.run_for(10 * SECOND);
+    }
+    fleet.partition(&[&[0, 1]]);
+    assert_eq!(retired(&mut fleet, 5 * MINUTE), [0, 1].into());
+}
+
+#[test]
+fn a_write_crosses_a_healed_cut_within_the_longest_pause_although_many_pods_have_stopped() {
+    for seed in 0..size(3, 20) {
+        // Nodes 0 and 1 are the seeds, and the next four stay. The even nodes are one side of the cut.
+        let mut config = config(66, None);
+        config.links = Links::Members { seeds: 2 };
+        config.dial_backoff_max = 30 * SECOND;
+        let mut fleet = Fleet::new(config, seed).unwrap();
+        (6..66).for_each(|node| fleet.crash(node));
+        // Two seeds that start together can form two clusters.
+        fleet.crash(1);
+        fleet.run_for(10 * SECOND);
+        fleet.restart(1).unwrap();
+        fleet.run_for(20 * SECOND);
+        assert!(fleet.is_linked(1, 2) && fleet.is_linked(2, 3));
+        fleet.partition(&[&(0..66).step_by(2).collect::<Vec<_>>()]);
+        for pods in (6..66).collect::<Vec<_>>().chunks(6) {
+            pods.iter().for_each(|pod| fleet.restart(*pod).unwrap());
+            fleet.run_for(15 * SECOND);
+            pods.iter().for_each(|pod| fleet.stop(*pod));
+        }
+        (0..2).for_each(|node| fleet.stop(node));
+        fleet.run_for(MINUTE);
+        fleet.write(2, |services| services.insert(0, String::new())).unwrap();
+        fleet.heal();
+        assert!(fleet.converge(30 * SECOND).is_ok(), "seed {seed}");
+    }
+}
+
 #[test]
 fn a_short_token_names_one_start_and_covers_the_earlier_writes_of_its_node() {
     let mut fleet = start(config(2, None), 1);

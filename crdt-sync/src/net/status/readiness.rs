@@ -209,6 +209,12 @@ pub enum Reason {
         /// The names of the documents, sorted.
         documents: Vec<String>,
     },
+    /// [`Config::retire_after`](crate::Config::retire_after) cannot act, because too few members are present to rule out a cut.
+    /// Start the absent members, or [retire](crate::Node::retire) those that are gone for good.
+    RetirementBlocked {
+        /// The names of the absent members, sorted.
+        members: Vec<String>,
+    },
 }
 
 impl Reason {
@@ -265,6 +271,7 @@ impl Reason {
             Self::StoreRefused => "store_refused",
             Self::Partial { .. } => "partial",
             Self::NotReceived { .. } => "not_received",
+            Self::RetirementBlocked { .. } => "retirement_blocked",
         }
     }
 
@@ -283,6 +290,7 @@ impl Reason {
                 | Self::GuestsWait
                 | Self::HandingOver { .. }
                 | Self::AwaitsKeepers { .. }
+                | Self::RetirementBlocked { .. }
         )
     }
 }
@@ -347,6 +355,9 @@ const PARTIAL: &str = "an earlier version has left half a state transfer; start 
 
 const NOT_RECEIVED: &str = "the exchange of these documents has failed; the log names the cause at `document refused`, such as \
                             the limit max_pending_bytes";
+
+const RETIREMENT_BLOCKED: &str = "too few members are present to retire the absent ones automatically; start them, or \
+                                  retire those that are gone for good";
 
 const GUESTS_WAIT: &str =
     "the store was empty or a copy, so the changes of checked pages wait for the data of the other members";
@@ -418,6 +429,7 @@ impl fmt::Display for Reason {
             Self::StoreRefused => f.write_str(REFUSED),
             Self::Partial { documents } => with_names(f, PARTIAL, documents),
             Self::NotReceived { documents } => with_names(f, NOT_RECEIVED, documents),
+            Self::RetirementBlocked { members } => with_names(f, RETIREMENT_BLOCKED, members),
             Self::LimitNear { limit, used, allowed } => {
                 write!(f, "the limit {limit} is almost reached: {used} of {allowed}")
             }

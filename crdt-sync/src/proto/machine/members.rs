@@ -53,10 +53,12 @@ impl Machine {
     }
 
     /// Notes that a peer has closed its link because it stops.
-    #[cfg(feature = "quic")]
+    #[cfg(any(feature = "quic", feature = "sim"))]
     pub(crate) fn peer_stopped(&mut self, peer: PeerId, now: Now) {
         self.now = now.mono;
-        self.members.stopped(peer, now.mono, &self.config);
+        let Some(name) = self.peers.get(&peer).map(|peer| &peer.name) else { return };
+        let has_departed = self.roster.departed().any(|departed| departed == name);
+        self.members.stopped(peer, has_departed, now.mono, &self.config);
         self.tell_members();
     }
 

@@ -49,11 +49,8 @@ impl Machine {
         let Some(limit) = self.config.retire_after else { return };
         let live = self.peers.values().filter(|peer| peer.is_live() && peer.is_member());
         let linked: BTreeSet<&str> = live.map(|peer| peer.name.as_str()).collect();
-        let contact = |name: &str| match (linked.contains(name), self.members.is_here(name)) {
-            (true, _) => Contact::Linked,
-            (false, true) => Contact::Listed,
-            (false, false) => Contact::Absent,
-        };
+        let contact =
+            |name: &str| if linked.contains(name) { Contact::Linked } else { self.members.contact(name) };
         let mut verdict =
             absences.look(self.roster.others().map(|name| (name, contact(name))), limit, now.mono);
         // With few links, one node visits the others, some at a time.
@@ -67,6 +64,12 @@ impl Machine {
             .retired
             .retain(|name| self.content == Content::Readable || self.roster.ids_of(name).next().is_none());
         self.retire_all(&verdict.retired, now);
+    }
+
+    /// Returns the absent members that [`retire_after`](crate::proto::Config::retire_after) cannot retire, for lack of a majority.
+    #[cfg(feature = "quic")]
+    pub(crate) fn unretirable(&self) -> Vec<String> {
+        self.absences.as_ref().map(|absences| absences.blocked.clone()).unwrap_or_default()
     }
 
     /// Keeps a roster for a named document, under the name of the host. The members on it are the hosts that ever
@@ -235,7 +238,8 @@ impl Machine {
                 self.fail(id, now);
                 self.refused.push_back((id, PeerError::Retired { name: name.clone() }));
             }
-            let member = Member { name, addresses: Vec::new(), state: MemberState::Retired };
+            let member =
+                Member { name, addresses: Vec::new(), state: MemberState::Retired, has_stopped: false };
             self.tell(Event::Member(member));
             self.check_stability_soon(now);
         }

@@ -9,6 +9,9 @@
 //! | the member list still shows the other side as present | only a link counts, and only one after the deadline |
 //! | all links return after an outage, one after the other | the time runs only while most members are present |
 //! | the node itself was frozen, and its links only look alive | the time starts again after a gap between two looks |
+//! | members stop in order, and start again behind a cut | while any other member is absent, each of them keeps its *seat* in the count, until a new member takes it |
+//!
+//! If all absent members have stopped in order, nothing shows a cut. Two present members are then enough, as after a scale-in.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -25,12 +28,18 @@ pub(in crate::proto) enum Contact {
     Linked,
     /// It has no link to this node, and nobody misses it.
     Listed,
+    /// It has stopped in order.
+    Stopped,
     Absent,
 }
 
 #[derive(Debug, Default)]
 pub(in crate::proto) struct Absences {
     members: BTreeMap<String, Record>,
+    /// The most members that may have run at the same time, with this node. It never exceeds the roster.
+    seats: usize,
+    /// The absent members that this node cannot retire, because too few members are present.
+    pub(in crate::proto) blocked: Vec<String>,
     /// The time since which most members are present.
     majority_since: Duration,
     /// The time of the next look, after the first one.
@@ -44,6 +53,9 @@ struct Record {
     /// The last looks at which it was present, and linked.
     present: Option<Duration>,
     linked: Option<Duration>,
+    has_stopped: bool,
+    /// The seats at its last link.
+    seats: usize,
 }
 
 #[derive(Debug, Default)]
@@ -65,24 +77,25 @@ impl Absences {
         limit: Duration,
         now: Duration,
     ) -> Verdict {
+        let due = self.next.replace(now.saturating_add(LOOK));
         self.record(others, now);
+        let has_majority = self.quorum(|member| member.present == Some(now)).is_majority();
+        if !has_majority || due.is_none_or(|due| now > due.saturating_add(FREEZE)) {
+            self.majority_since = now;
+        }
         let mut verdict = Verdict::default();
-        for (name, absent) in &self.members {
+        self.blocked.clear();
+        for (name, absent) in self.members.iter().filter(|(_, member)| member.present != Some(now)) {
             let since = absent.present.unwrap_or(absent.joined).max(self.majority_since);
             let deadline = since.saturating_add(limit);
-            if deadline > now {
+            if has_majority && (deadline > now || self.is_needed_as_witness(absent, now)) {
                 continue;
             }
             let is_proven = |member: &Record| member.linked >= Some(deadline);
-            let witnesses = || self.members.values().filter(|member| Some(member.joined) <= absent.linked);
-            // Both counts include this node.
-            let proven = 1 + self.members.values().filter(|member| is_proven(member)).count();
-            let all = 1 + self.members.len();
-            let has_witnesses = absent.linked.is_some()
-                && 2 * witnesses().filter(|member| is_proven(member)).count() >= witnesses().count();
-            let is_alone = proven + 1 == all;
-            if (has_witnesses || is_alone) && 2 * proven > all || 3 * proven > 2 * all {
+            if has_majority && self.may_retire(absent, is_proven) {
                 verdict.retired.push(name.clone());
+            } else if !has_majority || !self.may_retire(absent, |member| member.present == Some(now)) {
+                self.blocked.push(name.clone());
             } else if verdict.unproven.is_empty() {
                 let open = self
                     .members
@@ -91,28 +104,71 @@ impl Absences {
                 verdict.unproven.extend(open.map(|(name, _)| name.clone()));
             }
         }
-        debug_assert!(2 * verdict.retired.len() <= self.members.len(), "a majority is never retired");
         verdict
     }
 
     fn record<'a>(&mut self, others: impl Iterator<Item = (&'a str, Contact)>, now: Duration) {
-        let due = self.next.replace(now.saturating_add(LOOK));
         let earlier = std::mem::take(&mut self.members);
-        let mut present = 1;
         for (name, contact) in others {
-            let new = Record { joined: now, present: None, linked: None };
+            let new = Record { joined: now, present: None, linked: None, has_stopped: false, seats: 0 };
             let mut record = earlier.get(name).copied().unwrap_or(new);
-            if contact != Contact::Absent {
+            if matches!(contact, Contact::Linked | Contact::Listed) {
                 record.present = Some(now);
-                present += 1;
             }
             if contact == Contact::Linked {
                 record.linked = Some(now);
             }
+            record.has_stopped = contact == Contact::Stopped;
             self.members.insert(name.to_owned(), record);
         }
-        if 2 * present <= 1 + self.members.len() || due.is_none_or(|due| now > due.saturating_add(FREEZE)) {
-            self.majority_since = now;
+        self.seats = self.seats.clamp(self.count(|member| !member.has_stopped), self.count(|_| true));
+        for member in self.members.values_mut().filter(|member| member.linked == Some(now)) {
+            member.seats = self.seats;
         }
+    }
+
+    /// Returns whether a member has stopped after a loss that is still open. Its retirement follows that of the lost member.
+    fn is_needed_as_witness(&self, member: &Record, now: Duration) -> bool {
+        let is_lost = |other: &Record| other.present != Some(now) && !other.has_stopped;
+        member.has_stopped
+            && self.members.values().any(|other| is_lost(other) && other.linked < member.linked)
+    }
+
+    /// Returns whether this node and its supporters are enough to retire a member.
+    fn may_retire(&self, absent: &Record, supports: impl Fn(&Record) -> bool) -> bool {
+        let quorum = self.quorum(&supports);
+        let is_witness = |member: &Record| Some(member.joined) <= absent.linked;
+        // A witness that has stopped after the loss was on this side.
+        let has_stayed =
+            |member: &Record| supports(member) || member.has_stopped && member.linked > absent.linked;
+        let witnesses = self.count(|member| is_witness(member) && has_stayed(member));
+        let has_witnesses =
+            absent.linked.is_some() && 2 * witnesses > self.count(is_witness).min(absent.seats);
+        let is_alone = quorum.supporters + 1 == quorum.all;
+        quorum.is_majority() && (has_witnesses || is_alone || 3 * quorum.supporters > 2 * quorum.all)
+    }
+
+    fn quorum(&self, supports: impl Fn(&Record) -> bool) -> Quorum {
+        let supporters = self.count(&supports);
+        let may_be_cut = self.members.values().any(|member| !supports(member) && !member.has_stopped);
+        Quorum { supporters, all: if may_be_cut { self.seats } else { supporters } }
+    }
+
+    /// Counts some members, and this node.
+    fn count(&self, counts: impl Fn(&Record) -> bool) -> usize {
+        1 + self.members.values().filter(|member| counts(member)).count()
+    }
+}
+
+/// Both counts include this node.
+struct Quorum {
+    supporters: usize,
+    all: usize,
+}
+
+impl Quorum {
+    /// A node without any peer must assume that it is cut off itself.
+    fn is_majority(&self) -> bool {
+        self.supporters > 1 && 2 * self.supporters > self.all
     }
 }

@@ -5,7 +5,7 @@
 //! links does this with its neighbours only.
 //!
 //! A failed call costs about 6 kB, and a fleet has many former members. So the members that are missed, or have not answered
-//! for long, share one budget.
+//! for long, share one budget. Members that have stopped in order come last in it, because they dial by themselves at a start.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -23,6 +23,8 @@ const STRANGERS: u32 = 128;
 const NEXT_STRANGER: Duration = Duration::from_secs(1);
 /// The calls to all absent members together, within the longest back-off. By default, that is one in ten seconds.
 const ABSENT_CALLS: u32 = 3;
+/// One of this many calls prefers a member that has stopped in order, because its next start may know no address.
+const STOPPED_TURN: u32 = 9;
 
 /// How long a spare link stays if the node has many links. New members have the member list by then.
 const CROWDED: Duration = Duration::from_millis(250);
@@ -46,8 +48,8 @@ pub(crate) struct Calls {
     strangers: Allowance,
     /// The budget for absent members.
     absent: TokenBucket,
-    /// Every second call of the budget goes to the latest loss, however many older ones wait.
-    is_turn_of_latest: bool,
+    /// The number of calls in that budget.
+    turns: u32,
 }
 
 /// Limits the rate of calls to members that were never linked.
@@ -138,7 +140,7 @@ impl Calls {
             members: BTreeMap::new(),
             strangers: Allowance::default(),
             absent: TokenBucket::default(),
-            is_turn_of_latest: true,
+            turns: 0,
         }
     }
 
@@ -161,12 +163,7 @@ impl Calls {
     /// Keeps the members that may be dialled. The others stay due.
     fn limit(&mut self, due: &mut Vec<Member>, mut room: usize, now: Duration) {
         let pause = self.backoff.longest() / ABSENT_CALLS;
-        let ranks = due.iter().filter_map(|member| {
-            Some((self.members.get(&member.name)?.rank(now, self.patience)?, &member.name))
-        });
-        let best =
-            if self.is_turn_of_latest { ranks.max_by_key(|((_, seen), _)| *seen) } else { ranks.max() };
-        let chosen = best.filter(|_| self.absent.debt(now) <= pause).map(|(_, name)| name.clone());
+        let chosen = self.choose_absent(due, pause, now);
         due.retain(|member| {
             let Some(call) = self.members.get_mut(&member.name) else { return false };
             let is_chosen = chosen.as_ref() == Some(&member.name);
@@ -179,9 +176,24 @@ impl Calls {
             call.tried = Some(now);
             call.charged = pause.saturating_mul(if is_chosen { member.addresses.len() as u32 } else { 0 });
             self.absent.charge(call.charged, now);
-            self.is_turn_of_latest ^= is_chosen;
+            self.turns = self.turns.wrapping_add(is_chosen.into());
             true
         });
+    }
+
+    /// Returns the absent member that gets the next call of the budget, if the budget allows one.
+    fn choose_absent(&self, due: &[Member], pause: Duration, now: Duration) -> Option<String> {
+        let is_turn_of_stopped = self.turns % STOPPED_TURN == STOPPED_TURN - 1;
+        let ranks = due.iter().filter_map(|member| {
+            let (share, seen) = self.members.get(&member.name)?.rank(now, self.patience)?;
+            // Every second call goes to the latest loss, however many older ones wait.
+            let share = if self.turns.is_multiple_of(2) { 0 } else { share };
+            Some((member.has_stopped == is_turn_of_stopped, share, seen, &member.name, member.has_stopped))
+        });
+        let (.., name, has_stopped) = ranks.max()?;
+        // A stopped member leaves room for one call, so that a member behind a cut does not wait for it.
+        let allowed = if has_stopped && !is_turn_of_stopped { Duration::ZERO } else { pause };
+        (self.absent.debt(now) <= allowed).then(|| name.clone())
     }
 
     /// Returns the members that are due. The one with the longest wait comes first.
@@ -315,6 +327,7 @@ mod tests {
             name: (*name).to_owned(),
             addresses: address.split_terminator(',').map(str::to_owned).collect(),
             state: MemberState::Here,
+            has_stopped: false,
         };
         let links = linked.iter().map(|name| (*name).to_owned()).collect();
         let barred = BTreeSet::from(["barred".to_owned()]);
@@ -351,6 +364,7 @@ mod tests {
                 name: format!("m{at}"),
                 addresses: vec![format!("m{at}:1")],
                 state: if at % 2 == 0 { MemberState::Missed } else { MemberState::Here },
+                has_stopped: false,
             });
             for member in calls.plan(members.collect(), &[].into(), &[].into(), now, &mut |pause| pause).now {
                 calls.ended(&member.name, false, now, &mut |pause| pause);

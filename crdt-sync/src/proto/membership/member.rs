@@ -10,6 +10,8 @@ pub struct Member {
     pub addresses: Vec<String>,
     /// Whether other members can reach it.
     pub state: MemberState,
+    /// Whether it is missed because of an orderly stop.
+    pub(crate) has_stopped: bool,
 }
 
 /// Whether a member is reachable.

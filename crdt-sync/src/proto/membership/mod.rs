@@ -4,9 +4,9 @@
 //! - `rings`: the neighbours of a node with few links
 //! - `member`: a member as the application sees it
 //! - `dial_plan`: when to dial members, and when to end spare links
+//! - `absences`: when a node retires an absent member by itself
 //! - `list`: members with their addresses; it may forget
 //! - `roster`: members with their replica ids; it forgets nobody
-//! - `absences`: when a node retires an absent member by itself
 //! - `stability`: the agreement of all members
 
 pub(super) mod absences;

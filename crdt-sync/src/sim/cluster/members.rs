@@ -16,8 +16,8 @@ use crate::sim::network::between;
 const LOOK: Duration = Duration::from_secs(1);
 /// The same if the node has many links, or if a call is due earlier.
 const SOON: Duration = Duration::from_millis(250);
-/// The pauses between calls to one member. They stay short, so nodes meet soon after the end of a partition.
-const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), LOOK);
+/// The shortest pause between two calls to one member.
+const BACKOFF_MIN: Duration = Duration::from_millis(100);
 
 impl<T: Wire> Cluster<T> {
     /// Schedules the first look of a node that has just started.
@@ -73,7 +73,8 @@ impl<T: Wire> Cluster<T> {
             // The name of a simulated node is its address.
             member.addresses = vec![member.name.clone()];
         }
-        let calls: &mut Calls = machine.calls(BACKOFF);
+        let calls: &mut Calls =
+            machine.calls(Backoff::new(BACKOFF_MIN, self.config.dial_backoff_max.max(BACKOFF_MIN)));
         for (name, was_linked) in calls.under_way() {
             if !links.contains(&name) {
                 calls.ended(&name, was_linked, self.now, jitter);

@@ -30,6 +30,24 @@ impl<T: Wire> Cluster<T> {
         is_retired
     }
 
+    /// Stops a node like [`crash`](Self::crash), but tells its linked peers that the stop is orderly. Call
+    /// [`leave`](Self::leave) earlier if the node must deliver its data.
+    pub fn stop(&mut self, node: usize) {
+        for other in self.graph.neighbours(node).to_vec() {
+            let pair = (node.min(other), node.max(other));
+            let Some(link) = self.links.get(&pair).filter(|link| link.alive) else { continue };
+            let side = usize::from(other > node);
+            let epoch = link.epoch;
+            let now = self.time(other);
+            if let Some((engine, peer)) = self.nodes[other].engine.as_mut().zip(link.sides[side]) {
+                engine.machine().peer_stopped(peer, now);
+            }
+            self.cut(node, other);
+            self.notice(pair, epoch, side);
+        }
+        self.crash(node);
+    }
+
     /// Freezes a running node. It defers the updates of other nodes until it is thawed or starts again.
     pub fn freeze(&mut self, node: usize) {
         let now = self.time(node);

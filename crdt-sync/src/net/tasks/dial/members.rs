@@ -180,6 +180,7 @@ mod tests {
             name: format!("m{at:04}"),
             addresses: vec![format!("m{at}:1")],
             state: MemberState::Here,
+            has_stopped: false,
         };
         let mut dial = |linked: &[Member], seconds| {
             let links = linked.iter().map(|member| member.name.clone()).collect();

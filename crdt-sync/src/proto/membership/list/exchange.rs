@@ -7,16 +7,17 @@
 //! address   at which the sender sees the receiver, a string, or nothing
 //! hash      8 bytes behind a 1, or a 0
 //! lines     as in the module `lines`, each with: name, turn, mark (0 here, 1 missed), start (4 bytes),
-//!           count of addresses, addresses
+//!           count of addresses, addresses, and after an orderly stop its kind (1 stopped, 2 departed)
 //! ```
-//! Later versions may add bytes after the addresses, or lines with another mark. This version ignores them.
+//! Version 0.1.6 and earlier ones ignore the kind of a stop. Later versions may add further bytes, or lines with another mark.
+//! This version ignores them.
 
 use std::hash::Hasher;
 use std::time::Duration;
 
 use siphasher::sip::SipHasher24;
 
-use super::{MAX_ADDRESSES, MAX_VERSION, Members, Row};
+use super::{MAX_ADDRESSES, MAX_VERSION, Mark, Members, Row};
 use crate::proto::config::Config;
 use crate::proto::error::FrameError;
 use crate::proto::names::{is_address, is_text};
@@ -88,7 +89,7 @@ impl Members {
 impl Row {
     /// Returns the part of this line in the hash of a table. Missed members have none, because nodes forget them.
     pub(super) fn hash(&self, name: &str) -> u64 {
-        if self.unreachable {
+        if self.is_missed() {
             return 0;
         }
         let mut hasher = SipHasher24::new();
@@ -100,10 +101,15 @@ impl Row {
         let mut to = Writer::default();
         to.bytes(name.as_bytes());
         to.number(self.version);
-        to.flag(self.unreachable);
+        to.flag(self.is_missed());
         to.raw(&self.start);
         to.count(self.addresses.len());
         self.addresses.iter().for_each(|address| to.bytes(address.as_bytes()));
+        match self.mark {
+            Mark::Here | Mark::Missed => {}
+            Mark::Stopped => to.u8(1),
+            Mark::Departed => to.u8(2),
+        }
         to.finish()
     }
 
@@ -118,14 +124,31 @@ impl Row {
                 addresses.push(address.to_owned());
             }
         }
-        let is_sound = is_text(name) && version < MAX_VERSION && mark <= 1;
-        Ok(is_sound.then(|| (name.to_owned(), Self { version, unreachable: mark == 1, start, addresses })))
+        let mark = match (mark, from.rest().first()) {
+            (0, _) => Mark::Here,
+            (1, Some(1)) => Mark::Stopped,
+            (1, Some(2)) => Mark::Departed,
+            (1, _) => Mark::Missed,
+            _ => return Ok(None),
+        };
+        let is_sound = is_text(name) && version < MAX_VERSION;
+        Ok(is_sound.then(|| (name.to_owned(), Self { version, mark, start, addresses })))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_kind_of_a_stop_follows_the_line_that_earlier_releases_read() {
+        let row = |mark| Row { version: 3, mark, start: [2; 4], addresses: vec!["a:1".to_owned()] };
+        for mark in [Mark::Missed, Mark::Stopped, Mark::Departed] {
+            let bytes = row(mark).encode("a");
+            assert!(bytes.starts_with(&row(Mark::Missed).encode("a")) && row(mark).hash("a") == 0);
+            assert_eq!(Row::decode(&bytes).expect("a sound line"), Some(("a".to_owned(), row(mark))));
+        }
+    }
 
     /// A member invents others, and lets each one be missed at once to make room for the next.
     #[test]
@@ -136,8 +159,8 @@ mod tests {
         let mut members = Members::new(&config, [1; 4]);
         members.greeted(silent, "silent", true, now, &config);
         for number in 0..1_000 {
-            for unreachable in [false, true] {
-                let row = Row { version: 1, unreachable, start: [2; 4], addresses: Vec::new() };
+            for mark in [Mark::Here, Mark::Missed] {
+                let row = Row { version: 1, mark, start: [2; 4], addresses: Vec::new() };
                 let mut body = Writer::default();
                 body.bytes(b"");
                 body.flag(false);

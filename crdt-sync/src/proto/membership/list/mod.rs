@@ -20,6 +20,7 @@ mod recalled;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use super::absences::Contact;
 #[cfg(any(feature = "quic", feature = "sim"))]
 use super::dial_plan::Calls;
 pub use super::member::{Member, MemberState};
@@ -49,11 +50,23 @@ struct Row {
     /// Only the member itself raises its turn: at a start, when its addresses change, and when it reads that
     /// it is missed.
     version: u64,
-    unreachable: bool,
+    mark: Mark,
     /// A random value from each start of the member. It is zero in a line that a peer wrote for a node
     /// without a table.
     start: [u8; 4],
     addresses: Vec<String>,
+}
+
+/// The state of a member in its line. Within one version, the more exact news wins.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Mark {
+    Here,
+    /// Its link stays lost, so it may run behind a cut.
+    Missed,
+    /// It has closed a link with a shutdown.
+    Stopped,
+    /// It has also [departed](super::roster) from the roster, so no node waits for it.
+    Departed,
 }
 
 /// A line, with local information about the member.
@@ -142,7 +155,7 @@ impl Members {
         let mut rows = BTreeMap::new();
         if CAN_BE_MEMBER && !config.name.is_empty() {
             let addresses = config.advertise.iter().take(MAX_ADDRESSES).cloned().collect();
-            let row = Row { version: 1, unreachable: false, start, addresses };
+            let row = Row { version: 1, mark: Mark::Here, start, addresses };
             rows.insert(config.name.clone(), Known { hash: row.hash(&config.name), ..Known::new(row) });
         }
         Self {
@@ -179,6 +192,15 @@ impl Members {
         self.rows.contains_key(name)
     }
 
+    /// Returns the state of a member for its retirement, if this node has no link to it.
+    pub(in crate::proto) fn contact(&self, name: &str) -> Contact {
+        match self.rows.get(name).map(|known| known.row.mark) {
+            Some(Mark::Here) => Contact::Listed,
+            Some(Mark::Stopped | Mark::Departed) => Contact::Stopped,
+            Some(Mark::Missed) | None => Contact::Absent,
+        }
+    }
+
     /// Returns all members except this node.
     pub(in crate::proto) fn others(&self) -> Vec<Member> {
         let others = self.rows.iter().filter(|(name, _)| **name != self.own);
@@ -188,7 +210,7 @@ impl Members {
     /// Returns whether this node is linked to all members that are not missed.
     pub(in crate::proto) fn are_all_linked(&self) -> bool {
         let is_linked =
-            |(name, known): (&String, &Known)| *name == self.own || known.links > 0 || known.row.unreachable;
+            |(name, known): (&String, &Known)| *name == self.own || known.links > 0 || known.row.is_missed();
         self.is_kept() && self.rows.iter().all(is_linked)
     }
 
@@ -250,11 +272,11 @@ impl Members {
             return;
         };
         let old = self.rows.get(name).filter(|known| !known.is_recalled).map(|known| &known.row);
-        if old.is_some_and(|row| !row.unreachable && row.addresses.contains(address)) {
+        if old.is_some_and(|row| !row.is_missed() && row.addresses.contains(address)) {
             return;
         }
         let version = old.map_or(0, |row| row.version + 1);
-        let row = Row { version, unreachable: false, start: [0; 4], addresses: vec![address.clone()] };
+        let row = Row { version, mark: Mark::Here, start: [0; 4], addresses: vec![address.clone()] };
         let name = name.clone();
         self.merge(name, row, None, now, config);
     }
@@ -271,13 +293,21 @@ impl Members {
     }
 
     /// Marks a peer as missed at once, because it has closed its link with a shutdown.
-    #[cfg(feature = "quic")]
-    pub(in crate::proto) fn stopped(&mut self, peer: PeerId, now: Duration, config: &Config) {
+    #[cfg(any(feature = "quic", feature = "sim"))]
+    pub(in crate::proto) fn stopped(
+        &mut self,
+        peer: PeerId,
+        has_departed: bool,
+        now: Duration,
+        config: &Config,
+    ) {
         let Some(name) = self.links.get(&peer).and_then(|link| link.name.clone()) else { return };
         // A second link belongs to the next start.
         let Some(known) = self.rows.get_mut(&name).filter(|known| known.links == 1) else { return };
         known.is_reported = true;
-        if !std::mem::replace(&mut known.row.unreachable, true) {
+        let mark = if has_departed { Mark::Departed } else { Mark::Stopped };
+        if known.row.mark < mark {
+            known.row.mark = mark;
             self.changed(&name, Some(peer), now, config);
         }
     }
@@ -378,7 +408,7 @@ impl Members {
                 let Some(link) = from.and_then(|peer| self.links.get_mut(&peer)) else { return false };
                 if row == known.row {
                     link.rows.remove(&name);
-                } else if known.row.unreachable {
+                } else if known.row.is_missed() {
                     // The peer has ignored the mark if it did not know the member then.
                     link.rows.insert(name);
                 }
@@ -387,7 +417,7 @@ impl Members {
             known.row = row;
         } else {
             // If this node has forgotten a missed member, peers do not bring it back.
-            if row.unreachable || !self.has_room(config) {
+            if row.is_missed() && !row.awaits_retirement(config) || !self.has_room(config) {
                 return false;
             }
             self.add(name.clone(), row, now, config);
@@ -412,7 +442,7 @@ impl Members {
     /// Announces a new line to the application and to the peers.
     fn changed(&mut self, name: &str, from: Option<PeerId>, now: Duration, config: &Config) {
         if let Some(known) = self.rows.get_mut(name) {
-            known.unreachable = known.row.unreachable.then_some(known.unreachable.unwrap_or(now));
+            known.unreachable = known.row.is_missed().then_some(known.unreachable.unwrap_or(now));
             let informant = from
                 .and_then(|peer| self.links.get(&peer))
                 .filter(|_| !known.was_linked && !config.few_links);
@@ -458,7 +488,7 @@ impl Members {
         }
         self.miss_recalled(now, config);
         self.mark_unreachable(now, config);
-        self.forget_unreachable(now);
+        self.forget_unreachable(now, config);
     }
 
     fn mark_unreachable(&mut self, now: Duration, config: &Config) {
@@ -488,17 +518,17 @@ impl Members {
                 continue;
             }
             known.is_reported = true;
-            if !known.row.unreachable {
-                known.row.unreachable = true;
+            if !known.row.is_missed() {
+                known.row.mark = Mark::Missed;
                 unreachable.push(name.clone());
             }
         }
         unreachable.iter().for_each(|name| self.changed(name, None, now, config));
     }
 
-    fn forget_unreachable(&mut self, now: Duration) {
-        let unreachable =
-            self.rows.iter().filter_map(|(name, known)| Some((known.unreachable?, name.clone())));
+    fn forget_unreachable(&mut self, now: Duration, config: &Config) {
+        let unneeded = self.rows.iter().filter(|(_, known)| !known.row.awaits_retirement(config));
+        let unreachable = unneeded.filter_map(|(name, known)| Some((known.unreachable?, name.clone())));
         let mut unreachable: Vec<_> = unreachable.collect();
         unreachable.sort();
         unreachable.truncate(unreachable.len().saturating_sub(KEPT_UNREACHABLE));
@@ -510,6 +540,17 @@ impl Members {
                 return self.call_at(due);
             }
         }
+    }
+}
+
+impl Row {
+    fn is_missed(&self) -> bool {
+        self.mark != Mark::Here
+    }
+
+    /// Returns whether the [retirement](super::absences) of the member needs this line. Later members then get it too.
+    fn awaits_retirement(&self, config: &Config) -> bool {
+        self.mark == Mark::Stopped && config.retire_after.is_some()
     }
 }
 
@@ -530,7 +571,8 @@ impl Known {
     }
 
     fn member(&self, name: &str) -> Member {
-        let state = if self.row.unreachable { MemberState::Missed } else { MemberState::Here };
-        Member { name: name.to_owned(), addresses: self.row.addresses.clone(), state }
+        let state = if self.row.is_missed() { MemberState::Missed } else { MemberState::Here };
+        let has_stopped = self.row.mark >= Mark::Stopped;
+        Member { name: name.to_owned(), addresses: self.row.addresses.clone(), state, has_stopped }
     }
 }

@@ -66,12 +66,12 @@ impl Members {
 
     /// Returns whether no member misses this one.
     pub(in crate::proto) fn is_here(&self, name: &str) -> bool {
-        self.rows.get(name).is_some_and(|known| !known.row.unreachable)
+        self.rows.get(name).is_some_and(|known| !known.row.is_missed())
     }
 
     /// Returns the members that nobody misses, in the order of their names.
     pub(in crate::proto) fn here(&self) -> impl Iterator<Item = &str> {
-        self.rows.iter().filter(|(_, known)| !known.row.unreachable).map(|(name, _)| name.as_str())
+        self.rows.iter().filter(|(_, known)| !known.row.is_missed()).map(|(name, _)| name.as_str())
     }
 
     fn near(&self, least: usize) -> BTreeSet<&str> {
@@ -121,6 +121,6 @@ impl Members {
 impl Known {
     /// Whether the member has a link, or nothing speaks against one.
     fn answers(&self) -> bool {
-        self.links > 0 || !self.row.unreachable && !self.is_silent
+        self.links > 0 || !self.row.is_missed() && !self.is_silent
     }
 }

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use super::{Known, MAX_ADDRESSES, Members, Row};
+use super::{Known, MAX_ADDRESSES, Mark, Members, Row};
 use crate::proto::config::Config;
 
 impl Members {
@@ -18,7 +18,7 @@ impl Members {
             self.rings.insert(&self.own, name);
         }
         let addresses = addresses.iter().take(MAX_ADDRESSES).cloned().collect();
-        let row = Row { version: 0, unreachable: false, start: [0; 4], addresses };
+        let row = Row { version: 0, mark: Mark::Here, start: [0; 4], addresses };
         let known = Known { is_recalled: true, ..Known::new(row) };
         self.news.push(known.member(name));
         self.rows.insert(name.to_owned(), known);
@@ -27,7 +27,7 @@ impl Members {
 
     /// Marks recalled members as missed if neither they nor a peer have confirmed them in time.
     pub(super) fn miss_recalled(&mut self, now: Duration, config: &Config) {
-        let is_silent = |known: &Known| known.is_recalled && known.links == 0 && !known.row.unreachable;
+        let is_silent = |known: &Known| known.is_recalled && known.links == 0 && !known.row.is_missed();
         if !self.rows.values().any(is_silent) {
             return;
         }
@@ -38,7 +38,7 @@ impl Members {
         }
         let mut missed = Vec::new();
         for (name, known) in self.rows.iter_mut().filter(|(_, known)| is_silent(known)) {
-            known.row.unreachable = true;
+            known.row.mark = Mark::Missed;
             missed.push(name.clone());
         }
         for name in missed {

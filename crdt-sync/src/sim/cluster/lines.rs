@@ -1,0 +1,74 @@
+//! The slow line of a node, which all its links share.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use crdt_core::codec::Wire;
+use rand::RngExt;
+
+use super::{Cluster, Happening};
+use crate::sim::chance::Chance;
+use crate::sim::speed::time_for;
+
+/// The headers of a packet, in bytes.
+const HEADERS: usize = 60;
+
+/// The frames on their way to one node.
+#[derive(Default)]
+pub(super) struct Line {
+    bits_per_second: Option<u64>,
+    /// The waiting frames of each sender.
+    queues: BTreeMap<usize, VecDeque<Happening>>,
+    /// The frame that the line carries now.
+    carried: Option<Happening>,
+}
+
+impl<T: Wire> Cluster<T> {
+    /// Limits the rate at which a node receives frames, from all its peers together. `None` ends the limit. With a rate of
+    /// 0, the frames wait and the connections stay, as in a short outage.
+    ///
+    /// The links take turns at random, so a frame can pass the backlog of another link. A frame costs 60 bytes more than its
+    /// size. The limit also models a node that lacks processor time.
+    pub fn set_line(&mut self, node: usize, bits_per_second: Option<u64>) {
+        if let Some(it) = self.nodes.get_mut(node) {
+            it.line.bits_per_second = bits_per_second;
+            self.carry_next(node);
+        }
+    }
+
+    /// Lets a frame wait for the line of its receiver. Returns the happening if it need not wait.
+    pub(super) fn pass_line(&mut self, happening: Happening) -> Option<Happening> {
+        let Happening::Frame { pair, side, .. } = happening else { return Some(happening) };
+        let (node, sender) = if side == 0 { pair } else { (pair.1, pair.0) };
+        let line = &mut self.nodes[node].line;
+        if line.bits_per_second.is_none() && line.carried.is_none() {
+            return Some(happening);
+        }
+        line.queues.entry(sender).or_default().push_back(happening);
+        self.carry_next(node);
+        None
+    }
+
+    /// Delivers the frame that the line has carried.
+    pub(super) fn carried(&mut self, node: usize) {
+        if let Some(frame) = self.nodes[node].line.carried.take() {
+            self.happen(frame);
+        }
+        self.carry_next(node);
+    }
+
+    fn carry_next(&mut self, node: usize) {
+        let line = &self.nodes[node].line;
+        if line.carried.is_some() || line.queues.is_empty() || line.bits_per_second == Some(0) {
+            return;
+        }
+        let turn =
+            self.draws(Chance::Link, (node, self.planned as usize)).random_range(0..line.queues.len() as u64);
+        let line = &mut self.nodes[node].line;
+        line.carried = line.queues.values_mut().nth(turn as usize).and_then(VecDeque::pop_front);
+        line.queues.retain(|_, queue| !queue.is_empty());
+        let Some(Happening::Frame { settles, .. }) = line.carried else { return };
+        let time = line.bits_per_second.map_or(Duration::ZERO, |rate| time_for(settles + HEADERS, rate));
+        self.plan(self.now + time, Happening::Carried { node });
+    }
+}
