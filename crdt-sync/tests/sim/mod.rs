@@ -14,6 +14,7 @@ mod mesh;
 mod month;
 mod oracle;
 mod order;
+mod overload;
 mod own;
 mod promises;
 mod retire;

@@ -454,7 +454,7 @@ impl Machine {
             }
             Frame::Buckets(buckets) => peer.waiting.rest = peer.owes_vector.then(|| Box::new(buckets)),
             Frame::Rest(rest) => self.handle_rest(id, &rest),
-            Frame::Prune(origins) => peer.relay.prune(&origins, now.mono, &self.config),
+            Frame::Prune(origins) => peer.handle_prune(&origins, self.state.log(), now.mono, &self.config),
             // If its space for deferred updates is full, the node does not answer. The peer would otherwise
             // send the missing updates again and again, and the node would drop them.
             Frame::Ask { id } => {
@@ -513,7 +513,7 @@ impl Machine {
         let Some(peer) = self.peers.get_mut(&id) else { return };
         peer.vector_follows = false;
         peer.holdings.limit(self.state.held(), self.config.max_runs);
-        peer.advance_reported(self.state.log());
+        peer.follow_report(self.state.log(), self.now);
         self.mesh_after_report(id, Level::Applied);
     }
 

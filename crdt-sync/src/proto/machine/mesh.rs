@@ -15,7 +15,8 @@
 //! | a peer hangs | a round has a deadline, and later rounds do not wait for that peer |
 //! | a report misses its round | the writer repeats the round |
 //! | the writer has no link to a member, or crashes | a node asks each peer whose confirmation is overdue, and forwards what it lacks |
-//! | all confirmations are late, because the machines are busy | a node asks one peer at a time, and more only if answers show a real lack |
+//! | all confirmations are late, because the machines are busy | a node asks one peer at a time, more only if answers show a real lack, and more rarely for each peer that lags |
+//! | a peer is slow, and the writer has queued its update | an answer earns one copy, and further ones only after its report; a duplicate [pauses](crate::proto::peer::relay) copies and questions |
 //! | the writer is a guest, or outside the mesh | a node that gets its updates directly confirms them if it forwards them, and else reports them to all |
 //! | a caller waits for copies | the frame *save* makes a peer report these updates directly |
 
@@ -67,6 +68,8 @@ pub(super) struct Mesh {
     reports_to_all: bool,
     /// The time of the next search for overdue confirmations.
     check_at: Option<Duration>,
+    /// The time of the last question during an overload.
+    asked_at: Duration,
 }
 
 /// The confirmations of one level.
@@ -203,7 +206,7 @@ impl Machine {
                 peer.holdings.stored(&theirs.updates);
             }
             peer.holdings.limit(self.state.held(), self.config.max_runs);
-            peer.advance_reported(self.state.log());
+            peer.follow_confirmation(self.state.log(), self.now);
         }
         if let Some(link) = self.peers.get_mut(&id).and_then(|peer| peer.mesh.as_mut()) {
             link.received_reporters = reporters;
@@ -251,10 +254,10 @@ impl Machine {
         link.answered_at = self.now;
         // The peer now reports its store by itself.
         link.unstored = None;
-        // An answer is never late, so duplicates are no reason for a longer wait.
-        peer.relay.reset_hold();
+        let may_forward = peer.relay.probe(self.now);
         let first_lacking = self.state.log().get(peer.reported).map(|(update, _)| update);
         if let Some((asked_at, update)) = link.asked_at.take().zip(first_lacking)
+            && may_forward
             && !update.own
             && update.at + self.confirmation_time() <= asked_at
         {
@@ -272,6 +275,7 @@ impl Machine {
     /// Asks some peers whose confirmation is overdue. The choice is random, so that the nodes together soon reach each peer.
     fn ask_overdue(&mut self, most: usize) {
         let now = self.now;
+        let most = self.allowed_questions(most);
         let held = self.state.held();
         let patience = self.confirmation_time() + self.mesh_allowance();
         let log = self.state.log();
@@ -288,6 +292,17 @@ impl Machine {
             peer.mesh.as_mut().expect("only a link of the mesh has such questions").asked_at = Some(now);
         }
         self.check_confirmations_at(next);
+    }
+
+    /// Takes up to `most` questions. If many peers lag, the whole mesh is overloaded, and each question would cost a duplicate.
+    fn allowed_questions(&mut self, most: usize) -> usize {
+        let lagging = self.mesh_peers().filter(|peer| peer.relay.is_paused()).count();
+        let Some(mesh) = self.mesh.as_mut().filter(|_| lagging > FAN_OUT) else { return most };
+        if self.now < mesh.asked_at + QUESTION_PAUSE * lagging as u32 {
+            return 0;
+        }
+        mesh.asked_at = self.now;
+        1
     }
 }
 

@@ -58,7 +58,8 @@ impl Peer {
             let updates = held.difference(self.holdings.kept());
             link.unstored = (!updates.is_empty()).then_some((updates, now + STORE_PATIENCE));
         }
-        let unapplied = log.get(self.reported).map(|(update, _)| update.at.max(link.answered_at) + patience);
+        let overdue = log.get(self.reported).map(|(update, _)| update.at.max(link.answered_at) + patience);
+        let unapplied = overdue.map(|due| due.max(self.relay.resumes_at().unwrap_or_default()));
         let unstored = link.unstored.as_ref().map(|(_, due)| *due);
         let due = unapplied.into_iter().chain(unstored).min()?;
         Some(link.asked_at.map_or(due, |asked| due.max(asked + ASK_AGAIN)))

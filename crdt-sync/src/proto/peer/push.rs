@@ -3,15 +3,17 @@
 //! An update of another writer can *wait*, because the peer probably gets it elsewhere. A later update that is due then has
 //! two ways. It *overtakes* the waiting ones and names them, or it *takes them along*, so that they go first.
 
-use std::collections::VecDeque;
+use std::cmp::Ordering;
+use std::collections::{BTreeSet, VecDeque};
 use std::ops::Range;
 use std::time::Duration;
 
-use crdt_core::Dot;
+use crdt_core::{Dot, ReplicaId};
 
 use super::Peer;
 use super::intake::{MAX_PARKED, parked_cost};
-use crate::proto::config::CAN_BE_MEMBER;
+use super::relay::Feedback;
+use crate::proto::config::{CAN_BE_MEMBER, Config};
 use crate::proto::document::is_tree;
 use crate::proto::frame::after::MAX_NAMES;
 use crate::proto::log::{Log, Position, Update};
@@ -78,7 +80,10 @@ impl Peer {
             }
             match self.find_due(log, now) {
                 // An update from before the link can be an own one of an earlier start, which no other node has.
-                Some(_) if oldest.at < self.relay.since => return Next::Send(place, oldest),
+                // A pause shows that the peer gets such updates elsewhere.
+                Some(_) if oldest.at < self.relay.since && !self.relay.is_paused() => {
+                    return Next::Send(place, oldest);
+                }
                 Some((later, due)) if self.may_overtake(later.start, &due) => return Next::Send(later, due),
                 Some(_) => return Next::Send(place, oldest),
                 None => {}
@@ -110,6 +115,38 @@ impl Peer {
             // The report also closes the gaps that forwarded updates leave in `told`.
             update.add_to(&mut link.awaited);
         }
+    }
+
+    /// Advances [`reported`](Self::reported) after a report, and adapts the pace of copies.
+    pub(in crate::proto) fn follow_report(&mut self, log: &Log, now: Duration) {
+        let oldest = self.oldest_unreported(log);
+        let feedback = match self.reported.cmp(&self.cursor) {
+            Ordering::Less => Feedback::InTransit,
+            Ordering::Equal => Feedback::Delivered,
+            Ordering::Greater => Feedback::OtherSource,
+        };
+        self.relay.adapt(feedback, oldest, now);
+    }
+
+    /// Does the same after a confirmation. The peer reports an update to its sender, so no copy of this node has caused it.
+    pub(in crate::proto) fn follow_confirmation(&mut self, log: &Log, now: Duration) {
+        let before = self.reported;
+        let oldest = self.oldest_unreported(log);
+        let is_supplied = self.reported > before && self.reported >= self.cursor;
+        self.relay.adapt(if is_supplied { Feedback::OtherSource } else { Feedback::InTransit }, oldest, now);
+    }
+
+    /// Handles the peer's notice that it has got updates of these writers twice.
+    pub(in crate::proto) fn handle_prune(
+        &mut self,
+        writers: &BTreeSet<ReplicaId>,
+        log: &Log,
+        now: Duration,
+        config: &Config,
+    ) {
+        let oldest = self.oldest_unreported(log);
+        self.relay.prune(writers, now, config);
+        self.relay.adapt(Feedback::Duplicate, oldest, now);
     }
 
     /// Makes own updates from this position on wait until they are durable, because one of them moved rights.
@@ -149,6 +186,12 @@ impl Peer {
         }
         let (oldest, _) = log.get(self.search.oldest.max(self.cursor))?;
         Some(self.relay.due(&oldest)? + self.allowance())
+    }
+
+    /// Returns the time at which this node applied the first update that the peer has not reported.
+    fn oldest_unreported(&mut self, log: &Log) -> Option<Duration> {
+        self.advance_reported(log);
+        log.get(self.reported).map(|(update, _)| update.at)
     }
 
     /// Returns the first unsent update behind own ones that wait for the store.

@@ -7,13 +7,14 @@
 //! - There are no `IHAVE` and `GRAFT` messages. The receiver reports its updates, and the sender runs the timer.
 //! - In a full mesh, links start pruned. In Plumtree, all links start eager.
 //! - In a large mesh, a peer does not report by itself. The sender asks it before it forwards a waiting update.
+//! - A missing update can also mean a slow peer. So copies start slowly and back off, like the repeats of TCP: see [`Pace`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crdt_core::{Dot, ReplicaId};
 
-use crate::proto::config::Config;
+use crate::proto::config::{CAN_BE_MEMBER, Config};
 use crate::proto::log::Update;
 
 /// The forwarding state of one link.
@@ -45,10 +46,46 @@ pub(in crate::proto) struct Relay {
     least: Duration,
     /// The writers of which the peer sent duplicates.
     told: BTreeMap<ReplicaId, Streak>,
+    pace: Pace,
     /// The start of the connection. Older updates were not delayed for this peer.
     pub(in crate::proto) since: Duration,
     /// Whether a waiting update is due and the peer has not been polled since.
     pub(in crate::proto) woken: bool,
+}
+
+/// Limits the copies for a peer that lags. The writers have probably queued the same updates, and copies would delay them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Pace {
+    Free,
+    /// The peer must report a window of copies before it gets a larger one. Both numbers count updates.
+    Probing {
+        since: Duration,
+        window: usize,
+        used: usize,
+    },
+    /// The peer has another source. The pause lasts as long as its lag, and starts again with each sign of that source.
+    Paused {
+        until: Duration,
+    },
+}
+
+impl Pace {
+    fn probing(window: usize, since: Duration) -> Self {
+        if window > LAST_WINDOW { Self::Free } else { Self::Probing { since, window, used: 0 } }
+    }
+}
+
+/// The meaning of a report or a prune for the copies of this node.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::proto) enum Feedback {
+    /// The peer has not reported all of them yet.
+    InTransit,
+    /// It has reported all.
+    Delivered,
+    /// It has got the oldest update that it lacked from another node.
+    OtherSource,
+    /// It already had one of them.
+    Duplicate,
 }
 
 /// Consecutive updates of one writer that a peer sent as duplicates.
@@ -82,6 +119,13 @@ const INSISTING: u32 = 3;
 /// `hold` is halved after each period of this length without a late report.
 const QUIET: Duration = Duration::from_secs(60);
 
+/// Each window of copies is this many times as large as the one before.
+const GROWTH: usize = 4;
+/// Beyond this window, only the transport limits the copies in transit.
+const LAST_WINDOW: usize = 256;
+/// The longest pause without a sign of another source. A dead link to that source ends within about this time.
+const MAX_PAUSE: Duration = Duration::from_secs(10);
+
 impl Relay {
     pub(in crate::proto) fn new(now: Duration, config: &Config) -> Self {
         Self {
@@ -92,6 +136,7 @@ impl Relay {
             raised: now,
             least: config.relay_delay,
             told: BTreeMap::new(),
+            pace: Pace::Free,
             since: now,
             woken: false,
         }
@@ -104,13 +149,58 @@ impl Relay {
 
     /// Returns when to send a waiting update, or `None` if it does not wait.
     pub(in crate::proto) fn due(&self, update: &Update<'_>) -> Option<Duration> {
-        if update.own || self.least.is_zero() || !self.has_other_source(update) {
+        if update.own || self.least.is_zero() {
             return None;
         }
         // If the peer is only slow to report, one late copy of this writer is enough to learn that.
         let late = self.given.get(&update.number.replica).copied().flatten();
+        if !self.has_other_source(update) {
+            // A late copy does not prove that the peer needs this node for the writer.
+            return late.and(self.resumes_at());
+        }
         let since = late.map_or(update.at, |late| late.max(update.at));
-        Some(since.saturating_add(self.hold(update.at)))
+        Some(since.saturating_add(self.hold(update.at))).max(self.resumes_at())
+    }
+
+    /// Returns the time before which no waiting update is due.
+    pub(in crate::proto) fn resumes_at(&self) -> Option<Duration> {
+        match self.pace {
+            Pace::Paused { until } => Some(until),
+            Pace::Probing { since, window, used } if used >= window => Some(since.saturating_add(self.least)),
+            Pace::Probing { .. } | Pace::Free => None,
+        }
+    }
+
+    pub(in crate::proto) fn is_paused(&self) -> bool {
+        matches!(self.pace, Pace::Paused { .. })
+    }
+
+    /// Learns from a report or a prune. `oldest` is the time of the oldest update that the peer has not reported.
+    pub(in crate::proto) fn adapt(&mut self, feedback: Feedback, oldest: Option<Duration>, now: Duration) {
+        let lag = oldest.map_or(Duration::ZERO, |at| now.saturating_sub(at.max(self.since)));
+        let pause = Pace::Paused { until: now.saturating_add(lag.min(MAX_PAUSE)) };
+        self.pace = match (self.pace, feedback) {
+            _ if !CAN_BE_MEMBER || lag <= self.least => Pace::Free,
+            (_, Feedback::Duplicate) => pause,
+            (_, Feedback::OtherSource) if self.resumes_at().is_some() => pause,
+            (Pace::Probing { window, used, .. }, Feedback::Delivered) if used >= window => {
+                Pace::probing(window * GROWTH, now)
+            }
+            (pace, _) => pace,
+        };
+    }
+
+    /// Lets the updates that an answer shows as overdue start with a small window. Returns `false` during a pause.
+    pub(in crate::proto) fn probe(&mut self, now: Duration) -> bool {
+        // An answer is never late, so duplicates are no reason for a longer wait.
+        self.hold = self.least;
+        let window = match self.pace {
+            Pace::Paused { until } if now < until => return false,
+            Pace::Probing { window, .. } => window,
+            Pace::Paused { .. } | Pace::Free => 1,
+        };
+        self.pace = Pace::probing(window, now);
+        true
     }
 
     /// Returns whether the peer gets the updates of this writer from this node.
@@ -148,12 +238,18 @@ impl Relay {
         }
         let id = update.number.replica;
         let late = self.due(update);
+        if let Pace::Probing { used, .. } = &mut self.pace {
+            *used += 1;
+        }
         self.pruned.remove(&id);
         if let Some(known) = self.given.get_mut(&id) {
             // Reports do not take this long. If the peer reports duplicates from now on, its routes have
             // changed.
             let is_old = |late: &mut Duration| update.at > late.saturating_add(2 * self.hold);
-            known.take_if(is_old);
+            // A backlog also has such updates, so only a peer without one proves the route.
+            if self.pace == Pace::Free {
+                known.take_if(is_old);
+            }
         } else {
             self.make_room();
             self.given.insert(id, late);
@@ -173,7 +269,7 @@ impl Relay {
             && late <= now
         {
             // The peer had the update, but its report took longer than `hold`. The new value does not exceed
-            // `exchange_every`, because the exchange repairs a loss as fast.
+            // `exchange_every`, because it lasts for minutes. A longer lag causes a pause, which ends with the lag.
             let most = config.exchange_every.max(self.least);
             self.hold = (self.hold(late) * 2).min(most);
             self.raised = late;
@@ -186,10 +282,6 @@ impl Relay {
             self.make_room();
             self.given.insert(writer, None);
         }
-    }
-
-    pub(in crate::proto) fn reset_hold(&mut self) {
-        self.hold = self.least;
     }
 
     /// Notes that the peer sent a duplicate. Returns whether it has sent each update of this writer for some time, in
@@ -365,6 +457,36 @@ mod tests {
         relay.sent(&update(1, 10 * DELAY));
         relay.prune(&[origin(1)].into(), Duration::MAX, &config());
         assert_eq!(waits(&relay, &update(1, 20 * DELAY)), Some(DELAY));
+    }
+
+    #[test]
+    fn each_reported_window_of_copies_earns_a_larger_one() {
+        let (mut relay, mut now) = (pruned(1), 20 * DELAY);
+        assert!(relay.probe(now));
+        for window in [1, 4, 16] {
+            for _ in 0..window {
+                assert!(relay.is_due(&update(1, DELAY), now));
+                relay.sent(&update(1, DELAY));
+            }
+            relay.adapt(Feedback::InTransit, Some(DELAY), now);
+            assert!(!relay.is_due(&update(1, DELAY), now) && !relay.is_due(&update(1, now), now));
+            now += DELAY;
+            relay.adapt(Feedback::Delivered, Some(DELAY), now);
+        }
+    }
+
+    #[test]
+    fn a_duplicate_pauses_the_copies_while_another_source_works_off_the_lag() {
+        let mut relay = pruned(1);
+        relay.adapt(Feedback::Duplicate, Some(DELAY), 21 * DELAY);
+        assert_eq!(relay.due(&update(1, DELAY)), Some(41 * DELAY));
+        assert!(!relay.probe(30 * DELAY));
+        relay.adapt(Feedback::Delivered, Some(DELAY), 30 * DELAY);
+        assert_eq!(relay.due(&update(1, DELAY)), Some(41 * DELAY), "a stalled peer gets copies again");
+        relay.adapt(Feedback::OtherSource, Some(10 * DELAY), 40 * DELAY);
+        assert_eq!(relay.due(&update(1, 10 * DELAY)), Some(70 * DELAY));
+        relay.adapt(Feedback::OtherSource, None, 45 * DELAY);
+        assert_eq!(waits(&relay, &update(1, 46 * DELAY)), Some(DELAY), "the peer has caught up");
     }
 
     #[test]
