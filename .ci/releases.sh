@@ -196,5 +196,5 @@ step_fleet() {
     rust_component clippy clippy
     RUSTC_WORKSPACE_WRAPPER=clippy-driver cargo rustc --locked --manifest-path benches/fleet/Cargo.toml -- -D warnings
     benches/fleet/target/debug/crdt-fleet --sizes 3 --simulated 20 --replaced 4 --replacements 6 --idle-seconds 1 --writes 10 \
-        --svg /dev/null
+        --busy 6 --busy-writes 30 --svg /dev/null
 }

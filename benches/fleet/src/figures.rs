@@ -15,12 +15,13 @@ pub(crate) enum Part {
     Fresh,
     Simulated,
     Replaced,
+    Busy,
 }
 
 impl Part {
     pub(crate) fn contenders(self) -> &'static [Contender] {
         match self {
-            Self::Simulated => &[Contender::Ours],
+            Self::Simulated | Self::Busy => &[Contender::Ours],
             Self::Fresh | Self::Replaced => &[Contender::Ours, Contender::Chitchat],
         }
     }
@@ -56,6 +57,7 @@ impl fmt::Display for Job {
             Part::Fresh => "",
             Part::Simulated => " simulated",
             Part::Replaced => " after replacements",
+            Part::Busy => " all writing",
         };
         write!(f, "{}, {}{remark}", self.contender.name(), self.nodes)
     }
@@ -80,6 +82,12 @@ pub(crate) enum Figure {
     IdleBytes,
     IdleProcessor,
     Heap,
+    Resident,
+    Duplicates,
+    AgreementTime,
+    LostLinks,
+    JoinTime,
+    JoinBytes,
     Links,
     Listed,
     Present,
@@ -103,13 +111,19 @@ impl Figure {
             Self::IdleBytes => "idle traffic of a node, B/s",
             Self::IdleProcessor => "idle processor time of a node, ms/s",
             Self::Heap => "heap of a node, kB",
+            Self::Resident => "resident memory of a node, kB",
+            Self::Duplicates => "duplicates for a write and receiver",
+            Self::AgreementTime => "time from the last write until all nodes agree, s",
+            Self::LostLinks => "links that have ended, for each node",
+            Self::JoinTime => "time until a further node has all entries and links, s",
+            Self::JoinBytes => "traffic of all nodes in that time, kB",
             Self::Links => "links",
             Self::Listed => "other members listed",
             Self::Present => "other members listed as present",
             Self::Tombstones => "tombstones, or entries of dead nodes",
             Self::TokenBytes => "token of all updates as JSON, B",
             Self::StoreBytes => "files of a store, kB",
-            Self::IncompleteStops => "orderly stops that a linked peer has not confirmed",
+            Self::IncompleteStops => "orderly stops that return false",
             Self::UncopiedStops => "orderly stops whose data no peer has stored",
             Self::ShortTokenBytes => "short token as JSON, B",
             Self::DetectionTime => "time until no node lists a former member as present, s",
@@ -125,6 +139,7 @@ pub(crate) struct Reading {
     pub(crate) sent: f64,
     pub(crate) processor: f64,
     pub(crate) heap: f64,
+    pub(crate) resident: f64,
 }
 
 impl Reading {
@@ -134,6 +149,7 @@ impl Reading {
             sent: bytes_sent as f64,
             processor: usage::processor_seconds(),
             heap: usage::heap_bytes() as f64,
+            resident: usage::resident_bytes() as f64,
         }
     }
 }
@@ -162,6 +178,7 @@ pub(crate) fn costs(
         (Figure::IdleBytes, idle_rate / nodes),
         (Figure::IdleProcessor, (idle[1].processor - idle[0].processor) * 1e3 / idle_seconds / nodes),
         (Figure::Heap, idle[1].heap / 1e3 / nodes),
+        (Figure::Resident, idle[1].resident / 1e3 / nodes),
     ])
 }
 

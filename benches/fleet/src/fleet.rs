@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 
 use crate::figures::{Figure, Figures, Job, Part, Reading, costs};
 use crate::options::Options;
+use crate::ours::Ours;
 use crate::registry::{
     AFTERMATH, Arrivals, Entries, PATIENCE, Registry, Start, WRITE_PAUSE, key, name, value,
 };
@@ -17,12 +18,7 @@ use crate::registry::{
 const SERVICES: usize = 5;
 
 pub(crate) fn measure<R: Registry>(job: Job, options: &Options) -> Result<Figures> {
-    let mut fleet =
-        Fleet::<R> { job, options, begun: Instant::now(), nodes: Vec::new(), oracle: Entries::new() };
-    for number in 0..job.nodes {
-        fleet.add(number)?;
-    }
-    fleet.check().context("after the start")?;
+    let mut fleet = Fleet::<R>::start(job, options)?;
     let mut figures = Figures::new();
     if job.part == Part::Replaced {
         figures = fleet.replace()?;
@@ -44,6 +40,38 @@ pub(crate) fn measure<R: Registry>(job: Job, options: &Options) -> Result<Figure
     Ok(figures)
 }
 
+/// Lets all nodes write faster than the machine can deliver, and then adds a node.
+pub(crate) fn overload(job: Job, options: &Options) -> Result<Figures> {
+    let mut fleet = Fleet::<Ours>::start(job, options)?;
+    fleet.await_mesh()?;
+    sleep(options.idle);
+    let before = fleet.reading()?;
+    let [duplicates_before, lost_before] = fleet.faults()?;
+    fleet.flood()?;
+    let written = Instant::now();
+    fleet.check().context("after the writes")?;
+    let agreement = written.elapsed();
+    sleep(options.idle);
+    let after = fleet.reading()?;
+    let [duplicates, lost] = fleet.faults()?;
+    fleet.add(job.nodes)?;
+    fleet.check().context("after the join")?;
+    fleet.await_mesh()?;
+    let joined = fleet.reading()?;
+    let nodes = job.nodes as f64;
+    let deliveries = options.busy_writes as f64 * (nodes - 1.0);
+    Ok(Figures::from([
+        (Figure::WriteBytes, (after.sent - before.sent) / deliveries),
+        (Figure::Heap, after.heap / 1e3 / nodes),
+        (Figure::Resident, after.resident / 1e3 / nodes),
+        (Figure::Duplicates, (duplicates - duplicates_before) / deliveries),
+        (Figure::AgreementTime, agreement.as_secs_f64()),
+        (Figure::LostLinks, (lost - lost_before) / nodes),
+        (Figure::JoinTime, joined.seconds - after.seconds),
+        (Figure::JoinBytes, (joined.sent - after.sent) / 1e3),
+    ]))
+}
+
 struct Fleet<'a, R> {
     job: Job,
     options: &'a Options,
@@ -53,7 +81,17 @@ struct Fleet<'a, R> {
     oracle: Entries,
 }
 
-impl<R: Registry> Fleet<'_, R> {
+impl<'a, R: Registry> Fleet<'a, R> {
+    fn start(job: Job, options: &'a Options) -> Result<Self> {
+        let mut fleet =
+            Self { job, options, begun: Instant::now(), nodes: Vec::new(), oracle: Entries::new() };
+        for number in 0..job.nodes {
+            fleet.add(number)?;
+        }
+        fleet.check().context("after the start")?;
+        Ok(fleet)
+    }
+
     /// Starts a node, and waits until the seed has its entries.
     fn add(&mut self, number: usize) -> Result<()> {
         let entries: Entries = keys(number).into_iter().map(|key| (key, value(0))).collect();
@@ -193,6 +231,46 @@ impl<R: Registry> Fleet<'_, R> {
 
     fn seed(&self) -> &R {
         &self.nodes[0].1
+    }
+}
+
+impl Fleet<'_, Ours> {
+    /// Lets the nodes write in turn. A late write does not delay the next ones.
+    fn flood(&mut self) -> Result<()> {
+        let begun = Instant::now();
+        for write in 0..self.options.busy_writes {
+            let (number, node) = &self.nodes[write % self.nodes.len()];
+            let key = key(*number, write / self.nodes.len() % SERVICES);
+            let value = value(write + 1);
+            let due = Duration::from_secs_f64(write as f64 / self.options.busy_rate as f64);
+            sleep(due.saturating_sub(begun.elapsed()));
+            node.set(&key, &value)?;
+            self.oracle.insert(key, value);
+        }
+        Ok(())
+    }
+
+    /// Waits until each node has a link to all others, unless the nodes have few links.
+    fn await_mesh(&self) -> Result<()> {
+        for (number, node) in &self.nodes {
+            retry(|| {
+                let is_linked = self.options.few_links || node.status()?.links.len() + 1 == self.nodes.len();
+                ensure!(is_linked, "{} lacks links", name(*number));
+                Ok(())
+            })?;
+        }
+        Ok(())
+    }
+
+    /// Returns the duplicates and the ended links of all nodes.
+    fn faults(&self) -> Result<[f64; 2]> {
+        let mut sums = [0.0; 2];
+        for (_, node) in &self.nodes {
+            let status = node.status()?;
+            sums[0] += status.engine.counters.duplicates as f64;
+            sums[1] += status.connections.made as f64 - status.links.len() as f64;
+        }
+        Ok(sums)
     }
 }
 

@@ -76,6 +76,7 @@ fn spawn(job: Job) -> Result<Child> {
 fn measure(job: Job, options: &Options) -> Result<Figures> {
     match (job.part, job.contender) {
         (Part::Simulated, _) => simulated::measure(job.nodes, options),
+        (Part::Busy, _) => fleet::overload(job, options),
         (_, Contender::Ours) => fleet::measure::<ours::Ours>(job, options),
         (_, Contender::Chitchat) => fleet::measure::<chitchat_node::ChitchatNode>(job, options),
     }

@@ -8,11 +8,14 @@ use anyhow::{Context, Result, bail, ensure};
 use crate::figures::Part;
 
 pub(crate) const USAGE: &str = "\
---parts LIST        some of fresh,simulated,replaced; default all
+--parts LIST        some of fresh,simulated,replaced,busy; default all
 --sizes LIST        nodes of the part `fresh`; default 3,10,30,100
 --simulated N       nodes of the part `simulated`; default 1000
 --replaced N        nodes of the part `replaced`; default 10
 --replacements N    default 1000
+--busy N            nodes of the part `busy`; default 100
+--busy-writes N     its writes; default 400
+--busy-rate N       its writes in a second; default 28
 --pace-ms N         the least time between two replacements; default 100
 --idle-seconds N    the pause before the idle figures, and the time for them; default 15
 --writes N          measured writes; default 50
@@ -28,6 +31,9 @@ pub(crate) struct Options {
     simulated: usize,
     replaced: usize,
     pub(crate) replacements: usize,
+    busy: usize,
+    pub(crate) busy_writes: usize,
+    pub(crate) busy_rate: usize,
     pub(crate) pace: Duration,
     pub(crate) idle: Duration,
     pub(crate) writes: usize,
@@ -41,11 +47,14 @@ pub(crate) struct Options {
 impl Options {
     pub(crate) fn parse(mut words: impl Iterator<Item = String>) -> Result<Self> {
         let mut options = Self {
-            parts: vec![Part::Fresh, Part::Simulated, Part::Replaced],
+            parts: vec![Part::Fresh, Part::Simulated, Part::Replaced, Part::Busy],
             sizes: vec![3, 10, 30, 100],
             simulated: 1_000,
             replaced: 10,
             replacements: 1_000,
+            busy: 100,
+            busy_writes: 400,
+            busy_rate: 28,
             pace: Duration::from_millis(100),
             idle: Duration::from_secs(15),
             writes: 50,
@@ -67,6 +76,7 @@ impl Options {
             Part::Fresh => self.sizes.clone(),
             Part::Simulated => vec![self.simulated],
             Part::Replaced => vec![self.replaced],
+            Part::Busy => vec![self.busy],
         }
     }
 
@@ -82,6 +92,9 @@ impl Options {
             "--simulated" => self.simulated = at_least(2, value)?,
             "--replaced" => self.replaced = at_least(2, value)?,
             "--replacements" => self.replacements = at_least(0, value)?,
+            "--busy" => self.busy = at_least(2, value)?,
+            "--busy-writes" => self.busy_writes = at_least(1, value)?,
+            "--busy-rate" => self.busy_rate = at_least(1, value)?,
             "--pace-ms" => self.pace = Duration::from_millis(value.parse()?),
             "--idle-seconds" => self.idle = Duration::from_secs(at_least(1, value)? as u64),
             "--writes" => self.writes = at_least(1, value)?,

@@ -7,7 +7,7 @@ use std::sync::{Arc, LazyLock};
 use anyhow::Result;
 use crdt_core::LwwMap;
 use crdt_sync::store::RedbStore;
-use crdt_sync::{Config, GoneForGood, Identity, MemberState, Node};
+use crdt_sync::{Config, GoneForGood, Identity, MemberState, Node, NodeStatus};
 use parking_lot::Mutex;
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
@@ -24,6 +24,12 @@ pub(crate) struct Ours {
     node: Node<LwwMap<String, String>>,
     folder: Option<TempDir>,
     short_token_bytes: usize,
+}
+
+impl Ours {
+    pub(crate) fn status(&self) -> Result<NodeStatus> {
+        Ok(self.node.status()?)
+    }
 }
 
 impl Registry for Ours {

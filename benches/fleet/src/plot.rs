@@ -51,8 +51,12 @@ fn panel(svg: &mut String, runs: &[Run], figure: Figure) -> fmt::Result {
     text(svg, (0.0, -14.0), "start", figure.label())?;
     let point = |run: &Run| Some((run.job, run.figures.as_ref()?.get(&figure)?.log10()));
     // A difference of two readings can be negative.
-    let mut points: Vec<(Job, f64)> =
-        runs.iter().filter_map(point).filter(|(_, log)| log.is_finite()).collect();
+    let mut points: Vec<(Job, f64)> = runs
+        .iter()
+        .filter(|run| run.job.part != Part::Busy)
+        .filter_map(point)
+        .filter(|(_, log)| log.is_finite())
+        .collect();
     if points.is_empty() {
         return Ok(());
     }
@@ -102,7 +106,7 @@ fn colour(contender: Contender) -> &'static str {
 
 fn marker(svg: &mut String, (x, y): (f64, f64), part: Part, colour: &str) -> fmt::Result {
     let (shape, fill) = match part {
-        Part::Fresh => (r#"circle r="3""#, colour),
+        Part::Fresh | Part::Busy => (r#"circle r="3""#, colour),
         Part::Replaced => (r#"rect x="-5" y="-5" width="10" height="10""#, "none"),
         Part::Simulated => (r#"polygon points="0,-6 6,4 -6,4""#, "none"),
     };
