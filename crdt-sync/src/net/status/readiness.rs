@@ -65,9 +65,8 @@ pub enum Reason {
         /// Updates of peers that wait until it thaws.
         held: usize,
     },
-    /// The node started without data, and does not have everything yet that its peers have: reads would miss
-    /// most of it. If no configured peer answers, the node continues without them. A refusal is an answer.
-    /// **Not ready.**
+    /// The node started without data. It waits for one dial of each configured address, and for the data of each linked member.
+    /// If no peer with data answers, it continues without them. A refusal is an answer. **Not ready.**
     Joining,
     /// The store refuses to write. New data is lost with the process if no peer has it. **Not
     /// ready.**

@@ -15,10 +15,10 @@ use crate::net::link::peer_table::{DialTarget, Failure, Phase};
 use crate::net::link::table::Links;
 use crate::net::status::readiness::{Readiness, Reason};
 use crate::net::status::store_health::Health;
+use crate::proto::Status;
 use crate::proto::keepers::bootstrap::HostState;
 use crate::proto::keepers::join::{Dials, Untried};
 use crate::proto::review::Review;
-use crate::proto::{Machine, Status};
 
 /// The time limit for reading the document during a readiness check.
 const BUSY: Duration = Duration::from_secs(1);
@@ -46,16 +46,7 @@ pub(in crate::net) fn readiness(hub: &Hub) -> Readiness {
     reasons.extend(certificate(hub));
     reasons.extend(store(hub));
     reasons.extend(clocks(hub));
-    let inside = Inside::enter(&hub.root).ok();
-    let dials = dials(hub);
-    let is_joining =
-        |engine: &Machine, dials| hub.placed.join.lock().advance(engine, dials, hub.started.elapsed());
-    let read = |engine: &Machine| {
-        (engine.status(), engine.is_partial(), dials.is_some_and(|dials| is_joining(engine, dials)))
-    };
-    let Some((mut status, is_root_partial, is_joining)) =
-        inside.and_then(|_inside| hub.root.try_read(BUSY, read))
-    else {
+    let Some(Root { mut status, is_partial, is_joining, unretirable }) = read_root(hub) else {
         reasons.push(Reason::Busy);
         return Readiness::new(reasons);
     };
@@ -77,9 +68,33 @@ pub(in crate::net) fn readiness(hub: &Hub) -> Readiness {
         is_joining.then_some(Reason::Joining).or(named).or(status.partial.then_some(Reason::CatchingUp)),
     );
     reasons.extend(document_problems(&status));
-    reasons.extend(fragments(hub, is_root_partial));
+    reasons.extend(fragments(hub, is_partial));
     reasons.extend(not_received(hub));
+    if !unretirable.is_empty() {
+        reasons.push(Reason::RetirementBlocked { members: unretirable });
+    }
     Readiness::new(reasons)
+}
+
+/// The facts about the document without a name, from one look at its engine.
+struct Root {
+    status: Status,
+    is_partial: bool,
+    is_joining: bool,
+    unretirable: Vec<String>,
+}
+
+/// Returns `None` if the engine stays locked, also by the caller.
+fn read_root(hub: &Hub) -> Option<Root> {
+    let _inside = Inside::enter(&hub.root).ok()?;
+    let dials = dials(hub);
+    hub.root.try_read(BUSY, |engine| Root {
+        status: engine.status(),
+        is_partial: engine.is_partial(),
+        is_joining: dials
+            .is_some_and(|dials| hub.placed.join.lock().advance(engine, dials, hub.started.elapsed())),
+        unretirable: engine.unretirable(),
+    })
 }
 
 fn connectivity(hub: &Hub) -> Vec<Reason> {

@@ -186,7 +186,7 @@ fn resolve(
     let configured = view.unreached.iter().filter(|_| ours.must_join || is_outside);
     let silent = Silent::check(hosts.chain(configured)).err();
     // A departed node has no data, and a fleet has many of them.
-    let is_spared = |name: &String| !view.keeps_all && view.departed.contains(name);
+    let is_spared = |name: &String| !view.keeps_all && view.departed.binary_search(name).is_ok();
     let has_heard_all = !view.members.iter().any(|entry| is_missed(&entry) && !is_spared(entry.0));
     let knows_peers = !is_outside && !ours.bootstrap.is_discovering(links);
     if silent.is_none() && knows_peers && (view.keeps_all || has_heard_all) {
