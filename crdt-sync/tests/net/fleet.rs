@@ -184,7 +184,9 @@ async fn a_write_to_a_busy_document_costs_three_frames_for_each_receiver() {
         boards.push(pod.host().open::<Set>("board").await.unwrap());
     }
     for documents in [&pods, &boards] {
-        let frames = || pods.iter().map(|pod| pod.status().unwrap().traffic.frames_sent).sum::<u64>();
+        // The links also carry notes about the wall clock, whose number depends on the speed of this machine.
+        let frames =
+            || documents.iter().map(|it| it.status().unwrap().engine.counters.frames_out).sum::<u64>();
         let mut before = 0;
         for count in 0..48 {
             if count == 24 {
