@@ -69,6 +69,19 @@ async fn a_waiting_reader_gets_each_kind_of_change_and_wakes_no_document() {
     assert_eq!(other.feed("").names().await, Err(FeedError::Unsupported));
 }
 
+#[tokio::test]
+async fn an_expired_document_does_not_return_before_its_deletion_is_stored() {
+    let file = RedbStore::options().longest_wait(Duration::from_secs(3600)).open(path("expired.redb"));
+    let host = start(file.unwrap()).await;
+    let login = host.open::<Set>("login").await.unwrap();
+    login.durable(&add(&login, "ann"), LIMIT).await.unwrap();
+    drop(login);
+    host.expire("login", Some(Duration::from_millis(50))).await.unwrap();
+    until("the deletion", || host.deletion_mark("login").has_deletion()).await;
+    let entries = host.feed("").names().await.unwrap().entries;
+    assert!(entries.iter().all(|entry| entry.kind == ChangeKind::Deleted), "{entries:?}");
+}
+
 fn create(store: &mut dyn Store, names: impl Iterator<Item = String>) {
     let batch = |name| NamedBatch::new(name, DocumentInfo::default(), Batch::default());
     store.commit_documents(&names.map(batch).collect::<Vec<_>>()).unwrap();

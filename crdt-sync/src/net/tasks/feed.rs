@@ -132,21 +132,36 @@ pub(in crate::net) fn rows<'a>(
         rows.reverse();
         rows.retain(|(_, name, _)| names.insert(name.clone()));
         rows.reverse();
-        mark_expired(hub, &mut rows).await?;
+        mark_ended(hub, &mut rows).await?;
         Ok((rows, position, has_more))
     })
 }
 
-/// Reports expired documents as deleted. Their deletion can wait for an absent member.
-async fn mark_expired(hub: &Arc<Hub>, rows: &mut [(u64, String, ChangeKind)]) -> Result<(), StoreError> {
-    let mut has_expired = false;
+/// Reports expired and deleted documents as deleted, also if the store still lists them. The deletion of an expired one can
+/// wait for an absent member, and then for its commit. Meanwhile, the feed must not show the document again.
+async fn mark_ended(hub: &Arc<Hub>, rows: &mut [(u64, String, ChangeKind)]) -> Result<(), StoreError> {
+    let mut has_ended = false;
     for (_, name, kind) in rows {
-        if *kind == ChangeKind::Changed && hub.is_expired(&hub.key_of(name)) {
-            (*kind, has_expired) = (ChangeKind::Deleted, true);
+        if *kind == ChangeKind::Changed && is_ended(hub, name).await {
+            *kind = ChangeKind::Deleted;
+            has_ended = true;
         }
     }
-    // A crash must not take the deadline back.
-    if has_expired { persist::deletions::write(hub).await } else { Ok(()) }
+    // A crash must not take the deadline or the deletion back.
+    if has_ended { persist::deletions::write(hub).await } else { Ok(()) }
+}
+
+async fn is_ended(hub: &Hub, name: &str) -> bool {
+    let key = hub.key_of(name);
+    if hub.is_expired(&key) {
+        return true;
+    }
+    if hub.tombstones.hash(&key) == 0 || !hub.placed.certainty.read().holds(name) {
+        return false;
+    }
+    // A deletion holds this lock from the end of the deadline to the removal of the document.
+    let _loading = hub.documents.loading.lock().await;
+    !hub.documents.contains(&key)
 }
 
 async fn list(hub: &Hub, after: u64, limit: usize) -> Result<StoredChanges, FeedError> {
