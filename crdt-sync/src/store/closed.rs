@@ -7,7 +7,7 @@ use std::path::Path;
 
 use super::entry::Entry;
 use super::faults::{guarded, opening};
-use super::file::Found;
+use super::file::{Found, Lock, guard_database};
 use super::journal::{Journal, Recovered};
 use super::overlay::Overlay;
 use super::source::Source;
@@ -142,6 +142,8 @@ fn open(path: &Path) -> Result<(Source, bool), StoreFault> {
             Ok((source, false))
         }
         Found::Other => guarded(|| {
+            // The locked handle lives as long as the database.
+            let file = guard_database(path, Lock::Shared)?.unwrap_or(file);
             let overlay = Overlay::new(file).map_err(opening)?;
             let database = RedbOptions::default().database().create_with_backend(overlay).map_err(opening)?;
             root::check(&database)?;

@@ -15,7 +15,7 @@ use super::StoreFault;
 use super::backup::{SIGNATURE, is_backup};
 use super::faults::opening;
 
-/// The device and the inode of a file.
+/// The device and the inode of a file, or its volume and its index on Windows.
 pub(super) type FileId = (u64, u64);
 
 /// The content of a path.
@@ -93,7 +93,7 @@ pub(super) fn replace(path: &Path, expected: Found, fill: Fill<'_>) -> Result<bo
         _ => File::open(path),
     };
     let old = old.map_err(disk)?;
-    match old.try_lock() {
+    match try_lock(&old, Lock::Exclusive) {
         Err(TryLockError::WouldBlock) => return Err(StoreFault::InUse),
         // On a file system without locks, the database cannot be locked either. NFS locks only writable files.
         Err(TryLockError::Error(error))
@@ -105,7 +105,7 @@ pub(super) fn replace(path: &Path, expected: Found, fill: Fill<'_>) -> Result<bo
     }
     // Follow a symbolic link, so that the rename does not replace it.
     let (path, like) = (path.canonicalize().map_err(disk)?, old.metadata().map_err(disk)?);
-    if Found::of(&old).map_err(disk)? != expected || file_at(&path) != id(&like) {
+    if Found::of(&old).map_err(disk)? != expected || file_at(&path) != id(&old) {
         return Ok(false);
     }
     if !like.is_file() {
@@ -173,20 +173,80 @@ pub(super) fn sync_directory(path: &Path) -> io::Result<()> {
     })
 }
 
-/// Identifies the file at this path.
+/// The kind of a lock of a whole file.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Lock {
+    Shared,
+    Exclusive,
+}
+
+/// Locks a file until it is closed.
+pub(super) fn try_lock(file: &File, lock: Lock) -> Result<(), TryLockError> {
+    #[cfg(unix)]
+    if lacks_locks(file) {
+        use rustix::fs::FlockOperation::{NonBlockingLockExclusive, NonBlockingLockShared};
+
+        let operation = match lock {
+            Lock::Shared => NonBlockingLockShared,
+            Lock::Exclusive => NonBlockingLockExclusive,
+        };
+        return rustix::fs::flock(file, operation).map_err(|error| match error {
+            rustix::io::Errno::WOULDBLOCK => TryLockError::WouldBlock,
+            error => TryLockError::Error(error.into()),
+        });
+    }
+    match lock {
+        Lock::Shared => file.try_lock_shared(),
+        Lock::Exclusive => file.try_lock(),
+    }
+}
+
+/// Locks a database if redb cannot, and returns the file that holds the lock. Without one, redb opens a database twice, and each
+/// opener overwrites the commits of the other one.
+pub(super) fn guard_database(path: &Path, lock: Lock) -> Result<Option<File>, StoreFault> {
+    // The database reports a file that cannot be opened.
+    let Some(file) = File::open(path).ok().filter(lacks_locks) else { return Ok(None) };
+    match try_lock(&file, lock) {
+        Ok(()) => Ok(Some(file)),
+        Err(TryLockError::WouldBlock) => Err(StoreFault::InUse),
+        // The file system itself has no locks.
+        Err(TryLockError::Error(_)) => Ok(None),
+    }
+}
+
+/// Returns whether the standard library has no locks for a file that this handle has not locked. On Android, it has none,
+/// although the system does.
+fn lacks_locks(file: &File) -> bool {
+    cfg!(unix) && file.unlock().is_err_and(|error| error.kind() == ErrorKind::Unsupported)
+}
+
+/// Identifies the file at this path. Each system can remove or rename an open file.
 pub(super) fn file_at(path: &Path) -> Option<FileId> {
-    id(&path.metadata().ok()?)
+    #[cfg(unix)]
+    return path.metadata().ok().as_ref().map(inode);
+    #[cfg(not(unix))]
+    id(&File::open(path).ok()?)
 }
 
 #[cfg(unix)]
-pub(super) fn id(file: &Metadata) -> Option<FileId> {
-    use std::os::unix::fs::MetadataExt;
-
-    Some((file.dev(), file.ino()))
+pub(super) fn id(file: &File) -> Option<FileId> {
+    file.metadata().ok().as_ref().map(inode)
 }
 
-/// Other systems cannot remove or replace an open file, so no check is necessary.
-#[cfg(not(unix))]
-pub(super) fn id(_: &Metadata) -> Option<FileId> {
+#[cfg(windows)]
+pub(super) fn id(file: &File) -> Option<FileId> {
+    let about = winapi_util::file::information(file).ok()?;
+    Some((about.volume_serial_number(), about.file_index()))
+}
+
+#[cfg(not(any(unix, windows)))]
+pub(super) fn id(_: &File) -> Option<FileId> {
     None
+}
+
+#[cfg(unix)]
+fn inode(file: &Metadata) -> FileId {
+    use std::os::unix::fs::MetadataExt;
+
+    (file.dev(), file.ino())
 }

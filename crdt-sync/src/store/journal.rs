@@ -166,7 +166,7 @@ impl Journal {
         file.set_permissions(store.metadata()?.permissions())?;
         file.sync_all()?;
         file::sync_directory(&self.path)?;
-        let id = file::id(&file.metadata()?);
+        let id = file::id(&file);
         Ok((file, id))
     }
 

@@ -5,7 +5,7 @@ use std::fs::{self, File, TryLockError};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
-use super::file::{file_at, id, private, sync_directory};
+use super::file::{Lock, file_at, id, private, sync_directory, try_lock};
 
 /// The file `.NAME.part` beside a target. It goes when it is dropped, or with the next attempt after a kill.
 #[derive(Debug)]
@@ -24,7 +24,7 @@ impl PartFile {
         let name = [".".as_ref(), target.file_name().unwrap_or_default(), ".part".as_ref()];
         let path = target.with_file_name(OsString::from_iter(name));
         if let Ok(rest) = private().open(&path) {
-            if matches!(rest.try_lock(), Err(TryLockError::WouldBlock)) {
+            if matches!(try_lock(&rest, Lock::Exclusive), Err(TryLockError::WouldBlock)) {
                 return Err(busy());
             }
             fs::remove_file(&path)?;
@@ -32,7 +32,7 @@ impl PartFile {
         let file = private().create_new(true).open(&path)?;
         if cfg!(unix) {
             // A shared lock admits the check of the content. Without locks, `finish` notices a second writer.
-            let _ = file.try_lock_shared();
+            let _ = try_lock(&file, Lock::Shared);
         }
         Ok(Self { file, path, target: target.to_owned() })
     }
@@ -52,7 +52,7 @@ impl PartFile {
     }
 
     fn is_at_path(&self) -> bool {
-        self.file.metadata().is_ok_and(|own| id(&own) == file_at(&self.path))
+        id(&self.file) == file_at(&self.path)
     }
 }
 

@@ -12,7 +12,7 @@ use redb::{
 
 use super::changes::{ChangeKind, Note, StoredChanges};
 use super::faults::{fault, guarded, opening, reading};
-use super::file::{FileId, Found, file_at};
+use super::file::{FileId, Found, Lock, file_at, guard_database};
 use super::journal::{Journal, Recovered};
 use super::named::Logged;
 use super::options::RedbOptions;
@@ -75,6 +75,8 @@ pub struct RedbStore {
     path: PathBuf,
     /// `None` while the disk fails.
     database: Option<Database>,
+    /// Holds the lock of the file on a system where the database cannot. It is dropped after the database.
+    _lock: Option<std::fs::File>,
     /// Identifies the open file. If another file is at the path, data written to this one is lost when the
     /// process ends.
     file: Option<FileId>,
@@ -208,6 +210,8 @@ impl RedbStore {
         options: RedbOptions,
         open: impl Fn(&Path) -> Result<Database, DatabaseError> + Send + 'static,
     ) -> Result<Self, StoreError> {
+        let lock = guard_database(path, Lock::Exclusive);
+        let lock = lock.map_err(|fault| StoreError::new(path.display().to_string(), fault))?;
         let path = path.to_owned();
         let open = Box::new(open);
         let mut store = Self {
@@ -215,6 +219,7 @@ impl RedbStore {
             recent: 0,
             path,
             database: None,
+            _lock: lock,
             file: None,
             commits: 0,
             options,

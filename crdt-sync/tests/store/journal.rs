@@ -31,13 +31,15 @@ fn busy(path: &Path) -> RedbStore {
     store
 }
 
-/// Returns the two files as a crash leaves them.
+/// Returns the two files as a crash leaves them. Windows lets nobody read a locked file.
+#[cfg(unix)]
 fn crash(store: RedbStore, path: &Path) -> [Vec<u8>; 2] {
     let files = [path.to_owned(), journal_of(path)].map(|file| fs::read(file).unwrap());
     drop(store);
     files
 }
 
+#[cfg(unix)]
 fn put(path: &Path, database: &[u8], journal: &[u8]) {
     fs::write(path, database).unwrap();
     fs::write(journal_of(path), journal).unwrap();
@@ -54,10 +56,12 @@ fn stored(path: &Path) -> usize {
 }
 
 /// Returns the size of the first entry. Its length follows the id of the file, the epoch and the checksum.
+#[cfg(unix)]
 fn entry_bytes(journal: &[u8]) -> usize {
     20 + u32::from_le_bytes(journal[24..28].try_into().unwrap()) as usize
 }
 
+#[cfg(unix)]
 #[test]
 fn a_journal_that_was_cut_short_keeps_its_first_entries_and_makes_the_store_a_copy() {
     let (path, ids) = (path("short-journal.redb"), [ReplicaId::from_u128(1)]);
@@ -91,6 +95,7 @@ fn a_journal_exists_only_while_commits_are_frequent() {
     assert_eq!(stored(&path), 150);
 }
 
+#[cfg(unix)]
 #[test]
 fn backups_and_the_feed_have_the_data_of_the_journal() {
     let (path, copy) = (path("readers.redb"), path("readers.backup"));
@@ -108,6 +113,7 @@ fn backups_and_the_feed_have_the_data_of_the_journal() {
     assert_eq!(RedbStore::open(&path).unwrap().load_document("b").unwrap(), Stored::default());
 }
 
+#[cfg(unix)]
 #[test]
 fn a_torn_last_entry_is_dropped_and_any_other_wrong_byte_is_an_error() {
     let path = path("torn-journal.redb");
@@ -132,6 +138,7 @@ fn a_torn_last_entry_is_dropped_and_any_other_wrong_byte_is_an_error() {
     assert_eq!((stored(&path), journal_of(&path).exists()), (100, false));
 }
 
+#[cfg(unix)]
 #[test]
 fn a_file_without_its_journal_is_refused_until_the_operator_gives_it_up() {
     let (path, restored) = (path("lost-journal.redb"), path("restored.redb"));
@@ -173,6 +180,7 @@ fn a_store_with_a_full_disk_starts_and_shows_the_data_of_its_journal() {
     assert_eq!(store.documents().unwrap().unwrap().len(), 3);
 }
 
+#[cfg(unix)]
 #[test]
 fn a_journal_that_is_removed_during_its_use_loses_nothing() {
     let path = path("removed-journal.redb");
