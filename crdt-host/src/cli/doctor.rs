@@ -1,6 +1,6 @@
 //! Checks of the settings before a start.
 
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, ToSocketAddrs, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, ToSocketAddrs, UdpSocket};
 use std::time::{Duration, SystemTime};
 
 use crdt_host::health::one_line;
@@ -149,22 +149,40 @@ fn peer(settings: &Settings, peer: &str) -> Result<String, String> {
     if addresses.iter().any(is_own) {
         return Ok(format!("{peer} is this host"));
     }
-    match addresses.iter().find(|address| answers(**address).unwrap_or(false)) {
+    let listen = settings.listen.ip();
+    let is_out_of_reach = |address: &SocketAddr| {
+        source(listen, *address).is_none() || listen.is_loopback() && !address.ip().is_loopback()
+    };
+    let is_answering = |address: &&SocketAddr| {
+        source(listen, **address).is_some_and(|source| answers(source, **address).unwrap_or(false))
+    };
+    match addresses.iter().find(is_answering) {
         Some(address) => Ok(format!("{peer} answers at {address}")),
         None if addresses.is_empty() => Err(format!("{peer} has no address")),
+        None if addresses.iter().all(is_out_of_reach) => Err(format!(
+            "a host that listens on {listen} cannot reach {peer}; use --listen with [::] or 0.0.0.0"
+        )),
         None => {
             Err(format!("{peer} does not answer; start it, and check the address and UDP in the firewall"))
         }
     }
 }
 
+/// Returns the address from which a host sends to a peer, if it has one with the peer's version of IP.
+fn source(listen: IpAddr, peer: SocketAddr) -> Option<IpAddr> {
+    if listen.is_ipv4() == peer.is_ipv4() {
+        Some(listen)
+    } else if listen == Ipv6Addr::UNSPECIFIED {
+        Some(Ipv4Addr::UNSPECIFIED.into())
+    } else {
+        None
+    }
+}
+
 /// Returns whether a QUIC server listens. It answers a packet of a reserved version with a list of its versions, and
 /// keeps no state (RFC 9000, sections 6.1 and 15).
-fn answers(address: SocketAddr) -> std::io::Result<bool> {
-    let socket = match address {
-        SocketAddr::V4(_) => UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?,
-        SocketAddr::V6(_) => UdpSocket::bind((Ipv6Addr::UNSPECIFIED, 0))?,
-    };
+fn answers(source: IpAddr, address: SocketAddr) -> std::io::Result<bool> {
+    let socket = UdpSocket::bind((source, 0))?;
     socket.connect(address)?;
     socket.set_read_timeout(Some(PROBES.1))?;
     // A long header, the version, and two connection ids of eight bytes. Servers ignore less than 1,200 bytes.

@@ -216,6 +216,13 @@ fn the_doctor_checks_peers_and_limits() {
 }
 
 #[test]
+fn the_doctor_names_an_address_that_cannot_reach_a_peer() {
+    let dir = Dir::new();
+    let doctor = ["doctor", "--data", &dir.join("data"), "--http", "127.0.0.1:0", "--peer", "[::1]:9"];
+    expect(&doctor, 1, "a host that listens on 127.0.0.1 cannot reach [::1]:9");
+}
+
+#[test]
 fn a_stolen_host_is_retired_and_stays_revoked_after_a_restart() {
     let dir = Dir::new();
     let certs = dir.join("certs");

@@ -2,6 +2,7 @@
 #![expect(clippy::disallowed_methods, reason = "real nodes run in real time")]
 #![expect(clippy::unwrap_used, reason = "helpers of tests fail their test")]
 
+mod addresses;
 mod admission;
 mod compression;
 mod costs;

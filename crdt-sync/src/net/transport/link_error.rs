@@ -24,7 +24,7 @@ pub enum LinkError {
     },
     /// The handshake took longer than [`NetConfig::handshake_timeout`](crate::NetConfig). The node continues
     /// to dial.
-    #[error("timed out during the handshake; check that the peer runs at this address")]
+    #[error("timed out during the handshake; check that the peer runs at this address, and that UDP passes")]
     Timeout,
     /// Another node than the expected one answers at this address, according to its certificate. Nothing was
     /// sent to it. The node continues to dial.
@@ -100,6 +100,13 @@ pub enum LinkError {
     /// The peer sent a compressed frame that is damaged, or has a wrong length. The frame was not applied.
     #[error("the peer sent a compressed frame that is damaged or has a wrong length")]
     InvalidCompression,
+    /// No peer has answered, and none on another machine can: the node [listens](crate::Builder::listen) on loopback, or has
+    /// another version of IP than the peer. The node continues to dial.
+    #[error("this node listens on {listen}, from where it cannot reach the peer; listen on [::] or 0.0.0.0")]
+    OutOfReach {
+        /// The address of this node's socket.
+        listen: std::net::SocketAddr,
+    },
 }
 
 impl LinkError {
@@ -108,7 +115,9 @@ impl LinkError {
     pub fn fault(&self) -> Fault {
         match self {
             Self::Unresolved | Self::WrongName { .. } | Self::DuplicateName { .. } => Fault::Configuration,
-            Self::Handshake { .. } | Self::RefusedByPeer { .. } => Fault::Configuration,
+            Self::Handshake { .. } | Self::RefusedByPeer { .. } | Self::OutOfReach { .. } => {
+                Fault::Configuration
+            }
             Self::Untrusted { .. } | Self::Retired { .. } | Self::OutdatedStore { .. } => {
                 Fault::Configuration
             }
@@ -126,7 +135,7 @@ impl LinkError {
             Self::Untrusted { .. } | Self::Retired { .. } | Self::OutdatedStore { .. } => true,
             Self::FrameTooLong { .. } | Self::StreamEnded | Self::RefusedByPeer { .. } => true,
             Self::InvalidCompression => true,
-            Self::Unresolved | Self::Handshake { .. } | Self::Timeout => false,
+            Self::Unresolved | Self::Handshake { .. } | Self::Timeout | Self::OutOfReach { .. } => false,
             Self::Cut | Self::Stopped | Self::Lost { .. } => false,
         }
     }

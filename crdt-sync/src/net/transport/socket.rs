@@ -15,6 +15,7 @@ use std::time::Duration;
 use parking_lot::RwLock;
 use quinn::udp::{RecvMeta, Transmit, UdpSocketState};
 use quinn::{AsyncUdpSocket, Endpoint, EndpointConfig, ServerConfig, TokioRuntime, UdpPoller};
+use socket2::{Domain, Type};
 use tokio::io::Interest;
 use tokio::net::UdpSocket;
 use tokio::sync::Notify;
@@ -38,7 +39,28 @@ pub(in crate::net) fn open(
     config: EndpointConfig,
     server: ServerConfig,
 ) -> io::Result<(Endpoint, Replacement)> {
-    with(std::net::UdpSocket::bind(listen)?, listen.port() != 0, config, server)
+    with(bind(listen)?, listen.port() != 0, config, server)
+}
+
+/// Binds a socket. One on `[::]` also takes IPv4, which is not the default of Windows and of some other systems.
+fn bind(address: SocketAddr) -> io::Result<std::net::UdpSocket> {
+    let socket = socket2::Socket::new(Domain::for_address(address), Type::DGRAM, None)?;
+    if address.is_ipv6()
+        && let Err(error) = socket.set_only_v6(false)
+    {
+        tracing::debug!(%error, "socket takes no IPv4");
+    }
+    socket.bind(&address.into())?;
+    Ok(socket.into())
+}
+
+/// Returns whether a socket at `own` cannot send to another machine at `peer`.
+pub(in crate::net) fn is_out_of_reach(own: SocketAddr, peer: SocketAddr) -> bool {
+    let own = canonical(own).ip();
+    let peer = canonical(peer).ip();
+    let takes_both = own.is_ipv6() && own.is_unspecified();
+    let is_other_family = own.is_ipv4() != peer.is_ipv4() && !takes_both;
+    is_other_family || own.is_loopback() && !peer.is_loopback()
 }
 
 fn with(
@@ -151,7 +173,7 @@ impl fmt::Debug for Socket {
 
 impl Socket {
     fn bind(address: SocketAddr, shared: &Arc<Shared>) -> io::Result<Arc<Self>> {
-        Self::new(std::net::UdpSocket::bind(address)?, shared)
+        Self::new(bind(address)?, shared)
     }
 
     fn new(socket: std::net::UdpSocket, shared: &Arc<Shared>) -> io::Result<Arc<Self>> {
@@ -401,5 +423,23 @@ mod tests {
         assert!(configured.next(false).await.is_none(), "it stays where it is");
         drop(taken);
         assert_eq!(configured.next(false).await.map(|socket| socket.address), Some(home));
+    }
+
+    #[test]
+    fn only_loopback_and_another_version_of_ip_put_a_peer_out_of_reach() {
+        for (own, peer, expected) in [
+            ("127.0.0.1:1", "192.0.2.1:1", true),
+            ("127.0.0.1:1", "127.0.0.2:1", false),
+            ("0.0.0.0:1", "[2001:db8::1]:1", true),
+            ("0.0.0.0:1", "[::ffff:192.0.2.1]:1", false),
+            ("[::]:1", "192.0.2.1:1", false),
+            ("[2001:db8::2]:1", "192.0.2.1:1", true),
+        ] {
+            assert_eq!(
+                is_out_of_reach(own.parse().unwrap(), peer.parse().unwrap()),
+                expected,
+                "{own} to {peer}"
+            );
+        }
     }
 }

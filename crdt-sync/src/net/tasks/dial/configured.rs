@@ -12,6 +12,7 @@ use crate::net::link::peer_table::{DialTarget, Phase};
 use crate::net::link::table::GOOD_LINK;
 use crate::net::tasks::handshake::{ExpectedPeer, Greeted, HandshakeError, establish, serve};
 use crate::net::transport::link_error::{Close, LinkError};
+use crate::net::transport::socket::is_out_of_reach;
 use crate::proto::Backoff;
 
 /// The server name that clients send. Nodes are identified by the name in their certificate instead.
@@ -116,11 +117,18 @@ pub(in crate::net) async fn reach(
     address: SocketAddr,
     expected_peer: ExpectedPeer<'_>,
 ) -> Result<Greeted, HandshakeError> {
+    let listen = hub.address();
+    let explain =
+        |error| if is_out_of_reach(listen, address) { LinkError::OutOfReach { listen } } else { error };
     let connecting = hub
         .endpoint
         .connect_with(hub.trust.client(), address, SERVER_NAME)
-        .map_err(|error| LinkError::handshake(&error))?;
-    establish(hub, connecting, expected_peer).await
+        .map_err(|error| explain(LinkError::handshake(&error)))?;
+    // A socket on loopback still reaches the other addresses of its own machine, so only the attempt can tell.
+    establish(hub, connecting, expected_peer).await.map_err(|failed| match failed.error {
+        LinkError::Timeout => HandshakeError { error: explain(LinkError::Timeout), ..failed },
+        _ => failed,
+    })
 }
 
 /// An attempt to dial. It is counted until this value is dropped.
