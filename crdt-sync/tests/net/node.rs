@@ -247,8 +247,10 @@ fn a_certificate_can_be_valid_for_as_long_as_years_have_four_digits() {
     for life in [centuries, Duration::MAX] {
         assert_eq!(ca.issue_for("a", now, life).unwrap().ends(), Some(last));
     }
-    assert_eq!(ca.issue_for("a", now + centuries, Duration::ZERO).unwrap().ends(), Some(last));
-    let old = ca.issue_for("a", SystemTime::UNIX_EPOCH - centuries, centuries).unwrap().ends().unwrap();
+    // Windows has only times from the year 1601 to about 30,000.
+    assert_eq!(ca.issue_for("a", now + centuries / 5, Duration::ZERO).unwrap().ends(), Some(last));
+    let past = if cfg!(windows) { centuries / 300 } else { centuries };
+    let old = ca.issue_for("a", SystemTime::UNIX_EPOCH - past, past).unwrap().ends().unwrap();
     assert!(old <= SystemTime::UNIX_EPOCH + Duration::from_secs(1), "{old:?}");
 }
 

@@ -16,7 +16,7 @@ use super::validity::{Validity, nameable};
 use crate::net::env;
 
 /// The validity of a certificate authority that is made here.
-pub(super) const CA_LIFE: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
+const CA_LIFE: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
 /// The validity of a node certificate that is made here. Issue a new one before it ends; the name stays.
 const NODE_LIFE: Duration = Duration::from_secs(365 * 24 * 3600);
 /// Certificates begin this much earlier, because the clocks of new machines differ.

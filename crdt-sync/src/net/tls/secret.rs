@@ -4,7 +4,7 @@ use rcgen::{KeyPair, PKCS_ED25519};
 use rustls::pki_types::PrivatePkcs8KeyDer;
 use sha2::{Digest, Sha256};
 
-use super::certs::{CA_LIFE, Ca, CertError, Identity, signing};
+use super::certs::{Ca, CertError, Identity, signing};
 use crate::net::env;
 
 /// An Ed25519 key in PKCS #8 consists of these bytes and its seed (RFC 8410, section 7).
@@ -43,12 +43,8 @@ impl Identity {
         let der = PrivatePkcs8KeyDer::from([&KEY_HEAD[..], &seed[..]].concat());
         let key =
             KeyPair::from_pkcs8_der_and_sign_algo(&der, &PKCS_ED25519).map_err(|error| signing(&error))?;
-        // A short life would protect nothing, and a peer whose clock is far behind must accept the certificate.
-        Ca::with_key(cluster, key)?.issue_for(
-            name,
-            std::time::UNIX_EPOCH.max(env::wall() - CA_LIFE),
-            2 * CA_LIFE,
-        )
+        // An end would protect nothing. The dates ignore the clock, because a board can start before its clock is set.
+        Ca::with_key(cluster, key)?.issue_for(name, std::time::UNIX_EPOCH, std::time::Duration::MAX)
     }
 
     /// Returns a random secret for [`from_secret`](Identity::from_secret), as `openssl rand -hex 32` does.
