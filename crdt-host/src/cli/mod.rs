@@ -15,6 +15,7 @@
 // - `doctor`: the command `doctor`
 // - `mirror`: the command `mirror`
 // - `transfer`: the commands `export`, `import` and `recover`
+// - `open_files`: the system's limit of open files
 // - `run`: a running host
 
 pub(crate) mod args;
@@ -26,6 +27,7 @@ pub(crate) mod help;
 pub(crate) mod log;
 #[cfg(feature = "mirror")]
 pub(crate) mod mirror;
+mod open_files;
 mod options;
 mod progress;
 pub(crate) mod remote;

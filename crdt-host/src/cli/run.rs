@@ -21,13 +21,14 @@ use tokio::net::TcpListener;
 use tokio::time::timeout;
 
 use super::settings::{DOCUMENTS, Settings};
-use super::{certs, counted, print, text};
+use super::{certs, counted, open_files, print, text};
 
 /// The time for running requests after the port has closed. The handover then begins, and refuses later writes.
 const LAST_REQUESTS: Duration = Duration::from_secs(1);
 
 /// Runs a host until a signal stops it.
 pub(crate) fn run(settings: &Settings) -> Result<(), String> {
+    let settings = &Settings { limits: open_files::fit(settings.limits), ..settings.clone() };
     let users = settings.users()?;
     let rules = settings.rules()?;
     settings.guests()?;

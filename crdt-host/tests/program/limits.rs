@@ -139,3 +139,31 @@ async fn a_rate_that_spares_a_back_end_binds_a_visitor() {
         assert_eq!(line.split(' ').nth(1), Some(status), "{name}");
     }
 }
+
+/// Starts a host after a command of the shell that limits its open files.
+fn start_with_files(dir: &Dir, ulimit: &str) -> Host {
+    let mut shell = std::process::Command::new("sh");
+    shell.args(["-c", &format!("{ulimit} && exec \"$@\""), "sh", env!("CARGO_BIN_EXE_crdt-host")]);
+    Host::spawn(shell.args(["--data", &dir.join("data"), "--http", "127.0.0.1:0"]))
+}
+
+#[test]
+fn a_low_soft_limit_of_open_files_refuses_no_connection() {
+    let dir = Dir::new();
+    let host = start_with_files(&dir, "ulimit -S -n 64");
+    let mut streams: Vec<_> = (0..80).map(|_| host.send("GET /events/a", "", "")).collect();
+    for stream in &mut streams {
+        let mut status = [0; 12];
+        stream.read_exact(&mut status).unwrap();
+        assert_eq!(&status, b"HTTP/1.1 200");
+    }
+}
+
+#[test]
+fn a_low_hard_limit_of_open_files_leaves_room_for_requests() {
+    let dir = Dir::new();
+    let host = start_with_files(&dir, "ulimit -n 100");
+    let _streams: Vec<_> = (0..110).map(|_| host.send("GET /events/a", "", "")).collect();
+    assert_eq!(host.ask("GET /live", "").0, 200);
+    assert!(host.log().contains("too few open files"));
+}

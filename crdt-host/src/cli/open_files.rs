@@ -1,0 +1,41 @@
+//! The system's limit of open files. Each connection needs one, and macOS gives a program only 256 by default.
+
+use crdt_host::http::Limits;
+
+/// The files for the store, the copy for queries, the sockets and the runtime.
+const RESERVE: usize = 64;
+
+/// Raises the limit as far as the system allows. If that is too low, lowers the limits of the host, because its store would
+/// otherwise compete with connections for files.
+pub(super) fn fit(limits: Limits) -> Limits {
+    let Some(files) = raise() else { return limits };
+    let connections = files.saturating_sub(RESERVE).max(2);
+    if connections >= limits.connections {
+        return limits;
+    }
+    tracing::warn!(files, connections, "too few open files for --max-connections; raise the hard limit");
+    // Followers keep their connections, so they must leave some for requests.
+    Limits { connections, followers: limits.followers.min(connections / 2), ..limits }
+}
+
+/// Returns the new limit, unless there is none.
+#[cfg(unix)]
+fn raise() -> Option<usize> {
+    use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+
+    /// macOS has no hard limit, but can refuse more than this.
+    const OPEN_MAX: u64 = 10_240;
+
+    let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
+    let set = |current| setrlimit(Resource::Nofile, Rlimit { current, maximum });
+    if set(maximum).is_err() && current? < OPEN_MAX {
+        // After a failure, the old limit stays.
+        let _ = set(Some(OPEN_MAX));
+    }
+    usize::try_from(getrlimit(Resource::Nofile).current?).ok()
+}
+
+#[cfg(not(unix))]
+fn raise() -> Option<usize> {
+    None
+}
