@@ -43,7 +43,7 @@ jobs:
       script: full
       group: ${{ matrix.group }}
 
-  # Many tests of nodes and programs need Linux.
+  # The README's commands, and the packages. Many tests of the programs need Linux.
   others:
     strategy:
       fail-fast: false
@@ -56,6 +56,8 @@ jobs:
         with:
           persist-credentials: false
       - run: rustup default stable
+      - run: cargo run --locked --bin gossip-demo
+      - run: cargo test --locked --test laws --test real
       - run: cargo test --locked -p crdt-core -p crdt-core-tests
       - run: bash .ci/pack.sh --profile dev crates host
       - run: bash .ci/install.sh target/dist crates host
