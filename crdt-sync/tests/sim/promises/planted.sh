@@ -108,7 +108,7 @@ holds complete-backup $PROTO/keepers/review.rs 'self.state != HostState::Refused
 switch whole-transfer $MACHINE/transfers.rs '        let is_member = self.peers.get(&peer).is_some_and(|peer| peer.is_member());' \
     'if OFF { self.state.doc_mut().merge_pending(); self.state.doc_mut().begin_pending(&CausalContext::default()); }
     let is_member = self.peers.get(&peer).is_some_and(|peer| peer.is_member());'
-holds reporters-of-mesh $MACHINE/mesh.rs 'reporters.contains(&tag)'
+switch reporters-of-mesh $MACHINE/mesh.rs '|tag| reporters.contains(&tag)' '|tag| OFF || reporters.contains(&tag)'
 # P5
 fails age-of-store $PROTO/tombstones/table.rs 'one.covered_ms < other.purged'
 fails inherited-age $PROTO/tombstones/table.rs 'self.inherits && theirs.covered_ms > 0'
