@@ -94,7 +94,7 @@ pub(crate) async fn hear_links_about(app: &App, name: &str, deadline: Deadline) 
 /// Gets the changes of the linked hosts below a prefix, and returns the members that have not answered. Fails if changes
 /// still arrive after the limit.
 async fn hear_links(app: &App, prefix: &str, deadline: Deadline) -> Result<Silent, Problem> {
-    app.documents.host().hear_links_below(prefix, deadline.limit(LIMIT)).await.map_err(|busy| {
+    app.documents.host().unheard_below(prefix, deadline.limit(LIMIT)).await.map_err(|busy| {
         let hosts = busy.names.join(", ");
         let text = format!("nothing was read or written: changes from {hosts} are still arriving; try again, or use that host");
         Problem::new(StatusCode::SERVICE_UNAVAILABLE, text)

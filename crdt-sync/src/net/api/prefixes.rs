@@ -21,10 +21,16 @@ impl Host {
         catch_up(self.hub(), prefix, limit).await
     }
 
-    /// Waits like [`catch_up_below`](Host::catch_up_below), but not for members whose link is down or silent. Returns these
-    /// members. The error has those whose changes still arrive after the limit.
+    /// Waits like [`catch_up_below`](Host::catch_up_below), but not for members whose link is down or silent.
     #[doc(hidden)]
-    pub async fn hear_links_below(&self, prefix: &str, limit: Duration) -> Result<Silent, Silent> {
+    pub async fn hear_links_below(&self, prefix: &str, limit: Duration) -> Result<(), Silent> {
+        self.unheard_below(prefix, limit).await.map(drop)
+    }
+
+    /// Waits like [`hear_links_below`](Host::hear_links_below), and returns the members that it has not waited for. The error
+    /// has those whose changes still arrive after the limit.
+    #[doc(hidden)]
+    pub async fn unheard_below(&self, prefix: &str, limit: Duration) -> Result<Silent, Silent> {
         hear_links(self.hub(), prefix, limit).await
     }
 
