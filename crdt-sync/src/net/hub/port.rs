@@ -69,7 +69,7 @@ impl Hub {
                 }
             }
             // A read opens no substream, so only a comparison finds the documents that the peer may see from now on.
-            policy::compare_again(&mut self.port(link));
+            policy::access_changed(&mut self.port(link));
         });
     }
 

@@ -56,6 +56,8 @@ pub(crate) struct Backlog {
     fences: Option<usize>,
     /// The time of the first fence.
     begun: Option<Duration>,
+    /// Whether the access rule has changed since the start of the comparison.
+    pub(super) has_new_access: bool,
     /// Whether later changes do not count, because the host stops.
     is_final: bool,
 }

@@ -200,8 +200,14 @@ pub(crate) fn open_for_use(port: &mut impl LinkContext, name: &str) {
     }
 }
 
-/// Compares all documents again, if both hosts keep all. Call it when the peer may see further ones.
-pub(crate) fn compare_again(port: &mut impl LinkContext) {
+/// Finds the documents that the peer may see from now on. A running comparison can have passed them, so another one follows.
+pub(crate) fn access_changed(port: &mut impl LinkContext) {
+    port.backlog(|backlog| backlog.has_new_access = true);
+    compare_again(port);
+}
+
+/// Compares all documents again, if both hosts keep all.
+fn compare_again(port: &mut impl LinkContext) {
     if port.backlog(|backlog| backlog.is_compared()) && are_both_keepers(port) {
         port.backlog(Backlog::compare_again);
         compare_all(port);
@@ -393,10 +399,10 @@ fn is_receiving(port: &mut impl LinkContext, now: Duration) -> bool {
     overdue.iter().any(|key| port.name_of(key).is_some_and(|name| port.mux(|mux| mux.is_open(&name))))
 }
 
-/// Compares the documents again if this host is not sure and the peer has become sure, or if this host has `thawed` since the
-/// last comparison. Call it about once a second.
+/// Compares the documents again if this host is not sure and the peer has become sure, or if this host has `thawed` or has
+/// changed its access rule since the last comparison. Call it about once a second.
 pub(crate) fn renew_comparison(port: &mut impl LinkContext, thawed: Option<Duration>) {
-    let is_outdated = port.backlog(|backlog| backlog.begun() < thawed);
+    let is_outdated = port.backlog(|backlog| backlog.begun() < thawed || backlog.has_new_access);
     if port.backlog(|backlog| backlog.is_compared())
         && (port.mux(|mux| mux.notes.take_new_trust()) || is_outdated)
     {

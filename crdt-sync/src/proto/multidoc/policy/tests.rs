@@ -147,3 +147,16 @@ fn a_deletion_leaves_a_name_deferred_because_its_next_document_can_wait_too() {
     deletion::received(&mut sides[1], &report, true);
     assert!(sides[1].backlog.deferred().contains_key(&key) && !sides[1].backlog.is_missing(&key));
 }
+
+#[test]
+fn a_change_of_access_during_a_comparison_causes_one_more() {
+    let mut sides = linked();
+    access_changed(&mut sides[0]);
+    access_changed(&mut sides[0]);
+    for is_compared in [false, true] {
+        exchange(&mut sides);
+        assert!(sides[0].backlog.is_compared());
+        renew_comparison(&mut sides[0], None);
+        assert_eq!(sides[0].backlog.is_compared(), is_compared);
+    }
+}
