@@ -240,7 +240,8 @@ pub struct Config {
     /// How long a member may be missed before this node [retires](super::Engine::retire) it, at least 1 s. The time runs only
     /// while most members are present, and the node must reach them. So the smaller side of a cut retires nobody,
     /// unless new members make it more than twice as large as the other side. Devices count like any member. A member that
-    /// has stopped in order is no sign of a cut. Without a majority, the readiness of a node has the warning `retirement_blocked`.
+    /// has stopped in order is no sign of a cut, so a side whose members all stop and start again behind one can be retired.
+    /// Without a majority, the readiness of a node has the warning `retirement_blocked`.
     ///
     /// A retirement is final, also for a member that still runs behind a cut: see [`GoneForGood`](super::GoneForGood). Choose
     /// more than the longest outage, and give each replacement a new name. Default: none, only an operator retires members.

@@ -60,6 +60,7 @@ impl Machine {
     fn count(&mut self, id: PeerId, brought: bool, bytes: usize) -> Result<(), PeerError> {
         let Some(peer) = self.peers.get_mut(&id) else { return Ok(()) };
         peer.owes_answer = false;
+        peer.is_heard = true;
         if brought {
             if CAN_BE_MEMBER {
                 self.keep_confirmed_shape(id);

@@ -1,6 +1,6 @@
 //! The roster of members, and retirement.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use super::{Content, Machine};
 use crate::proto::error::{PeerError, RecoverError, RetireError};
@@ -47,10 +47,15 @@ impl Machine {
             return;
         };
         let Some(limit) = self.config.retire_after else { return };
-        let live = self.peers.values().filter(|peer| peer.is_live() && peer.is_member());
-        let linked: BTreeSet<&str> = live.map(|peer| peer.name.as_str()).collect();
-        let contact =
-            |name: &str| if linked.contains(name) { Contact::Linked } else { self.members.contact(name) };
+        let mut linked = BTreeMap::<&str, bool>::new();
+        for peer in self.peers.values_mut().filter(|peer| peer.is_live() && peer.is_member()) {
+            let is_heard = std::mem::take(&mut peer.is_heard);
+            *linked.entry(peer.name.as_str()).or_default() |= is_heard;
+        }
+        let contact = |name: &str| match linked.get(name) {
+            Some(&is_heard) => Contact::Linked { is_heard },
+            None => self.members.contact(name),
+        };
         let mut verdict =
             absences.look(self.roster.others().map(|name| (name, contact(name))), limit, now.mono);
         // With few links, one node visits the others, some at a time.

@@ -5,7 +5,7 @@
 //! | history | prevented by |
 //! |---|---|
 //! | the smaller side retires the larger one | a node needs links to most members on its roster |
-//! | the smaller side gets some new members | it needs most of the *witnesses*, which were members at its last link to the absent one; without them, more than two thirds of all, or all but that one |
+//! | the smaller side gets some new members | it needs most of the *witnesses*, which were members at the last frame of the absent one, because a link outlives a cut by seconds; without them, more than two thirds of all, or all but that one |
 //! | the member list still shows the other side as present | only a link counts, and only one after the deadline |
 //! | all links return after an outage, one after the other | the time runs only while most members are present |
 //! | the node itself was frozen, and its links only look alive | the time starts again after a gap between two looks |
@@ -25,7 +25,10 @@ const FREEZE: Duration = Duration::from_secs(5);
 /// The present state of a member on the roster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::proto) enum Contact {
-    Linked,
+    Linked {
+        /// Whether it has sent a frame since the last look.
+        is_heard: bool,
+    },
     /// It has no link to this node, and nobody misses it.
     Listed,
     /// It has stopped in order.
@@ -50,9 +53,10 @@ pub(in crate::proto) struct Absences {
 struct Record {
     /// The first look that found the member on the roster.
     joined: Duration,
-    /// The last looks at which it was present, and linked.
+    /// The last looks at which it was present, linked, and heard.
     present: Option<Duration>,
     linked: Option<Duration>,
+    heard: Option<Duration>,
     has_stopped: bool,
     /// The seats at its last link.
     seats: usize,
@@ -110,13 +114,21 @@ impl Absences {
     fn record<'a>(&mut self, others: impl Iterator<Item = (&'a str, Contact)>, now: Duration) {
         let earlier = std::mem::take(&mut self.members);
         for (name, contact) in others {
-            let new = Record { joined: now, present: None, linked: None, has_stopped: false, seats: 0 };
+            let new = Record {
+                joined: now,
+                present: None,
+                linked: None,
+                heard: None,
+                has_stopped: false,
+                seats: 0,
+            };
             let mut record = earlier.get(name).copied().unwrap_or(new);
-            if matches!(contact, Contact::Linked | Contact::Listed) {
+            if matches!(contact, Contact::Linked { .. } | Contact::Listed) {
                 record.present = Some(now);
             }
-            if contact == Contact::Linked {
+            if let Contact::Linked { is_heard } = contact {
                 record.linked = Some(now);
+                record.heard = is_heard.then_some(now).or(record.heard);
             }
             record.has_stopped = contact == Contact::Stopped;
             self.members.insert(name.to_owned(), record);
@@ -137,13 +149,13 @@ impl Absences {
     /// Returns whether this node and its supporters are enough to retire a member.
     fn may_retire(&self, absent: &Record, supports: impl Fn(&Record) -> bool) -> bool {
         let quorum = self.quorum(&supports);
-        let is_witness = |member: &Record| Some(member.joined) <= absent.linked;
+        let is_witness = |member: &Record| Some(member.joined) <= absent.heard;
         // A witness that has stopped after the loss was on this side.
         let has_stayed =
             |member: &Record| supports(member) || member.has_stopped && member.linked > absent.linked;
         let witnesses = self.count(|member| is_witness(member) && has_stayed(member));
         let has_witnesses =
-            absent.linked.is_some() && 2 * witnesses > self.count(is_witness).min(absent.seats);
+            absent.heard.is_some() && 2 * witnesses > self.count(is_witness).min(absent.seats);
         let is_alone = quorum.supporters + 1 == quorum.all;
         quorum.is_majority() && (has_witnesses || is_alone || 3 * quorum.supporters > 2 * quorum.all)
     }
@@ -170,5 +182,32 @@ impl Quorum {
     /// A node without any peer must assume that it is cut off itself.
     fn is_majority(&self) -> bool {
         self.supporters > 1 && 2 * self.supporters > self.all
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the members that a node retires after a cut at second 10. The links across it end at second 20.
+    fn retired(near: &[&str], far: &[&str], new: &[&str]) -> Vec<String> {
+        let mut absences = Absences::default();
+        let mut retired = Vec::new();
+        for second in 0..100 {
+            let across =
+                if second < 20 { Contact::Linked { is_heard: second < 10 } } else { Contact::Absent };
+            let joined = near.iter().chain(new.iter().filter(|_| second > 11));
+            let others = joined
+                .map(|name| (*name, Contact::Linked { is_heard: true }))
+                .chain(far.iter().map(|name| (*name, across)));
+            retired = absences.look(others, 30 * LOOK, second * LOOK).retired;
+        }
+        retired
+    }
+
+    #[test]
+    fn members_that_join_before_the_links_across_a_cut_end_are_no_witnesses() {
+        assert_eq!(retired(&["b"], &["c", "d", "e"], &["f", "g", "h"]), [""; 0]);
+        assert_eq!(retired(&["d", "e"], &["a", "b"], &[]), ["a", "b"]);
     }
 }

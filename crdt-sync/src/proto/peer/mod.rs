@@ -48,6 +48,8 @@ pub(super) struct Peer {
     /// Set if it is a guest whose changes this host accepts.
     pub(super) checked: Option<Box<CheckedLink>>,
     pub(super) phase: Phase,
+    /// Whether a frame has arrived since the last look for absent members.
+    pub(super) is_heard: bool,
     /// The features with which this node offers to compare the types, or 0.
     pub(super) shape_features: u64,
     /// Whether its type fits, and the store has yet to record this node's type for that reason.
@@ -302,6 +304,7 @@ impl Peer {
             holdings: Holdings::default(),
             told: CausalContext::default(),
             told_durable: CausalContext::default(),
+            is_heard: false,
             awaits_store: true,
             late_report: None,
             cursor,
