@@ -201,7 +201,9 @@ impl<T> Builder<T> {
     /// a member, or each configured peer has answered. With [`few_links`](Self::few_links), one peer is enough.
     ///
     /// By default, an empty node waits for one attempt to dial each configured address, and for the data of all peers that
-    /// answer. It takes itself for the first one if no peer with data answers.
+    /// answer. It takes itself for the first one if no peer with data answers. If all its peers are new too, it waits for
+    /// [`handshake_timeout`](crate::NetConfig::handshake_timeout). A node that has seen a member with data stays unready until it has
+    /// the data of one. So list established members as peers, and not only other new nodes.
     #[doc(alias("replace", "bootstrap"))]
     pub fn must_join(mut self) -> Self {
         self.settings.must_join = true;

@@ -225,7 +225,6 @@ fn dials(hub: &Hub) -> Option<Dials> {
         untried: links.untried(),
         links: links.live.len(),
         is_starting: hub.started.elapsed() < hub.net.handshake_timeout,
-        dials_members: hub.net.dial_members && !hub.few_links,
         is_rejected: links.is_rejected(),
     })
 }

@@ -13,24 +13,23 @@
 //! | | the node waits | history that the rule prevents |
 //! |---|---|---|
 //! | N1 | for the first attempt to dial each configured address, and for the hello on each link | the first peer to answer is new too |
-//! | N2 | for the updates that each linked member had at first; later writes add nothing | a new peer has only its own first write |
-//! | N3 | at its start, for the members and addresses that it knows, unless a peer is [sure](super::review) | its only peer is new, and still fetches the data |
+//! | N2 | for the updates that each linked member had at first, also beyond the end of the link; later writes add nothing | a new peer has only its own first write |
+//! | N3 | for the time of one dial after its start, unless a peer is [sure](super::review) | its only peer is new, and has yet to find the others |
 //! | N4 | while it has no data and no link, and a configured peer rejects it | a pod with a wrong certificate serves nothing |
 //!
 //! | | exception and end | history that the rule prevents |
 //! |---|---|---|
-//! | N5 | N2 ends [`PATIENCE`] after a sure peer has delivered its data; beside a link, N1 has the same limit | one hung member keeps all new nodes out of service |
+//! | N5 | N2 ends [`PATIENCE`] after a sure peer has delivered its data, and at once for a lost link; beside a link, N1 has the same limit | one hung member keeps all new nodes out of service |
 //! | N6 | the join ends only with a link and with data; until then, a peer with data resumes it | a node starts during a cut, and stays ready when it finds its cluster |
 //!
 //! After the end, the node never waits again. Otherwise a network fault could stop a whole cluster.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crdt_core::clock::CausalContext;
 
 use crate::proto::machine::{Machine, Source};
-use crate::proto::membership::list::MemberState;
 use crate::proto::peer_id::PeerId;
 
 /// It is above the default idle timeout, so a dead link ends first.
@@ -43,8 +42,8 @@ pub(crate) enum Join {
     Waiting(Wait),
     /// No peer has answered.
     Alone,
-    /// Neither this node nor a linked member had data.
-    Empty,
+    /// Neither this node nor these linked members had data.
+    Empty(BTreeSet<PeerId>),
     #[default]
     Ended,
 }
@@ -54,6 +53,8 @@ pub(crate) enum Join {
 pub(crate) struct Wait {
     /// For each linked member with data, its updates that this node lacked when it first saw them.
     awaited: BTreeMap<PeerId, CausalContext>,
+    /// The same for a member whose link has ended first.
+    lost: CausalContext,
     /// When a sure peer had delivered its data.
     served: Option<Duration>,
     /// When the node last lacked data of a linked member.
@@ -68,8 +69,6 @@ pub(crate) struct Dials {
     pub(crate) links: usize,
     /// Whether the node is younger than the time limit of one dial.
     pub(crate) is_starting: bool,
-    /// Whether the node dials all members that its peers name.
-    pub(crate) dials_members: bool,
     /// Whether a configured peer runs, and one side does not accept the other.
     pub(crate) is_rejected: bool,
 }
@@ -98,12 +97,13 @@ impl Join {
     /// Makes the transition for the present facts. Returns whether the node must wait.
     pub(crate) fn advance(&mut self, engine: &Machine, dials: Dials, now: Duration) -> bool {
         let is_empty = engine.held().is_empty();
-        let has_link = engine.sources().any(|source| source.has_greeted);
+        let linked: BTreeSet<PeerId> = engine.sources().map(|source| source.id).collect();
+        let has_link = !linked.is_empty();
         match self {
             Self::Ended => return false,
-            // The node has followed its cluster from the first write on.
-            Self::Empty if !is_empty => {}
-            Self::Alone | Self::Empty => {
+            // The node has followed its cluster from the first write on. A further member can have older data.
+            Self::Empty(known) if !is_empty && known.is_superset(&linked) => {}
+            Self::Alone | Self::Empty(_) => {
                 let mut wait = Wait::default();
                 if wait.lacks_data(engine, now) {
                     *self = Self::Waiting(wait); // N6
@@ -117,10 +117,10 @@ impl Join {
                 }
             }
         }
-        let has_had_link = has_link || matches!(self, Self::Empty);
+        let has_had_link = has_link || matches!(self, Self::Empty(_));
         *self = match (has_had_link, is_empty) {
             (false, _) => Self::Alone,
-            (true, true) => Self::Empty,
+            (true, true) => Self::Empty(linked),
             (true, false) => Self::Ended,
         };
         false
@@ -133,7 +133,7 @@ impl Wait {
         let held = engine.held();
         let mut earlier = std::mem::take(&mut self.awaited);
         let mut lacks = false;
-        for source in engine.sources().filter(|source| source.has_greeted) {
+        for source in engine.sources() {
             let Some(updates) = source.updates else {
                 lacks = true;
                 continue;
@@ -149,6 +149,10 @@ impl Wait {
             }
             self.awaited.insert(source.id, awaited);
         }
+        if let Some(lost) = earlier.into_values().find(|awaited| !held.is_superset(awaited)) {
+            self.lost = lost;
+        }
+        lacks |= self.served.is_none() && !held.is_superset(&self.lost);
         if lacks {
             self.lacked = now;
         }
@@ -158,7 +162,7 @@ impl Wait {
 
     /// Applies the rules N1 and N3.
     fn lacks_peers(&self, engine: &Machine, dials: Dials, now: Duration) -> bool {
-        let peers: Vec<Source<'_>> = engine.sources().filter(|source| source.has_greeted).collect();
+        let peers: Vec<Source<'_>> = engine.sources().collect();
         if peers.is_empty() {
             return dials.links > 0 || dials.untried != Untried::None;
         }
@@ -168,20 +172,9 @@ impl Wait {
             return is_connecting && self.served.is_none() && now < self.lacked + PATIENCE;
         }
         // Two new nodes that have only met each other say that they are sure, so that does not end N1.
-        let is_postponed = dials.untried == Untried::Postponed;
-        if is_connecting || is_postponed && !engine.config().few_links {
-            return true;
-        }
-        !peers.iter().any(|peer| peer.is_sure)
-            && (is_postponed || dials.dials_members && lacks_members(engine, &peers))
+        let is_postponed = dials.untried == Untried::Postponed && !engine.config().few_links;
+        is_connecting || is_postponed || !peers.iter().any(|peer| peer.is_sure)
     }
-}
-
-/// Returns whether the peers can know a running member to which this node has no link.
-fn lacks_members(engine: &Machine, peers: &[Source<'_>]) -> bool {
-    let is_linked = |name: &str| peers.iter().any(|peer| peer.name == name);
-    peers.iter().any(|peer| !peer.has_same_roster)
-        || engine.members().iter().any(|member| member.state == MemberState::Here && !is_linked(&member.name))
 }
 
 #[cfg(test)]

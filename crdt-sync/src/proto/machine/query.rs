@@ -23,14 +23,10 @@ const ENGINE: usize = 8 << 10;
 /// A connected member, as a node sees it that waits for its first data.
 pub(crate) struct Source<'a> {
     pub(crate) id: PeerId,
-    pub(crate) name: &'a str,
-    pub(crate) has_greeted: bool,
     /// `None` until its whole version vector has arrived.
     pub(crate) updates: Option<&'a CausalContext>,
     /// Whether its hello said that it has the data of its cluster.
     pub(crate) is_sure: bool,
-    /// Whether this node knows all members that it knows.
-    pub(crate) has_same_roster: bool,
 }
 
 impl Machine {
@@ -89,16 +85,13 @@ impl Machine {
         !self.state.is_partial() && self.peers.values().any(has_all)
     }
 
-    /// Returns the connected members.
+    /// Returns the connected members whose hello has arrived.
     pub(crate) fn sources(&self) -> impl Iterator<Item = Source<'_>> {
-        let members = self.peers.iter().filter(|(_, peer)| peer.is_member());
+        let members = self.peers.iter().filter(|(_, peer)| peer.is_member() && peer.is_live());
         members.map(|(id, peer)| Source {
             id: *id,
-            name: &peer.name,
-            has_greeted: peer.is_live(),
-            updates: (peer.is_live() && !peer.vector_follows).then(|| peer.holdings.applied()),
+            updates: (!peer.vector_follows).then(|| peer.holdings.applied()),
             is_sure: !peer.capabilities.is_unsure && !peer.capabilities.has_no_document,
-            has_same_roster: self.roster.is_shared_with(*id),
         })
     }
 

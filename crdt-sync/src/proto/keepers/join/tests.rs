@@ -65,7 +65,7 @@ struct Pod {
 impl Pod {
     fn new() -> Self {
         let node = node(0, 0, false);
-        let dials = Dials { is_starting: true, dials_members: true, ..Dials::default() };
+        let dials = Dials { is_starting: true, ..Dials::default() };
         Self { join: Join::new(node.any(), true), node, dials, now: Duration::ZERO }
     }
 
@@ -75,7 +75,7 @@ impl Pod {
     }
 
     fn is_ready(&mut self) -> bool {
-        self.dials.links = self.node.any().sources().count();
+        self.dials.links = self.node.any().status().peers.len();
         !self.join.advance(self.node.any(), self.dials, self.now)
     }
 }
@@ -117,7 +117,21 @@ fn a_new_cluster_is_ready_and_stays_so_at_its_first_writes() {
     assert!(pod.is_ready(), "a further empty node");
     write(&mut peer, 1);
     settle(&mut pod.node, &mut peer);
+    assert!(pod.is_ready() && pod.join.has_ended());
     greet(&mut pod.node, &mut node(3, 1, true));
+    assert!(pod.is_ready());
+}
+
+#[test]
+fn a_node_that_found_no_data_waits_again_although_it_got_some_between_two_checks() {
+    let mut pod = Pod::new();
+    let mut old = node(2, 9, true);
+    pod.meet(&mut node(1, 0, true));
+    assert!(pod.is_ready());
+    pod.meet(&mut node(3, 1, true));
+    greet(&mut pod.node, &mut old);
+    assert!(!pod.is_ready());
+    settle(&mut pod.node, &mut old);
     assert!(pod.is_ready() && pod.join.has_ended());
 }
 
@@ -140,34 +154,28 @@ fn a_node_that_found_no_data_waits_again_when_a_peer_has_some() {
 }
 
 #[test]
-fn a_node_waits_for_the_members_that_its_new_peer_knows() {
+fn a_node_gives_a_new_peer_the_time_to_find_the_others() {
     let mut pod = Pod::new();
-    let mut peer = node(1, 0, false);
-    let mut old = node(2, 0, true);
-    greet(&mut peer, &mut old);
-    settle(&mut peer, &mut old);
-    greet(&mut pod.node, &mut peer);
-    assert!(!pod.is_ready(), "the list of members is on its way");
-    settle(&mut pod.node, &mut peer);
-    assert!(!pod.is_ready(), "a member has no link");
-    pod.meet(&mut old);
+    pod.meet(&mut node(1, 0, false));
+    assert!(!pod.is_ready());
+    pod.meet(&mut node(2, 0, true));
     assert!(pod.is_ready());
 }
 
 #[test]
-fn a_node_that_loses_its_donor_waits_for_the_next_dial_but_not_forever() {
+fn a_node_that_loses_its_donor_waits_for_another_one() {
     let mut pod = Pod::new();
     let mut old = node(2, 9, true);
     pod.meet(&mut node(1, 0, true));
     greet(&mut pod.node, &mut old);
     pod.dials.is_starting = false;
-    pod.now = 60 * SECOND;
     assert!(!pod.is_ready());
     pod.node.any_mut().disconnected(id(&old), Now::default());
-    pod.dials.untried = Untried::Dialling;
-    pod.now += SECOND;
-    assert!(!pod.is_ready());
-    pod.now += PATIENCE;
+    for _ in 0..3 {
+        pod.now += PATIENCE;
+        assert!(!pod.is_ready());
+    }
+    pod.meet(&mut node(3, 1, true));
     assert!(pod.is_ready());
 }
 
