@@ -527,10 +527,10 @@ impl<T: Replicated> Node<T> {
     /// [`NetConfig::drain_timeout`](crate::NetConfig::drain_timeout). A peer counts when it has reported the
     /// data as applied. Updates that other members write meanwhile do not count.
     ///
-    /// Returns `true` if no data depends on this process any more: all linked peers and the store have
-    /// everything, or a peer has stored it. So a peer that has just crashed delays the stop, but does not fail it. Otherwise
-    /// the result is `false`, also if there is neither a linked peer nor a store. The last handle may then hold the only copy
-    /// of some data.
+    /// Returns `true` if all linked peers and the store have everything, or if a linked peer has stored it. So a peer that has
+    /// just crashed does not fail the stop beside another one with a store. Peers without a store lose the data if they all
+    /// stop too. Otherwise the result is `false`, also if there is neither a linked peer nor a store. The last handle may then
+    /// hold the only copy of some data.
     ///
     /// The rights of [`BoundedCounter`](crdt_core::BoundedCounter)s stay in the store, and the next start from it
     /// has them again. A node without a store, or whose store lacks [`begin_start`](crate::store::Store::begin_start), first

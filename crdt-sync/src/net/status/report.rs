@@ -30,7 +30,7 @@ pub struct NodeStatus {
     /// All configured peers, and those met since the start. Of the peers that are neither configured nor
     /// linked, the list has at most 1,024.
     pub peers: Vec<KnownPeer>,
-    /// The known members of the cluster, linked or not, except this node.
+    /// The known members of the cluster, linked or not, except this node and the retired ones.
     pub members: Vec<Member>,
     /// Names that are refused, see [`Node::revoke`](crate::Node::revoke).
     pub revoked: Vec<String>,
