@@ -7,8 +7,6 @@ use crate::proto::time::Now;
 
 type Node = Machine<Typed<OrSet<u8>>>;
 
-const SECOND: Duration = Duration::from_secs(1);
-
 /// Returns a node with this many writes. Its number is also its id on the links of others.
 fn node(number: u8, writes: u8, is_sure: bool) -> Node {
     let config = Config { name: number.to_string(), ..Config::new("join") };
