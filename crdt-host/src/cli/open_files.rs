@@ -18,7 +18,7 @@ pub(super) fn fit(limits: Limits) -> Limits {
     Limits { connections, followers: limits.followers.min(connections / 2), ..limits }
 }
 
-/// Returns the new limit, unless there is none.
+/// Returns the new limit, or `None` if the number of files is unlimited.
 #[cfg(unix)]
 fn raise() -> Option<usize> {
     use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
