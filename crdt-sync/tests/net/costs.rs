@@ -87,3 +87,25 @@ async fn new_nodes_that_meet_each_other_first_are_ready_only_with_the_data_of_th
     })
     .await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn new_nodes_that_each_know_only_the_one_before_are_ready_only_with_the_data() {
+    pace();
+    let ca = Ca::generate("test").unwrap();
+    let old = builder(&ca, "old").start().await.unwrap();
+    add(&old, "data");
+    let far = Proxy::before(old.local_addr(), 1).await;
+    far.weather(Weather { distance: Duration::from_millis(500), ..FAIR });
+    let mut chain = vec![builder(&ca, "a").peers([far.address]).start().await.unwrap()];
+    for name in ["b", "c", "d"] {
+        let previous = chain.last().unwrap().local_addr();
+        chain.push(builder(&ca, name).peers([previous]).start().await.unwrap());
+        // The node has now heard each member that it knows.
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    until("all are ready", || {
+        let ready = chain.iter().filter(|node| node.readiness().is_ready());
+        ready.inspect(|node| assert!(has(node, "data"))).count() == chain.len()
+    })
+    .await;
+}

@@ -6,6 +6,7 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use super::effects::Driver;
+use super::join;
 use super::wait::within;
 use crate::net::env;
 use crate::net::hub::Hub;
@@ -18,8 +19,14 @@ pub(in crate::net) async fn run(hub: Arc<Hub>) {
     let (mut host, mut task) = (Driver(hub.clone()), ReviewTask::default());
     task.is_confirmed = hub.placed.certainty.read().is_sure();
     let (mut pause, mut was_in_doubt) = (POLL, true);
+    let mut was_joining = hub.has_root;
     loop {
         task.poll(&mut host).await;
+        let is_joining = join::advance(&hub);
+        if is_joining != was_joining {
+            hub.input(|engine, _| engine.set_joining(is_joining));
+            was_joining = is_joining;
+        }
         let (is_sure, is_in_doubt) = {
             let ours = hub.placed.certainty.read();
             (ours.is_sure() && !ours.awaits_admission(), ours.is_in_doubt())

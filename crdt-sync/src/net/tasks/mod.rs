@@ -8,6 +8,7 @@
 //! - `feed`: reads the list of changed documents
 //! - `documents`: opens, loads and forgets named documents
 //! - `effects`: the I/O and the locks for the duties in `proto`
+//! - `join`: advances the join of the document without a name
 //! - `keepers`: reviews the links, and waits for the answers of other members
 //! - `handover`: hands over and drops the documents that the host no longer holds
 //! - `deletions`: checks the calls that delete, and answers *syncs*
@@ -40,6 +41,7 @@ pub(super) mod expiry;
 pub(super) mod feed;
 pub(super) mod handover;
 pub(super) mod handshake;
+mod join;
 pub(super) mod keepers;
 #[cfg(feature = "metrics")]
 pub(super) mod metrics;

@@ -8,16 +8,16 @@ use std::time::{Duration, SystemTime};
 use tokio::time::Instant;
 
 use super::collect_status::add_named;
+use super::join;
 use crate::net::document::reentrancy::Inside;
 use crate::net::env;
 use crate::net::hub::Hub;
-use crate::net::link::peer_table::{DialTarget, Failure, Phase};
+use crate::net::link::peer_table::Failure;
 use crate::net::link::table::Links;
 use crate::net::status::readiness::{Readiness, Reason};
 use crate::net::status::store_health::Health;
 use crate::proto::Status;
 use crate::proto::keepers::bootstrap::HostState;
-use crate::proto::keepers::join::{Dials, Untried};
 use crate::proto::review::Review;
 
 /// The time limit for reading the document during a readiness check.
@@ -87,7 +87,7 @@ struct Root {
 /// Returns `None` if the engine stays locked, also by the caller.
 fn read_root(hub: &Hub) -> Option<Root> {
     let _inside = Inside::enter(&hub.root).ok()?;
-    let dials = dials(hub);
+    let dials = join::dials(hub);
     hub.root.try_read(BUSY, |engine| Root {
         status: engine.status(),
         is_partial: engine.is_partial(),
@@ -215,20 +215,6 @@ fn document_problems(status: &Status) -> Vec<Reason> {
     reasons
 }
 
-/// Returns the facts for the join of the document without a name, unless it has ended.
-fn dials(hub: &Hub) -> Option<Dials> {
-    if hub.placed.join.lock().has_ended() {
-        return None;
-    }
-    let links = hub.links();
-    Some(Dials {
-        untried: links.untried(),
-        links: links.live.len(),
-        is_starting: hub.started.elapsed() < hub.net.handshake_timeout,
-        is_rejected: links.is_rejected(),
-    })
-}
-
 impl Links {
     /// If the node has peers but no link, returns the time of the last packet from a peer and the last error.
     fn isolated(
@@ -245,17 +231,6 @@ impl Links {
         let failures = targets().filter_map(|target| target.failure.as_ref());
         let failures = failures.chain(met().filter_map(|met| met.failure.as_ref()));
         Some((met().filter_map(|met| met.heard).max(), failures.max_by_key(|failure| failure.at)))
-    }
-
-    /// Looks at each address of each configured host, because one name can lead to old and new nodes.
-    fn untried(&self) -> Untried {
-        let state = |target: &DialTarget| match target.phase {
-            _ if target.failure.is_some() || self.reach(target) => Untried::None,
-            Phase::Own => Untried::None,
-            Phase::Idle => Untried::Postponed,
-            Phase::Dialling | Phase::Pausing => Untried::Dialling,
-        };
-        self.peers.numbered().map(|(_, target)| state(target)).max().unwrap_or_default()
     }
 }
 

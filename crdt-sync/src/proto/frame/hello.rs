@@ -71,7 +71,7 @@ pub(crate) const HAS_NO_DOCUMENT: u64 = 16384;
 pub(crate) const OFFERS_CHANGES: u64 = 65536;
 /// The receiver of the hello may offer changes.
 pub(crate) const CHECKS_CHANGES: u64 = 131_072;
-/// The node may have lost data.
+/// The node may have lost data, or still joins its cluster.
 pub(crate) const IS_UNSURE: u64 = 262_144;
 /// The receiver of the hello may offer several changes for one verdict.
 pub(crate) const CHECKS_GROUPS: u64 = 524_288;

@@ -14,7 +14,7 @@
 //! |---|---|---|
 //! | N1 | for the first attempt to dial each configured address, and for the hello on each link | the first peer to answer is new too |
 //! | N2 | for the updates that each linked member had at first, also beyond the end of the link; later writes add nothing | a new peer has only its own first write |
-//! | N3 | for the time of one dial after its start, unless a peer is [sure](super::review) | its only peer is new, and has yet to find the others |
+//! | N3 | for the time of one dial after its start, unless a peer is [sure](super::review) and does not wait itself | its only peer is new, and has yet to find the others |
 //! | N4 | while it has no data and no link, and a configured peer rejects it | a pod with a wrong certificate serves nothing |
 //!
 //! | | exception and end | history that the rule prevents |
@@ -92,6 +92,10 @@ impl Join {
 
     pub(crate) fn has_ended(&self) -> bool {
         matches!(self, Self::Ended)
+    }
+
+    pub(crate) fn is_waiting(&self) -> bool {
+        matches!(self, Self::Waiting(_))
     }
 
     /// Makes the transition for the present facts. Returns whether the node must wait.

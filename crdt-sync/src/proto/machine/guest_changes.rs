@@ -273,6 +273,11 @@ impl Machine {
         self.guests.is_unsure = !is_sure;
     }
 
+    /// Lets later hellos say that this node is unsure, also if it has heard all the members that it knows so far.
+    pub(crate) fn set_joining(&mut self, is_joining: bool) {
+        self.is_joining = is_joining;
+    }
+
     /// Returns whether a node without named documents knows that it has lost no data. It learns that from one member that
     /// knows it, or from all.
     pub(crate) fn check_sure(&mut self) -> bool {

@@ -95,6 +95,8 @@ pub(crate) struct Machine<D: ?Sized = dyn Document> {
     disk: Option<Disk>,
     /// Whether the driver asks peers to store updates before it waits for them.
     asks_to_save: bool,
+    /// Whether the node started empty, and still waits for the data of its cluster.
+    is_joining: bool,
     /// Whether the store lists the replica ids of this start only with its next batch. Peers get nothing until then.
     awaits_listing: bool,
     /// Whether the application has changed the document since this start.
@@ -259,6 +261,7 @@ impl<D> Machine<D> {
             receiver: Receiver::default(),
             disk: None,
             asks_to_save: false,
+            is_joining: false,
             awaits_listing: false,
             has_edited: false,
             hidden_records: 0,

@@ -121,7 +121,7 @@ impl Machine {
                 | LIMITS_EACH_LINK
                 | TAKES_BUCKETS
                 | if self.offering.is_some() { OFFERS_CHANGES } else { 0 }
-                | if self.guests.is_unsure { IS_UNSURE } else { 0 }
+                | if self.guests.is_unsure || self.is_joining { IS_UNSURE } else { 0 }
                 | checks
                 | frozen
                 | follows

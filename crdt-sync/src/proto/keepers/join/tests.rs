@@ -195,3 +195,14 @@ fn a_rejected_node_without_data_is_not_ready() {
     pod.dials.is_rejected = true;
     assert!(!pod.is_ready());
 }
+
+#[test]
+fn a_peer_that_joins_itself_does_not_end_the_wait() {
+    for is_joining in [true, false] {
+        let mut pod = Pod::new();
+        let mut peer = node(1, 0, true);
+        peer.any_mut().set_joining(is_joining);
+        pod.meet(&mut peer);
+        assert_eq!(pod.is_ready(), !is_joining);
+    }
+}

@@ -1,0 +1,39 @@
+//! Gives the facts about dials to the [join](crate::proto::keepers::join) of the document without a name.
+
+use crate::net::hub::Hub;
+use crate::net::link::peer_table::{DialTarget, Phase};
+use crate::net::link::table::Links;
+use crate::proto::keepers::join::{Dials, Untried};
+
+/// Advances the join. Returns whether the node waits.
+pub(super) fn advance(hub: &Hub) -> bool {
+    let Some(dials) = dials(hub) else { return false };
+    hub.read(|engine| hub.placed.join.lock().advance(engine, dials, hub.started.elapsed()))
+}
+
+/// Returns the facts for the join, unless it has ended.
+pub(super) fn dials(hub: &Hub) -> Option<Dials> {
+    if hub.placed.join.lock().has_ended() {
+        return None;
+    }
+    let links = hub.links();
+    Some(Dials {
+        untried: links.untried(),
+        links: links.live.len(),
+        is_starting: hub.started.elapsed() < hub.net.handshake_timeout,
+        is_rejected: links.is_rejected(),
+    })
+}
+
+impl Links {
+    /// Looks at each address of each configured host, because one name can lead to old and new nodes.
+    fn untried(&self) -> Untried {
+        let state = |target: &DialTarget| match target.phase {
+            _ if target.failure.is_some() || self.reach(target) => Untried::None,
+            Phase::Own => Untried::None,
+            Phase::Idle => Untried::Postponed,
+            Phase::Dialling | Phase::Pausing => Untried::Dialling,
+        };
+        self.peers.numbered().map(|(_, target)| state(target)).max().unwrap_or_default()
+    }
+}
