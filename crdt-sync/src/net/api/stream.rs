@@ -61,8 +61,8 @@ impl Pipe {
                 sent = &mut send => return sent,
             };
             if self.check().is_err() {
-                // Tells the peer the reason.
-                let _ = timeout(self.hub.net.keep_alive, send).await;
+                // Tells the peer the reason. A slow peer gets as much time for it as for any other message.
+                let _ = timeout(self.hub.net.idle_timeout, send).await;
             }
             received
         })
