@@ -1,15 +1,16 @@
 //! A member with a valid certificate that breaks the protocol.
 
 use std::net::SocketAddr;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use crdt_sync::certs::Ca;
 use crdt_sync::proto::{Config, FrameError, PeerError};
 use crdt_sync::{Identity, LinkError, Node};
 use quinn::{Connection, ConnectionError};
+use tokio::time::Instant;
 
 use crate::net::raw::{Member, Speech, endpoint, framed, length, roomy, showing};
-use crate::net::support::{LIMIT, Set, add, eager, has, known, loopback, peers, refused, start, until};
+use crate::net::support::{LIMIT, Set, add, eager, has, known, loopback, pace, peers, refused, start, until};
 
 async fn two_members() -> (Ca, Node<Set>, Node<Set>) {
     let ca = Ca::generate("test").unwrap();
@@ -194,9 +195,11 @@ async fn a_datagram_of_noise_before_hello_does_no_harm() {
     assert!(mallory.connection.close_reason().is_none(), "what overtakes the hello is nobody's fault");
 }
 
-/// Valid frames without new data, as fast as the connection accepts them.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+/// Valid frames without new data, as fast as the connection accepts them. On a real clock, a slow machine would take
+/// fewer frames than the limit allows, and see no flood.
+#[tokio::test(start_paused = true)]
 async fn a_flood_is_slowed_down_and_then_out_for_a_while() {
+    pace();
     let ca = Ca::generate("test").unwrap();
     let (allowed, patience) = (1_000, Duration::from_millis(500));
     let mut config = Config::new("test");
