@@ -42,8 +42,14 @@ pub(crate) fn measure<R: Registry>(job: Job, options: &Options) -> Result<Figure
 
 /// Lets all nodes write faster than the machine can deliver, and then adds a node.
 pub(crate) fn overload(job: Job, options: &Options) -> Result<Figures> {
-    let mut fleet = Fleet::<Ours>::start(job, options)?;
-    fleet.await_mesh()?;
+    let mut fleet = Fleet::<Ours>::new(job, options);
+    for number in 0..job.nodes {
+        fleet.add(number)?;
+        // Otherwise the start would be an overload of its own.
+        fleet.await_mesh()?;
+    }
+    fleet.check().context("after the start")?;
+    eprintln!("{job}: started in {:.0?}", fleet.begun.elapsed());
     sleep(options.idle);
     let before = fleet.reading()?;
     let [duplicates_before, lost_before] = fleet.faults()?;
@@ -82,9 +88,12 @@ struct Fleet<'a, R> {
 }
 
 impl<'a, R: Registry> Fleet<'a, R> {
+    fn new(job: Job, options: &'a Options) -> Self {
+        Self { job, options, begun: Instant::now(), nodes: Vec::new(), oracle: Entries::new() }
+    }
+
     fn start(job: Job, options: &'a Options) -> Result<Self> {
-        let mut fleet =
-            Self { job, options, begun: Instant::now(), nodes: Vec::new(), oracle: Entries::new() };
+        let mut fleet = Self::new(job, options);
         for number in 0..job.nodes {
             fleet.add(number)?;
         }
