@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use crdt_core::LwwMap;
+use crdt_sync::proto::MemberState;
 use crdt_sync::sim::{Cluster, Links, Plan, SimConfig};
 
 use super::{GROUPED, SHORT, Tally, assert_reached, kept, run, slow};
@@ -168,4 +169,31 @@ fn histories_in_a_mesh_converge_and_lose_nothing_acknowledged() {
     }
     assert_reached(&tally, 12, &[("writes", 200), ("restarts", 30), ("acknowledged before a crash", 200)]);
     assert_eq!(tally.of("diverged"), 0);
+}
+
+/// Each lost link makes one end miss the other, which refutes that. Both lines must reach all nodes.
+#[test]
+fn lost_links_in_a_large_mesh_cause_no_storm_of_member_lines() {
+    const NODES: usize = 24;
+    const LOST: usize = 8;
+    let mut config = named(NODES);
+    config.reconnect = (100 * SECOND, 100 * SECOND);
+    let mut cluster = start(config, 1);
+    cluster.run_for(100 * SECOND);
+    assert!(cluster.is_linked(0, 1));
+    for node in 0..LOST {
+        cluster.cut(node, NODES - 1 - node);
+        cluster.run_for(SECOND / 4);
+    }
+    let mut busiest = 0;
+    for _ in 0..40 {
+        let before = cluster.traffic().frames;
+        cluster.run_for(SECOND);
+        busiest = busiest.max(cluster.traffic().frames - before);
+    }
+    assert!((100..25 * NODES as u64).contains(&busiest), "{busiest} frames in a second");
+    for (_, engine) in cluster.engines() {
+        let here = engine.members().into_iter().filter(|member| member.state == MemberState::Here);
+        assert_eq!(here.count(), NODES - 1);
+    }
 }

@@ -114,6 +114,7 @@ impl Machine {
 
     pub(super) fn check_members(&mut self, now: Now) {
         self.members.check(now.mono, &self.config);
+        self.members.relay(now.mono, &mut self.rng);
         self.tell_members();
     }
 

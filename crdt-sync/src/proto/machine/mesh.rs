@@ -128,6 +128,7 @@ impl Machine {
     pub(super) fn handle_mesh(&mut self, id: PeerId, is_inside: bool, needs_reporters: bool) {
         let Some(peer) = self.peers.get_mut(&id) else { return };
         peer.is_in_mesh = is_inside;
+        self.members.set_in_mesh(id, is_inside);
         switch(peer, self.mesh.is_some(), self.now);
         if let Some(link) = peer.mesh.as_mut().filter(|_| needs_reporters) {
             link.sent_reporters = Some(Arc::default());

@@ -36,6 +36,7 @@ impl Members {
         let greets = self.links.get(&peer)?.greet;
         let link = self.links.get_mut(&peer).filter(|link| greets || !link.rows.is_empty())?;
         link.greet = false;
+        link.rows.append(&mut link.deferred);
         let mut rows = Rows::default();
         while rows.len() < limit
             && let Some(name) = link.rows.pop_first()

@@ -16,6 +16,7 @@
 mod exchange;
 mod overlay;
 mod recalled;
+mod relay;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -111,6 +112,10 @@ struct Link {
     greet: bool,
     /// The names whose lines to send to the peer.
     rows: BTreeSet<String>,
+    /// Whether the peer has links to most members.
+    is_in_mesh: bool,
+    /// The names whose lines wait for the [turn](relay) of the peer.
+    deferred: BTreeSet<String>,
     comparison: Comparison,
 }
 
@@ -133,6 +138,8 @@ pub(in crate::proto) struct Members {
     sought: BTreeMap<String, Duration>,
     /// The last peer that got the hash of the table in turn.
     compared: PeerId,
+    /// The time at which the next peer gets its deferred lines.
+    relay_at: Option<Duration>,
     /// The greatest turn that other nodes have sent for this node.
     claimed: u64,
     /// The earliest time at which this node may raise its turn again.
@@ -168,6 +175,7 @@ impl Members {
             links: BTreeMap::new(),
             sought: BTreeMap::new(),
             compared: PeerId(0),
+            relay_at: None,
             claimed: 0,
             next_version: Duration::ZERO,
             recall_deadline: None,
@@ -357,11 +365,11 @@ impl Members {
         own.row.version = own.row.version.max(self.claimed) + 1;
         own.row.addresses = addresses;
         let name = self.own.clone();
-        self.spread(&name, None);
+        self.spread(&name, None, now);
     }
 
     /// Hashes a changed line, and sends it to all peers that have a table, except the one that it came from.
-    fn spread(&mut self, name: &str, from: Option<PeerId>) {
+    fn spread(&mut self, name: &str, from: Option<PeerId>, now: Duration) {
         if let Some(known) = self.rows.get_mut(name) {
             if known.is_recalled {
                 return;
@@ -369,13 +377,20 @@ impl Members {
             let old = std::mem::replace(&mut known.hash, known.row.hash(name));
             self.sum = self.sum.wrapping_sub(old).wrapping_add(known.hash);
         }
+        let may_defer = from.is_some() && self.links.len() > relay::MANY_PEERS;
         let known = &self.rows;
         let others = self.links.iter_mut().filter(|(peer, link)| Some(**peer) != from && link.is_supported);
         for (_, link) in others {
-            link.rows.insert(name.to_owned());
+            let queue = if may_defer && link.is_in_mesh {
+                self.relay_at.get_or_insert(now + relay::PAUSE);
+                &mut link.deferred
+            } else {
+                &mut link.rows
+            };
+            queue.insert(name.to_owned());
             // Otherwise, the list for a peer that reads nothing would grow forever.
-            if link.rows.len() > 2 * known.len() {
-                link.rows.retain(|name| known.contains_key(name));
+            if queue.len() > 2 * known.len() {
+                queue.retain(|name| known.contains_key(name));
             }
         }
     }
@@ -408,6 +423,7 @@ impl Members {
                 let Some(link) = from.and_then(|peer| self.links.get_mut(&peer)) else { return false };
                 if row == known.row {
                     link.rows.remove(&name);
+                    link.deferred.remove(&name);
                 } else if known.row.is_missed() {
                     // The peer has ignored the mark if it did not know the member then.
                     link.rows.insert(name);
@@ -452,7 +468,7 @@ impl Members {
                 self.call_at(now.saturating_add(config.missed_after.max(FORGET_AFTER)));
             }
         }
-        self.spread(name, from);
+        self.spread(name, from, now);
     }
 
     /// Returns whether one more member fits. If the table is full, the member that has been missed for
@@ -471,9 +487,9 @@ impl Members {
         self.due = Some(self.due.map_or(at, |due| due.min(at)));
     }
 
-    /// Returns when to call [`check`](Self::check).
+    /// Returns when to call [`check`](Self::check) and [`relay`](Self::relay).
     pub(in crate::proto) fn due(&self) -> Option<Duration> {
-        self.due
+        self.due.into_iter().chain(self.relay_at).min()
     }
 
     /// Marks unreachable members as missed, and forgets members that have been missed for long.
