@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crdt_core::ReplicaId;
 use crdt_sync::proto::{Batch, Stored};
 use crdt_sync::sim::SimRng;
 use crdt_sync::store::{DocumentInfo, NamedBatch, RedbStore, Store, StoreFile};
@@ -64,7 +63,7 @@ fn entry_bytes(journal: &[u8]) -> usize {
 #[cfg(unix)]
 #[test]
 fn a_journal_that_was_cut_short_keeps_its_first_entries_and_makes_the_store_a_copy() {
-    let (path, ids) = (path("short-journal.redb"), [ReplicaId::from_u128(1)]);
+    let (path, ids) = (path("short-journal.redb"), [crdt_core::ReplicaId::from_u128(1)]);
     let mut store = RedbStore::open(&path).unwrap();
     store.begin_start("", &ids).unwrap();
     drop(store);
