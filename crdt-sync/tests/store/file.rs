@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::io::ErrorKind;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use crdt_core::{Dot, OrSet, ReplicaId};
 use crdt_sync::proto::{Batch, Config, Engine, Now, Record, RecoverError, Snapshot};
@@ -14,6 +14,13 @@ use tempfile::TempDir;
 pub(crate) fn path(name: &str) -> PathBuf {
     thread_local!(static FOLDER: TempDir = TempDir::new().unwrap());
     FOLDER.with(|folder| folder.path().join(name))
+}
+
+/// Removes an open file, and frees its name at once. Wine and some file systems of Windows keep the name until the file is closed.
+pub(crate) fn remove_open(path: &Path) {
+    let removed = path.with_extension("removed");
+    fs::rename(path, &removed).unwrap();
+    fs::remove_file(removed).unwrap();
 }
 
 #[test]
@@ -68,7 +75,6 @@ fn a_file_that_is_cut_short_is_an_error_and_left_as_it_is() {
 
 /// The file of a running node is removed or replaced. The store must not report writes to it as durable,
 /// because they would be lost with the process.
-#[cfg(unix)]
 #[test]
 fn a_file_that_is_no_longer_at_its_path_acknowledges_nothing() {
     let path = path("unlinked.redb");
@@ -88,14 +94,14 @@ fn a_file_that_is_no_longer_at_its_path_acknowledges_nothing() {
 
     fs::rename(&elsewhere, &path).unwrap();
     store.commit(&batch).expect("it is back, with everything");
-    fs::remove_file(&path).unwrap();
+    remove_open(&path);
     drop(RedbStore::open(&path).expect("a new one"));
     let error = store.commit(&batch).expect_err("another file");
     assert_eq!(error.fault, StoreFault::Replaced);
     assert_eq!(store.commit(&batch).expect_err("and again").fault, StoreFault::Replaced);
 }
 
-fn len(path: &std::path::Path) -> u64 {
+fn len(path: &Path) -> u64 {
     fs::metadata(path).unwrap().len()
 }
 

@@ -18,7 +18,7 @@ use crdt_sync::store::{
 use crdt_sync::{Health, Host, HostBuilder, NetConfig, Node, OpenError, WaitError};
 
 use crate::net::support::{LIMIT, eager, until};
-use crate::store::file::path;
+use crate::store::file::{path, remove_open};
 
 const NAMES: [&str; 2] = ["pens", "ink"];
 
@@ -244,7 +244,7 @@ async fn a_document_rests_only_when_its_store_has_it() {
     let host = builder(&ca, "b", &[]).store(RedbStore::open(&file).unwrap()).start().await.unwrap();
     write(&host, "one").await;
     until("it rests", || host.resting() == 1).await;
-    std::fs::remove_file(&file).unwrap();
+    remove_open(&file);
     std::fs::write(&file, b"another file").unwrap();
     write(&host, "two").await;
     let is_replaced = |health: Health| matches!(health, Health::StoreFailing { error, .. } if error.fault == StoreFault::Replaced);
