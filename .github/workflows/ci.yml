@@ -37,7 +37,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        group: [files, guides, large, releases, builds, fuzzing, rivals, rules, seeds]
+        group: [files, guides, large, releases, builds, emulators, fuzzing, rivals, rules, seeds]
     uses: ./.github/workflows/group.yml
     with:
       script: full
