@@ -2,6 +2,7 @@
 
 use super::subjects::{Entangled, Profile};
 use crdt_core::crdt_laws;
+use crdt_core::laws::Histories;
 use crdt_core::{
     BoundedCounter, DwFlag, EwFlag, GCounter, GSet, LwwMap, LwwRegister, Max, Min, MvRegister, OrMap, OrSet,
     PnCounter, RankedRegister, ResolvedRegister, RwSet,
@@ -26,6 +27,11 @@ crdt_laws! {
     lww_map: LwwMap<u8, u8>,
     or_map_of_sets: OrMap<u8, OrSet<u8>>,
     or_map_of_counters: OrMap<u8, PnCounter>,
+}
+
+// Few edits of this struct remove an entry. A 32-bit system draws other histories from the same seed, and its first 48 miss a hard case.
+crdt_laws! {
+    histories = Histories::new(96);
     derived: Profile,
 }
 
