@@ -46,6 +46,10 @@ async fn a_host_that_has_missed_an_extension_erases_nothing() {
     for after in [Duration::from_secs(60), Duration::ZERO] {
         assert!(b.expire("post", Some(after)).await.unwrap());
     }
+    // The deadline must also pass by the clock of `a`, which `b` extrapolates with the paused clock. That one can lag.
+    until("the deadline has passed", || !b.contains("post")).await;
+    // A host ignores a lag of up to two seconds. If the lag grew beyond them now, the deadline would return.
+    tokio::time::sleep(Duration::from_secs(2)).await;
     let Err(OpenError::Expired { silent, .. }) = b.open::<Set>("post").await else {
         panic!("the name has opened without an answer");
     };
