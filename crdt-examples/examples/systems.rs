@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
-use std::io::{stdin, stdout};
+use std::io::{BufReader, stdin, stdout};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::process::Command;
@@ -203,7 +203,8 @@ fn change(sample: &SampleEditor<'_>, node: u64, other: u64) -> Result<(), json::
 /// Carries out orders until they end.
 async fn serve() -> Result<(), Failed> {
     let mut running = None;
-    while let Some(order) = read_message(&mut stdin().lock())? {
+    let mut input = BufReader::new(stdin());
+    while let Some(order) = read_message(&mut input)? {
         execute(&mut running, order).await?;
     }
     Ok(())
