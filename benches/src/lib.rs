@@ -3,15 +3,15 @@
 //! The size of a document is the number of its writes. In a set or map, each write has its own element or
 //! key. A counter or a register should stay small however often it is written, and the benches check that.
 
-pub mod echo;
-pub mod load;
-pub mod mesh;
-pub mod report;
 pub mod restarts;
-pub mod visible;
+
+use std::error::Error;
 
 use crdt_core::codec::Wire;
 use crdt_core::{Delta, Doc, GCounter, LwwMap, LwwRegister, OrMap, OrSet, PnCounter, Replica, ReplicaId};
+
+/// An error in a bench.
+pub type Failure = Box<dyn Error + Send + Sync>;
 
 /// A type to be measured.
 pub trait Sample: Wire + Clone {

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use crdt_core::{Doc, Dot, LwwMap, Replica, ReplicaId};
 use crdt_sync::proto::{Config, Engine, Now, PeerId, Record, Stored};
 
-use crate::load::Failure;
+use crate::Failure;
 
 type Map = LwwMap<u64, String>;
 

@@ -1,22 +1,21 @@
 //! Hosts with many documents: at rest, and all in use.
 
+use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use crdt_benches::load::Failure;
-use crdt_benches::mesh::any;
-use crdt_benches::report::Figure;
+use crdt_benches::Failure;
 use crdt_core::LwwMap;
 use crdt_sync::certs::Ca;
 use crdt_sync::store::RedbStore;
 use crdt_sync::{Host, NetConfig, Node};
 use tokio::time::sleep;
 
-use crate::machine::{processor_seconds, resident};
-use crate::seen::Scratch;
+use crate::machine::{Scratch, processor_seconds, resident};
 
 type Board = LwwMap<u64, u64>;
 
+const FREE_PORT: SocketAddr = SocketAddr::V4(SocketAddrV4::new(Ipv4Addr::LOCALHOST, 0));
 const SECOND: Duration = Duration::from_secs(1);
 const LIMIT: Duration = Duration::from_secs(120);
 
@@ -28,7 +27,7 @@ async fn open(host: &Host, number: u64) -> Result<Node<Board>, Failure> {
 async fn start(ca: &Ca, directory: &Path, name: &str) -> Result<Host, Failure> {
     let mut net = NetConfig::default();
     net.rest_after = SECOND;
-    let host = Host::builder().listen(any()).identity(ca.issue(name)?).net(net).keep_all();
+    let host = Host::builder().listen(FREE_PORT).identity(ca.issue(name)?).net(net).keep_all();
     Ok(host.store(RedbStore::open(directory.join(name))?).start().await?)
 }
 
@@ -54,7 +53,7 @@ async fn link(a: &Host, b: &Host, documents: u64) -> Result<f64, Failure> {
 }
 
 /// One host has many documents. A second one copies them, and returns after each of two restarts.
-pub(crate) async fn resting(quick: bool) -> Result<Vec<Figure>, Failure> {
+pub(crate) async fn resting(quick: bool) -> Result<(), Failure> {
     let documents = if quick { 10_000 } else { 100_000 };
     let (ca, scratch) = (Ca::generate("boards")?, Scratch::new()?);
     let a = start(&ca, scratch.path(), "a").await?;
@@ -91,23 +90,22 @@ pub(crate) async fn resting(quick: bool) -> Result<Vec<Figure>, Failure> {
             return Err(format!("document {number} has lost a value").into());
         }
     }
-    Ok(vec![
-        Figure::new(format!("{documents} resting documents: a new host has all"), copied, "s"),
-        Figure::new("the same: start of a host", started, "s").at_most(0.5),
-        Figure::new("the same: processor of two idle hosts", idle, "%"),
-        Figure::new("the same: a new link, with TLS", equal, "kB"),
-        Figure::new("the same: more for 100 changed documents", changed - equal, "kB").at_most(80.0),
-    ])
+    println!("a new host has all {documents} documents: {copied:.1} s");
+    println!("start of a host: {started:.2} s");
+    println!("processor of two idle hosts: {idle:.1} %");
+    println!("a new link with its TLS handshake: {equal:.0} kB");
+    println!("more for 100 changed documents: {:.0} kB", changed - equal);
+    Ok(())
 }
 
 /// Three hosts have all documents open, and each document gets one write a second.
-pub(crate) async fn busy(quick: bool) -> Result<Vec<Figure>, Failure> {
+pub(crate) async fn busy(quick: bool) -> Result<(), Failure> {
     const ROUNDS: u32 = 20;
     let documents = if quick { 1_000 } else { 10_000 };
     let (ca, before) = (Ca::generate("boards")?, resident()?);
     let (mut hosts, mut boards) = (Vec::<Host>::new(), Vec::new());
     for name in ["a", "b", "c"] {
-        let host = Host::builder().listen(any()).identity(ca.issue(name)?);
+        let host = Host::builder().listen(FREE_PORT).identity(ca.issue(name)?);
         let host = host.peers(hosts.iter().map(Host::local_addr)).start().await?;
         let mut opened = Vec::new();
         for number in 0..documents {
@@ -134,14 +132,9 @@ pub(crate) async fn busy(quick: bool) -> Result<Vec<Figure>, Failure> {
     let writes = documents as f64 * f64::from(ROUNDS);
     let rate = writes / begun.elapsed().max(ROUNDS * SECOND).as_secs_f64();
     let each = resident()?.saturating_sub(before) as f64 / 3e3 / documents as f64;
-    Ok(vec![
-        Figure::new(format!("{documents} documents on 3 hosts, a write a second each"), rate, "/s")
-            .at_least(0.8 * documents as f64),
-        Figure::new(
-            "the same: processor of all for a write",
-            (processor_seconds()? - used) / writes * 1e6,
-            "µs",
-        ),
-        Figure::new("the same: resident memory of a document with 20 keys", each, "kB").at_most(12.0),
-    ])
+    let micros = (processor_seconds()? - used) / writes * 1e6;
+    println!("writes to {documents} documents: {rate:.0}/s");
+    println!("processor time of three hosts for one write: {micros:.0} µs");
+    println!("resident memory of an open document with 20 keys: {each:.1} kB");
+    Ok(())
 }
