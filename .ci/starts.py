@@ -19,6 +19,9 @@ from pathlib import Path
 from urllib.error import HTTPError
 from urllib.request import ProxyHandler, build_opener
 
+sys.path.append(str(Path(__file__).resolve().parents[1] / "crdt-host/tests"))
+from launcher import Host, running  # noqa: E402
+
 README = (Path(__file__).resolve().parents[1] / "README.md").read_text(encoding="utf-8")
 RUN_HOST = "cargo run --bin crdt-host"
 BUILD_PACKAGE = "bash crdt-web/build.sh"
@@ -54,26 +57,12 @@ def expect(found: object, expected: object) -> None:
 
 
 @contextmanager
-def running(command: list[str], folder: Path) -> Iterator[subprocess.Popen[str]]:
-    """Runs a program until the end of the block, and then ends it with its children."""
-    with subprocess.Popen(command, cwd=folder, stdout=subprocess.PIPE, text=True, start_new_session=True) as program:
-        try:
-            yield program
-        finally:
-            os.killpg(program.pid, signal.SIGKILL)
-
-
-@contextmanager
 def host(command: str, folder: Path) -> Iterator[str]:
     """Runs a host on a free port, and yields its URL. The built program takes the place of Cargo."""
     cargo, _, options = command.partition(" -- ")
     expect(cargo, RUN_HOST)
-    with running(["crdt-host", *options.split()], folder) as program:
-        assert program.stdout
-        url = re.search(r"http://[\d.:]+", program.stdout.readline())
-        if not url:
-            sys.exit(f"starts: `{command}` did not start")
-        yield url[0]
+    with running(["crdt-host", *options.split()], cwd=folder) as process:
+        yield Host(process).url
 
 
 def read(url: str) -> object:
@@ -108,7 +97,10 @@ def check_page(folder: Path, package: Path, before: tuple[int, str]) -> None:
     # The port for a debugger keeps a headless browser running.
     options += [f"--user-data-dir={folder / 'profile'}", "--remote-debugging-port=0"]
     sold, note = before
-    with host(start, folder) as url, running([chromium, *options, f"{url}/visitor.html"], folder):
+    with (
+        host(start, folder) as url,
+        running([chromium, *options, f"{url}/visitor.html"], cwd=folder, start_new_session=True),
+    ):
         while (shown := read(f"{url}/documents/shown")) is None:
             time.sleep(0.1)
         expect(shown, [[f"Sold: {sold}", note], [f"Sold: {sold + 1}", f"{note} late"]])

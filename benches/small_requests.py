@@ -13,6 +13,9 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 
+sys.path.append(str(Path(__file__).resolve().parents[1] / "crdt-host/tests"))
+import launcher  # noqa: E402
+
 RUNS = 9
 RECORD = "?at=/list/LAST"
 BY_ID = "?at=/list/id=LAST"
@@ -175,14 +178,8 @@ def started(program: str, records: int, options: list[str]) -> Iterator[Host]:
     with tempfile.TemporaryDirectory() as data:
         limits = ["--max-request", "33554432", "--max-rate", "1000000", "--commit", "gathered"]
         command = [program, "--data", data, "--http", "127.0.0.1:0", *limits, *options]
-        with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True) as process:
-            try:
-                line = process.stdout.readline() if process.stdout else ""
-                if "://" not in line:
-                    sys.exit(f"the host did not start; run `{' '.join(command)}` for the reason")
-                yield Host(process.pid, line.split("://")[1].split()[0], records)
-            finally:
-                process.kill()
+        with launcher.running(command, stderr=subprocess.DEVNULL) as process:
+            yield Host(process.pid, launcher.Host(process).address, records)
 
 
 def main() -> int:

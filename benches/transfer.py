@@ -11,11 +11,13 @@ import subprocess
 import sys
 import tempfile
 import time
-import urllib.request
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
+
+sys.path.append(str(Path(__file__).resolve().parents[1] / "crdt-host/tests"))
+import launcher  # noqa: E402
 
 # This many records fill a request of 1 MiB.
 BATCH = 880
@@ -31,22 +33,17 @@ def write_records(file: Path, count: int) -> None:
             print(json.dumps(record), file=out)
 
 
-@dataclass
-class Host:
+class Host(launcher.Host):
     """A running host."""
-
-    url: str
-    pid: int
 
     def cpu(self) -> float:
         """Returns its processor time so far, in seconds."""
-        fields = Path(f"/proc/{self.pid}/stat").read_text().rpartition(")")[2].split()
+        fields = Path(f"/proc/{self.process.pid}/stat").read_text().rpartition(")")[2].split()
         return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
     def loaded(self) -> int:
         """Returns the number of documents in its memory."""
-        with urllib.request.urlopen(f"{self.url}/status") as answer:
-            status = json.load(answer)
+        status = json.loads(self.request("GET", "/status")[1])
         return int(status["documents"] - status["documents_resting"])
 
 
@@ -66,12 +63,11 @@ class Cost:
 def start(program: str, data: Path) -> Iterator[Host]:
     """Runs a host whose rate limit has no effect."""
     command = [program, "--data", str(data), "--http", "127.0.0.1:0", "--max-rate", "1000000", "--stop-notice", "0"]
-    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True) as process:
-        try:
-            assert process.stdout
-            yield Host(process.stdout.readline().split()[2], process.pid)
-        finally:
-            process.terminate()
+    with launcher.running(command, stderr=subprocess.DEVNULL) as process:
+        yield Host(process)
+        # The size of the store counts after an orderly stop.
+        process.terminate()
+        process.wait()
 
 
 def measure(host: Host, command: list[str], output: Path) -> Cost:

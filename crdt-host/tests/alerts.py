@@ -5,7 +5,6 @@ twenty with the fault. Counters continue at the measured rate. It needs Linux, p
 """
 
 import contextlib
-import http.client
 import json
 import os
 import re
@@ -17,6 +16,9 @@ import tempfile
 import time
 from pathlib import Path
 
+import launcher
+from launcher import running, until
+
 PROGRAM = Path(sys.argv[1]).resolve()
 RULES = Path(__file__).resolve().parents[1] / "alerts.yml"
 CALM, FAULTY = 10, 20
@@ -24,39 +26,17 @@ CALM, FAULTY = 10, 20
 WITHOUT_CASE = {"ReplicasDiverged"}
 
 
-def until(what, holds):
-    end = time.monotonic() + 120
-    while not holds():
-        assert time.monotonic() < end, f"waited in vain for {what}"
-        time.sleep(0.05)
-
-
-class Host:
+class Host(launcher.Host):
     def __init__(self, name, *options, env=None, token=""):
-        self.headers = {"Content-Type": "application/json", "Authorization": f"Bearer {token}"}
         data = tempfile.mkdtemp(dir=FOLDER)
         command = [PROGRAM, "--name", name, "--certs", FOLDER, "--data", data, "--http", "127.0.0.1:0", *options]
         # The host inherits that Python ignores SIGXFSZ, so a file at its size limit is a failing disk.
-        self.process = subprocess.Popen(
-            command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True, env=env, restore_signals=False
-        )
-        CLEANUP.callback(self.kill)
-        self.http, self.links = re.search(r"://(\S+) and links on (\S+)", self.process.stdout.readline()).groups()
+        process = CLEANUP.enter_context(running(command, stderr=subprocess.DEVNULL, env=env, restore_signals=False))
+        super().__init__(process, token)
         until("the first export", lambda: self.value("crdt_sync_store_healthy") == 1)
 
-    def kill(self):
-        self.process.kill()
-        self.process.wait()
-        self.process.stdout.close()
-
-    def send(self, method, path, value=None):
-        connection = http.client.HTTPConnection(self.http, timeout=60)
-        connection.request(method, path, json.dumps(value), self.headers)
-        return connection
-
     def ask(self, method, path, value=None):
-        with contextlib.closing(self.send(method, path, value)) as connection:
-            return connection.getresponse().read().decode()
+        return self.request(method, path, value)[1]
 
     def scrape(self):
         try:
@@ -110,7 +90,7 @@ def old_backup():
     tokyo, oslo, _ = pair("--keep-tombstones", "1")
     calm = oslo.reaches("crdt_sync_ready", 1)
     backup, data = Path(FOLDER, "old.redb"), Path(FOLDER, "restored")
-    subprocess.run([PROGRAM, "backup", "--url", f"http://{oslo.http}", backup], check=True, capture_output=True)
+    subprocess.run([PROGRAM, "backup", "--url", oslo.url, backup], check=True, capture_output=True)
     tokyo.ask("DELETE", "/documents/a?copies=1")
     until("the purge", lambda: json.loads(tokyo.ask("POST", "/changes/absent", ["a"]))["unknown"])
     oslo.kill()

@@ -8,20 +8,10 @@ import signal
 import subprocess
 import sys
 import tempfile
-from contextlib import contextmanager
 from pathlib import Path
 
 import requests
-
-
-@contextmanager
-def output_of(*command):
-    """Runs a program until the end of the block, and yields its lines."""
-    with subprocess.Popen(command, stdout=subprocess.PIPE, encoding="utf-8") as program:
-        try:
-            yield program.stdout
-        finally:
-            program.kill()
+from launcher import Host, running
 
 
 def check(address):
@@ -34,7 +24,8 @@ def check(address):
 
     assert '"dig"' in subprocess.run(["sh", "-ec", changes], capture_output=True, text=True, check=True).stdout
     board = {"cards": [{"id": 1, "name": "dig"}], "open": True, "visits": 1, "note": "Hello"}
-    with output_of(*shlex.split(events), "--silent") as lines:
+    with running([*shlex.split(events), "--silent"]) as curl:
+        lines = curl.stdout
         assert json.loads(next(line for line in lines if line.startswith("data: "))[6:]) == board
 
     batch = next(block for block in re.findall(r"```sh\n(.*?)```", guide, re.S) if "/batch" in block)
@@ -43,7 +34,8 @@ def check(address):
         assert [result["status"] for result in answer["results"]] == [200] * 3, answer
     assert requests.get(f"{address}/documents/cities/lima").json() == {"users": 1}
 
-    with output_of(sys.executable, "-u", "-X", "utf8", "-c", follow) as values:
+    with running([sys.executable, "-u", "-X", "utf8", "-c", follow]) as follower:
+        values = follower.stdout
         assert ast.literal_eval(next(values)) == board
         board["title"] = "Garden"
         assert ast.literal_eval(subprocess.check_output([sys.executable, "-c", write], text=True)) == board
@@ -58,6 +50,6 @@ def check(address):
 signal.signal(signal.SIGALRM, lambda *_: sys.exit("the clients did not finish in two minutes"))
 signal.alarm(120)
 with tempfile.TemporaryDirectory() as data:
-    with output_of(sys.argv[1], "--data", data, "--http", "127.0.0.1:0", "--listen", "127.0.0.1:0") as host:
-        check(re.search(r"http://\S+", next(host))[0])
+    with running([sys.argv[1], "--data", data, "--http", "127.0.0.1:0", "--listen", "127.0.0.1:0"]) as host:
+        check(Host(host).url)
 print("curl and requests read, changed and followed a document")

@@ -15,6 +15,7 @@ import time
 from pathlib import Path
 
 import httpx
+from launcher import Host, running
 
 DESCRIPTION = Path(__file__).resolve().parents[1] / "openapi.json"
 # This generator writes invalid code for a body with several media types, so PATCH keeps only one of them.
@@ -122,14 +123,12 @@ def main():
         def start(name):
             options = f"--name {name} --data {name} --certs certs --tokens tokens --yjs pages/ --http 127.0.0.1:0"
             command = [program, *options.split(), "--listen", "127.0.0.1:0"]
-            host = cleanup.enter_context(subprocess.Popen(command, cwd=folder, stdout=subprocess.PIPE, text=True))
-            cleanup.callback(host.kill)
-            return re.search(r"(http://\S+) and links on (\S+:\d+)", host.stdout.readline())
+            return Host(cleanup.enter_context(running(command, cwd=folder)))
 
         generate(Path(folder))
         run("certs --dir certs tokyo oslo")
         token = run("token --tokens tokens tester *=write admin")
-        check(Path(folder), start("tokyo")[1], token, start("oslo")[2])
+        check(Path(folder), start("tokyo").url, token, start("oslo").links)
     print("a generated client has called each route")
 
 

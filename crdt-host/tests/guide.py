@@ -21,6 +21,8 @@ import time
 from pathlib import Path
 from urllib.request import Request, urlopen
 
+from launcher import reserve_port, running, until
+
 REPOSITORY = Path(__file__).resolve().parents[2]
 PAGES = ["cluster", "monitoring", "backups", "members"]
 GUIDE = "".join((REPOSITORY / f"docs/running/{page}.md").read_text() for page in PAGES)
@@ -89,32 +91,11 @@ def address(name):
     return f"127.0.0.{HOSTS[name]}"
 
 
-def free_port(kind):
-    """Returns a port that is free on all machines. It is below the range that the system gives to other programs."""
-    for port in range(20000 + os.getpid() % 10000, 32000):
-        if port in free_port.taken:
-            continue
-        with contextlib.suppress(OSError), contextlib.ExitStack() as probes:
-            for name in HOSTS:
-                probes.enter_context(socket.socket(type=kind)).bind((address(name), port))
-            free_port.taken.add(port)
-            return port
-    raise AssertionError("no free port")
-
-
-free_port.taken = set()
-
-
-def until(holds):
-    while not holds():
-        time.sleep(0.1)
-
-
 class Cluster:
     def __init__(self, root, program, cleanup):
         self.root, self.program, self.cleanup = root, program, cleanup
-        self.http, self.https = free_port(socket.SOCK_STREAM), free_port(socket.SOCK_STREAM)
-        self.links = free_port(socket.SOCK_DGRAM)
+        addresses = [address(name) for name in HOSTS]
+        self.http, self.https, self.links = (reserve_port(addresses) for _ in range(3))
         self.running = list(HOSTS)
         for name in HOSTS:
             for folder in FOLDERS:
@@ -133,17 +114,9 @@ class Cluster:
         text = text.replace("127.0.0.1:8080", f"{address(name)}:{self.http}").replace(":4433", f":{self.links}")
         return text.replace("192.0.2.", "127.0.0.").replace("listen 443", f"listen {address(name)}:{self.https}")
 
-    def spawn(self, *command, **options):
+    def spawn(self, *command, stdout=None, **options):
         """Starts a program in a process group of its own, which ends with the test."""
-        process = subprocess.Popen(command, start_new_session=True, **options)
-
-        def end():
-            with contextlib.suppress(ProcessLookupError):
-                os.killpg(process.pid, signal.SIGKILL)
-            process.wait()
-
-        self.cleanup.callback(end)
-        return process
+        return self.cleanup.enter_context(running(command, stdout=stdout, start_new_session=True, **options))
 
     def shell(self, script, name, is_own):
         machine = self.root / name
@@ -218,9 +191,9 @@ def blocks(title, language):
 blocks.used = set()
 
 
-def machines(script, running):
+def machines(script, started):
     place = script.splitlines()[0]
-    return running if "each host" in place else [name for name in HOSTS if name in place] or ["tokyo"]
+    return started if "each host" in place else [name for name in HOSTS if name in place] or ["tokyo"]
 
 
 def count_commands(title):
@@ -240,7 +213,7 @@ def run_single_host(cluster):
 
 
 def check_growth(cluster):
-    until(lambda: all(cluster.status(name)["blocking_members"] == [] for name in HOSTS))
+    until("no blocking members", lambda: all(cluster.status(name)["blocking_members"] == [] for name in HOSTS))
     sale = '[{"op": "add", "at": "/seats", "amount": -10}]'
     statuses = [cluster.ask("lima", "/documents/event?expires=3600", "app", "POST", sale).status for _ in range(2)]
     assert statuses == [200, 409], statuses
@@ -263,7 +236,7 @@ def check_proxy(cluster):
     key = base64.b64encode(bytes(16)).decode()
     page.write(f"{head}Upgrade: websocket\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Key: {key}\r\n\r\n".encode())
     assert b" 101 " in page.readline()
-    until(lambda: page.readline() == b"\r\n")
+    until("the end of the headers", lambda: page.readline() == b"\r\n")
     greeting = json.dumps({"token": cluster.token("app")}).encode()
     page.write(bytes([0x81, 0x80 | len(greeting), 0, 0, 0, 0]) + greeting)
     assert b'"node":"oslo"' in page.read(1000)
@@ -350,7 +323,7 @@ def check(cluster):
     assert count_commands("Prepare") + count_commands("Start") <= 12
     cluster.follow("Commands on a host")
     cluster.start_nginx()
-    until(lambda: all(cluster.status(name)["connections"]["open"] == 2 for name in HOSTS))
+    until("all links", lambda: all(cluster.status(name)["connections"]["open"] == 2 for name in HOSTS))
     cluster.follow("nginx")
     check_growth(cluster)
     check_proxy(cluster)
@@ -364,20 +337,20 @@ def check(cluster):
     cluster.follow("Restore")
     assert cluster.has_garden()
     assert json.load(cluster.ask("lima", "/documents", "app")) == ["boards/42", "event", "later", "shop"]
-    until(lambda: all(cluster.status(name)["connections"]["open"] == 2 for name in HOSTS))
+    until("all links", lambda: all(cluster.status(name)["connections"]["open"] == 2 for name in HOSTS))
 
     cluster.follow("Certificates")
     cluster.follow("Commands on a host")
-    until(lambda: all(cluster.status(name)["connections"]["open"] == 2 for name in HOSTS))
+    until("all links", lambda: all(cluster.status(name)["connections"]["open"] == 2 for name in HOSTS))
     cluster.follow("Your own authority")
     cluster.follow("Retire a member")
     cluster.running.remove("lima")
     refusal = cluster.ask("lima", "/documents/later", "app", "PUT", "8")
     assert (refusal.status, json.load(refusal)["reason"]) == (503, "unreachable")
-    until(lambda: [member["name"] for member in cluster.status("oslo")["members"]] == ["tokyo"])
+    until("the removal", lambda: [member["name"] for member in cluster.status("oslo")["members"]] == ["tokyo"])
     ends = cluster.status("oslo")["certificate_ends"]
     cluster.follow("Renew certificates")
-    until(lambda: cluster.status("oslo")["certificate_ends"] > ends)
+    until("the new certificate", lambda: cluster.status("oslo")["certificate_ends"] > ends)
     cluster.follow("Stop and upgrade")
     assert cluster.has_garden() and cluster.status("oslo")["revoked"] == ["lima"]
     assert blocks.used == set(re.findall(r"```\w+\n(.*?)```", GUIDE, re.DOTALL)), "a block of the guide did not run"

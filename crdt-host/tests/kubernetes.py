@@ -13,7 +13,8 @@ import tempfile
 import time
 from pathlib import Path
 
-from pods import Cluster, until
+from launcher import until
+from pods import Cluster
 
 REPOSITORY = Path(__file__).resolve().parents[2]
 GUIDE = (REPOSITORY / "docs/running/kubernetes.md").read_text()
@@ -63,12 +64,12 @@ class Story:
         assert len(self.cluster.pods) == 3
         for pod in self.cluster.pods.values():
             self.write(pod, copies=1)
-        until(lambda: all(map(self.has_all, self.cluster.pods.values())), "all documents on all hosts")
+        until("all documents on all hosts", lambda: all(map(self.has_all, self.cluster.pods.values())))
 
     def first_start(self):
         def waits_for_a_peer(pod):
             if len(self.cluster.pods) == 1:
-                until(lambda: pod.probe("startup") == 200, "the startup probe")
+                until("the startup probe", lambda: pod.probe("startup") == 200)
                 # Without --must-join, an empty host is ready after five seconds.
                 time.sleep(6)
                 assert (pod.probe("liveness"), pod.probe("readiness")) == (200, 503)
@@ -85,7 +86,7 @@ class Story:
 
     def rolling_restart(self):
         def others_continue(pod):
-            until(lambda: pod.probe("readiness") != 200, "the end of the readiness")
+            until("the end of the readiness", lambda: pod.probe("readiness") != 200)
             self.write(next(iter(self.cluster.pods.values())), copies=1)
 
         addresses = {pod.address for pod in self.cluster.pods.values()}

@@ -9,7 +9,6 @@ import random
 import re
 import shutil
 import signal
-import socket
 import subprocess
 import sys
 import tempfile
@@ -20,22 +19,16 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from urllib.parse import quote
 
+import launcher
+from launcher import reserve_port
+
 PASSWORD = "s3cret 'of' the mirror"
 GUIDE = Path(__file__).parents[2] / "docs/running/postgresql.md"
 processes: list[subprocess.Popen] = []
 
 
 def until(what: str, holds: Callable[[], object]) -> None:
-    end = time.monotonic() + 120 + options.documents / 100
-    while not holds():
-        assert time.monotonic() < end, f"waited in vain for {what}"
-        time.sleep(0.1)
-
-
-def free_port(kind: int = socket.SOCK_STREAM) -> int:
-    with socket.socket(type=kind) as probe:
-        probe.bind(("127.0.0.1", 0))
-        return probe.getsockname()[1]
+    launcher.until(what, holds, 120 + options.documents / 100)
 
 
 class Process:
@@ -68,7 +61,7 @@ class Database(Process):
 
     def __init__(self) -> None:
         programs = max(Path("/usr/lib/postgresql").glob("*/bin"), key=lambda path: float(path.parent.name))
-        self.psql, self.port, self.home = programs / "psql", free_port(), folder / "postgres"
+        self.psql, self.port, self.home = programs / "psql", reserve_port(), folder / "postgres"
         self.home.mkdir()
         key = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 2"
         for arguments in [
@@ -121,7 +114,8 @@ class Database(Process):
 
 class Host(Process):
     def __init__(self, name: str, *more: str) -> None:
-        self.port, self.links = free_port(), f"127.0.0.1:{free_port(socket.SOCK_DGRAM)}"
+        self.port = reserve_port()
+        self.links = f"127.0.0.1:{self.port}"
         command = [options.program, "--data", folder / name, "--name", name, "--certs", folder / "certs"]
         command += ["--http", f"127.0.0.1:{self.port}", "--listen", self.links, "--tokens", folder / "tokens"]
         super().__init__([*command, "--max-documents", "10000000", "--max-rate", "1000000", *more])

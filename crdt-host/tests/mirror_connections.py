@@ -14,7 +14,8 @@ from pathlib import Path
 from urllib.parse import quote
 
 import mirror as base
-from mirror import PASSWORD, Database, Host, Process, fails, folder, free_port, until
+from launcher import reserve_port
+from mirror import PASSWORD, Database, Host, Process, fails, folder, until
 
 COLUMNS = '(name text COLLATE "C" PRIMARY KEY, value jsonb, problem text, pass bigint NOT NULL)'
 DOCUMENTS = {f"d/{number}": number for number in range(40)}
@@ -132,7 +133,7 @@ def check_settings() -> None:
         as_psql(pairs(more))
     as_psql(f"{url}?application_name=app+a@b%26c&options=-c%20work_mem%3D6MB&ssl=true&sslrootcert={ca}")
     as_psql(f"postgres://mirror@{quote(str(database.home), safe='')}:{port}/postgres?sslmode=verify-full")
-    as_psql(f"postgresql://mirror@127.0.0.1:{free_port()},127.0.0.1:{port}/postgres")
+    as_psql(f"postgresql://mirror@127.0.0.1:{reserve_port()},127.0.0.1:{port}/postgres")
     as_psql(f"hostaddr=127.0.0.1 port={port} user=mirror dbname=postgres")
     as_psql(f"port={port}", PGHOST="127.0.0.1", PGUSER="mirror", PGDATABASE="postgres", PGSSLMODE="require")
     as_psql(f"host={database.home} dbname=postgres", PGPORT=port, PGUSER="mirror", PGDATABASE="other")
@@ -221,7 +222,7 @@ def check_certificates() -> None:
 
 
 def pooler(settings: str) -> tuple[Process, int]:
-    port, users = free_port(), saved('"mirror" ""\n', 0o644)
+    port, users = reserve_port(), saved('"mirror" ""\n', 0o644)
     text = f"[databases]\npostgres = host={database.home} port={database.port}\n[pgbouncer]\nlisten_addr = 127.0.0.1\n"
     text += f"listen_port = {port}\nunix_socket_dir =\nauth_type = trust\nauth_file = {users}\n"
     text += f"pool_mode = transaction\n{settings}\n"

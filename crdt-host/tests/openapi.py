@@ -61,6 +61,9 @@ def before_call(context: object, case: schemathesis.Case, kwargs: object) -> Non
 
 
 def main() -> None:
+    # When schemathesis loads this file, its folder is not on the path.
+    from launcher import Host, running
+
     program = Path(sys.argv[1]).resolve()
     with tempfile.TemporaryDirectory() as folder:
         (Path(folder) / "schemathesis.toml").write_text(SETTINGS)
@@ -69,16 +72,13 @@ def main() -> None:
         options = ["--data", f"{folder}/data", "--http", "127.0.0.1:0", "--commit", "gathered", "--max-rate", "100000"]
         options += ["--yjs", "pages/"]
         quiet = {**os.environ, "RUST_LOG": "error"}
-        with subprocess.Popen([program, *users, *options], stdout=subprocess.PIPE, text=True, env=quiet) as host:
-            try:
-                url = re.search(r"http://\S+", host.stdout.readline())[0]
-                command = ["schemathesis", "run", f"{url}/openapi.json", "--url", url, "--no-color"]
-                command += ["--header", f"Authorization: Bearer {token}", "--max-redirects", "0"]
-                command += [f"--exclude-operation-id={name}" for name in EXCLUDED]
-                hooks = {"SCHEMATHESIS_HOOKS": str(Path(__file__).resolve()), "PYTHONDONTWRITEBYTECODE": "1"}
-                status = subprocess.run(command, cwd=folder, env={**os.environ, **hooks}, timeout=600).returncode
-            finally:
-                host.kill()
+        with running([program, *users, *options], env=quiet) as process:
+            url = Host(process).url
+            command = ["schemathesis", "run", f"{url}/openapi.json", "--url", url, "--no-color"]
+            command += ["--header", f"Authorization: Bearer {token}", "--max-redirects", "0"]
+            command += [f"--exclude-operation-id={name}" for name in EXCLUDED]
+            hooks = {"SCHEMATHESIS_HOOKS": str(Path(__file__).resolve()), "PYTHONDONTWRITEBYTECODE": "1"}
+            status = subprocess.run(command, cwd=folder, env={**os.environ, **hooks}, timeout=600).returncode
     sys.exit(status)
 
 

@@ -6,7 +6,6 @@ is lost or counts twice. A PYTHONPATH with another `crdt_client` measures that o
 
 import contextlib
 import json
-import socket
 import subprocess
 import sys
 import tempfile
@@ -15,7 +14,8 @@ import time
 import uuid
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from urllib.request import Request, urlopen
+
+from launcher import Host, reserve_port, running
 
 ROOT = Path(__file__).resolve().parents[2]
 sys.path += [str(ROOT / "crdt-examples/shop"), str(ROOT / "crdt-host/clients/python")]
@@ -29,36 +29,28 @@ PHASE_SECONDS = 15
 DETECTION_SECONDS = 11
 
 
-def free_address(kind):
-    with socket.socket(type=kind) as probe:
-        probe.bind(("127.0.0.1", 0))
-        return f"127.0.0.1:{probe.getsockname()[1]}"
-
-
 class Cluster:
     def __init__(self, program, folder, cleanup):
-        self.program, self.folder, self.cleanup, self.processes = program, folder, cleanup, {}
-        self.http = {name: free_address(socket.SOCK_STREAM) for name in NAMES}
-        self.links = {name: free_address(socket.SOCK_DGRAM) for name in NAMES}
+        self.program, self.folder, self.cleanup, self.hosts = program, folder, cleanup, {}
+        self.addresses = {name: f"127.0.0.1:{reserve_port()}" for name in NAMES}
         subprocess.run([program, "certs", "--dir", "certs", *NAMES], cwd=folder, check=True, capture_output=True)
         for name in NAMES:
             self.start(name)
         self.wait_until_ready()
-        urls = [f"http://{address}" for address in self.http.values()]
+        urls = [host.url for host in self.hosts.values()]
         self.near, self.far = Client(urls), Client(urls[::-1])
 
     def start(self, name):
-        options = f"--name {name} --data {name} --certs certs --http {self.http[name]} --listen {self.links[name]}"
-        options += "".join(f" --peer {address}" for address in self.links.values())
-        pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.DEVNULL}
-        process = self.processes[name] = subprocess.Popen([self.program, *options.split()], cwd=self.folder, **pipes)
-        self.cleanup.enter_context(process)
-        self.cleanup.callback(process.kill)
-        assert process.stdout.readline(), f"{name} did not start"
+        own = self.addresses[name]
+        options = f"--name {name} --data {name} --certs certs --http {own} --listen {own}"
+        options += "".join(f" --peer {address}" for address in self.addresses.values())
+        process = running([self.program, *options.split()], cwd=self.folder, stderr=subprocess.DEVNULL)
+        self.hosts[name] = Host(self.cleanup.enter_context(process))
 
     def ask(self, name, method, path, **headers):
-        with urlopen(Request(f"http://{self.http[name]}{path}", None, headers, method=method), timeout=30) as answer:
-            return json.load(answer)
+        status, text = self.hosts[name].request(method, path, headers=headers)
+        assert status == 200, (method, path, status, text)
+        return json.loads(text)
 
     def wait_until_ready(self):
         def is_ready(name):
@@ -69,8 +61,8 @@ class Cluster:
 
     def restart_each(self):
         for name in NAMES:
-            self.processes[name].terminate()
-            self.processes[name].wait()
+            self.hosts[name].process.terminate()
+            self.hosts[name].process.wait()
             time.sleep(2)
             self.start(name)
             self.wait_until_ready()

@@ -15,6 +15,7 @@ import time
 from pathlib import Path
 
 import yaml
+from launcher import until
 
 GATEWAY = "10.244.0.1"
 DOMAIN = "default.svc.cluster.local"
@@ -25,13 +26,6 @@ ENTRYPOINT = yaml.safe_load(re.search(r"^ENTRYPOINT (.*)", IMAGE, re.M)[1])
 
 def shell(script):
     subprocess.run(["sh", "-ec", script], check=True)
-
-
-def until(holds, what):
-    deadline = time.monotonic() + 120
-    while not holds():
-        assert time.monotonic() < deadline, f"timed out: {what}"
-        time.sleep(0.05)
 
 
 class Pod:
@@ -164,7 +158,7 @@ class Cluster:
         self.dns_log = folder / "dns.txt"
         with self.dns_log.open("w") as log:
             self.dns = subprocess.Popen(["dnsmasq", *options.split()], stderr=log)
-        until(self.dns_reads, "the start of dnsmasq")
+        until("the start of dnsmasq", self.dns_reads)
 
     def dns_reads(self):
         return self.dns_log.read_text().count("read /run/names")
@@ -184,7 +178,7 @@ class Cluster:
         Path("/run/names").write_text("".join(lines))
         reads = self.dns_reads()
         self.dns.send_signal(signal.SIGHUP)
-        until(lambda: self.dns_reads() > reads, "new DNS records")
+        until("new DNS records", lambda: self.dns_reads() > reads)
 
     def claim(self, name):
         if name not in self.claims:
@@ -235,7 +229,7 @@ class Cluster:
         self.publish()
 
     def wait_until_ready(self):
-        until(lambda: all(pod.is_ready() for pod in self.pods.values()), "ready pods")
+        until("ready pods", lambda: all(pod.is_ready() for pod in self.pods.values()))
 
     def kubectl(self, words, folder):
         """Runs one of the commands that the guide uses."""

@@ -23,6 +23,7 @@ import requests
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
+from launcher import Host, running
 
 PROGRAM = Path(sys.argv[1]).resolve()
 GUIDE = (Path(__file__).resolve().parents[2] / "docs/access/sign-in.md").read_text()
@@ -32,12 +33,8 @@ CLAIMS = ["--jwt-issuer", "login", "--jwt-audience", "notes", "--jwt-rights", "u
 @contextmanager
 def host(*options: str, **variables: str) -> Iterator[str]:
     """Runs a host until the end of the block, and yields its address."""
-    command = [PROGRAM, "--http", "127.0.0.1:0", *options]
-    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True, env=os.environ | variables) as program:
-        try:
-            yield re.search(r"http://\S+", program.stdout.readline())[0]
-        finally:
-            program.kill()
+    with running([PROGRAM, "--http", "127.0.0.1:0", *options], env=os.environ | variables) as process:
+        yield Host(process).url
 
 
 def put(address: str, name: str, token: str) -> requests.Response:

@@ -1,7 +1,5 @@
 """Two hosts, or three with nginx in front, of which `tokyo` can be stopped, frozen or cut off."""
 
-import contextlib
-import http.client
 import json
 import re
 import select
@@ -11,23 +9,10 @@ import socket
 import subprocess
 import threading
 
-from rig import NAMES, ROOT, Host, until
+from rig import NAMES, ROOT, Host, launcher, until
 
-LOOPBACK = "127.0.0.1"
+LOOPBACK = launcher.LOOPBACK
 OUTAGES = ["stopped", "frozen", "cut"]
-
-
-def free_ports(count):
-    """Returns ports below the range that the system gives to other programs, so that a host can return to its own."""
-    ports = []
-    for port in range(12000, 20000):
-        with contextlib.suppress(OSError), socket.socket() as tcp, socket.socket(type=socket.SOCK_DGRAM) as udp:
-            tcp.bind((LOOPBACK, port))
-            udp.bind((LOOPBACK, port))
-            ports.append(port)
-        if len(ports) == count:
-            return ports
-    raise AssertionError("no free ports")
 
 
 class Network:
@@ -59,7 +44,7 @@ class Cluster:
     def __init__(self, program, folder, outage, cleanup, count=3):
         self.program, self.folder, self.outage, self.cleanup = program, folder, outage, cleanup
         self.names = NAMES[:count]
-        ports = free_ports(7)
+        ports = [launcher.reserve_port() for _ in range(7)]
         urls = [f"http://{LOOPBACK}:{port}" for port in ports]
         self.urls, self.proxies, self.balancer = urls[:count], urls[3:6], urls[6]
         self.ports = dict(zip(self.names, ports[:count], strict=True))
@@ -80,10 +65,7 @@ class Cluster:
 
     def spawn(self, *command):
         with (self.folder / "log").open("a") as log:
-            process = subprocess.Popen(command, cwd=self.folder, stdout=subprocess.PIPE, stderr=log, text=True)
-        self.cleanup.enter_context(process)
-        self.cleanup.callback(process.kill)
-        return process
+            return self.cleanup.enter_context(launcher.running(command, cwd=self.folder, stderr=log))
 
     def start(self, name):
         own = f"{LOOPBACK}:{self.ports[name]}"
@@ -110,11 +92,9 @@ class Cluster:
 
     def ask_all(self, host):
         """Returns the status, the reason and the absent members of a read that needs all hosts."""
-        with contextlib.closing(http.client.HTTPConnection(LOOPBACK, host.port, timeout=60)) as link:
-            link.request("GET", "/documents/none", None, {"authorization": f"Bearer {self.token}", "crdt-after": "all"})
-            answer = link.getresponse()
-            body = json.load(answer)
-            return [answer.status, body.get("reason"), body.get("members")]
+        status, text = host.request("GET", "/documents/none", headers={"crdt-after": "all"})
+        body = json.loads(text)
+        return [status, body.get("reason"), body.get("members")]
 
     def wait_for_links(self):
         until(lambda: all(self.ask_all(host)[0] == 404 for host in (self.tokyo, *self.others)))

@@ -5,7 +5,6 @@ import http.client
 import itertools
 import json
 import os
-import re
 import socket
 import ssl
 import subprocess
@@ -19,27 +18,18 @@ from types import SimpleNamespace
 from urllib.parse import quote
 
 ROOT = Path(__file__).resolve().parents[3]
-sys.path.append(str(ROOT / "crdt-examples/shop"))
+sys.path += [str(ROOT / "crdt-examples/shop"), str(ROOT / "crdt-host/tests")]
+import launcher  # noqa: E402
 from regions import NAMES, Relay, until  # noqa: E402
 
 
-class Host:
+class Host(launcher.Host):
     """The oracle: it asks a host directly, and shares no code with a client."""
 
-    def __init__(self, process, token):
-        self.process, self.token = process, token
-        self.port, self.link_port = map(
-            int, re.search(r":(\d+) and links on \S+:(\d+)", process.stdout.readline()).groups()
-        )
-
     def ask(self, method, path, body=None, **headers):
-        with contextlib.closing(http.client.HTTPConnection("127.0.0.1", self.port, timeout=60)) as link:
-            headers |= {"authorization": f"Bearer {self.token}", "content-type": "application/json"}
-            link.request(method, path, None if body is None else json.dumps(body), headers)
-            answer = link.getresponse()
-            text = answer.read()
-            assert answer.status in (200, 204, 404), (method, path, answer.status, text)
-            return json.loads(text) if answer.status == 200 else None
+        status, text = self.request(method, path, body, headers)
+        assert status in (200, 204, 404), (method, path, status, text)
+        return json.loads(text) if status == 200 else None
 
     def get(self, name, after="all"):
         return self.ask("GET", f"/documents/{quote(name, safe='')}", **{"crdt-after": after})
@@ -208,12 +198,8 @@ class Driver:
         return subprocess.run(command, cwd=self.folder, capture_output=True, text=True, check=True).stdout.strip()
 
     def spawn(self, *command, **variables):
-        pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "encoding": "utf-8"}
-        process = self.cleanup.enter_context(
-            subprocess.Popen(command, cwd=self.folder, env=os.environ | variables, **pipes)
-        )
-        self.cleanup.callback(process.kill)
-        return process
+        process = launcher.running(command, cwd=self.folder, env=os.environ | variables, stdin=subprocess.PIPE)
+        return self.cleanup.enter_context(process)
 
     def closed_url(self):
         """Returns an address that refuses connections, and that no other program can take."""
@@ -223,7 +209,7 @@ class Driver:
 
     def visitor(self, *targets, timeout=30, cookie="", token=None):
         """Returns a visitor of a new client for these proxies, hosts or URLs."""
-        urls = [f"http://127.0.0.1:{to.port}" if isinstance(to, Host) else getattr(to, "url", to) for to in targets]
+        urls = [getattr(to, "url", to) for to in targets]
         settings = {"client": next(self.numbers), "urls": urls, "token": token or self.token, "timeout": timeout}
         return Visitor(self, settings, cookie)
 
