@@ -5,16 +5,15 @@
 // The state is that of a new page at the second host, 30 seconds after the last key.
 
 import assert from "node:assert/strict";
-import { execFileSync, spawn } from "node:child_process";
-import { once } from "node:events";
+import { execFileSync } from "node:child_process";
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
-import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { parseArgs } from "node:util";
 import { open, text } from "crdt-web";
 import WebSocket from "ws";
+import { Host, reservePort } from "../../crdt-web/tests/launcher.mjs";
 
 const { values: options } = parseArgs({ options: { host: { type: "string" }, trace: { type: "string" } } });
 if (!options.host || !options.trace) {
@@ -28,24 +27,17 @@ const keys = trace.txns.flatMap(({ patches }) => patches).slice(0, 100_000);
 const [ROUNDS, TIMED, PAUSE] = [10, 100, 20];
 const TICK = 1e6 / Number(execFileSync("getconf", ["CLK_TCK"]));
 
-async function freePort() {
-  const server = createServer().listen(0, "127.0.0.1");
-  await once(server, "listening");
-  const { port } = /** @type {import("node:net").AddressInfo} */ (server.address());
-  await new Promise((done) => server.close(done));
-  return port;
-}
-
 /** Starts two linked hosts. One page types at the first one, and another one reads there. */
 async function start(/** @type {string} */ mode) {
   const folder = mkdtempSync(join(tmpdir(), "crdt-guests-"));
-  const addresses = [`127.0.0.1:${await freePort()}`, `127.0.0.1:${await freePort()}`];
+  const addresses = [`127.0.0.1:${await reservePort()}`, `127.0.0.1:${await reservePort()}`];
   execFileSync(program, ["certs", "--dir", join(folder, "certs"), "a", "b"], { stdio: "ignore" });
   const hosts = ["a", "b"].map((name, at) => {
     const place = ["--data", join(folder, name), "--certs", join(folder, "certs"), "--name", name];
     const links = ["--http", addresses[at], "--listen", addresses[at], "--peer", addresses[1 - at]];
-    return spawn(program, [...place, ...links, "--guests", mode, "--stop-notice", "0"], { stdio: "ignore" });
+    return new Host([program, ...place, ...links, "--guests", mode, "--stop-notice", "0"], { stderr: "ignore" });
   });
+  await Promise.all(hosts.map((host) => host.start()));
   const page = (at = 0) => open(`ws://${addresses[at]}/replicas/note`, { WebSocket, initial: { body: text() } });
   const writer = await page();
   await writer.saved({ on: "server" });
@@ -56,11 +48,11 @@ async function start(/** @type {string} */ mode) {
     latencies: /** @type {number[]} */ ([]),
     /** The processor time of the first host in microseconds. */
     used() {
-      const fields = readFileSync(`/proc/${hosts[0].pid}/stat`, "utf8").split(" ");
+      const fields = readFileSync(`/proc/${hosts[0].child.pid}/stat`, "utf8").split(" ");
       return (Number(fields[13]) + Number(fields[14])) * TICK;
     },
     async stop() {
-      await Promise.all(hosts.map((host) => host.kill() && once(host, "exit")));
+      await Promise.all(hosts.map((host) => host.stop("SIGTERM")));
       rmSync(folder, { recursive: true });
     },
   };

@@ -7,16 +7,14 @@
 // Two documents of `automerge` exchange sync messages until both have none. The program needs Node.js 22.
 
 import assert from "node:assert/strict";
-import { spawn } from "node:child_process";
-import { once } from "node:events";
 import { mkdtempSync, rmSync } from "node:fs";
-import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { parseArgs } from "node:util";
 import * as Automerge from "@automerge/automerge";
 import { open } from "crdt-web";
+import { Host } from "../../crdt-web/tests/launcher.mjs";
 import { report } from "./report.mjs";
 
 const string = /** @type {const} */ ({ type: "string" });
@@ -30,15 +28,6 @@ const WRITES = options.quick ? 2 : 8;
 const PAUSE = 3_000;
 /** A key and a value of 43 bytes in all. The first write introduces the writer, and does not count. */
 const pairs = Array.from({ length: WRITES + 1 }, (_, at) => [`key-${String(at).padStart(7, "0")}`, crypto.randomUUID().replaceAll("-", "")]);
-
-/** @returns {Promise<number>} */
-async function freePort() {
-  const server = createServer().listen(0, "127.0.0.1");
-  await once(server, "listening");
-  const { port } = /** @type {import("node:net").AddressInfo} */ (server.address());
-  await once(server.close(), "close");
-  return port;
-}
 
 /** @param {string} address */
 async function ours(address) {
@@ -95,14 +84,12 @@ function automerge() {
 }
 
 const folder = mkdtempSync(join(tmpdir(), "crdt-live-"));
-const address = `127.0.0.1:${await freePort()}`;
-const host = spawn(options.host, ["--data", folder, "--http", address, "--listen", "127.0.0.1:0"], { stdio: "ignore" });
-const ended = once(host, "exit");
+const host = new Host([options.host, "--data", folder, "--http", "127.0.0.1:0", "--listen", "127.0.0.1:0"]);
 try {
-  const figures = [await ours(address), automerge()];
+  await host.start();
+  const figures = [await ours(host.address), automerge()];
   report(["crdt-web", "automerge"], [{ row: "one live write with its sync messages", unit: "B", aim: null, figures }], options.json);
 } finally {
-  host.kill();
-  await ended;
+  await host.stop("SIGTERM");
   rmSync(folder, { recursive: true });
 }

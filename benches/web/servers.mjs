@@ -1,15 +1,14 @@
 // `crdt-host` beside Hocuspocus and y-websocket, for 1,000 pages in 100 documents. `README.md` has the command and the method.
 
 import assert from "node:assert/strict";
-import { execFileSync, spawn } from "node:child_process";
-import { once } from "node:events";
+import { execFileSync } from "node:child_process";
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
-import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { parseArgs } from "node:util";
 import WebSocket from "ws";
+import { Server, reservePort } from "../../crdt-web/tests/launcher.mjs";
 import { products, yjsHosts } from "./products.mjs";
 import { report } from "./report.mjs";
 
@@ -70,24 +69,13 @@ const textOf = (people, moment) => people.map((person) => `${person[moment]}\n`)
 /** @type {(pages: Page[], document: number, moment: "paragraph" | "result") => boolean} */
 const show = (pages, document, moment) => pages.every((page) => page.text() === textOf(documents[document], moment));
 
-async function freePort() {
-  const server = createServer().listen(0, "127.0.0.1");
-  await once(server, "listening");
-  const { port } = /** @type {import("node:net").AddressInfo} */ (server.address());
-  await new Promise((done) => server.close(done));
-  return port;
-}
-
 /** Starts a server, and waits until it is ready. */
 async function start(/** @type {Product} */ product, /** @type {string} */ folder) {
-  const port = await freePort();
-  const [program, ...rest] = product.command({ program: options.host, port, folder });
-  const child = spawn(program, rest, { stdio: ["ignore", "pipe", "pipe"] });
-  process.on("exit", () => child.kill("SIGKILL"));
-  let log = "";
-  child.stderr.on("data", (text) => (log = (log + text).slice(-2000)));
-  const ended = once(child, "exit").then(() => assert.ok(child.killed, `the server has ended: ${log}`));
-  await Promise.race([once(child.stdout, "data"), ended]);
+  const port = await reservePort();
+  const server = new Server(product.command({ program: options.host, port, folder }));
+  await server.start();
+  const { child } = server;
+  const ended = server.ended.then(() => assert.ok(child.killed, `the server has ended: ${server.log.slice(-2000)}`));
   /** @type {import("node:net").Socket[]} */
   const sockets = [];
   return {

@@ -14,17 +14,15 @@
 // merge that rewrites the whole document.
 
 import assert from "node:assert/strict";
-import { spawn } from "node:child_process";
-import { once } from "node:events";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
 import { parseArgs } from "node:util";
 import WebSocket from "ws";
 import { WebsocketProvider } from "y-websocket";
 import * as Y from "yjs";
+import { Host } from "../../crdt-web/tests/launcher.mjs";
 import { report } from "./report.mjs";
 
 const string = /** @type {const} */ ({ type: "string" });
@@ -38,13 +36,10 @@ const [LENGTH, PEOPLE, KEYS, KEY_MS] = [1_000_000, 3, options.quick ? 50 : 600, 
 const PARTS_AT_REST = 32;
 
 const folder = mkdtempSync(join(tmpdir(), "crdt-yjs-bytes-"));
-const child = spawn(options.host, ["--data", folder, "--http", "127.0.0.1:0", "--yjs", "*"], { stdio: ["ignore", "pipe", "inherit"] });
-process.on("exit", () => {
-  child.kill("SIGKILL");
-  rmSync(folder, { recursive: true, force: true, maxRetries: 5 });
-});
-const [line] = await once(createInterface(child.stdout), "line");
-const [, address] = line.match(/http:\/\/([\d.:]+)/);
+process.on("exit", () => rmSync(folder, { recursive: true, force: true, maxRetries: 5 }));
+const host = new Host([options.host, "--data", folder, "--http", "127.0.0.1:0", "--yjs", "*"], { stderr: "inherit" });
+await host.start();
+const { address } = host;
 
 /** @type {(path: string, request?: RequestInit) => Promise<Response>} */
 async function ask(path, request) {

@@ -11,6 +11,8 @@ trap 'rm -rf "$scratch"' EXIT
 bash crdt-web/build.sh
 cargo build --locked --release --quiet -p crdt-host
 target="$(cargo metadata --format-version 1 --no-deps | sed 's/.*"target_directory":"\([^"]*\)".*/\1/')"
-cp crdt-web/tests/browser/crowd.mjs "$scratch"
+mkdir "$scratch/browser"
+cp crdt-web/tests/launcher.mjs "$scratch"
+cp crdt-web/tests/browser/crowd.mjs "$scratch/browser"
 (cd "$scratch" && npm install --no-audit --no-fund --loglevel=error --install-links "$OLDPWD/crdt-web/npm" ws@8)
-(cd "$scratch" && CRDT_HOST="$target/release/crdt-host" node crowd.mjs "$@")
+(cd "$scratch" && CRDT_HOST="$target/release/crdt-host" node browser/crowd.mjs "$@")

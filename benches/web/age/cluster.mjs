@@ -1,12 +1,11 @@
 // Three hosts on loopback, and the resources that they use. It reads /proc, so it needs Linux.
 
-import { execFileSync, spawn } from "node:child_process";
-import { once } from "node:events";
+import { execFileSync } from "node:child_process";
 import { mkdtempSync, readFileSync, readdirSync, rmSync, statSync } from "node:fs";
 import { Agent, request } from "node:http";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { setTimeout as sleep } from "node:timers/promises";
+import * as launcher from "../../../crdt-web/tests/launcher.mjs";
 
 const NAMES = ["tokyo", "oslo", "lima"];
 const TICK_MICROS = 1e6 / Number(execFileSync("getconf", ["CLK_TCK"]));
@@ -14,8 +13,7 @@ const agent = new Agent({ keepAlive: true });
 
 export class Host {
   isUp = false;
-  /** @type {import("node:child_process").ChildProcess | undefined} */
-  #child;
+  #server;
   /** The totals of earlier starts. */
   #before = { cpu: 0, written: 0 };
 
@@ -25,34 +23,23 @@ export class Host {
    * @param {string} data
    */
   constructor(command, port, data) {
-    this.command = [...command, "--data", data, "--http", `127.0.0.1:${port}`, "--listen", `127.0.0.1:${port}`];
+    const place = ["--data", data, "--http", `127.0.0.1:${port}`, "--listen", `127.0.0.1:${port}`];
+    const env = { RUST_LOG: "error", ...process.env };
+    this.#server = new launcher.Host([...command, ...place], { env, stderr: "inherit" });
     this.port = port;
     this.data = data;
   }
 
   async start() {
-    const env = { RUST_LOG: "error", ...process.env };
-    this.#child = spawn(this.command[0], this.command.slice(1), { env, stdio: ["ignore", "ignore", "inherit"] });
-    for (let attempts = 0; (await this.send("GET", "/ready")).status !== 200; attempts++) {
-      if (this.#child.exitCode !== null || attempts > 1200) {
-        throw new Error(`the host on port ${this.port} does not become ready`);
-      }
-      await sleep(100);
-    }
+    await this.#server.start("/ready");
     this.isUp = true;
   }
 
   /** @param {NodeJS.Signals} signal */
   async stop(signal) {
-    const child = this.#child;
-    [this.#before, this.#child, this.isUp] = [this.totals(), undefined, false];
-    if (child?.kill(signal)) {
-      await once(child, "exit");
-    }
-  }
-
-  kill() {
-    this.#child?.kill("SIGKILL");
+    this.#before = this.totals();
+    this.isUp = false;
+    await this.#server.stop(signal);
   }
 
   /**
@@ -78,7 +65,7 @@ export class Host {
 
   /** Returns the processor time in microseconds and the bytes written to the disk, of all starts. */
   totals() {
-    if (!this.#child) {
+    if (!this.#server.child || this.#server.child.killed) {
       return this.#before;
     }
     const fields = this.#proc("stat").split(" ");
@@ -99,7 +86,7 @@ export class Host {
 
   /** @param {string} file */
   #proc(file) {
-    return readFileSync(`/proc/${this.#child?.pid}/${file}`, "utf8");
+    return readFileSync(`/proc/${this.#server.child.pid}/${file}`, "utf8");
   }
 }
 
@@ -115,10 +102,8 @@ export async function startCluster(program, firstPort, options) {
     const peers = [1, 2].flatMap((step) => ["--peer", `127.0.0.1:${firstPort + ((at + step) % 3)}`]);
     return new Host([program, "--name", name, "--certs", certs, ...peers, ...options], firstPort + at, join(folder, name));
   });
-  process.on("SIGINT", () => process.exit(130)).on("exit", () => {
-    hosts.forEach((host) => host.kill());
-    rmSync(folder, { recursive: true, maxRetries: 5 });
-  });
+  process.on("SIGINT", () => process.exit(130));
+  process.on("exit", () => rmSync(folder, { recursive: true, maxRetries: 5 }));
   await Promise.all(hosts.map((host) => host.start()));
   return hosts;
 }

@@ -1,15 +1,17 @@
 // Starts the program `$CRDT_HOST` for a test. Everything ends with the test `t`.
 
 import assert from "node:assert/strict";
-import { execFileSync, spawn } from "node:child_process";
+import { execFileSync } from "node:child_process";
 import { createHmac, randomBytes } from "node:crypto";
-import { once } from "node:events";
 import { mkdtempSync, writeFileSync } from "node:fs";
-import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { load } from "./edits.mjs";
+
+// `run.sh` runs a copy of this folder, so a relative path would not find the launcher.
+const { Host, reservePort } = await import(`${process.env.REPOSITORY}/crdt-web/tests/launcher.mjs`);
+export { reservePort };
 
 export const NAME = "pages/7";
 /** Only a failing test waits this long. */
@@ -43,49 +45,20 @@ export function fileWith(content) {
   return file;
 }
 
-/**
- * Returns a port that stays free through a restart. It is below the ports of outgoing sockets, and a listener on the
- * next port keeps other tests away.
- */
-export async function reservePort() {
-  const listen = (port) => {
-    const server = createServer().unref().listen(port, "127.0.0.1");
-    return once(server, "listening").then(() => server, () => null);
-  };
-  for (;;) {
-    const port = 12_000 + 2 * Math.floor(Math.random() * 4000);
-    const probe = (await listen(port + 1)) && (await listen(port));
-    if (probe) {
-      await once(probe.close(), "close");
-      return port;
-    }
-  }
-}
-
 /** Starts a host whose names below `pages/` are Yjs documents. Each further key is an option of the program. */
 export async function startHost(t, { program = process.env.CRDT_HOST, ...options } = {}, { port, probe = "/ready" } = {}) {
   const address = `127.0.0.1:${port ?? (await reservePort())}`;
   const all = { data: newFolder(), http: address, listen: address, yjs: "pages/", "commit-interval": 0.1, "max-rate": 100_000, ...options };
   const args = Object.entries(all).flatMap(([key, values]) => [values].flat().flatMap((value) => (value === true ? [`--${key}`] : [`--${key}`, `${value}`])));
-  let child;
-  let log = "";
+  // Without this signal, a file at its size limit acts like a full disk.
+  const server = new Host(["sh", "-c", 'trap "" XFSZ; exec "$@"', "sh", program, ...args], { patienceMs: PATIENCE_MS });
   const host = {
     address,
     data: all.data,
-    async start(path = probe) {
-      // Without this signal, a file at its size limit acts like a full disk.
-      child = spawn("sh", ["-c", 'trap "" XFSZ; exec "$@"', "sh", program, ...args], { stdio: ["ignore", "ignore", "pipe"] });
-      child.stderr.on("data", (text) => (log += text));
-      await until(async () => child.exitCode !== null || (await host.ask("GET", path)).status === 200);
-      assert.equal(child.exitCode, null, log);
-    },
-    async stop(signal = "SIGKILL") {
-      if (child.kill(signal)) {
-        await once(child, "exit");
-      }
-    },
-    fillDisk: () => execFileSync("prlimit", [`--pid=${child.pid}`, "--fsize=0"]),
-    reload: () => child.kill("SIGHUP"),
+    start: (path = probe) => server.start(path),
+    stop: (signal) => server.stop(signal),
+    fillDisk: () => execFileSync("prlimit", [`--pid=${server.child.pid}`, "--fsize=0"]),
+    reload: () => server.child.kill("SIGHUP"),
     async ask(method, path, { body, key, token = host.token, more } = {}) {
       const type = body instanceof Uint8Array ? "application/octet-stream" : "application/json";
       // A kept connection could belong to a killed host.
@@ -111,7 +84,7 @@ export async function startHost(t, { program = process.env.CRDT_HOST, ...options
   };
   t.after(async () => {
     await host.stop();
-    assert.doesNotMatch(log, /panicked/);
+    assert.doesNotMatch(server.log, /panicked/);
   });
   await host.start();
   return host;

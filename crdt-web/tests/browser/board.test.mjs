@@ -8,7 +8,7 @@ import { after, test } from "node:test";
 import { promisify } from "node:util";
 import puppeteer from "puppeteer-core";
 import { build, createServer } from "vite";
-import { freePort, startHost, until } from "../host.mjs";
+import { reservePort, startHost, until } from "../host.mjs";
 import { bundle, inputMethod, openPage, startChromium } from "./bundled.mjs";
 
 // The copy finds the packages of the tests.
@@ -17,7 +17,7 @@ cpSync(join(process.env.REPOSITORY, "crdt-examples/board"), root, {
   recursive: true,
   filter: (path) => !/board\/(node_modules|dist)$/.test(path),
 });
-const developmentPort = await freePort();
+const developmentPort = await reservePort();
 const host = await startHost({ after }, { args: ["--origin", `http://127.0.0.1:${developmentPort}`, "--stop-notice", "0"] });
 process.env.VITE_HOST = host.address;
 await build({ root, logLevel: "error", build: { outDir: host.site, emptyOutDir: false } });

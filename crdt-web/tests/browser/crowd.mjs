@@ -8,16 +8,16 @@
 // without any rule for merges. It must be in the document exactly as it was typed, whatever stands between its characters.
 
 import assert from "node:assert/strict";
-import { execFileSync, spawn } from "node:child_process";
+import { execFileSync } from "node:child_process";
 import { mkdtempSync, rmSync } from "node:fs";
 import { setMaxListeners } from "node:events";
-import { createInterface } from "node:readline";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import WebSocket from "ws";
 import { open } from "crdt-web";
+import * as launcher from "../launcher.mjs";
 
 const NAMES = ["tokyo", "oslo", "lima"];
 /** The time in which all pages and hosts must agree after the last edit, in milliseconds. */
@@ -32,33 +32,17 @@ globalThis.removeEventListener ??= network.removeEventListener.bind(network);
 const chance = (share) => Math.random() < share;
 const below = (end) => Math.floor(Math.random() * end);
 
-class Host {
-  constructor(dir, name, peers) {
-    Object.assign(this, { dir, name, peers, http: "127.0.0.1:0", links: "127.0.0.1:0" });
-  }
-
-  /** Starts the program. After a kill, it gets its old addresses. */
-  async start() {
-    const { dir, name, http, links } = this;
-    const options = { "--data": join(dir, name), "--certs": join(dir, "certs"), "--name": name, "--http": http, "--listen": links };
-    const peers = this.peers.flatMap((peer) => ["--peer", peer.links]);
-    const output = process.env.VERBOSE ? "inherit" : "ignore";
-    this.process = spawn(process.env.CRDT_HOST, [...Object.entries(options).flat(), ...peers], { stdio: ["ignore", "pipe", output] });
-    const [line] = await Promise.race([
-      new Promise((resolve) => createInterface(this.process.stdout).once("line", (line) => resolve([line]))),
-      new Promise((_, reject) => this.process.once("exit", () => reject(new Error(`${name} did not start`)))),
-    ]);
-    [, this.http, this.links] = /http:\/\/(\S+) and links on (\S+)/.exec(line);
-  }
-
-  async kill(signal) {
-    const ended = new Promise((resolve) => this.process.once("exit", resolve));
-    this.process.kill(signal);
-    await ended;
+class Host extends launcher.Host {
+  /** After a kill, the program gets its old address. */
+  constructor(dir, name, address, peers) {
+    const options = { "--data": join(dir, name), "--certs": join(dir, "certs"), "--name": name, "--http": address, "--listen": address };
+    const links = peers.flatMap((peer) => ["--peer", peer.links]);
+    super([process.env.CRDT_HOST, ...Object.entries(options).flat(), ...links], { stderr: process.env.VERBOSE ? "inherit" : "ignore" });
+    this.name = name;
   }
 
   async value() {
-    return (await fetch(`http://${this.http}/documents/crowd`)).json();
+    return (await fetch(`http://${this.address}/documents/crowd`)).json();
   }
 }
 
@@ -220,11 +204,11 @@ export async function crowd({ pages: size, seconds, pause = 1_000, log = () => {
   try {
     execFileSync(process.env.CRDT_HOST, ["certs", "--dir", join(dir, "certs"), ...NAMES]);
     for (const name of NAMES) {
-      const host = new Host(dir, name, [...hosts]);
+      const host = new Host(dir, name, `127.0.0.1:${await launcher.reservePort()}`, hosts);
       await host.start();
       hosts.push(host);
     }
-    const addresses = hosts.map(({ http }) => `ws://${http}/replicas/crowd`);
+    const addresses = hosts.map(({ address }) => `ws://${address}/replicas/crowd`);
     const all = Array.from({ length: size }, () => new Page(addresses));
     await Promise.all(all.map((page) => page.open()));
     log(`${size} pages are open`);
@@ -242,7 +226,7 @@ export async function crowd({ pages: size, seconds, pause = 1_000, log = () => {
     await Promise.all(last.map((page) => page.open()));
     last.forEach((page) => page.edit());
     await until("the last words are acknowledged", () => last.every((page) => page.isAcknowledged()));
-    await victim.kill("SIGKILL");
+    await victim.stop("SIGKILL");
     await Promise.all(last.map((page) => page.document.close()));
     log(`${victim.name} was killed after ${counts.edits} edits`);
     await sleep((1_000 * seconds) / 3);
@@ -265,7 +249,7 @@ export async function crowd({ pages: size, seconds, pause = 1_000, log = () => {
     await Promise.all(open.map((page) => page.document.close()));
     return counts;
   } finally {
-    hosts.forEach((host) => host.process.kill("SIGKILL"));
+    await Promise.all(hosts.map((host) => host.stop("SIGKILL")));
     rmSync(dir, { recursive: true, force: true, maxRetries: 5 });
   }
 }

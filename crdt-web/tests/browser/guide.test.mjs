@@ -11,7 +11,7 @@ import { delimiter, join } from "node:path";
 import { after, test } from "node:test";
 import { promisify } from "node:util";
 import { chromium } from "playwright-core";
-import { freePort, startHost, until } from "../host.mjs";
+import { reservePort, startHost, until } from "../host.mjs";
 
 const { CHROMIUM, CRDT_HOST, CRDT_WEB, REPOSITORY } = process.env;
 const TESTS = join(import.meta.dirname, "..");
@@ -26,7 +26,7 @@ function blocksOf(path) {
   });
 }
 
-const [hostPort, vitePort] = [await freePort(), await freePort()];
+const [hostPort, vitePort] = [await reservePort(), await reservePort()];
 const [HOST, VITE] = [hostPort, vitePort].map((port) => `http://localhost:${port}`);
 const guide = blocksOf("docs/browser/guide.md");
 const unused = new Set(guide);

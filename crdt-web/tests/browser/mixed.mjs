@@ -6,16 +6,15 @@
 // A host is the program `crdt-host`, and a package is a built `crdt-web/npm`. `bash .ci/full hosts` builds all four.
 
 import assert from "node:assert/strict";
-import { execFileSync, spawn } from "node:child_process";
-import { once } from "node:events";
+import { execFileSync } from "node:child_process";
 import { mkdtempSync, rmSync } from "node:fs";
 import { createRequire } from "node:module";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
-import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
 import { pathToFileURL } from "node:url";
 import { isDeepStrictEqual } from "node:util";
+import { Host } from "../launcher.mjs";
 
 // Unlike `import`, `require` searches NODE_PATH.
 const WebSocket = createRequire(import.meta.url)("ws");
@@ -28,21 +27,15 @@ const DOCUMENT = "boards/42";
 const isFirst = process.argv[2] === "0.1.1";
 const [releasedHost, releasedPackage, currentHost, currentPackage] = process.argv.slice(3).map((path) => resolve(path));
 const dir = mkdtempSync(join(tmpdir(), "crdt-mixed-"));
-const children = [];
-process.on("exit", () => {
-  children.forEach((child) => child.kill("SIGKILL"));
-  rmSync(dir, { recursive: true, force: true });
-});
+process.on("exit", () => rmSync(dir, { recursive: true, force: true }));
 process.on("SIGTERM", () => process.exit(1));
 
 async function startHost(program, name, options = []) {
   const files = ["--name", name, "--data", join(dir, name), "--certs", join(dir, "certs")];
   const addresses = ["--http", "127.0.0.1:0", "--listen", "127.0.0.1:0"];
-  const child = spawn(program, [...files, ...addresses, ...options], { stdio: ["ignore", "pipe", "inherit"] });
-  children.push(child);
-  const { value: line } = await createInterface(child.stdout)[Symbol.asyncIterator]().next();
-  assert.ok(line, `${program} did not start`);
-  const [, http, links] = /http:\/\/(\S+) and links on (\S+)/.exec(line);
+  const server = new Host([program, ...files, ...addresses, ...options], { stderr: "inherit" });
+  await server.start();
+  const { address: http, links } = server;
   const url = `http://${http}/documents/${DOCUMENT}`;
   return {
     name,
@@ -61,8 +54,7 @@ async function startHost(program, name, options = []) {
       return [answer.status, await answer.json()];
     },
     async stop() {
-      child.kill("SIGTERM");
-      assert.deepEqual(await once(child, "exit"), [0, null]);
+      assert.deepEqual(await server.stop("SIGTERM"), [0, null]);
     },
   };
 }

@@ -1,15 +1,11 @@
 // Real pages in Chromium, and a client in Node.js, against the nodes of `gossip-demo --web`.
 
 import assert from "node:assert/strict";
-import { spawn } from "node:child_process";
-import { once } from "node:events";
-import { mkdtempSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { chromium } from "playwright-core";
 import WebSocket from "ws";
 import { open } from "crdt-web";
+import { startHost } from "../host.mjs";
 import { crowd } from "./crowd.mjs";
 
 const page = new URL(process.env.DEMO);
@@ -88,21 +84,8 @@ test("offline edits of several tabs survive closed tabs and arrive later", async
   await context.close();
 });
 
-/** Starts `crdt-host` for one test, and returns its address. */
-async function startHost(t) {
-  const data = mkdtempSync(join(tmpdir(), "crdt-host-"));
-  const options = ["--data", data, "--http", "127.0.0.1:0", "--origin", page.origin, "--stop-notice", "0"];
-  const host = spawn(process.env.CRDT_HOST, options, { stdio: ["ignore", "pipe", "ignore"] });
-  t.after(async () => {
-    host.kill();
-    await once(host, "exit");
-    rmSync(data, { recursive: true });
-  });
-  return /http:\/\/(\S+)/.exec(String(await once(host.stdout, "data")))[1];
-}
-
 test("two first visitors get one board, and a removed task stays removed", async (t) => {
-  const address = await startHost(t);
+  const { address } = await startHost(t, { args: ["--origin", page.origin] });
   const url = `ws://${address}/replicas/board`;
   const initial = { tasks: [{ id: 1, title: "milk" }], note: "Welcome.", views: 10 };
   const probe = await open(url, { WebSocket });
@@ -131,7 +114,7 @@ test("two first visitors get one board, and a removed task stays removed", async
 });
 
 test("no tab brings a deleted document back, or mixes it into the next one", async (t) => {
-  const address = await startHost(t);
+  const { address } = await startHost(t, { args: ["--origin", page.origin] });
   const [url, headers] = [`ws://${address}/replicas/cart`, { "content-type": "application/json" }];
   const ask = async (method, body) => (await fetch(`http://${address}/documents/cart`, { method, headers, body })).json();
   const isDeleted = (tab) => tab.waitForFunction(() => board.status.state === "deleted", null, { timeout: LIMIT });

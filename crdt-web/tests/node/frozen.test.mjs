@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { setImmediate } from "node:timers/promises";
 import { open } from "crdt-web";
 import WebSocket from "ws";
-import { freePort, startHost } from "../host.mjs";
+import { reservePort, startHost } from "../host.mjs";
 
 /** Returns a page that has just got the answer to its request for a message. It hears nothing while `link.isFrozen`. */
 async function idlePage(t) {
@@ -94,7 +94,7 @@ test("a page that is never idle leaves its host as soon after a second freeze", 
 });
 
 test("a page goes to its next host after an error without `close`", { timeout: 60_000 }, async (t) => {
-  const [host, port] = [await startHost(t), await freePort()];
+  const [host, port] = [await startHost(t), await reservePort()];
   // The class of Node.js 22 does this for a refused connection.
   class Socket extends WebSocket {
     emit(type, ...rest) {

@@ -11,7 +11,7 @@ import { runInNewContext } from "node:vm";
 import { create, open } from "crdt-web";
 import { Replica } from "crdt-web/replica";
 import WebSocket from "ws";
-import { freePort, startHost, until } from "../host.mjs";
+import { reservePort, startHost, until } from "../host.mjs";
 
 const host = await startHost({ after }, { users: { ann: "*=write", bob: "*=read", eve: "own/=write" }, args: ["--max-request", "5000000"] });
 const { ann, bob, eve } = host.tokens;
@@ -218,7 +218,7 @@ test("an outage has a status, a signal ends the wait, and the error goes with th
 
 test("bad arguments and a foreign site get an error with the cause", async (t) => {
   const local = await startHost(t);
-  const url = `ws://127.0.0.1:${await freePort()}/replicas/d`;
+  const url = `ws://127.0.0.1:${await reservePort()}/replicas/d`;
   await assert.rejects(open(url, { WebSocket, tokn: "" }), { name: "TypeError", message: /"tokn"/ });
   await assert.rejects(open(url, { WebSocket, storage: "no" }), { name: "TypeError", message: /"storage"/ });
   await assert.rejects(open("localhost:8080", { WebSocket }), { name: "TypeError", message: /ws:\/\// });
