@@ -20,6 +20,7 @@ mod released;
 mod required;
 mod set_from;
 mod size;
+mod support;
 mod text;
 mod timing;
 mod types;

@@ -1,13 +1,11 @@
 //! Replicated types and the plain types of a program.
 
 use crdt_core::json::{self, Value};
-use crdt_core::{Crdt, Doc, Json, List, LwwMap, MvRegister, OrMap, PnCounter, Replica, ReplicaId, SetFrom};
+use crdt_core::{Crdt, Doc, Json, List, LwwMap, MvRegister, OrMap, PnCounter, SetFrom};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-fn replica(id: u128) -> Replica {
-    Replica::new(ReplicaId::from_u128(id))
-}
+use crate::support::replica;
 
 /// A replicated type with the name of a plain one.
 #[expect(non_camel_case_types, reason = "the derive macro looks at the name")]

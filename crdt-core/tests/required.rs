@@ -1,10 +1,10 @@
 //! Structs with a required field leave no fragments in maps and lists.
 
 use crdt_core::codec::{Limits, Wire};
-use crdt_core::{
-    Crdt, Doc, EwFlag, List, LwwRegister, OrMap, PnCounter, Replica, ReplicaId, SetFrom, Text, UndoLog,
-};
+use crdt_core::{Crdt, Doc, EwFlag, List, LwwRegister, OrMap, PnCounter, SetFrom, Text, UndoLog};
 use serde_json::{Value, json};
+
+use crate::support::replica;
 
 #[derive(Clone, Crdt)]
 struct Task {
@@ -25,10 +25,6 @@ struct Page {
     #[crdt(required)]
     name: Text,
     body: Text,
-}
-
-fn replica(id: u128) -> Replica {
-    Replica::new(ReplicaId::from_u128(id))
 }
 
 /// Returns a document after a creation, and after two concurrent edits. The log has the first of those.

@@ -3,10 +3,12 @@
 use crdt_core::value::Resolve;
 use crdt_core::{
     BoundedCounter, Crdt, Doc, EwFlag, GCounter, GSet, Json, List, LwwMap, LwwRegister, Max, Min, MvRegister,
-    OrMap, OrSet, PnCounter, RankedRegister, Replica, ReplicaId, ResolvedRegister, SetFrom, Text,
+    OrMap, OrSet, PnCounter, RankedRegister, ResolvedRegister, SetFrom, Text,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+
+use crate::support::replica;
 
 #[derive(Clone, Crdt, Serialize)]
 struct Board {
@@ -27,10 +29,6 @@ struct Card {
 
 #[derive(Clone, Crdt, Serialize)]
 struct Limits(GCounter, GSet<u8>, Max<u8>, BoundedCounter);
-
-fn replica(id: u128) -> Replica {
-    Replica::new(ReplicaId::from_u128(id))
-}
 
 fn first() -> Value {
     json!({

@@ -5,12 +5,13 @@ use std::fmt::Debug;
 use std::time::Duration;
 
 use crdt_core::clock::{CausalContext, Stamp};
-use crdt_core::codec::{Limits, Wire, Writer};
+use crdt_core::codec::{Limits, Wire};
 use crdt_core::{
     BoundedCounter, Delta, Doc, LwwMap, LwwRegister, OrMap, OrSet, PnCounter, Replica, ReplicaId,
 };
 use proptest::prelude::*;
 
+use super::bytes::{delta_of, number};
 use super::samples::{Visit, each};
 use crate::timing::{no_square, time};
 
@@ -51,22 +52,10 @@ fn comes_back<T: Wire>(doc: &Doc<T>, crowd: &[u8]) {
     assert!(bytes == crowd || bytes.len() < crowd.len() * 2);
 }
 
-fn number(number: usize) -> Vec<u8> {
-    let mut out = Writer::default();
-    out.number(number as u64);
-    out.into_bytes()
-}
-
-/// Returns the bytes of a crowd of one replica, with these entries.
-fn crowd_of(entries: &[Vec<u8>]) -> Vec<u8> {
-    let head = [&[1, 1][..], &[7; 16], &[1, 0], &number(entries.len() - 1), &[0]].concat();
-    head.into_iter().chain(entries.concat()).collect()
-}
-
 /// Decodes a crowd, encodes it, copies it, and removes its entries one by one, oldest first. `check` gets the
 /// first dot that still exists.
 fn fade<T: Wire + Debug>(entries: &[Vec<u8>], check: impl Fn(&T, usize)) -> Duration {
-    let crowd = crowd_of(entries);
+    let crowd = delta_of(entries);
     time(|| {
         let mut doc = Doc::<T>::decode(&crowd, &Limits::default()).unwrap();
         comes_back(&doc, &crowd);
@@ -89,7 +78,7 @@ fn gone(first: usize, many: usize) -> Vec<u8> {
 
 /// Decodes a crowd, encodes it, reads it, and removes it in one step.
 fn come<T: Wire>(entries: &[Vec<u8>], read: impl Fn(&Doc<T>)) -> Duration {
-    let crowd = crowd_of(entries);
+    let crowd = delta_of(entries);
     time(|| {
         let mut doc = Doc::<T>::decode(&crowd, &Limits::default()).unwrap();
         comes_back(&doc, &crowd);
@@ -134,7 +123,7 @@ fn many_entries_of_a_counter_take_linear_time_for_any_runs() {
 /// A counter on which one replica has counted in this many runs.
 fn counted(size: usize) -> Doc<PnCounter> {
     let entries: Vec<_> = (0..size).map(|at| run(mixed(at, size), 1, 1)).collect();
-    Doc::decode(&crowd_of(&entries), &Limits::default()).unwrap()
+    Doc::decode(&delta_of(&entries), &Limits::default()).unwrap()
 }
 
 /// Counts and resets, by the replica that wrote the runs and by another one.
@@ -244,10 +233,10 @@ proptest! {
             let entry = if is_taken { taken } else { run };
             [vec![7], entry(first, count, sum(first, count))].concat()
         };
-        let bytes = crowd_of(&entries.iter().map(in_map).collect::<Vec<_>>());
+        let bytes = delta_of(&entries.iter().map(in_map).collect::<Vec<_>>());
         let mut sums = Doc::<OrMap<u8, PnCounter>>::decode(&bytes, &Limits::default()).unwrap();
         let transfers = entries.iter().map(|(_, to, amount)| transfer(*to, *amount));
-        let bytes = crowd_of(&transfers.collect::<Vec<_>>());
+        let bytes = delta_of(&transfers.collect::<Vec<_>>());
         let mut rights = Doc::<BoundedCounter>::decode(&bytes, &Limits::default()).unwrap();
 
         let mut live: Vec<usize> = (0..entries.len()).collect();

@@ -2,6 +2,7 @@
 //! time is checked.
 #![expect(clippy::unwrap_used, reason = "helpers of tests fail their test")]
 
+mod bytes;
 #[cfg(feature = "exhaustive")]
 mod crowds;
 mod growth;

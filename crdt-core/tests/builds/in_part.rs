@@ -7,7 +7,7 @@ use crdt_core::codec::{Limits, Wire};
 use crdt_core::{Delta, Doc, List, LwwMap, LwwRegister, OrMap, OrSet, Text, UndoLog};
 use serde::{Deserialize, Serialize};
 
-use super::{carry, load, replica};
+use super::{load, pass, replica};
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 struct Old {
@@ -44,7 +44,7 @@ fn relay<N: Wire + PartialEq, O: Wire + Clone>(doc: &Doc<N>) -> Doc<O> {
         assert_eq!(delta.entries().len(), whole.entries().len());
         let (mut merged, mut group) = (Doc::<O>::default(), Delta::default());
         merged.merge_from(&old);
-        chunks(&old).iter().for_each(|chunk| group.merge(carry(chunk)));
+        chunks(&old).iter().for_each(|chunk| group.merge(pass(chunk)));
         let news = Doc::<O>::default().news_in(delta.clone());
         let copies = [old.clone(), merged, Doc::from(delta.clone()), Doc::from(group), Doc::from(news)];
         for bytes in copies.iter().flat_map(forms).chain([delta.encode(), delta.encode_compact()]) {
@@ -100,7 +100,7 @@ fn the_bytes_follow_their_entry_into_a_transfer_and_an_undo_log_and_go_with_it()
     walk.before_merge(&before, &removal).unwrap();
     let mut receiver = Doc::<LwwMap<u16, New>>::default();
     while let Some(chunk) = walk.next_chunk(&old, 500, usize::MAX, |_| 0) {
-        receiver.merge(carry(&chunk));
+        receiver.merge(pass(&chunk));
     }
     assert!(*receiver == *map);
     let first = before.walk(&CausalContext::default(), 0).next_chunk(&before, 500, 100, |_| 0).unwrap();
@@ -112,7 +112,7 @@ fn the_bytes_follow_their_entry_into_a_transfer_and_an_undo_log_and_go_with_it()
     assert_eq!(upgraded.get(&7), Some(&new(1)));
 
     let (mut old, mut log) = (load::<LwwMap<u16, Old>>(&upgraded.encode().unwrap()), UndoLog::new());
-    upgraded.merge(carry(&log.update(&mut old, &mut replica(4), |map| map.remove(&7))));
+    upgraded.merge(pass(&log.update(&mut old, &mut replica(4), |map| map.remove(&7))));
     let mut log: UndoLog<LwwMap<u16, New>> =
         rmp_serde::from_slice(&rmp_serde::to_vec(&log).unwrap()).unwrap();
     log.undo(&mut upgraded, &mut replica(5));
@@ -128,6 +128,6 @@ fn an_added_field_and_another_order_need_no_copy() {
 
     let mut doc = Doc::<LwwRegister<HashMap<u8, u8>>>::default();
     let delta = doc.update(&mut replica(1), |register| register.set((0..50).map(|key| (key, key)).collect()));
-    let decoded: Doc<LwwRegister<HashMap<u8, u8>>> = Doc::from(carry(&delta));
+    let decoded: Doc<LwwRegister<HashMap<u8, u8>>> = Doc::from(pass(&delta));
     assert_eq!(decoded.stats().bytes, Doc::from(delta).stats().bytes);
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crdt_core::codec::{HiddenRecords, Shape, Wire};
 use crdt_core::{Crdt, Doc, GCounter, LwwRegister, OrMap, SetFrom, Text};
 
-use super::{carry, load, replica};
+use super::{load, pass, replica};
 
 #[derive(Crdt, PartialEq)]
 struct OldCard {
@@ -75,11 +75,11 @@ fn an_older_build_keeps_the_texts_of_a_new_field_in_little_room() {
     let file = cards.encode_named().unwrap();
     let mut old = load::<OldCards>(&file);
     assert!(old.stats().bytes < 20 * file.len(), "{} bytes", old.stats().bytes);
-    cards.merge(carry(&old.update(&mut replica(2), |cards| {
+    cards.merge(pass(&old.update(&mut replica(2), |cards| {
         cards.remove(&0);
         cards.entry(&1).title.set(1);
     })));
-    old.merge(carry(&cards.update(&mut me, |cards| {
+    old.merge(pass(&cards.update(&mut me, |cards| {
         let page = cards.entry(&2).pages.entry(&"k".repeat(1300));
         page.replace(100..200, "new");
     })));

@@ -7,7 +7,7 @@ use crdt_core::{Delta, Doc, LwwRegister, OrMap, Text};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::{carry, load, replica};
+use super::{load, pass, replica};
 
 const IP: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(192, 0, 2, 1));
 
@@ -77,7 +77,7 @@ fn other_values_keep_their_binary_form() {
 fn such_a_value_can_be_a_key() {
     let (mut doc, key) = (Doc::<OrMap<Tagged, Text>>::default(), Tagged::Tcp { ip: IP });
     let delta = doc.update(&mut replica(1), |texts| texts.entry(&key).push_str("up"));
-    for back in [load::<OrMap<Tagged, Text>>(&doc.encode().unwrap()), Doc::from(carry(&delta))] {
+    for back in [load::<OrMap<Tagged, Text>>(&doc.encode().unwrap()), Doc::from(pass(&delta))] {
         assert!(back[&key] == "up");
     }
 }

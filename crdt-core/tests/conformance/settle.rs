@@ -4,6 +4,7 @@ use crdt_core::codec::Limits;
 use crdt_core::{Delta, Doc};
 
 use super::subject::Subject;
+use crate::support::{by_states, by_walks};
 
 /// Up to this number of items, all orders are tested. For more items, a sample is tested.
 const EXHAUSTED: usize = 5;
@@ -101,30 +102,11 @@ fn in_groups<T: Subject>(said: &[&Delta<T>], group: impl Fn(usize) -> usize) -> 
     doc
 }
 
-fn by_states<T: Subject>(docs: &[&Doc<T>]) -> Doc<T> {
-    let mut sum = Doc::<T>::default();
-    docs.iter().for_each(|doc| {
-        sum.merge_from(doc);
-    });
-    sum
-}
-
 fn by_differences<T: Subject>(docs: &[&Doc<T>]) -> Doc<T> {
     let mut sum = Doc::<T>::default();
     docs.iter().for_each(|doc| {
         let missing = doc.delta_since(&sum.digest());
         sum.merge(missing);
     });
-    sum
-}
-
-fn by_walks<T: Subject>(docs: &[&Doc<T>]) -> Doc<T> {
-    let mut sum = Doc::<T>::default();
-    for doc in docs {
-        let mut walk = doc.walk(&sum.context(), usize::MAX);
-        while let Some(chunk) = walk.next_chunk(doc, 1, usize::MAX, |_| 0) {
-            sum.merge(chunk);
-        }
-    }
     sum
 }

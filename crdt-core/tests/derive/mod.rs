@@ -1,5 +1,4 @@
 //! Structs of replicated fields, and builds that know different fields.
-#![expect(clippy::unwrap_used, reason = "helpers of tests fail their test")]
 
 use std::hash::Hash;
 
@@ -8,6 +7,8 @@ use crdt_core::codec::Limits;
 use crdt_core::{
     Crdt, Delta, Doc, GCounter, LwwMap, LwwRegister, MvRegister, OrMap, OrSet, PnCounter, Replica, ReplicaId,
 };
+
+use crate::support::pass;
 
 #[derive(Crdt, Debug)]
 struct Shop {
@@ -151,11 +152,6 @@ fn a_generic_struct_nests_its_type_argument() {
 
 type New = OrMap<String, User>;
 type Old = OrMap<String, OldUser>;
-
-/// Converts a delta through bytes, as between two builds.
-fn pass<A: crdt_core::codec::Wire, B: crdt_core::codec::Wire>(delta: &Delta<A>) -> Delta<B> {
-    Delta::decode(&delta.encode().unwrap(), &Limits::default()).unwrap()
-}
 
 #[test]
 fn an_older_build_keeps_and_forwards_unknown_fields() {

@@ -4,7 +4,7 @@ use crdt_core::{Crdt, Doc, GCounter, GSet, Json, List, LwwRegister, OrMap, PnCou
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use crate::undo::replica;
+use crate::support::replica;
 
 #[derive(Crdt, Serialize)]
 struct Item {

@@ -10,7 +10,8 @@ use crdt_core::{Doc, List, OrMap, SetFrom, UndoLog};
 use serde_json::{Value, json};
 
 use crate::size::scaled;
-use crate::undo::{Dice, replica};
+use crate::support::replica;
+use crate::undo::Dice;
 use samples::{Leaves, Record, Sample};
 
 type Map<V> = OrMap<usize, V>;

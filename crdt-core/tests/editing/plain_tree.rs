@@ -4,7 +4,8 @@ use crdt_core::json::{Error, PathPattern};
 use crdt_core::{Doc, Json, JsonEditor, UndoLog};
 use serde_json::{Value, json};
 
-use crate::undo::{Dice, replica};
+use crate::support::replica;
+use crate::undo::Dice;
 
 /// Makes the same random edit in both trees.
 fn edit(node: JsonEditor<'_>, plain: &mut Value, dice: &mut Dice, depth: usize) -> Result<(), Error> {

@@ -1,12 +1,10 @@
 //! Surprising results that `docs/reference/anomalies.md` lists.
 
 use crdt_core::json::{Error, Value};
-use crdt_core::{Doc, Json, LwwRegister, OrMap, OrSet, Replica, ReplicaId, SetFrom, UndoLog};
+use crdt_core::{Doc, Json, LwwRegister, OrMap, OrSet, SetFrom, UndoLog};
 use serde_json::json;
 
-fn replica(id: u128) -> Replica {
-    Replica::new(ReplicaId::from_u128(id))
-}
+use crate::support::replica;
 
 #[test]
 fn concurrent_undos_of_concurrent_writes_leave_a_register_empty() {

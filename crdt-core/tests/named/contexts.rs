@@ -6,7 +6,8 @@ use crdt_core::clock::CausalContext;
 use crdt_core::codec::Limits;
 use crdt_core::{Delta, Doc, Dot, LwwRegister, OrMap, OrSet, PnCounter, Replica, ReplicaId};
 
-use super::sites::{Dice, Site, both_orders, same, settled, shuffle, through_bytes};
+use super::sites::{Dice, Site, both_orders, same, settled, shuffle};
+use crate::support::through_bytes;
 use crate::timing::within;
 
 /// Bugs in other libraries: a restored or loaded state continued with the id of its writer. Other replicas

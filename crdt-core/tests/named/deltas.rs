@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use crdt_core::{Delta, Doc, OrSet, Replica, ReplicaId};
 
-use super::sites::{Site, shuffle, through_bytes};
+use super::sites::{Site, shuffle};
+use crate::support::through_bytes;
 use crate::timing::within;
 
 /// Bug in another library: each merge of a delta into a batch copied the batch. This took minutes instead of

@@ -1,10 +1,8 @@
 //! Mistakes that users make easily.
 
-use crdt_core::{Crdt, Doc, DwFlag, GCounter, LwwRegister, OrMap, PnCounter, Replica, ReplicaId, RwSet};
+use crdt_core::{Crdt, Doc, DwFlag, GCounter, LwwRegister, OrMap, PnCounter, RwSet};
 
-fn replica(id: u128) -> Replica {
-    Replica::new(ReplicaId::from_u128(id))
-}
+use crate::support::replica;
 
 /// One replica writes to two clones of a counter. Without a check, both clones would continue the same sum.
 #[test]

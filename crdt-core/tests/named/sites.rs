@@ -1,7 +1,9 @@
 //! Replicas that write, and all ways to deliver their updates.
 
-use crdt_core::codec::{Limits, Wire};
+use crdt_core::codec::Wire;
 use crdt_core::{Delta, Doc, Replica, ReplicaId};
+
+use crate::support::{by_states, by_walks, through_bytes};
 
 /// A document, its replica, and all deltas that it made.
 pub(crate) struct Site<T: Wire> {
@@ -77,11 +79,6 @@ pub(crate) fn same<T: Wire>(left: &Doc<T>, right: &Doc<T>, what: &str) {
     assert_eq!(left.encode().unwrap(), right.encode().unwrap(), "{what}: bytes");
 }
 
-/// Encodes and decodes a delta.
-pub(crate) fn through_bytes<T: Wire>(delta: &Delta<T>) -> Delta<T> {
-    Delta::decode(&delta.encode().unwrap(), &Limits::default()).unwrap()
-}
-
 fn by_deltas<T: Wire>(said: &[Delta<T>]) -> Doc<T> {
     let mut doc = Doc::<T>::default();
     for delta in said.iter().chain(said.first()) {
@@ -100,31 +97,12 @@ fn in_groups<T: Wire>(said: &[Delta<T>]) -> Doc<T> {
     doc
 }
 
-fn by_states<T: Wire>(docs: &[&Doc<T>]) -> Doc<T> {
-    let mut joined = Doc::<T>::default();
-    docs.iter().for_each(|doc| {
-        joined.merge_from(doc);
-    });
-    joined
-}
-
 fn by_differences<T: Wire>(docs: &[&Doc<T>]) -> Doc<T> {
     let mut joined = Doc::<T>::default();
     docs.iter().for_each(|doc| {
         let missing = doc.delta_since(&joined.digest());
         joined.merge(through_bytes(&missing));
     });
-    joined
-}
-
-fn by_walks<T: Wire>(docs: &[&Doc<T>]) -> Doc<T> {
-    let mut joined = Doc::<T>::default();
-    for doc in docs {
-        let mut walk = doc.walk(&joined.context(), usize::MAX);
-        while let Some(chunk) = walk.next_chunk(doc, 1, usize::MAX, |_| 0) {
-            joined.merge(chunk);
-        }
-    }
     joined
 }
 

@@ -2,7 +2,7 @@
 
 use crdt_core::Text;
 
-use super::{Dice, Person, meet};
+use super::{Dice, Person, shown};
 
 type Writer = Person<Text>;
 
@@ -14,11 +14,6 @@ fn with(id: u128, text: &str) -> Writer {
 
 fn insert(writer: &mut Writer, at: usize, text: &str) {
     let _ = writer.edit(|editor| editor.insert(at, text));
-}
-
-fn shown(people: &mut [Writer]) -> String {
-    meet(people);
-    people[0].doc.to_string()
 }
 
 fn forward(writer: &mut Writer, at: usize, word: &str) {

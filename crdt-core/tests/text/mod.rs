@@ -9,7 +9,7 @@ mod lists;
 mod near_misses;
 
 use crdt_core::codec::Wire;
-use crdt_core::{Crdt, Doc, Replica, ReplicaId};
+use crdt_core::{Crdt, Doc, Replica, ReplicaId, Text};
 
 /// Numbers that look random, the same in each run.
 struct Dice(u64);
@@ -56,4 +56,10 @@ fn meet<T: Wire + Clone>(people: &mut [Person<T>]) {
     }
     let bytes = people[0].doc.encode().expect("plain values have bytes");
     assert!(people.iter().all(|person| person.doc.encode().as_ref() == Ok(&bytes)));
+}
+
+/// Merges all documents and returns the text.
+fn shown(people: &mut [Person<Text>]) -> String {
+    meet(people);
+    people[0].doc.to_string()
 }

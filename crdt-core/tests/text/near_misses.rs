@@ -3,19 +3,13 @@
 use crdt_core::codec::{DecodeError, Limits};
 use crdt_core::{Delta, Doc, EwFlag, List, LwwRegister, OrMap, Text};
 
-use super::{Dice, Person, meet};
+use super::{Dice, Person, meet, shown};
 
 /// Inserts each word at its index, in an edit of its own.
 fn write(person: &mut Person<Text>, steps: &[(usize, &str)]) {
     for (at, word) in steps {
         let _ = person.edit(|text| text.insert(*at, word));
     }
-}
-
-/// Merges all documents and returns the text.
-fn shown(people: &mut [Person<Text>]) -> String {
-    meet(people);
-    people[0].doc.to_string()
 }
 
 /// For branches that stand after their left neighbour: `casr`.

@@ -18,6 +18,8 @@ use std::fmt::Debug;
 use crdt_core::codec::{Limits, Wire};
 use crdt_core::{Crdt, Delta, Doc, Replica, ReplicaId};
 
+use crate::support::replica;
+
 /// The edits of one replica to a value.
 type Edit<'f, T> = &'f dyn Fn(<T as Crdt>::Editor<'_>);
 
@@ -77,8 +79,4 @@ fn every_way<T: Wire + Clone, R: PartialEq + Debug>(
         assert_eq!(read(doc), read(&all[0]));
     }
     read(&all[0])
-}
-
-fn replica(id: u128) -> Replica {
-    Replica::new(ReplicaId::from_u128(id))
 }

@@ -20,6 +20,8 @@ use crdt_core::{
     RwSet, Text,
 };
 
+use crate::support::replica;
+
 /// A value of every type that can take back all its changes.
 #[derive(Clone, Crdt, Debug)]
 struct Desk {
@@ -52,10 +54,6 @@ struct Card {
     name: Text,
     #[crdt(tag = 2)]
     votes: PnCounter,
-}
-
-pub(crate) fn replica(id: u128) -> Replica {
-    Replica::new(ReplicaId::from_u128(id))
 }
 
 /// Returns a replica whose clock stands at this time.

@@ -7,9 +7,11 @@ mod shapes;
 mod values;
 mod writes;
 
+use crdt_core::Doc;
 use crdt_core::codec::{Limits, Wire};
-use crdt_core::{Delta, Doc, Replica, ReplicaId};
 use serde::{Deserialize, Serialize};
+
+use crate::support::{pass, replica};
 
 /// The values of the newer build.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -29,15 +31,6 @@ pub(crate) enum Old {
 /// Returns a value that the older build cannot read.
 pub(crate) fn refunded() -> New {
     New::Refunded { by: "ann".to_owned() }
-}
-
-pub(crate) fn replica(id: u128) -> Replica {
-    Replica::new(ReplicaId::from_u128(id))
-}
-
-/// Converts a delta through bytes, as between two builds.
-pub(crate) fn pass<A: Wire, B: Wire>(delta: &Delta<A>) -> Delta<B> {
-    Delta::decode(&delta.encode().unwrap(), &Limits::default()).unwrap()
 }
 
 /// Loads the document as another build does from a file.

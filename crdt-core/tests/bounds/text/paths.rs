@@ -6,19 +6,8 @@ use crdt_core::codec::{Limits, Wire, Writer};
 use crdt_core::{Delta, Doc, EwFlag, List, Replica, ReplicaId, Text};
 
 use super::{held, requested};
+use crate::bounds::bytes::{delta_of, number};
 use crate::timing::{no_square_from, time};
-
-fn number(number: usize) -> Vec<u8> {
-    let mut out = Writer::default();
-    out.number(number as u64);
-    out.into_bytes()
-}
-
-/// A delta of replica 7 with these entries.
-fn delta(entries: &[Vec<u8>]) -> Vec<u8> {
-    let head = [&[1, 1][..], &[7; 16], &[1, 0], &number(entries.len() - 1), &[0]].concat();
-    [head, entries.concat()].concat()
-}
 
 /// Returns a character on a path of `steps` branches. Each branch stands at the end of the previous one.
 fn deep(steps: usize, letter: u8) -> Vec<u8> {
@@ -31,7 +20,7 @@ fn decode<T: Wire>(bytes: &[u8]) -> Doc<T> {
 
 #[test]
 fn a_long_path_costs_its_bytes_and_no_edit_elsewhere() {
-    let bytes = delta(&[deep(100_000, b'x'), vec![0, b'a']]);
+    let bytes = delta_of(&[deep(100_000, b'x'), vec![0, b'a']]);
     let (asked, doc) = requested(|| decode::<Text>(&bytes));
     assert!(asked < 400 * bytes.len(), "{asked}");
     assert_eq!(doc.to_string(), "ax");
@@ -69,10 +58,10 @@ fn characters_that_are_not_there_cost_nothing() {
 /// Many entries cost their number, not its square.
 #[test]
 fn entries_at_one_place_cost_their_number() {
-    let text = |size: usize| delta(&vec![vec![9, 1, 2, 3, 4, 0, b'a']; size]);
-    let backwards = |size: usize| delta(&vec![vec![8, b'a']; size]);
+    let text = |size: usize| delta_of(&vec![vec![9, 1, 2, 3, 4, 0, b'a']; size]);
+    let backwards = |size: usize| delta_of(&vec![vec![8, b'a']; size]);
     let branches = |size: usize| {
-        delta(&(0..size).map(|at| [number(at * 16 + 1), vec![0, b'a']].concat()).collect::<Vec<_>>())
+        delta_of(&(0..size).map(|at| [number(at * 16 + 1), vec![0, b'a']].concat()).collect::<Vec<_>>())
     };
     no_square_from(1_000, "one path", |size| come_and_go::<Text>(&text(size), size));
     no_square_from(1_000, "backwards", |size| come_and_go::<Text>(&backwards(size), size));
@@ -80,12 +69,12 @@ fn entries_at_one_place_cost_their_number() {
     // Moves of one item, without the item; with it; and content of many items that were removed.
     let a_move = |stamp: usize| [&[1, 1][..], &(stamp as u64).to_be_bytes(), &[0]].concat();
     let moves = |size: usize| (1..=size).map(a_move).collect::<Vec<_>>();
-    no_square_from(1_000, "moves", |size| come_and_go::<List<EwFlag>>(&delta(&moves(size)), size));
+    no_square_from(1_000, "moves", |size| come_and_go::<List<EwFlag>>(&delta_of(&moves(size)), size));
     no_square_from(1_000, "moves of an item", |size| {
-        come_and_go::<List<EwFlag>>(&delta(&[vec![vec![0, 0]], moves(size - 1)].concat()), size)
+        come_and_go::<List<EwFlag>>(&delta_of(&[vec![vec![0, 0]], moves(size - 1)].concat()), size)
     });
     let content = |size: usize| {
-        delta(&(1..=size).map(|item| [vec![2], number(item), vec![0xc0]].concat()).collect::<Vec<_>>())
+        delta_of(&(1..=size).map(|item| [vec![2], number(item), vec![0xc0]].concat()).collect::<Vec<_>>())
     };
     no_square_from(1_000, "content", |size| come_and_go::<List<EwFlag>>(&content(size), size));
 }
