@@ -8,7 +8,7 @@ use std::time::Duration;
 use crdt_core::codec::Wire;
 use crdt_core::{Delta, Dot, LwwMap, OrSet, PnCounter};
 use crdt_sync::proto::{Config, Counters, Event, Status};
-use crdt_sync::store::{FaultyStore, Store};
+use crdt_sync::store::FaultyStore;
 
 use crate::proto::lab::{Lab, SetLab, config};
 
@@ -50,15 +50,6 @@ fn told<T: Wire>(lab: &mut Lab<T>, name: &str) -> BTreeMap<Dot, u64> {
         }
     }
     told
-}
-
-/// Writes all pending batches to a disk.
-fn persist<T: Wire>(lab: &mut Lab<T>, name: &str, disk: &FaultyStore) {
-    let (now, mut disk) = (lab.now, disk.clone());
-    while let Some(batch) = lab.engine(name).poll_persist() {
-        disk.commit(&batch).expect("a good disk");
-        lab.engine(name).persisted(now);
-    }
 }
 
 /// Returns the kinds of the next frames from one node to another. The frames are lost.
@@ -200,7 +191,7 @@ fn groups_are_kept_by_a_store_and_a_restart_passes_them_on() {
     add(&mut lab, "a", 400);
     lab.link("a", "b");
     lab.settle();
-    persist(&mut lab, "b", &disk);
+    lab.persist("b", &disk);
     lab.settle();
     let token = lab.engine("a").token();
     assert_eq!(lab.engine("a").replicas_covering(&token), 1, "it is told what the store has");
@@ -225,7 +216,7 @@ fn updates_that_the_store_lacks_are_not_merged_into_groups() {
     config.store_log_bytes = 1024;
     lab.start_from("a", &config, &disk);
     add(&mut lab, "a", 10);
-    persist(&mut lab, "a", &disk);
+    lab.persist("a", &disk);
     add(&mut lab, "a", 60);
     let now = lab.now;
     let lost = lab.engine("a").poll_persist().expect("there is something to write");
@@ -236,10 +227,10 @@ fn updates_that_the_store_lacks_are_not_merged_into_groups() {
     let again = lab.engine("a").poll_persist().expect("there still is");
     assert_eq!((lost.records.len(), &again.records[..60]), (60, &lost.records[..]));
     lab.engine("a").persist_failed(now);
-    persist(&mut lab, "a", &disk);
+    lab.persist("a", &disk);
     for _ in 0..50 {
         add(&mut lab, "a", 10);
-        persist(&mut lab, "a", &disk);
+        lab.persist("a", &disk);
     }
     assert!(counters(&mut lab, "a").compacted > 300);
     let kept = disk.content().records.len();

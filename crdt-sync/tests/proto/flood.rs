@@ -32,18 +32,10 @@ fn flood(lab: &mut SetLab, mut send: impl FnMut(&mut SetLab) -> Result<(), PeerE
     unreachable!("it is never refused");
 }
 
-fn three() -> SetLab {
-    let mut lab = SetLab::new(&["a", "b", "c"], &strict());
-    lab.link("a", "b");
-    lab.link("b", "c");
-    lab.settle();
-    lab
-}
-
 #[test]
 fn a_peer_that_sends_only_redundant_frames_is_slowed_and_then_refused() {
     let digest = [&[1, 16, 1][..], &[0; 24]].concat();
-    let mut known = three();
+    let mut known = SetLab::line(&strict());
     known.insert("a", 1);
     known.take("a", "b", 1);
     let known = known.unwire("a", "b");
@@ -55,7 +47,7 @@ fn a_peer_that_sends_only_redundant_frames_is_slowed_and_then_refused() {
         ("what is known", &known),
     ];
     for (what, frame) in frames {
-        let mut lab = three();
+        let mut lab = SetLab::line(&strict());
         let (sent, took) = flood(&mut lab, |lab| lab.forge("a", "b", frame));
         assert!((500..=1_000).contains(&sent), "{what}: {sent}");
         assert!((PATIENCE..PATIENCE * 2).contains(&took), "{what}: {took:?}");
@@ -64,7 +56,7 @@ fn a_peer_that_sends_only_redundant_frames_is_slowed_and_then_refused() {
         lab.run_for(Duration::from_secs(1));
         assert!(lab.engine("b").vector().contains(number), "{what}: others are served as before");
     }
-    let mut lab = three();
+    let mut lab = SetLab::line(&strict());
     let (sent, _) = flood(&mut lab, |lab| {
         let (peer, now) = (lab.peer("b", "a"), lab.now);
         lab.engine("b").handle_datagram(peer, &digest, now)

@@ -5,22 +5,13 @@ use std::time::Duration;
 
 use crdt_core::clock::CausalContext;
 use crdt_core::{BoundedCounter, Dot};
-use crdt_sync::proto::{Config, Event, PeerState, Token, UpdateError, WalkOutcome, WalkRole};
+use crdt_sync::proto::{Event, PeerState, Token, UpdateError, WalkOutcome, WalkRole};
 use crdt_sync::sim::{Cluster, SimConfig};
-use crdt_sync::store::{FaultyStore, Store};
+use crdt_sync::store::FaultyStore;
 
 use crate::proto::lab::{SetLab, config, short_log};
 
 const MINUTE: Duration = Duration::from_secs(60);
-
-/// Returns three nodes in a line. `a` and `c` get each other's updates through `b`.
-fn line(config: &Config) -> SetLab {
-    let mut lab = SetLab::new(&["a", "b", "c"], config);
-    lab.link("a", "b");
-    lab.link("b", "c");
-    lab.settle();
-    lab
-}
 
 fn freeze(lab: &mut SetLab, name: &str) {
     let now = lab.now;
@@ -63,18 +54,9 @@ fn alarms(lab: &SetLab) -> u64 {
     counters.map(|sums| sums.walks_in + sums.walks_out + sums.diverged).sum()
 }
 
-/// Writes all pending batches to a disk.
-fn persist(lab: &mut SetLab, name: &str, disk: &FaultyStore) {
-    let (now, mut disk) = (lab.now, disk.clone());
-    while let Some(batch) = lab.engine(name).poll_persist() {
-        disk.commit(&batch).expect("a good disk");
-        lab.engine(name).persisted(now);
-    }
-}
-
 #[test]
 fn a_frozen_node_defers_and_forwards_updates() {
-    let mut lab = line(&config());
+    let mut lab = SetLab::line(&config());
     lab.insert("a", 1);
     lab.run_for(config().ack_delay);
     freeze(&mut lab, "b");
@@ -113,7 +95,7 @@ fn a_frozen_node_defers_and_forwards_updates() {
 /// A removal creates no dot. Only its update id shows that there is something to defer.
 #[test]
 fn a_removal_alone_is_held() {
-    let mut lab = line(&config());
+    let mut lab = SetLab::line(&config());
     lab.insert("a", 1);
     lab.settle();
     freeze(&mut lab, "b");
@@ -126,7 +108,7 @@ fn a_removal_alone_is_held() {
 
 #[test]
 fn a_repeated_update_is_deferred_once() {
-    let mut lab = line(&config());
+    let mut lab = SetLab::line(&config());
     freeze(&mut lab, "b");
     lab.insert("a", 1);
     let frame = lab.lose("a", "b");
@@ -141,7 +123,7 @@ fn a_repeated_update_is_deferred_once() {
 /// the thaw.
 #[test]
 fn deferred_updates_are_reported_and_count_as_replicated() {
-    let mut lab = line(&config());
+    let mut lab = SetLab::line(&config());
     freeze(&mut lab, "b");
     let number = lab.insert("a", 1);
     lab.run_for(config().ack_delay);
@@ -159,7 +141,7 @@ fn deferred_updates_are_reported_and_count_as_replicated() {
 /// Fingerprints cover applied updates only. Nodes compare them only if they have applied the same updates.
 #[test]
 fn a_frozen_node_is_not_taken_for_one_that_diverged() {
-    let mut lab = line(&config());
+    let mut lab = SetLab::line(&config());
     freeze(&mut lab, "b");
     lab.insert_all("a", 0..3);
     lab.settle();
@@ -208,7 +190,7 @@ fn a_frozen_donor_sends_its_applied_state_and_then_the_deferred_updates() {
 fn updates_without_room_to_defer_them_arrive_again_after_the_thaw() {
     let mut small = config();
     small.held_bytes = 400;
-    let mut lab = line(&small);
+    let mut lab = SetLab::line(&small);
     freeze(&mut lab, "b");
     let first = lab.insert("a", 1);
     lab.settle();
@@ -239,7 +221,7 @@ fn updates_without_room_to_defer_them_arrive_again_after_the_thaw() {
 fn updates_without_room_that_left_the_log_arrive_by_a_walk() {
     let mut small = short_log();
     small.held_bytes = 400;
-    let mut lab = line(&small);
+    let mut lab = SetLab::line(&small);
     freeze(&mut lab, "b");
     write(&mut lab, "a", 0..60, 0..10);
     lab.run_for(MINUTE);
@@ -302,14 +284,14 @@ fn a_restart_applies_deferred_updates() {
         lab.insert("a", 1);
         lab.settle();
         if !snapshot {
-            persist(&mut lab, "b", &disk);
+            lab.persist("b", &disk);
         }
         freeze(&mut lab, "b");
         let number = lab.insert("a", 2);
         lab.remove("a", 1);
         lab.settle();
         assert!(!lab.engine("b").is_stored());
-        persist(&mut lab, "b", &disk);
+        lab.persist("b", &disk);
         lab.settle();
         assert!(lab.engine("b").is_stored() && lab.engine("b").covers_durably(&token(&[number])));
         assert_eq!(lab.engine("a").replicas_covering(&token(&[number])), 1);
@@ -331,7 +313,7 @@ fn a_restart_applies_deferred_updates() {
 fn a_node_thaws_in_steps() {
     let mut steps = config();
     steps.batch_bytes = 500;
-    let mut lab = line(&steps);
+    let mut lab = SetLab::line(&steps);
     freeze(&mut lab, "b");
     lab.insert_all("a", 0..30);
     lab.settle();

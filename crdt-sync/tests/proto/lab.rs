@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use crdt_core::codec::Wire;
 use crdt_core::{Dot, OrSet};
-use crdt_sync::proto::{Config, Engine, Event, Now, PeerError, PeerId, Stored};
-use crdt_sync::store::FaultyStore;
+use crdt_sync::proto::{Config, Engine, Event, Now, PeerError, PeerId, Stored, WalkOutcome, WalkRole};
+use crdt_sync::store::{FaultyStore, Store};
 
 /// The default frame budget in bytes.
 pub(crate) const BUDGET: usize = 16 * 1024;
@@ -29,6 +29,13 @@ pub(crate) type SetLab = Lab<OrSet<u64>>;
 pub(crate) fn config() -> Config {
     let mut config = Config::new("lab");
     config.relay_delay = Duration::ZERO;
+    config
+}
+
+/// Returns [`config`] for a node with this name.
+pub(crate) fn named(name: &str) -> Config {
+    let mut config = config();
+    name.clone_into(&mut config.name);
     config
 }
 
@@ -71,6 +78,16 @@ impl<T: Wire> Lab<T> {
         let seed = self.restart(name);
         let engine = Engine::recover(config.clone(), seed, self.now, stored).expect("a good disk");
         self.engines.push((name, engine));
+    }
+
+    /// Writes all pending batches of a node to a disk.
+    pub(crate) fn persist(&mut self, name: &str, disk: &FaultyStore) {
+        let now = self.now;
+        let mut disk = disk.clone();
+        while let Some(batch) = self.engine(name).poll_persist() {
+            disk.commit(&batch).expect("a good disk");
+            self.engine(name).persisted(now);
+        }
     }
 
     fn restart(&mut self, name: &'static str) -> [u8; 32] {
@@ -291,9 +308,27 @@ impl<T: Wire> Lab<T> {
         let engine = self.engine(name);
         std::iter::from_fn(|| engine.poll_event()).collect()
     }
+
+    /// Takes the events of a node, and returns the outcomes of its state transfers in this role.
+    pub(crate) fn outcomes(&mut self, name: &str, wanted: WalkRole) -> Vec<WalkOutcome> {
+        let outcome = |event: Event| match event {
+            Event::WalkFinished { role, outcome, .. } if role == wanted => Some(outcome),
+            _ => None,
+        };
+        self.events(name).into_iter().filter_map(outcome).collect()
+    }
 }
 
 impl SetLab {
+    /// Returns three nodes in a line. `a` and `c` get each other's updates through `b`.
+    pub(crate) fn line(config: &Config) -> Self {
+        let mut lab = Self::new(&["a", "b", "c"], config);
+        lab.link("a", "b");
+        lab.link("b", "c");
+        lab.settle();
+        lab
+    }
+
     pub(crate) fn insert(&mut self, name: &str, element: u64) -> Dot {
         let now = self.now;
         let written = self.engine(name).update(now, |set| set.insert(element)).expect("a small write");

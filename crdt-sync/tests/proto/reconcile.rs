@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crdt_sync::proto::{Config, Event, WalkOutcome, WalkRole};
+use crdt_sync::proto::{Config, WalkOutcome, WalkRole};
 
 use crate::proto::lab::{SetLab, short_log};
 
@@ -65,14 +65,6 @@ fn talk(lab: &mut SetLab) -> Talk {
     talk
 }
 
-fn outcomes(lab: &mut SetLab) -> Vec<WalkOutcome> {
-    let outcome = |event: Event| match event {
-        Event::WalkFinished { role: WalkRole::Receiver, outcome, .. } => Some(outcome),
-        _ => None,
-    };
-    lab.events("old").into_iter().filter_map(outcome).collect()
-}
-
 /// Removals create no dots. The two states differ only in their live dots.
 #[test]
 fn a_few_removals_from_a_large_state_cost_a_few_ranges() {
@@ -86,7 +78,7 @@ fn a_few_removals_from_a_large_state_cost_a_few_ranges() {
     assert_eq!(lab.shown("old"), lab.shown("donor"));
     assert!(!lab.shows("old", 2_000) && lab.shows("old", SIZE + 99));
     assert_eq!(lab.engine("old").vector().clone(), lab.engine("donor").vector().clone());
-    assert_eq!(outcomes(&mut lab), [WalkOutcome::Complete, WalkOutcome::Complete]);
+    assert_eq!(lab.outcomes("old", WalkRole::Receiver), [WalkOutcome::Complete, WalkOutcome::Complete]);
     assert_eq!(lab.engine("old").status().counters.walk_questions_in, 1, "157 blocks need no second");
     // The transfer has 79 ranges, ten blocks of runs, and 100 new entries. All removed dots would take 20 kB.
     assert!(talk.bytes < 6_000, "{} bytes", talk.bytes);
@@ -117,7 +109,7 @@ fn a_lost_question_or_answer_cuts_the_walk_and_the_next_one_brings_all() {
         lab.run_for(MINUTE);
         assert_eq!(lab.shown("old"), lab.shown("donor"));
         assert_eq!(lab.engine("old").fingerprint(), lab.engine("donor").fingerprint());
-        let outcomes = outcomes(&mut lab);
+        let outcomes = lab.outcomes("old", WalkRole::Receiver);
         assert_eq!(outcomes[1..], [WalkOutcome::Cut, WalkOutcome::Complete], "lost answer: {lost_answer}");
     }
 }

@@ -4,19 +4,12 @@ use std::time::Duration;
 
 use crdt_core::json::{Error, Kind, Kinds, Request};
 use crdt_core::{Json, JsonEditor};
-use crdt_sync::proto::Config;
 use crdt_sync::sim::{Cluster, SimConfig};
 use crdt_sync::store::DiskFault;
 
-use crate::proto::lab::{Lab, config};
+use crate::proto::lab::{Lab, config, named};
 
 const STEP: Duration = Duration::from_millis(100);
-
-fn named(name: &str) -> Config {
-    let mut config = config();
-    name.clone_into(&mut config.name);
-    config
-}
 
 /// Returns three members, of which "c" is cut off.
 fn with_one_away() -> Lab<Json> {

@@ -3,20 +3,14 @@
 use std::time::Duration;
 
 use crdt_core::{BoundedCounter, Doc, LwwMap, Replica, ReplicaId};
-use crdt_sync::proto::{Blocker, Config, Event, GoneForGood, MemberState, PeerError, PeerId, RetireError};
+use crdt_sync::proto::{Blocker, Event, GoneForGood, MemberState, PeerError, PeerId, RetireError};
 use crdt_sync::store::{FaultyStore, Store};
 
-use crate::proto::lab::{BUDGET, Lab, config};
+use crate::proto::lab::{BUDGET, Lab, config, named};
 
 const MINUTE: Duration = Duration::from_secs(60);
 
 type Settings = LwwMap<u64, u64>;
-
-fn named(name: &str) -> Config {
-    let mut config = config();
-    name.clone_into(&mut config.name);
-    config
-}
 
 /// Returns linked nodes with these names.
 fn lab<T: crdt_core::codec::Wire>(names: &[&'static str]) -> Lab<T> {
@@ -36,15 +30,6 @@ fn retire<T: crdt_core::codec::Wire>(lab: &mut Lab<T>, at: &str, member: &str) -
 
 fn away(name: &str) -> Blocker {
     Blocker::Away { name: name.to_owned() }
-}
-
-/// Writes everything that a node has to this disk.
-fn save<T: crdt_core::codec::Wire>(lab: &mut Lab<T>, name: &str, disk: &mut FaultyStore) {
-    let now = lab.now;
-    while let Some(batch) = lab.engine(name).poll_persist() {
-        disk.commit(&batch).expect("a good disk");
-        lab.engine(name).persisted(now);
-    }
 }
 
 #[test]
@@ -67,8 +52,8 @@ fn a_retired_name_is_refused_by_all_members_also_after_they_have_all_restarted()
     assert_eq!(retire(&mut lab, "b", "d"), Ok(()), "it is retired already");
     let is_told = |event: &Event| matches!(event, Event::Member(it) if it.state == MemberState::Retired);
     assert!(lab.events("c").iter().any(is_told));
-    for (name, disk) in ["a", "b", "c"].into_iter().zip(&mut disks) {
-        save(&mut lab, name, disk);
+    for (name, disk) in ["a", "b", "c"].into_iter().zip(&disks) {
+        lab.persist(name, disk);
         lab.stop(name);
     }
     lab.start("d", &named("d"));
@@ -102,7 +87,7 @@ fn the_store_of_a_retired_member_is_refused_under_another_name() {
     lab.connect("a", "b");
     lab.settle();
     lab.engine("b").update(now, |map| map.insert(1, 1)).unwrap();
-    save(&mut lab, "b", &mut disk);
+    lab.persist("b", &disk);
     lab.stop("b");
     assert_eq!(retire(&mut lab, "a", "b"), Ok(()));
     lab.start_from("new", &named("new"), &disk);
@@ -218,7 +203,7 @@ fn nothing_is_forgotten_beside_an_old_node_or_with_old_data_until_somebody_decid
     lab.recover("b", &named("b"), &disk.content());
     lab.connect("a", "b");
     lab.settle();
-    save(&mut lab, "b", &mut disk);
+    lab.persist("b", &disk);
     lab.start_from("b", &named("b"), &disk);
     lab.connect("a", "b");
     lab.run_for(MINUTE);

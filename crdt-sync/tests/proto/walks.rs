@@ -3,19 +3,11 @@
 use std::time::Duration;
 
 use crdt_core::OrSet;
-use crdt_sync::proto::{Config, Event, PeerError, PeerState, WalkOutcome, WalkRole};
+use crdt_sync::proto::{Config, PeerError, PeerState, WalkOutcome, WalkRole};
 
 use crate::proto::lab::{SetLab, config, short_log};
 
 const MINUTE: Duration = Duration::from_secs(60);
-
-fn finished(lab: &mut SetLab, name: &str, wanted: WalkRole) -> Vec<WalkOutcome> {
-    let outcome = |event: Event| match event {
-        Event::WalkFinished { role, outcome, .. } if role == wanted => Some(outcome),
-        _ => None,
-    };
-    lab.events(name).into_iter().filter_map(outcome).collect()
-}
 
 #[test]
 fn a_new_node_gets_a_state_that_no_log_holds_any_more() {
@@ -29,8 +21,8 @@ fn a_new_node_gets_a_state_that_no_log_holds_any_more() {
     let vector = lab.engine("donor").vector().clone();
     assert_eq!(lab.engine("new").vector(), &vector);
     assert!(!lab.engine("new").is_partial());
-    assert_eq!(finished(&mut lab, "new", WalkRole::Receiver), [WalkOutcome::Complete]);
-    assert_eq!(finished(&mut lab, "donor", WalkRole::Donor), [WalkOutcome::Complete]);
+    assert_eq!(lab.outcomes("new", WalkRole::Receiver), [WalkOutcome::Complete]);
+    assert_eq!(lab.outcomes("donor", WalkRole::Donor), [WalkOutcome::Complete]);
 }
 
 /// Updates written during a state transfer follow from the log, which keeps them until then.
@@ -49,7 +41,7 @@ fn writes_go_on_during_a_walk_and_follow_it() {
     assert!(most > short_log().log_bytes, "{most} bytes kept for the walk");
     lab.settle();
     assert_eq!(lab.shown("new").len(), 50);
-    assert_eq!(finished(&mut lab, "new", WalkRole::Receiver), [WalkOutcome::Complete], "one is enough");
+    assert_eq!(lab.outcomes("new", WalkRole::Receiver), [WalkOutcome::Complete], "one is enough");
     assert_eq!(lab.engine("new").status().counters.applied, 30, "from the log");
     assert!(lab.engine("donor").status().log_bytes <= short_log().log_bytes, "kept no longer");
 }
@@ -87,7 +79,7 @@ fn a_donor_that_writes_more_than_it_may_keep_begins_again() {
     assert!(lab.engine("donor").status().log_bytes <= 1_024 + 500);
     lab.run_for(MINUTE);
     assert_eq!(lab.shown("new").len(), 50);
-    let outcomes = finished(&mut lab, "new", WalkRole::Receiver);
+    let outcomes = lab.outcomes("new", WalkRole::Receiver);
     assert_eq!(outcomes, [WalkOutcome::Overflow, WalkOutcome::Complete]);
     assert_eq!(lab.engine("donor").status().counters.walk_overflows, 1);
 }
@@ -103,7 +95,7 @@ fn a_donor_whose_entries_die_faster_than_it_may_keep_begins_again() {
     lab.remove_all("donor", 110..115);
     lab.run_for(MINUTE);
     assert_eq!(lab.engine("new").fingerprint(), lab.engine("donor").fingerprint());
-    let outcomes = finished(&mut lab, "new", WalkRole::Receiver);
+    let outcomes = lab.outcomes("new", WalkRole::Receiver);
     assert_eq!(outcomes, [WalkOutcome::Overflow, WalkOutcome::Complete]);
 }
 
@@ -147,7 +139,7 @@ fn a_donor_serves_as_many_walks_as_it_may_and_the_others_afterwards() {
         let _said = lab.one("donor", "y") | lab.one("y", "donor");
     }
     assert_eq!(lab.engine("donor").status().donor_walks, 1);
-    assert_eq!(finished(&mut lab, "y", WalkRole::Receiver), [WalkOutcome::Busy]);
+    assert_eq!(lab.outcomes("y", WalkRole::Receiver), [WalkOutcome::Busy]);
     lab.run_for(MINUTE);
     assert_eq!(lab.shown("x").len(), 20);
     assert_eq!(lab.shown("y").len(), 20);
@@ -161,12 +153,12 @@ fn a_lost_piece_cuts_a_walk_and_another_one_completes() {
     lab.pass_chunks("donor", "new", 1);
     lab.lose("donor", "new");
     lab.settle();
-    assert_eq!(finished(&mut lab, "new", WalkRole::Receiver), [WalkOutcome::Cut]);
+    assert_eq!(lab.outcomes("new", WalkRole::Receiver), [WalkOutcome::Cut]);
     assert!(lab.engine("new").vector().is_empty(), "nothing of it is claimed");
     assert!(lab.shown("new").is_empty());
     assert!(lab.engine("new").status().partial);
     lab.run_for(MINUTE);
-    assert_eq!(finished(&mut lab, "new", WalkRole::Receiver), [WalkOutcome::Complete]);
+    assert_eq!(lab.outcomes("new", WalkRole::Receiver), [WalkOutcome::Complete]);
     assert_eq!(lab.engine("new").fingerprint(), lab.engine("donor").fingerprint());
     assert!(!lab.engine("new").is_partial());
 }
@@ -202,8 +194,8 @@ fn a_walk_that_stands_still_gives_its_place_to_another() {
     lab.pass_chunks("donor", "stuck", 1);
     lab.wait(config.walk_timeout); // nothing is taken from the donor's stream
     assert_eq!(lab.engine("donor").status().donor_walks, 0);
-    assert_eq!(finished(&mut lab, "donor", WalkRole::Donor), [WalkOutcome::Cut]);
-    assert_eq!(finished(&mut lab, "stuck", WalkRole::Receiver), [WalkOutcome::Cut]);
+    assert_eq!(lab.outcomes("donor", WalkRole::Donor), [WalkOutcome::Cut]);
+    assert_eq!(lab.outcomes("stuck", WalkRole::Receiver), [WalkOutcome::Cut]);
     lab.link("donor", "new");
     lab.run_for(MINUTE);
     assert_eq!(lab.shown("new").len(), 20);
@@ -235,7 +227,7 @@ fn a_chunk_that_is_no_delta_ends_the_connection() {
     let garbage = [1, 9, 1, 0, 1, 0xff];
     let refused = lab.forge("donor", "new", &garbage);
     assert!(matches!(refused, Err(PeerError::Undecodable { update: None, .. })), "{refused:?}");
-    assert_eq!(finished(&mut lab, "new", WalkRole::Receiver), [WalkOutcome::Cut]);
+    assert_eq!(lab.outcomes("new", WalkRole::Receiver), [WalkOutcome::Cut]);
     assert!(lab.engine("new").vector().is_empty());
 }
 
@@ -279,7 +271,7 @@ fn an_old_request_does_not_end_a_walk() {
     lab.pass_chunks("donor", "new", 1);
     lab.forge("new", "donor", &request).expect("an honest frame");
     lab.settle();
-    assert_eq!(finished(&mut lab, "donor", WalkRole::Donor), [WalkOutcome::Complete]);
+    assert_eq!(lab.outcomes("donor", WalkRole::Donor), [WalkOutcome::Complete]);
     assert_eq!(lab.shown("new").len(), 20);
 }
 
