@@ -198,7 +198,7 @@ fn nothing_is_forgotten_beside_an_old_node_or_with_old_data_until_somebody_decid
     lab.run_for(MINUTE);
     assert_eq!(retire(&mut lab, "a", "old"), Ok(()));
     // This disk has data, and no list of members.
-    let mut disk = FaultyStore::default();
+    let disk = FaultyStore::default();
     lab.stop("b");
     lab.recover("b", &named("b"), &disk.content());
     lab.connect("a", "b");
