@@ -140,18 +140,18 @@ fn options(settings: &Settings) -> Result<String, String> {
 
 fn peer(settings: &Settings, peer: &str) -> Result<String, String> {
     let addresses: Vec<SocketAddr> =
-        peer.to_socket_addrs().map_err(|error| format!("{peer}: {error}"))?.collect();
-    // All hosts can have the same list of peers. Only an address of this machine can be bound.
+        peer.to_socket_addrs().map_err(|error| format!("{peer}: {error}"))?.map(unmapped).collect();
+    // All hosts can have the same list of peers.
     let is_own = |address: &SocketAddr| {
         let is_any = settings.listen.ip().is_unspecified() && address.port() == settings.listen.port();
-        *address == settings.listen || is_any && UdpSocket::bind((address.ip(), 0)).is_ok()
+        *address == settings.listen || is_any && is_of_this_machine(address.ip())
     };
     if addresses.iter().any(is_own) {
         return Ok(format!("{peer} is this host"));
     }
     let listen = settings.listen.ip();
     let is_out_of_reach = |address: &SocketAddr| {
-        source(listen, *address).is_none() || listen.is_loopback() && !address.ip().is_loopback()
+        source(listen, *address).is_none() || listen.is_loopback() && !is_of_this_machine(address.ip())
     };
     let is_answering = |address: &&SocketAddr| {
         source(listen, **address).is_some_and(|source| answers(source, **address).unwrap_or(false))
@@ -160,12 +160,26 @@ fn peer(settings: &Settings, peer: &str) -> Result<String, String> {
         Some(address) => Ok(format!("{peer} answers at {address}")),
         None if addresses.is_empty() => Err(format!("{peer} has no address")),
         None if addresses.iter().all(is_out_of_reach) => Err(format!(
-            "a host that listens on {listen} cannot reach {peer}; use --listen with [::] or 0.0.0.0"
+            "a host that listens on {listen} cannot reach {peer}; use --listen with [::], or for IPv4 with 0.0.0.0"
         )),
         None => {
             Err(format!("{peer} does not answer; start it, and check the address and UDP in the firewall"))
         }
     }
+}
+
+/// Turns an IPv4 address in the form of IPv6 into a plain one, as a host does.
+fn unmapped(address: SocketAddr) -> SocketAddr {
+    match address.ip().to_canonical() {
+        IpAddr::V4(ip) => (ip, address.port()).into(),
+        // The address keeps its scope.
+        IpAddr::V6(_) => address,
+    }
+}
+
+/// Only an address of this machine can be bound.
+fn is_of_this_machine(ip: IpAddr) -> bool {
+    ip.is_loopback() || UdpSocket::bind((ip, 0)).is_ok()
 }
 
 /// Returns the address from which a host sends to a peer, if it has one with the peer's version of IP.

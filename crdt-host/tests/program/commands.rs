@@ -223,6 +223,16 @@ fn the_doctor_names_an_address_that_cannot_reach_a_peer() {
 }
 
 #[test]
+fn the_doctor_reaches_an_ipv4_peer_in_the_form_of_ipv6() {
+    let dir = Dir::new();
+    let host = Host::start(&dir.0, &[]);
+    let peer = host.links.replace("127.0.0.1", "[::ffff:127.0.0.1]");
+    let text =
+        expect(&["doctor", "--data", &dir.join("data"), "--http", "127.0.0.1:0", "--peer", &peer], 0, "");
+    assert!(text.contains(&format!("answers at {}", host.links)), "{text}");
+}
+
+#[test]
 fn a_stolen_host_is_retired_and_stays_revoked_after_a_restart() {
     let dir = Dir::new();
     let certs = dir.join("certs");

@@ -102,7 +102,9 @@ pub enum LinkError {
     InvalidCompression,
     /// No peer has answered, and none on another machine can: the node [listens](crate::Builder::listen) on loopback, or has
     /// another version of IP than the peer. The node continues to dial.
-    #[error("this node listens on {listen}, from where it cannot reach the peer; listen on [::] or 0.0.0.0")]
+    #[error(
+        "this node listens on {listen}, from where it cannot reach the peer; listen on [::], or for IPv4 on 0.0.0.0"
+    )]
     OutOfReach {
         /// The address of this node's socket.
         listen: std::net::SocketAddr,

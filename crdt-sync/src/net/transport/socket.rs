@@ -54,13 +54,15 @@ fn bind(address: SocketAddr) -> io::Result<std::net::UdpSocket> {
     Ok(socket.into())
 }
 
-/// Returns whether a socket at `own` cannot send to another machine at `peer`.
+/// Returns whether a socket at `own` cannot send to `peer`.
 pub(in crate::net) fn is_out_of_reach(own: SocketAddr, peer: SocketAddr) -> bool {
     let own = canonical(own).ip();
     let peer = canonical(peer).ip();
     let takes_both = own.is_ipv6() && own.is_unspecified();
     let is_other_family = own.is_ipv4() != peer.is_ipv4() && !takes_both;
-    is_other_family || own.is_loopback() && !peer.is_loopback()
+    // A socket on loopback reaches each address of its own machine, and only those can be bound.
+    is_other_family
+        || own.is_loopback() && !peer.is_loopback() && std::net::UdpSocket::bind((peer, 0)).is_err()
 }
 
 fn with(
@@ -430,6 +432,7 @@ mod tests {
         for (own, peer, expected) in [
             ("127.0.0.1:1", "192.0.2.1:1", true),
             ("127.0.0.1:1", "127.0.0.2:1", false),
+            ("127.0.0.1:1", "0.0.0.0:1", false),
             ("0.0.0.0:1", "[2001:db8::1]:1", true),
             ("0.0.0.0:1", "[::ffff:192.0.2.1]:1", false),
             ("[::]:1", "192.0.2.1:1", false),

@@ -124,7 +124,6 @@ pub(in crate::net) async fn reach(
         .endpoint
         .connect_with(hub.trust.client(), address, SERVER_NAME)
         .map_err(|error| explain(LinkError::handshake(&error)))?;
-    // A socket on loopback still reaches the other addresses of its own machine, so only the attempt can tell.
     establish(hub, connecting, expected_peer).await.map_err(|failed| match failed.error {
         LinkError::Timeout => HandshakeError { error: explain(LinkError::Timeout), ..failed },
         _ => failed,
