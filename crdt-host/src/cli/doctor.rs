@@ -1,6 +1,7 @@
 //! Checks of the settings before a start.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, ToSocketAddrs, UdpSocket};
+use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use crdt_host::health::one_line;
@@ -119,9 +120,23 @@ fn data(settings: &Settings) -> Result<String, String> {
     settings.quotas()?;
     let file = settings.store_file();
     if !file.exists() {
+        check_writable(&settings.data)?;
         return Ok(format!("{} will be made", file.display()));
     }
     Ok(format!("{} has {}", file.display(), backup::describe(&file)?))
+}
+
+/// Checks that a host can make this folder, or files in it.
+fn check_writable(folder: &Path) -> Result<(), String> {
+    let existing = folder.ancestors().find(|path| path.exists()).unwrap_or(Path::new("."));
+    if !existing.is_dir() {
+        return Err(format!("{} is no folder; choose another --data", existing.display()));
+    }
+    #[cfg(unix)]
+    if let Err(error) = rustix::fs::access(existing, rustix::fs::Access::WRITE_OK) {
+        return Err(format!("cannot write to {}: {error}; choose another --data", existing.display()));
+    }
+    Ok(())
 }
 
 fn port(bound: std::io::Result<()>, address: SocketAddr) -> Result<String, String> {

@@ -233,6 +233,14 @@ fn the_doctor_reaches_an_ipv4_peer_in_the_form_of_ipv6() {
 }
 
 #[test]
+fn the_doctor_finds_a_data_folder_that_cannot_be_made() {
+    let dir = Dir::new();
+    fs::write(dir.join("file"), "").unwrap();
+    let text = expect(&["doctor", "--data", &dir.join("file/data"), "--http", "127.0.0.1:0"], 1, "failed");
+    assert!(text.contains("FAIL data:") && text.contains("is no folder"), "{text}");
+}
+
+#[test]
 fn a_stolen_host_is_retired_and_stays_revoked_after_a_restart() {
     let dir = Dir::new();
     let certs = dir.join("certs");
