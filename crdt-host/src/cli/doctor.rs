@@ -10,7 +10,7 @@ use crdt_host::jwt::Verifier;
 use crdt_sync::certs::Ca;
 
 use super::settings::{CLUSTER, Settings};
-use super::{backup, block_on, counted, log, options, print, text};
+use super::{backup, block_on, counted, log, open_files, options, print, text};
 
 /// The number of packets to a peer, and the wait for an answer to each.
 const PROBES: (u32, Duration) = (3, Duration::from_secs(1));
@@ -147,6 +147,7 @@ fn port(bound: std::io::Result<()>, address: SocketAddr) -> Result<String, Strin
 /// signature of the certificate.
 fn options(settings: &Settings) -> Result<String, String> {
     options::check_limits(settings)?;
+    open_files::fit(settings.limits);
     let stand_in = || Ca::generate(settings.cluster.as_deref().unwrap_or(CLUSTER))?.issue(&settings.name);
     let identity = settings.identity().or_else(|_| stand_in()).map_err(text)?;
     let builder = settings.builder(identity)?.listen((Ipv4Addr::LOCALHOST, 0).into());

@@ -12,10 +12,10 @@
 // - `certs`: the command `certs`
 // - `backup`: the commands `backup`, `restore` and `compact`
 // - `status`: the command `status`
+// - `open_files`: the system's limit of open files
 // - `doctor`: the command `doctor`
 // - `mirror`: the command `mirror`
 // - `transfer`: the commands `export`, `import` and `recover`
-// - `open_files`: the system's limit of open files
 // - `run`: a running host
 
 pub(crate) mod args;

@@ -13,9 +13,15 @@ pub(super) fn fit(limits: Limits) -> Limits {
     if connections >= limits.connections {
         return limits;
     }
-    tracing::warn!(files, connections, "too few open files for --max-connections; raise the hard limit");
     // Followers keep their connections, so they must leave some for requests.
-    Limits { connections, followers: limits.followers.min(connections / 2), ..limits }
+    let followers = limits.followers.min(connections / 2);
+    tracing::warn!(
+        files,
+        connections,
+        followers,
+        "too few open files for --max-connections; raise the hard limit"
+    );
+    Limits { connections, followers, ..limits }
 }
 
 /// Returns the new limit, or `None` if the number of files is unlimited.
