@@ -1,6 +1,7 @@
 //! A running host.
 
-use std::net::SocketAddr;
+use std::io;
+use std::net::{Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,7 +18,7 @@ use crdt_host::tls::Tls;
 use crdt_sync::StoreFormat;
 use crdt_sync::store::RedbStore;
 use crdt_sync::{Host, Identity, OpenError};
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpSocket};
 use tokio::time::timeout;
 
 use super::settings::{DOCUMENTS, Settings};
@@ -25,6 +26,9 @@ use super::{certs, counted, open_files, print, text};
 
 /// The time for running requests after the port has closed. The handover then begins, and refuses later writes.
 const LAST_REQUESTS: Duration = Duration::from_secs(1);
+
+/// The connections that the system queues for the host.
+const BACKLOG: u32 = 1024;
 
 /// Runs a host until a signal stops it.
 pub(crate) fn run(settings: &Settings) -> Result<(), String> {
@@ -61,7 +65,7 @@ async fn serve(
 ) -> Result<(), String> {
     // From here on, a signal causes an orderly stop.
     let mut signals = Signals::new().map_err(text)?;
-    let listener = TcpListener::bind(settings.http).await;
+    let listener = bind(settings.http).await;
     let listener = listener.map_err(|error| format!("cannot serve HTTP on {}: {error}", settings.http))?;
     let metrics = Figures::default();
     metrics::set_global_recorder(metrics.clone()).map_err(text)?;
@@ -222,4 +226,19 @@ fn reload(settings: &Settings, app: &App, tls: Option<&Tls>) {
             Err(error) => tracing::warn!(files, error, "invalid files, kept the old content"),
         }
     }
+}
+
+/// Binds the port for HTTP. One on `[::]` also takes IPv4, which is not the default of Windows and of some other systems.
+async fn bind(address: SocketAddr) -> io::Result<TcpListener> {
+    if address.ip() != Ipv6Addr::UNSPECIFIED {
+        return TcpListener::bind(address).await;
+    }
+    let socket = TcpSocket::new_v6()?;
+    if let Err(error) = socket2::SockRef::from(&socket).set_only_v6(false) {
+        tracing::debug!(%error, "socket takes no IPv4");
+    }
+    // A restart must not wait for old connections. On Windows, this option would let two programs share the port.
+    socket.set_reuseaddr(cfg!(unix))?;
+    socket.bind(address)?;
+    socket.listen(BACKLOG)
 }
