@@ -113,8 +113,10 @@ impl Machine {
     }
 
     pub(super) fn check_members(&mut self, now: Now) {
-        self.members.check(now.mono, &self.config);
-        self.members.relay(now.mono, &mut self.rng);
+        if self.members.due().is_some_and(|due| due <= now.mono) {
+            self.members.check(now.mono, &self.config);
+            self.members.relay(now.mono, &mut self.rng);
+        }
         self.tell_members();
     }
 

@@ -138,8 +138,6 @@ pub(in crate::proto) struct Members {
     sought: BTreeMap<String, Duration>,
     /// The last peer that got the hash of the table in turn.
     compared: PeerId,
-    /// The time at which the next peer gets its deferred lines.
-    relay_at: Option<Duration>,
     /// The greatest turn that other nodes have sent for this node.
     claimed: u64,
     /// The earliest time at which this node may raise its turn again.
@@ -175,7 +173,6 @@ impl Members {
             links: BTreeMap::new(),
             sought: BTreeMap::new(),
             compared: PeerId(0),
-            relay_at: None,
             claimed: 0,
             next_version: Duration::ZERO,
             recall_deadline: None,
@@ -378,15 +375,13 @@ impl Members {
             self.sum = self.sum.wrapping_sub(old).wrapping_add(known.hash);
         }
         let may_defer = from.is_some() && self.links.len() > relay::MANY_PEERS;
+        if may_defer && self.links.values().any(|link| link.is_in_mesh) {
+            self.call_at(now + relay::PAUSE);
+        }
         let known = &self.rows;
         let others = self.links.iter_mut().filter(|(peer, link)| Some(**peer) != from && link.is_supported);
         for (_, link) in others {
-            let queue = if may_defer && link.is_in_mesh {
-                self.relay_at.get_or_insert(now + relay::PAUSE);
-                &mut link.deferred
-            } else {
-                &mut link.rows
-            };
+            let queue = if may_defer && link.is_in_mesh { &mut link.deferred } else { &mut link.rows };
             queue.insert(name.to_owned());
             // Otherwise, the list for a peer that reads nothing would grow forever.
             if queue.len() > 2 * known.len() {
@@ -489,7 +484,7 @@ impl Members {
 
     /// Returns when to call [`check`](Self::check) and [`relay`](Self::relay).
     pub(in crate::proto) fn due(&self) -> Option<Duration> {
-        self.due.into_iter().chain(self.relay_at).min()
+        self.due
     }
 
     /// Marks unreachable members as missed, and forgets members that have been missed for long.

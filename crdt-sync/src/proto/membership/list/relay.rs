@@ -28,11 +28,8 @@ impl Members {
         }
     }
 
-    /// Releases the deferred lines of one peer, if its turn has come.
+    /// Releases the deferred lines of one peer. Call it after each [check](Self::check) that was due.
     pub(in crate::proto) fn relay(&mut self, now: Duration, rng: &mut impl Rng) {
-        if self.relay_at.take_if(|at| *at <= now).is_none() {
-            return;
-        }
         let mut waiting: Vec<_> = self.links.values_mut().filter(|link| !link.deferred.is_empty()).collect();
         if waiting.is_empty() {
             return;
@@ -40,7 +37,7 @@ impl Members {
         let link = waiting.swap_remove(rng.random_range(0..waiting.len() as u64) as usize);
         link.rows.append(&mut link.deferred);
         if !waiting.is_empty() {
-            self.relay_at = Some(now + PAUSE);
+            self.call_at(now + PAUSE);
         }
     }
 }
