@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use crate::proto::{ConfigError, check};
+use crate::proto::ConfigError;
+use crate::proto::config::check;
 
 /// Limits and intervals of the connections of one node. Those of the protocol are in
 /// [`proto::Config`](crate::proto::Config).

@@ -3,7 +3,8 @@
 use crdt_core::codec::Wire;
 use parking_lot::RwLock;
 
-use crate::proto::{Document, Machine};
+use crate::proto::document::Document;
+use crate::proto::machine::Machine;
 
 /// A type that a node can replicate: any type that can be encoded and shared between threads.
 ///

@@ -85,16 +85,14 @@
 // - `duties`: the work that a host does without a request
 // - `fuzzing`: checks of private decoders
 
-#[cfg_attr(not(feature = "quic"), allow(dead_code, reason = "the driver uses all of it"))]
+#![cfg_attr(not(feature = "quic"), allow(dead_code, reason = "the driver uses all of it"))]
+
 pub(crate) mod activity;
-#[cfg(any(feature = "quic", feature = "sim"))]
-mod backoff;
+pub(crate) mod backoff;
 mod checked;
-mod config;
-#[cfg_attr(not(feature = "quic"), allow(dead_code, reason = "the driver uses all of it"))]
-mod digest;
-mod document;
-#[cfg_attr(not(feature = "quic"), allow(dead_code, reason = "the driver uses all of it"))]
+pub(crate) mod config;
+pub(crate) mod digest;
+pub(crate) mod document;
 pub(crate) mod duties;
 mod engine;
 mod error;
@@ -102,53 +100,28 @@ mod event;
 mod frame;
 #[cfg(all(fuzzing, feature = "quic", feature = "redb"))]
 pub mod fuzzing;
-#[cfg_attr(not(feature = "quic"), allow(dead_code, reason = "the driver uses all of it"))]
 pub(crate) mod keepers;
 mod log;
-#[cfg_attr(not(feature = "quic"), allow(dead_code, reason = "the driver uses all of it"))]
-mod machine;
-mod membership;
-#[cfg_attr(not(feature = "quic"), allow(dead_code, reason = "the driver uses all of it"))]
-mod multidoc;
+pub(crate) mod machine;
+pub(crate) mod membership;
+pub(crate) mod multidoc;
 mod names;
 mod peer;
 mod peer_id;
-#[cfg_attr(not(feature = "quic"), allow(dead_code, reason = "the driver uses all of it"))]
 mod persist;
-#[cfg_attr(not(feature = "quic"), allow(dead_code, reason = "the driver uses all of it"))]
 pub(crate) mod placement;
-#[cfg_attr(not(feature = "quic"), allow(dead_code, reason = "the driver uses all of it"))]
 mod rights;
 mod state;
 mod status;
 mod time;
 mod token;
 mod token_bucket;
-#[cfg_attr(not(feature = "quic"), allow(dead_code, reason = "the driver uses all of it"))]
 pub(crate) mod tombstones;
 mod transfer;
-mod wire;
+pub(crate) mod wire;
 
-#[cfg(any(feature = "quic", feature = "sim"))]
-pub(crate) use backoff::Backoff;
 pub use checked::{Answer, Checks, GroupRoom, GuestKey, MAX_UNANSWERED};
-#[cfg(feature = "quic")]
-pub(crate) use config::check;
 pub use config::{Config, StoreFormat};
-#[cfg(any(feature = "quic", feature = "sim"))]
-pub(crate) use digest::{Digest, Key, key_of};
-#[cfg(feature = "quic")]
-pub(crate) use document::Document;
-#[cfg(feature = "sim")]
-pub(crate) use document::Nothing;
-#[cfg(any(feature = "quic", feature = "sim"))]
-pub(crate) use document::Typed;
-#[cfg(feature = "quic")]
-pub(crate) use document::Watcher;
-#[cfg(feature = "quic")]
-pub(crate) use document::untyped::{UntypedBytes, UntypedStruct};
-#[cfg(any(feature = "quic", feature = "sim"))]
-pub(crate) use duties::{drain, expiry, moves};
 pub use engine::{Engine, GoneForGood};
 pub use error::{
     ConfigError, Fault, FrameError, PeerError, RecoverError, RetireError, TryUpdateError, UpdateError,
@@ -159,26 +132,8 @@ pub use keepers::absence::{AbsenceCheck, Need, Obstacle};
 pub use keepers::bootstrap::HostState;
 #[doc(hidden)]
 pub use keepers::coverage::Coverage;
-#[cfg(any(feature = "quic", feature = "sim"))]
-pub(crate) use keepers::review;
 pub use keepers::view::Silent;
-#[cfg(any(feature = "quic", feature = "sim"))]
-pub(crate) use machine::{Machine, ParkedWriter};
-#[cfg(any(feature = "quic", feature = "sim"))]
-pub(crate) use membership::dial_plan::{Calls, Plan, spare_link_ends};
 pub use membership::list::{Member, MemberState};
-#[cfg(feature = "quic")]
-pub(crate) use membership::roster::lags::StoredLag;
-#[cfg(any(all(feature = "quic", feature = "redb"), feature = "sim"))]
-pub(crate) use membership::roster::stored::disown_roster;
-#[cfg(feature = "quic")]
-pub(crate) use multidoc::backlog::TotalLag;
-#[cfg(feature = "quic")]
-pub(crate) use multidoc::mux::MAX_NAME;
-#[cfg(any(feature = "quic", feature = "sim"))]
-pub(crate) use multidoc::mux::{CloseReason, Mux, Terms};
-#[cfg(any(feature = "quic", feature = "sim"))]
-pub(crate) use multidoc::{backlog::Backlog, deletion, eviction, output, policy};
 pub use peer_id::PeerId;
 pub use persist::{Batch, Record, Snapshot, Stored};
 pub use placement::{Placement, PlacementError};
@@ -186,5 +141,3 @@ pub use status::{AbsentPeer, Blocker, Counters, LimitUse, PeerState, PeerStatus,
 pub use time::Now;
 pub use token::{Token, Written};
 pub use tombstones::DeletionMark;
-#[cfg(feature = "quic")]
-pub(crate) use wire::put_frame;

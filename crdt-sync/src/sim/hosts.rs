@@ -36,8 +36,9 @@ use self::host::{Host, Settings};
 use self::link::Stream;
 use super::error::SimError;
 use super::speed::{LinkSpeed, Queue};
-use crate::proto::output::FRAME;
-use crate::proto::{Written, policy};
+use crate::proto::Written;
+use crate::proto::multidoc::output::FRAME;
+use crate::proto::multidoc::policy;
 
 /// The time of a frame from one host to another, at least and at most, on a link without a speed.
 const LATENCY: (u64, u64) = (5, 50);

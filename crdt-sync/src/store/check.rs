@@ -7,7 +7,10 @@ use crdt_core::codec::Wire;
 
 use super::closed::StoredDocument;
 use super::{Difference, DifferenceKind, DocumentCheck, StoreError, StoreFile};
-use crate::proto::{Config, Machine, Now, RecoverError, Typed, UntypedBytes, UntypedStruct};
+use crate::proto::document::Typed;
+use crate::proto::document::untyped::{UntypedBytes, UntypedStruct};
+use crate::proto::machine::Machine;
+use crate::proto::{Config, Now, RecoverError};
 
 /// The updates of a document, and its fingerprint if it has a name.
 type Content = (CausalContext, Option<u128>);

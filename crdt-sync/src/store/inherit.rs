@@ -1,7 +1,8 @@
 //! The takeover of the rights of earlier starts from a store.
 
 use super::{DocumentInfo, NamedBatch, Store, StoreError};
-use crate::proto::{Machine, Now};
+use crate::proto::Now;
+use crate::proto::machine::Machine;
 
 /// A store that lists more ids forgets them when their rights are taken over.
 const MANY_STARTS: usize = 64;

@@ -11,7 +11,7 @@ use crate::net::tasks::admin;
 use crate::net::tasks::collect_status;
 use crate::net::tasks::readiness;
 use crate::net::tls::certs::Identity;
-use crate::proto::Machine;
+use crate::proto::machine::Machine;
 
 /// # Status, peers and certificates
 impl<T: Replicated> Node<T> {

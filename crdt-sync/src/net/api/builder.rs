@@ -38,10 +38,12 @@ use crate::net::tls::certs::{Identity, check_name};
 use crate::net::transport::allowlist::Network;
 use crate::net::transport::socket;
 use crate::net::transport::trust::{Trust, explain};
+use crate::proto::document::Typed;
 use crate::proto::keepers::bootstrap::Origin;
 use crate::proto::keepers::completeness::{Completeness, Start};
 use crate::proto::keepers::join::Join;
-use crate::proto::{Config, Machine, Now, Placement, PlacementError, Typed};
+use crate::proto::machine::Machine;
+use crate::proto::{Config, Now, Placement, PlacementError};
 use crate::store::Store;
 
 /// The settings of a node that is about to start, from [`Node::builder`].

@@ -16,7 +16,9 @@ use crate::net::tasks::documents::find_or_load;
 use crate::net::tasks::wait::within;
 use crate::net::tasks::{deletions, keepers, persist};
 use crate::proto::keepers::barrier::SyncBarrier;
-use crate::proto::{DeletionMark, Machine, Silent, Terms, Token};
+use crate::proto::machine::Machine;
+use crate::proto::multidoc::mux::Terms;
+use crate::proto::{DeletionMark, Silent, Token};
 
 /// The interval between two checks whether a deletion has arrived.
 const POLL: Duration = Duration::from_millis(5);

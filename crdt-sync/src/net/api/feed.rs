@@ -13,7 +13,8 @@ use crate::net::document::registry::DocumentGuard;
 use crate::net::document::typed::{AnyDocument, Document, make};
 use crate::net::replicated::Replicated;
 use crate::net::tasks::feed::{self, FeedError, FeedPosition, StoredCopy};
-use crate::proto::{Machine, Token};
+use crate::proto::Token;
+use crate::proto::machine::Machine;
 use crate::store::ChangeKind;
 
 /// The number of resting documents that one turn at the store reads ahead.

@@ -22,7 +22,8 @@ use crate::net::tasks::expiry;
 use crate::net::tasks::readiness;
 use crate::net::tasks::shutdown;
 use crate::net::tls::certs::Identity;
-use crate::proto::{Machine, Member};
+use crate::proto::Member;
+use crate::proto::machine::Machine;
 
 /// Holds many documents behind one port, one certificate and one link to each peer.
 ///

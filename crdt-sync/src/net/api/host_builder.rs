@@ -16,7 +16,8 @@ use crate::net::hub::Running;
 use crate::net::replicated::{Replicated, SharedMachine};
 use crate::net::tasks::timers;
 use crate::net::tls::certs::Identity;
-use crate::proto::{Config, Machine, Now, Placement};
+use crate::proto::machine::Machine;
+use crate::proto::{Config, Now, Placement};
 use crate::store::Store;
 
 /// The settings of a host that is about to start, from [`Host::builder`].

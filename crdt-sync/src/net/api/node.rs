@@ -18,7 +18,9 @@ use crate::net::hub::{Hub, Running};
 use crate::net::replicated::Replicated;
 use crate::net::status::conflicts::ConflictRecord;
 use crate::net::tasks::shutdown;
-use crate::proto::{Machine, Now, Token, Typed, Written};
+use crate::proto::document::Typed;
+use crate::proto::machine::Machine;
+use crate::proto::{Now, Token, Written};
 
 /// A running node. All nodes of a cluster hold the same document.
 ///

@@ -11,7 +11,9 @@ use crate::net::document::typed::{Document, make};
 use crate::net::hub::Hub;
 use crate::net::replicated::Replicated;
 use crate::net::tasks::resting::{self, Content};
-use crate::proto::{Key, Machine, Token};
+use crate::proto::Token;
+use crate::proto::digest::Key;
+use crate::proto::machine::Machine;
 
 /// The stored bytes of a document that is not in memory, from [`Host::resting_copies`].
 pub struct RestingCopy {

@@ -18,7 +18,8 @@ use crate::net::env;
 use crate::net::error::NodeError;
 use crate::net::hub::Hub;
 use crate::net::replicated::Replicated;
-use crate::proto::{Checks, DeletionMark, Machine, Now, PeerError, PeerId};
+use crate::proto::machine::Machine;
+use crate::proto::{Checks, DeletionMark, Now, PeerError, PeerId};
 
 /// The size of a message if the engine can choose it.
 const MESSAGE: usize = 16 << 10;

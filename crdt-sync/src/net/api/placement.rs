@@ -1,7 +1,8 @@
 //! Placement of named documents on some of the hosts.
 
 use super::host::Host;
-use crate::proto::{Placement, PlacementError, moves};
+use crate::proto::duties::moves;
+use crate::proto::{Placement, PlacementError};
 
 /// # Placement
 impl Host {

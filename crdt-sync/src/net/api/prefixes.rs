@@ -7,8 +7,9 @@ use crate::net::env::{self, Boxed};
 use crate::net::error::WaitError;
 use crate::net::hub::Hub;
 use crate::net::tasks::keepers::until;
+use crate::proto::Silent;
 use crate::proto::keepers::barrier::SyncBarrier;
-use crate::proto::{Machine, Silent};
+use crate::proto::machine::Machine;
 
 /// # Waiting for a prefix
 impl Host {

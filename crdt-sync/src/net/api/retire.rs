@@ -11,7 +11,8 @@ use crate::net::hub::Hub;
 use crate::net::replicated::Replicated;
 use crate::net::status::report::ReclaimReport;
 use crate::net::tasks::stock;
-use crate::proto::{GoneForGood, Machine};
+use crate::proto::GoneForGood;
+use crate::proto::machine::Machine;
 
 /// # Retirement
 impl<T: Replicated> Node<T> {

@@ -12,7 +12,8 @@ use crate::net::document::loaded::Loaded;
 use crate::net::hub::Hub;
 use crate::net::replicated::Replicated;
 use crate::net::status::notice::Notice;
-use crate::proto::{Event, Machine};
+use crate::proto::Event;
+use crate::proto::machine::Machine;
 
 /// A bounded stream of a node's events, from [`Node::subscribe`](crate::Node::subscribe).
 pub struct Subscription<T: Replicated> {

@@ -13,7 +13,7 @@ use crate::net::document::reentrancy::Inside;
 use crate::net::document::typed::Document;
 use crate::net::error::NodeError;
 use crate::net::replicated::Replicated;
-use crate::proto::Watcher;
+use crate::proto::document::Watcher;
 
 /// Reports the keys, items and pieces of text that change on a node, from [`Node::watch`].
 ///

@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::net::status::totals::Figures;
-use crate::proto::Key;
+use crate::proto::digest::Key;
 
 /// The keys of the documents whose alarm has rung. No other lock is taken under this one.
 type Rung = Arc<Mutex<BTreeSet<Key>>>;

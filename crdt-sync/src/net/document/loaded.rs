@@ -21,7 +21,9 @@ use crate::net::status::notice::Notice;
 use crate::net::status::totals::Totals;
 use crate::net::transport::link_error::LinkError;
 use crate::proto::Status;
-use crate::proto::{Document, Machine, ParkedWriter, PeerError, PeerId, Token, UpdateError};
+use crate::proto::document::Document;
+use crate::proto::machine::{Machine, ParkedWriter};
+use crate::proto::{PeerError, PeerId, Token, UpdateError};
 
 /// The time for which an ordinary change can lock an engine.
 const MOMENT: Duration = Duration::from_millis(2);

@@ -4,7 +4,7 @@ use std::cell::RefCell;
 
 use super::loaded::Loaded;
 use crate::net::error::NodeError;
-use crate::proto::Machine;
+use crate::proto::machine::Machine;
 
 thread_local! {
     /// The documents whose closures this thread is running.

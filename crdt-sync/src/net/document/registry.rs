@@ -17,8 +17,10 @@ use super::summary::{Count, Summaries, Summary};
 use super::typed::{AnyDocument, Entry, Make, ValueCheck, make_untyped};
 use crate::net::env;
 use crate::net::status::totals::{Figures, Totals};
-use crate::proto::eviction::{FULL_IDLE, Overflow};
-use crate::proto::{Digest, Key, Machine, ParkedWriter, Terms, key_of};
+use crate::proto::digest::{Digest, Key, key_of};
+use crate::proto::machine::{Machine, ParkedWriter};
+use crate::proto::multidoc::eviction::{FULL_IDLE, Overflow};
+use crate::proto::multidoc::mux::Terms;
 use crate::store::DocumentInfo;
 
 /// The memory for the conflict records of all evicted documents. Further records end with their engines.

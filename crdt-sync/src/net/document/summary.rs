@@ -9,7 +9,8 @@ use super::store::is_volatile;
 use super::typed::{AnyDocument, Document, Make, ValueCheck, make};
 use crate::net::replicated::Replicated;
 use crate::net::status::conflicts::count_open;
-use crate::proto::{Key, Machine, key_of};
+use crate::proto::digest::{Key, key_of};
+use crate::proto::machine::Machine;
 
 /// The facts about one state of a document that only its type can tell.
 #[derive(Clone, Copy)]

@@ -7,7 +7,7 @@ use std::time::Duration;
 use parking_lot::{Mutex, MutexGuard};
 
 use super::store::{StoreHandle, panicked};
-use crate::proto::Key;
+use crate::proto::digest::Key;
 use crate::proto::keepers::completeness::HISTORY;
 use crate::proto::tombstones::{HEAD, Tombstones};
 use crate::store::{DeletionBatch, StoreError, StoreFault};

@@ -7,7 +7,10 @@ use super::loaded::Loaded;
 use crate::net::env;
 use crate::net::replicated::{Replicated, SharedMachine};
 use crate::net::status::conflicts::{ConflictLog, look_at_some};
-use crate::proto::{Config, ConfigError, Machine, Now, Typed, UntypedBytes, UntypedStruct};
+use crate::proto::document::Typed;
+use crate::proto::document::untyped::{UntypedBytes, UntypedStruct};
+use crate::proto::machine::Machine;
+use crate::proto::{Config, ConfigError, Now};
 
 /// A loaded document with its type.
 pub(in crate::net) struct Document<T: Replicated> {

@@ -8,8 +8,8 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::net::env;
-use crate::proto::Machine;
-use crate::proto::eviction::FULL_IDLE;
+use crate::proto::machine::Machine;
+use crate::proto::multidoc::eviction::FULL_IDLE;
 
 /// The share of one document in the memory of its host.
 #[derive(Default)]

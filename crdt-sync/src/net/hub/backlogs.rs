@@ -11,7 +11,12 @@ use super::Hub;
 use crate::net::document::loaded::Loaded;
 use crate::net::env;
 use crate::net::link::connection::Link;
-use crate::proto::{Backlog, CloseReason, Machine, PeerId, StoredLag, TotalLag, policy};
+use crate::proto::PeerId;
+use crate::proto::machine::Machine;
+use crate::proto::membership::roster::lags::StoredLag;
+use crate::proto::multidoc::backlog::{Backlog, TotalLag};
+use crate::proto::multidoc::mux::CloseReason;
+use crate::proto::multidoc::policy;
 
 /// The largest number of absent peers with a backlog. Each can have one entry for each document.
 const MAX_ABSENT: usize = 16;

@@ -11,7 +11,9 @@ use crate::net::document::access::Access;
 use crate::net::document::registry::DocumentGuard;
 use crate::net::document::store::{StoreHandle, is_volatile};
 use crate::net::link::connection::Link;
-use crate::proto::{Digest, Key, Machine, Terms, key_of};
+use crate::proto::digest::{Digest, Key, key_of};
+use crate::proto::machine::Machine;
+use crate::proto::multidoc::mux::Terms;
 
 impl Hub {
     pub(in crate::net) fn key_of(&self, name: &str) -> Key {

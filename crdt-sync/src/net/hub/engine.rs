@@ -9,8 +9,9 @@ use parking_lot::RwLockWriteGuard;
 use super::Hub;
 use crate::net::document::loaded::{Loaded, PeerSink, Unlock, WriteLock};
 use crate::net::status::notice::Notice;
-use crate::proto::eviction::Reach;
-use crate::proto::{DeletionMark, Event, Machine, MemberState, Now, PeerError, PeerId, WalkRole};
+use crate::proto::machine::Machine;
+use crate::proto::multidoc::eviction::Reach;
+use crate::proto::{DeletionMark, Event, MemberState, Now, PeerError, PeerId, WalkRole};
 
 /// Returns an engine without the type of its document.
 type Untyped<D> = fn(&mut Machine<D>) -> &mut Machine;

@@ -53,10 +53,11 @@ use super::transport::admission::HandshakeLimits;
 use super::transport::allowlist::{Admission, Network};
 use super::transport::link_error::{Close, LinkError};
 use super::transport::trust::Trust;
-use crate::proto::Backlog;
 use crate::proto::PeerError;
 use crate::proto::activity::Flow;
-use crate::proto::{Machine, Now, PeerId};
+use crate::proto::machine::Machine;
+use crate::proto::multidoc::backlog::Backlog;
+use crate::proto::{Now, PeerId};
 
 /// The largest number of events that a subscriber can be behind. The first subscription allocates room for all
 /// of them.

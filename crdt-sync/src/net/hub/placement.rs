@@ -5,7 +5,8 @@
 use super::Hub;
 use crate::net::link::connection::Link;
 use crate::net::transport::link_error::Close;
-use crate::proto::{Backlog, Placement};
+use crate::proto::Placement;
+use crate::proto::multidoc::backlog::Backlog;
 
 impl Hub {
     /// Returns whether this host holds a name.

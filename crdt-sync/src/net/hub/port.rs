@@ -10,10 +10,14 @@ use crate::net::document::reentrancy::Inside;
 use crate::net::env;
 use crate::net::link::connection::Link;
 use crate::net::link::substreams::Substream;
-use crate::proto::eviction::needs_peers_at_once;
-use crate::proto::policy::{self, LinkContext};
+use crate::proto::digest::{Digest, Key};
+use crate::proto::machine::Machine;
+use crate::proto::multidoc::backlog::Backlog;
+use crate::proto::multidoc::eviction::needs_peers_at_once;
+use crate::proto::multidoc::mux::{CloseReason, Mux, Terms};
+use crate::proto::multidoc::policy::{self, LinkContext};
 use crate::proto::tombstones::Tombstones;
-use crate::proto::{Backlog, CloseReason, Digest, Key, Machine, Mux, Now, PeerId, Terms};
+use crate::proto::{Now, PeerId};
 
 /// One link of a host, for the [`policy`].
 pub(in crate::net) struct LinkPort<'a> {

@@ -8,12 +8,15 @@ use super::Hub;
 use crate::net::document::access::Access;
 use crate::net::link::peer_table::{DialTarget, Phase};
 use crate::net::link::substreams::Substream;
+use crate::proto::digest::Key;
 use crate::proto::keepers::completeness::Completeness;
 use crate::proto::keepers::context::{Dialling, HostContext, LinkParts};
+use crate::proto::keepers::review::{Review, review};
 use crate::proto::keepers::view::ClusterView;
-use crate::proto::review::{Review, review};
+use crate::proto::machine::Machine;
+use crate::proto::multidoc::backlog::Backlog;
 use crate::proto::tombstones::Tombstones;
-use crate::proto::{Backlog, Key, Machine, Member, MemberState, Now};
+use crate::proto::{Member, MemberState, Now};
 
 /// Call these methods without the lock of a document.
 impl Hub {

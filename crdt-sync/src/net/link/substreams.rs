@@ -12,7 +12,9 @@ use crate::net::document::access::Access;
 use crate::net::document::loaded::PeerSink;
 use crate::net::document::registry::DocumentGuard;
 use crate::net::transport::socket::canonical;
-use crate::proto::{Backlog, CloseReason, Mux, PeerError, PeerId};
+use crate::proto::multidoc::backlog::Backlog;
+use crate::proto::multidoc::mux::{CloseReason, Mux};
+use crate::proto::{PeerError, PeerId};
 
 /// The substreams on one link.
 pub(in crate::net) struct Substreams {

@@ -13,7 +13,8 @@ use crate::net::link::table::Links;
 use crate::net::status::conflicts::ConflictCounts;
 use crate::net::status::report::{Connections, DocumentCounts, KnownPeer, LinkState, NodeStatus};
 use crate::net::status::totals::{Totals, add_loaded};
-use crate::proto::{AbsentPeer, Machine, Member, PeerId, Status};
+use crate::proto::machine::Machine;
+use crate::proto::{AbsentPeer, Member, PeerId, Status};
 
 /// How long a status waits for the lock of one named document.
 const LOCK_WAIT: Duration = Duration::from_millis(10);

@@ -13,8 +13,8 @@ use crate::net::document::summary::Count;
 use crate::net::document::typed::Make;
 use crate::net::env;
 use crate::net::hub::Hub;
-use crate::proto::Machine;
-use crate::proto::eviction::named_config;
+use crate::proto::machine::Machine;
+use crate::proto::multidoc::eviction::named_config;
 use crate::store::Store;
 
 /// The pause after a document, as a multiple of the time for its count.

@@ -13,8 +13,9 @@ use crate::net::hub::{Hub, spawn};
 use crate::net::link::connection::Link;
 use crate::proto::duties::deletions;
 use crate::proto::duties::effects::HostEffects;
+use crate::proto::duties::expiry;
+use crate::proto::machine::Machine;
 use crate::proto::tombstones::MemberFlags;
-use crate::proto::{Machine, expiry};
 
 /// Decides under the lock of the engine whether to delete a document, and marks it as deleted if so.
 pub(in crate::net) type Verdict<'a> = Box<dyn FnOnce(&Loaded) -> bool + Send + 'a>;

@@ -15,8 +15,11 @@ use crate::net::env;
 use crate::net::env::Boxed;
 use crate::net::error::{NodeError, OpenError};
 use crate::net::hub::Hub;
-use crate::proto::eviction::{Capacity, admit, is_full_for_peers, named_config};
-use crate::proto::{CloseReason, Key, MAX_NAME, Machine, ParkedWriter, RecoverError, Terms};
+use crate::proto::RecoverError;
+use crate::proto::digest::Key;
+use crate::proto::machine::{Machine, ParkedWriter};
+use crate::proto::multidoc::eviction::{Capacity, admit, is_full_for_peers, named_config};
+use crate::proto::multidoc::mux::{CloseReason, MAX_NAME, Terms};
 use crate::store::{MemoryStore, Store, StoreError, StoreFault, inherit};
 
 /// Opens a document, or returns the open one. If `as_draft` is set, a new document is a draft.

@@ -18,13 +18,17 @@ use crate::net::error::OpenError;
 use crate::net::hub::Hub;
 use crate::net::link::connection::Link;
 use crate::net::status::store_health::Health;
-use crate::proto::drain::is_flushed;
+use crate::proto::digest::Key;
+use crate::proto::duties::drain::is_flushed;
 use crate::proto::duties::effects::{HostEffects, Outcome};
 use crate::proto::duties::links::TICK;
-use crate::proto::eviction::named_config;
 use crate::proto::keepers::completeness::HISTORY;
-use crate::proto::policy::LinkContext;
-use crate::proto::{Backlog, CloseReason, Key, Machine, Now, Placement, Terms, Token};
+use crate::proto::machine::Machine;
+use crate::proto::multidoc::backlog::Backlog;
+use crate::proto::multidoc::eviction::named_config;
+use crate::proto::multidoc::mux::{CloseReason, Terms};
+use crate::proto::multidoc::policy::LinkContext;
+use crate::proto::{Now, Placement, Token};
 
 /// The pause between two polls of a duty that waits for peers.
 pub(super) const POLL: Duration = Duration::from_millis(20);

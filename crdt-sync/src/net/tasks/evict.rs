@@ -13,9 +13,10 @@ use crate::net::document::store::is_volatile;
 use crate::net::env::{self, Boxed};
 use crate::net::hub::Hub;
 use crate::net::status::totals::Figures;
+use crate::proto::digest::Key;
 use crate::proto::duties::idle;
-use crate::proto::eviction::{Overflow, SWEEP, Usage};
-use crate::proto::{Key, Machine};
+use crate::proto::machine::Machine;
+use crate::proto::multidoc::eviction::{Overflow, SWEEP, Usage};
 
 /// The pause for each active document, if the sum is longer than [`SWEEP`]. The search then takes a small share of one core.
 const SWEEP_EACH: Duration = Duration::from_micros(30);

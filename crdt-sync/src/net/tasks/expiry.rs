@@ -11,7 +11,7 @@ use super::persist;
 use crate::net::env::{self, Boxed};
 use crate::net::error::OpenError;
 use crate::net::hub::Hub;
-use crate::proto::expiry::{ANSWERS, ExpiredNameWait, ExpiryTask};
+use crate::proto::duties::expiry::{ANSWERS, ExpiredNameWait, ExpiryTask};
 use crate::proto::keepers::barrier::POLL;
 
 /// The store may shrink after this many ticks with deletions, even if they do not pause.

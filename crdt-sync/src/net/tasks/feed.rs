@@ -15,8 +15,9 @@ use crate::net::document::typed::{AnyDocument, Make};
 use crate::net::env::{self, Boxed};
 use crate::net::error::NodeError;
 use crate::net::hub::Hub;
-use crate::proto::eviction::named_config;
-use crate::proto::{Machine, Stored, Token};
+use crate::proto::machine::Machine;
+use crate::proto::multidoc::eviction::named_config;
+use crate::proto::{Stored, Token};
 use crate::store::{ChangeKind, Store, StoreError, StoreFault, StoredChanges};
 
 /// The number of rows of one read. Commits wait meanwhile.

@@ -9,7 +9,7 @@ use tokio::time::sleep;
 use super::effects::{Driver, POLL};
 use super::wait::within;
 use crate::net::hub::Hub;
-use crate::proto::moves::{MoveTask, NextPoll};
+use crate::proto::duties::moves::{MoveTask, NextPoll};
 
 /// The pauses between two rounds: after news, and the longest one.
 const SHORT_PAUSE: Duration = Duration::from_millis(50);

@@ -13,7 +13,8 @@ use crate::net::env;
 use crate::net::hub::Hub;
 use crate::net::status::readiness::{Readiness, Reason};
 use crate::net::transport::socket::Replacement;
-use crate::proto::{policy, review};
+use crate::proto::keepers::review;
+use crate::proto::multidoc::policy;
 
 /// The number of seconds between two complete checks.
 const LOOK: u32 = 5;

@@ -21,10 +21,12 @@ use crate::net::link::substreams::Substream;
 use crate::net::transport::encoding::Encoding;
 use crate::net::transport::framing::{Batch, Sender};
 use crate::net::transport::link_error::{LinkError, readable};
+use crate::proto::DeletionMark;
 use crate::proto::duties::links::learn;
-use crate::proto::output::{FRAME, take_turn};
-use crate::proto::policy::{self, Action, News, Payload, RESUME_AFTER, RETRY_AFTER};
-use crate::proto::{CloseReason, DeletionMark, Terms, deletion};
+use crate::proto::multidoc::deletion;
+use crate::proto::multidoc::mux::{CloseReason, Terms};
+use crate::proto::multidoc::output::{FRAME, take_turn};
+use crate::proto::multidoc::policy::{self, Action, News, Payload, RESUME_AFTER, RETRY_AFTER};
 
 /// The largest number of bytes that a substream adds to a frame of its engine.
 const ENVELOPE: usize = 16;

@@ -18,7 +18,7 @@ use crate::net::status::readiness::{Readiness, Reason};
 use crate::net::status::store_health::Health;
 use crate::proto::Status;
 use crate::proto::keepers::bootstrap::HostState;
-use crate::proto::review::Review;
+use crate::proto::keepers::review::Review;
 
 /// The time limit for reading the document during a readiness check.
 const BUSY: Duration = Duration::from_secs(1);

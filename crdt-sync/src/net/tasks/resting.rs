@@ -6,8 +6,9 @@ use crate::net::document::store::is_volatile;
 use crate::net::document::typed::{AnyDocument, Make};
 use crate::net::env::Boxed;
 use crate::net::hub::Hub;
-use crate::proto::eviction::named_config;
-use crate::proto::{Machine, Stored};
+use crate::proto::Stored;
+use crate::proto::machine::Machine;
+use crate::proto::multidoc::eviction::named_config;
 use crate::store::{DocumentInfo, Store};
 
 /// One turn at the store reads documents until they have this many bytes.

@@ -16,10 +16,11 @@ use crate::net::hub::Hub;
 use crate::net::link::connection::PROBE;
 use crate::net::status::report::DrainReport;
 use crate::net::status::store_health::BLOCKED;
-use crate::proto::drain::{CopyStatus, Drain, is_elsewhere, is_received, is_stored};
+use crate::proto::digest::Key;
+use crate::proto::duties::drain::{CopyStatus, Drain, is_elsewhere, is_received, is_stored};
 use crate::proto::duties::effects::HostEffects;
 use crate::proto::duties::links::record_end_of_join;
-use crate::proto::{Key, Machine};
+use crate::proto::machine::Machine;
 
 /// The minimum time for a shutdown if peers or the store do not answer.
 const MIN_SHUTDOWN_TIME: Duration = Duration::from_millis(250);

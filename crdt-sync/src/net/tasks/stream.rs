@@ -16,8 +16,9 @@ use crate::net::link::connection::Link;
 use crate::net::transport::encoding::Encoding;
 use crate::net::transport::framing::{BATCH, Batch, Sender};
 use crate::net::transport::link_error::{Close, LinkError};
-use crate::proto::output::FRAME;
-use crate::proto::{Machine, Now};
+use crate::proto::Now;
+use crate::proto::machine::Machine;
+use crate::proto::multidoc::output::FRAME;
 
 /// A link with large batches is sending a backlog if the application makes fewer calls than this between
 /// them. The link then pauses after each batch, so that the application gets the lock. It does not pause if

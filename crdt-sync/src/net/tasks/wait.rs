@@ -10,7 +10,9 @@ use crate::net::env;
 use crate::net::env::Boxed;
 use crate::net::error::{NodeError, WaitError};
 use crate::net::hub::Hub;
-use crate::proto::{Machine, Token, policy};
+use crate::proto::Token;
+use crate::proto::machine::Machine;
+use crate::proto::multidoc::policy;
 
 /// A node with few links makes twice as many after each such time in which a call has not found enough replicas.
 const MORE_LINKS: Duration = Duration::from_secs(2);

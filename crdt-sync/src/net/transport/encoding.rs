@@ -19,7 +19,8 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 
 use super::link_error::LinkError;
 use crate::net::tls::verifier::ALPN_DEFLATE;
-use crate::proto::{FrameError, put_frame};
+use crate::proto::FrameError;
+use crate::proto::wire::put_frame;
 
 /// A shorter frame fits one packet, and is not worth the start of a compressor.
 const LEAST_COMPRESSED: usize = 1 << 10;

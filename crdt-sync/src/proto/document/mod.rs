@@ -8,7 +8,7 @@ mod empty;
 pub(super) mod guest_changes;
 mod typed;
 #[cfg(feature = "quic")]
-pub(super) mod untyped;
+pub(crate) mod untyped;
 
 use std::any::Any;
 

@@ -11,10 +11,10 @@
 
 pub(super) mod absences;
 #[cfg(any(feature = "quic", feature = "sim"))]
-pub(super) mod dial_plan;
+pub(crate) mod dial_plan;
 pub(super) mod list;
 mod member;
 pub(super) mod rings;
-pub(super) mod roster;
+pub(crate) mod roster;
 pub(super) mod stability;
 pub(super) mod table_sync;

@@ -7,9 +7,9 @@
 //! - `deletion`: the same for tombstones
 //! - `output`: the next frames for a link
 
-pub(super) mod backlog;
+pub(crate) mod backlog;
 pub(crate) mod deletion;
 pub(crate) mod eviction;
-pub(super) mod mux;
+pub(crate) mod mux;
 pub(crate) mod output;
 pub(crate) mod policy;

@@ -7,7 +7,9 @@ use crdt_core::codec::Wire;
 use rand::RngExt;
 
 use super::{Cluster, Happening};
-use crate::proto::{Backoff, Calls, PeerId, Plan, spare_link_ends};
+use crate::proto::PeerId;
+use crate::proto::backoff::Backoff;
+use crate::proto::membership::dial_plan::{Calls, Plan, spare_link_ends};
 use crate::sim::chance::Chance;
 use crate::sim::links::Links;
 use crate::sim::network::between;

@@ -9,9 +9,10 @@ use super::disk::{HostDisk, NameRecord};
 use super::effects::run;
 use super::host::{EPOCH_MS, Host, Settings};
 use super::{Flying, Hosts};
+use crate::proto::digest::key_of;
 use crate::proto::duties::{deletions, expiry};
 use crate::proto::keepers::view::ClusterView;
-use crate::proto::{Config, HostState, Placement, TryUpdateError, key_of};
+use crate::proto::{Config, HostState, Placement, TryUpdateError};
 use crate::sim::error::SimError;
 
 /// The settings of [`Hosts::cluster`]. The hosts are named `host-0`, `host-1` and so on.

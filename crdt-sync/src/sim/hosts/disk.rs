@@ -7,9 +7,13 @@ use std::marker::PhantomData;
 use crdt_core::Doc;
 use crdt_core::codec::Wire;
 
-use crate::proto::eviction::named_config;
+use crate::proto::digest::{Key, key_of};
+use crate::proto::document::Typed;
+use crate::proto::machine::Machine;
+use crate::proto::membership::roster::stored::disown_roster;
+use crate::proto::multidoc::eviction::named_config;
 use crate::proto::tombstones::tombstone::{NEVER, Tombstone};
-use crate::proto::{Batch, Config, Key, Machine, Now, Typed, disown_roster, key_of};
+use crate::proto::{Batch, Config, Now};
 use crate::store::{DeletionBatch, DocumentInfo, FaultyStore, NamedBatch, Store, TombstoneRow};
 
 pub(super) const CLUSTER: &str = "simulated";

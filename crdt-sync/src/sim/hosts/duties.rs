@@ -12,17 +12,18 @@ use super::disk::{FAULTLESS, HostDisk};
 use super::effects::run;
 use super::host::Host;
 use super::site::HANDSHAKE;
-use crate::proto::drain::{self, CopyStatus, Drain};
+use crate::proto::duties::drain::{self, CopyStatus, Drain};
 use crate::proto::duties::effects::HostEffects;
+use crate::proto::duties::expiry::{self, ANSWERS, ExpiredNameWait, ExpiryTask};
 use crate::proto::duties::idle::name_keepers;
 use crate::proto::duties::links::{FEW_PEERS, ReviewTask};
+use crate::proto::duties::moves::NextPoll;
 use crate::proto::duties::stock::{Reclaim, StockReview};
-use crate::proto::expiry::{self, ANSWERS, ExpiredNameWait, ExpiryTask};
 use crate::proto::keepers::barrier::{POLL, SyncBarrier};
 use crate::proto::keepers::context::HostContext;
-use crate::proto::moves::NextPoll;
-use crate::proto::review::{self, Review};
-use crate::proto::{Backlog, policy};
+use crate::proto::keepers::review::{self, Review};
+use crate::proto::multidoc::backlog::Backlog;
+use crate::proto::multidoc::policy;
 
 /// The interval of polls without news, while something is under way.
 const AGAIN: Duration = Duration::from_millis(250);

@@ -15,19 +15,21 @@ use super::disk::{CLUSTER, FAULTLESS, HostDisk};
 use super::duties::Duties;
 use super::effects::{IN_MEMORY, is_shared, run};
 use super::link::{Link, LinkPort};
-use crate::proto::drain::Drain;
+use crate::proto::digest::{Key, key_of};
+use crate::proto::document::{Nothing, Typed};
+use crate::proto::duties::drain::Drain;
 use crate::proto::duties::effects::HostEffects;
+use crate::proto::duties::expiry::ExpiredNameWait;
+use crate::proto::duties::moves::MoveTask;
 use crate::proto::duties::stock::Reclaim;
 use crate::proto::duties::{deletions, idle};
-use crate::proto::eviction::{Reach, SWEEP, Usage, named_config, needs_peers_at_once};
-use crate::proto::expiry::ExpiredNameWait;
 use crate::proto::keepers::completeness::Completeness;
-use crate::proto::moves::MoveTask;
+use crate::proto::machine::{Machine, ParkedWriter};
+use crate::proto::multidoc::backlog::Backlog;
+use crate::proto::multidoc::eviction::{Reach, SWEEP, Usage, named_config, needs_peers_at_once};
+use crate::proto::multidoc::policy;
 use crate::proto::tombstones::Tombstones;
-use crate::proto::{
-    Backlog, Config, Event, Key, Machine, Nothing, Now, ParkedWriter, PeerId, Placement, Typed, UpdateError,
-    key_of, policy,
-};
+use crate::proto::{Config, Event, Now, PeerId, Placement, UpdateError};
 use crate::sim::error::SimError;
 use crate::store::{DeletionBatch, DocumentInfo, NamedBatch, Store, inherit};
 

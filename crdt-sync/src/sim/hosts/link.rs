@@ -9,15 +9,18 @@ use crdt_core::codec::Wire;
 use super::disk::CLUSTER;
 use super::effects::run;
 use super::host::{Host, name_of_host};
+use crate::proto::digest::{Digest, Key, key_of};
 use crate::proto::duties::effects::HostEffects;
 use crate::proto::duties::links::learn;
 use crate::proto::keepers::context::HostContext;
-use crate::proto::output::take_turn;
-use crate::proto::policy::{self, Action, LinkContext, News, RESUME_AFTER, RETRY_AFTER};
+use crate::proto::machine::Machine;
+use crate::proto::multidoc::backlog::Backlog;
+use crate::proto::multidoc::deletion;
+use crate::proto::multidoc::mux::{CloseReason, Mux, Terms};
+use crate::proto::multidoc::output::take_turn;
+use crate::proto::multidoc::policy::{self, Action, LinkContext, News, RESUME_AFTER, RETRY_AFTER};
 use crate::proto::tombstones::Tombstones;
-use crate::proto::{
-    Backlog, CloseReason, Digest, Key, Machine, Mux, Now, PeerError, PeerId, Terms, deletion, key_of,
-};
+use crate::proto::{Now, PeerError, PeerId};
 
 /// The ways of a frame on a link. The roster and the named documents can overtake each other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

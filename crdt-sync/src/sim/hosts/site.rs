@@ -6,12 +6,15 @@ use crdt_core::codec::Wire;
 
 use super::disk::{CLUSTER, FAULTLESS};
 use super::host::{Host, name_of_host};
+use crate::proto::digest::{Key, key_of};
+use crate::proto::duties::moves::MoveTask;
 use crate::proto::keepers::bootstrap::Origin;
 use crate::proto::keepers::completeness::{Completeness, HISTORY, Start};
 use crate::proto::keepers::context::{Dialling, HostContext, LinkParts};
-use crate::proto::moves::MoveTask;
+use crate::proto::machine::Machine;
+use crate::proto::multidoc::backlog::Backlog;
 use crate::proto::tombstones::{HEAD, Tombstones};
-use crate::proto::{Backlog, Key, Machine, Now, PeerId, key_of};
+use crate::proto::{Now, PeerId};
 
 /// A host waits this long after its start for the first link to each configured peer.
 pub(super) const HANDSHAKE: Duration = Duration::from_secs(5);

@@ -13,7 +13,7 @@ use crate::net::link::table::GOOD_LINK;
 use crate::net::tasks::handshake::{ExpectedPeer, Greeted, HandshakeError, establish, serve};
 use crate::net::transport::link_error::{Close, LinkError};
 use crate::net::transport::socket::is_out_of_reach;
-use crate::proto::Backoff;
+use crate::proto::backoff::Backoff;
 
 /// The server name that clients send. Nodes are identified by the name in their certificate instead.
 const SERVER_NAME: &str = "node.crdt";

@@ -14,7 +14,7 @@ use crate::net::hub::{Hub, spawn};
 use crate::net::link::peer_table::Phase;
 use crate::net::transport::link_error::LinkError;
 use crate::net::transport::socket::canonical;
-use crate::proto::Backoff;
+use crate::proto::backoff::Backoff;
 
 /// Looks up the host of a target again and again, and dials each address.
 ///

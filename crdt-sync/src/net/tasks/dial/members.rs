@@ -20,7 +20,9 @@ use crate::net::hub::Hub;
 use crate::net::link::table::GOOD_LINK;
 use crate::net::tasks::handshake::{ExpectedPeer, Greeted, HandshakeError, serve};
 use crate::net::transport::link_error::LinkError;
-use crate::proto::{Backoff, Calls, Member, PeerId, Plan};
+use crate::proto::backoff::Backoff;
+use crate::proto::membership::dial_plan::{Calls, Plan};
+use crate::proto::{Member, PeerId};
 
 /// The number of concurrent handshakes with members.
 const HANDSHAKES: usize = 16;

@@ -10,7 +10,9 @@ use crate::net::env::{self, spread_below};
 use crate::net::hub::Hub;
 use crate::net::link::connection::Link;
 use crate::net::transport::link_error::Close;
-use crate::proto::{Backoff, PeerId, spare_link_ends};
+use crate::proto::PeerId;
+use crate::proto::backoff::Backoff;
+use crate::proto::membership::dial_plan::spare_link_ends;
 
 /// The longest interval between visits. A visit finds other members if two parts of a cluster have never met.
 const VISIT_EVERY: Duration = Duration::from_secs(300);

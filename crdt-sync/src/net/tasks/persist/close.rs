@@ -8,7 +8,8 @@ use super::deletions;
 use crate::net::document::loaded::Loaded;
 use crate::net::document::store::is_volatile;
 use crate::net::hub::Hub;
-use crate::proto::{Batch, Machine};
+use crate::proto::Batch;
+use crate::proto::machine::Machine;
 use crate::store::{DocumentInfo, NamedBatch, Store, StoreError, inherit};
 
 /// Calls [`close`] if the last handle or the runtime cancels the task of the store.

@@ -9,7 +9,9 @@ use crate::net::document::store::{is_volatile, panicked};
 use crate::net::hub::Hub;
 use crate::net::status::notice::Notice;
 use crate::net::status::store_health::Health;
-use crate::proto::{Backoff, Batch, Machine};
+use crate::proto::Batch;
+use crate::proto::backoff::Backoff;
+use crate::proto::machine::Machine;
 use crate::store::{Store, StoreError, inherit};
 
 /// The pauses between attempts to write to a failing store.

@@ -20,7 +20,8 @@ use crate::net::hub::Hub;
 use crate::net::replicated::SharedMachine;
 use crate::net::status::store_health::BLOCKED;
 use crate::net::tasks::count_conflicts;
-use crate::proto::{Machine, Now};
+use crate::proto::Now;
+use crate::proto::machine::Machine;
 use crate::store::{Store, StoreError, inherit};
 
 /// The longest time for which updates gather. It limits the value that the store returns.

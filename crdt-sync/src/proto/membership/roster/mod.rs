@@ -7,10 +7,10 @@
 mod addresses;
 pub(in crate::proto) mod clones;
 mod departures;
-pub(in crate::proto) mod lags;
+pub(crate) mod lags;
 mod renames;
 mod sets;
-pub(in crate::proto) mod stored;
+pub(crate) mod stored;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::Hasher;
