@@ -347,7 +347,7 @@ impl<T: Wire> Hosts<T> {
         if let Some(host) = outdated {
             // Both sides learn the reason for the end of a link.
             self.events.push_back(HostEvent::Refused { host });
-            self.hosts[host].certainty.refuse();
+            self.hosts[host].completeness.refuse();
             closed.iter().chain([&at]).for_each(|side| self.hosts[*side].duties.is_rejected = true);
         }
         for peer in closed {

@@ -136,7 +136,7 @@ async fn flush(hub: &Arc<Hub>) -> Result<(), String> {
         hub.edit_tombstones(|known| known.cover_backup(now));
     }
     deletions::write(hub).await.map_err(|error| format!("its store fails: {}", error.fault))?;
-    if let Health::StoreFailing { error, .. } = hub.store.health() {
+    if let Health::StoreFailing { error, .. } = hub.store_health.health() {
         return Err(format!("its store fails: {}", error.fault));
     }
     if wait::flush_store(hub).await { Ok(()) } else { Err("its store lacks accepted writes".to_owned()) }

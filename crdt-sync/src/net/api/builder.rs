@@ -359,7 +359,7 @@ impl Settings {
         let is_empty = documents.is_empty() && hub.read(|engine| engine.vector().is_empty());
         let origin = Origin { must_join: self.must_join, is_empty, ..Origin::default() };
         let start = Start { placement: self.placement, origin, ..Start::default() };
-        recover_certainty(&hub, start, &history).await;
+        recover_completeness(&hub, start, &history).await;
         hub.documents.found(&hub.cluster, documents, self.assumed_type.is_some());
         hub.documents.assume(self.kept_type, self.value_check);
         if let Some(summaries) = self.assumed_type {
@@ -372,7 +372,7 @@ impl Settings {
         if self.frozen {
             hub.input(Machine::freeze);
         }
-        hub.store.opened(has_store);
+        hub.store_health.opened(has_store);
         spawn(&hub, monitor::guard(hub.clone(), replacement));
         start_tasks(&hub, self.peers, history);
         #[cfg(feature = "mdns")]
@@ -413,7 +413,7 @@ fn start_tasks(hub: &Arc<Hub>, peers: Vec<DialTarget>, history: Vec<u8>) {
 }
 
 /// Finds out how far the host can rely on its store. `start` has the facts that the hub lacks.
-async fn recover_certainty(hub: &Hub, start: Start<'_>, history: &[u8]) {
+async fn recover_completeness(hub: &Hub, start: Start<'_>, history: &[u8]) {
     let is_confirmed =
         !start.origin.is_empty && hub.store_handle.with(|store| store.is_confirmed()).await == Some(true);
     let (is_enabled, was_sure, is_joining) = hub.edit_tombstones(|known| {
@@ -422,7 +422,7 @@ async fn recover_certainty(hub: &Hub, start: Start<'_>, history: &[u8]) {
         }
         (known.is_enabled(), known.was_sure(), known.is_joining())
     });
-    *hub.placed.certainty.write() = Completeness::new(Start {
+    *hub.placed.completeness.write() = Completeness::new(Start {
         name: &hub.name,
         keeps_all: hub.keeps_all,
         few_links: hub.few_links,

@@ -145,7 +145,7 @@ impl Host {
             return Ok(());
         }
         let missing = hub.tombstones.unsaved().tombstones.len().max(1) as u64;
-        Err(WaitError::NotDurable { waited: begun.elapsed(), missing, health: hub.store.health() })
+        Err(WaitError::NotDurable { waited: begun.elapsed(), missing, health: hub.store_health.health() })
     }
 
     /// Waits until this many linked peers have stored the deletions and deadlines that this host has sent them.

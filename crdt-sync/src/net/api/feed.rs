@@ -193,7 +193,7 @@ impl<'a> Feed<'a> {
         let document = downcast::<T>(&*typed)?;
         let engine = guard.read_lock(&document.engine);
         let untyped: &Machine = &*engine;
-        if untyped.is_partial() || untyped.is_frozen() {
+        if untyped.has_old_fragment() || untyped.is_frozen() {
             return None;
         }
         Some((read(engine.doc()), guard, untyped.token()))

@@ -287,7 +287,7 @@ impl Host {
     /// Returns whether the store works. Unlike [`status`](Host::status), the call reads no document.
     #[must_use]
     pub fn health(&self) -> Health {
-        self.hub().store.health()
+        self.hub().store_health.health()
     }
 
     /// Returns whether the host is ready, and all its problems: see [`Node::readiness`].

@@ -78,7 +78,7 @@ impl Host {
     #[doc(hidden)]
     #[must_use]
     pub fn is_refused(&self) -> bool {
-        self.hub().placed.certainty.read().is_refused()
+        self.hub().placed.completeness.read().is_refused()
     }
 
     /// Returns whether the peers call this host retired, as in [`Reason::Retired`](crate::Reason::Retired).
@@ -113,7 +113,7 @@ fn catch_up<'a>(hub: &'a Hub, name: &'a str, limit: Duration) -> Boxed<'a, Resul
 fn wait_until_sure<'a>(hub: &'a Hub, name: &'a str, limit: Duration) -> Boxed<'a, Result<(), Silent>> {
     hub.boxed(until(hub, limit, move |site| {
         let is_sure = {
-            let ours = site.placed.certainty.read();
+            let ours = site.placed.completeness.read();
             ours.is_sure_of(name) && !ours.is_refused()
         };
         if is_sure { Ok(()) } else { site.review().check_sure_of(name) }

@@ -307,7 +307,7 @@ impl<T: Replicated> Node<T> {
     /// Works like [`read`](Self::read), and also tells whether the document has a fragment of version 0.1.4 at that moment.
     #[doc(hidden)]
     pub fn read_with_partial<R>(&self, read: impl FnOnce(&Doc<T>, bool) -> R) -> Result<R, NodeError> {
-        self.engine(|engine| read(engine.doc(), engine.any().is_partial()))
+        self.engine(|engine| read(engine.doc(), engine.any().has_old_fragment()))
     }
 
     /// Returns the changes of one update, for example after [`Event::Applied`](crate::proto::Event::Applied):

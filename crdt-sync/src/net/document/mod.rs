@@ -1,7 +1,7 @@
 //! One loaded document, and the table of all documents. Nothing here uses a connection or starts a task.
 //!
 //! - `access`: the rights of peers for documents
-//! - `placed`: the placement of the host with its certainty
+//! - `placed`: the placement of the host with its completeness
 //! - `store`: the open store of a host
 //! - `activity`: the loaded documents that periodic tasks can skip
 //! - `weight`: the memory and the last use of a loaded document

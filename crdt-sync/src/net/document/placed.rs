@@ -1,4 +1,4 @@
-//! The placement of a host with its certainty, and the progress of its handover.
+//! The placement of a host with its completeness, and the progress of its handover.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
@@ -13,7 +13,7 @@ use crate::proto::keepers::join::Join;
 /// The placement of a host. No other lock is taken while one of these is held.
 #[derive(Default)]
 pub(in crate::net) struct Placed {
-    pub(in crate::net) certainty: RwLock<Completeness>,
+    pub(in crate::net) completeness: RwLock<Completeness>,
     /// The join of the document without a name.
     pub(in crate::net) join: Mutex<Join>,
     /// Signals a new setting, or news of a peer, to the task for the handover.
@@ -28,10 +28,10 @@ pub(in crate::net) struct Placed {
 
 impl Placed {
     pub(in crate::net) fn is_current(&self, placement: &Arc<Placement>) -> bool {
-        self.certainty.read().is_current(placement)
+        self.completeness.read().is_current(placement)
     }
 
     pub(in crate::net) fn holds(&self, host: &str, document: &str) -> bool {
-        self.certainty.read().placement().holds(host, document)
+        self.completeness.read().placement().holds(host, document)
     }
 }

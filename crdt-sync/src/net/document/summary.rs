@@ -49,7 +49,7 @@ impl Summaries {
     /// Notes the summary of a document in memory, if it has the type and does not change meanwhile.
     pub(in crate::net) fn note(&self, loaded: &Loaded, typed: &dyn AnyDocument, check: Option<&ValueCheck>) {
         let hash = || {
-            let hash = |engine: &Machine| (!engine.is_partial()).then(|| engine.state_hash());
+            let hash = |engine: &Machine| (!engine.has_old_fragment()).then(|| engine.state_hash());
             loaded.try_read(std::time::Duration::ZERO, hash).flatten()
         };
         let Some(state) = hash() else { return };

@@ -22,7 +22,7 @@ impl Hub {
 
     /// Returns the store of a document.
     pub(in crate::net) fn store_of(&self, name: &str) -> &Arc<StoreHandle> {
-        if is_volatile(name) { &self.memory } else { &self.store_handle }
+        if is_volatile(name) { &self.volatile_store } else { &self.store_handle }
     }
 
     pub(in crate::net) fn is_expired(&self, key: &Key) -> bool {

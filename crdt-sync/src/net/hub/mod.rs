@@ -78,7 +78,7 @@ pub(super) struct Hub {
     pub(super) runtime: Handle,
     pub(super) max_frame: usize,
     pub(super) admission: Admission,
-    pub(super) store: StoreHealth,
+    pub(super) store_health: StoreHealth,
     pub(super) clock: ClockWatch,
     pub(super) inbound: Inbound,
     /// Whether the system has closed the socket, and there is no new one yet.
@@ -99,7 +99,7 @@ pub(super) struct Hub {
     pub(super) store_handle: Arc<StoreHandle>,
     pub(super) store_task: Arc<StoreTask>,
     /// The place where volatile documents rest.
-    pub(super) memory: Arc<StoreHandle>,
+    pub(super) volatile_store: Arc<StoreHandle>,
     /// Whether the host also keeps documents that it never opened.
     pub(super) keeps_all: bool,
     /// Whether the node links to its neighbours only.
@@ -163,7 +163,7 @@ impl Hub {
             cluster: config.cluster,
             incarnation: env::random(),
             admission: Admission::new(allowed, HandshakeLimits::new(net.handshakes_per_ip)),
-            store: StoreHealth::default(),
+            store_health: StoreHealth::default(),
             store_task: StoreTask::new(net.drain_timeout.saturating_add(BLOCKED)),
             clock: ClockWatch::new(begin, config.max_drift),
             inbound: Inbound::default(),
@@ -181,7 +181,7 @@ impl Hub {
             presences: Presences::default(),
             tombstones,
             store_handle,
-            memory: StoreHandle::in_memory(),
+            volatile_store: StoreHandle::in_memory(),
             has_root,
             keeps_all,
             few_links,

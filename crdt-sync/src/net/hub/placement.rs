@@ -18,12 +18,12 @@ impl Hub {
     pub(in crate::net) fn exchanges(&self, link: &Link, name: &str) -> bool {
         let has_document = !self.holds(name) && self.documents.contains(&self.key_of(name));
         let mux = link.substreams.mux();
-        self.placed.certainty.read().exchanges(&link.name, &mux.notes, name, has_document)
+        self.placed.completeness.read().exchanges(&link.name, &mux.notes, name, has_document)
     }
 
     /// Replaces the setting.
     pub(in crate::net) fn place(&self, placement: Placement) {
-        let is_new = self.placed.certainty.write().place(placement);
+        let is_new = self.placed.completeness.write().place(placement);
         if is_new {
             tracing::info!(node = %self.name, "placement changed");
             // The comparisons have left out the names that a peer did not hold.

@@ -31,7 +31,7 @@ impl Hub {
     /// Returns whether the host knows that it has lost no data of a document, so that it may admit checked guests.
     pub(in crate::net) fn check_sure_of(&self, document: &str) -> bool {
         let is_sure = || {
-            let ours = self.placed.certainty.read();
+            let ours = self.placed.completeness.read();
             ours.is_sure() && (document.is_empty() || ours.is_sure_of(document))
         };
         is_sure() || {
@@ -42,7 +42,7 @@ impl Hub {
 
     /// Notes that a peer has found the store older than the tombstones of the cluster.
     pub(super) fn note_refused_store(&self) {
-        HostContext::certainty(&mut &*self, Completeness::refuse);
+        HostContext::completeness(&mut &*self, Completeness::refuse);
     }
 
     /// Changes the tombstones, and lets the store write their head if necessary.
@@ -64,8 +64,8 @@ impl<H: Deref<Target = Hub>> HostContext for H {
         Hub::now(self)
     }
 
-    fn certainty<R>(&mut self, change: impl FnOnce(&mut Completeness) -> R) -> R {
-        let mut ours = self.placed.certainty.write();
+    fn completeness<R>(&mut self, change: impl FnOnce(&mut Completeness) -> R) -> R {
+        let mut ours = self.placed.completeness.write();
         let from = ours.bootstrap.state();
         let result = change(&mut ours);
         let to = ours.bootstrap.state();

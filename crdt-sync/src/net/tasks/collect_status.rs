@@ -23,7 +23,7 @@ const LOCK_WAIT: Duration = Duration::from_millis(10);
 pub(in crate::net) fn collect_status(hub: &Hub, engine: Status, conflicts: ConflictCounts) -> NodeStatus {
     let (revoked, members) = (hub.trust.revoked(), hub.read(Machine::members));
     let (lags, documents) = (hub.lags(), count_documents(hub));
-    let state = hub.keeps_all.then(|| hub.placed.certainty.read().bootstrap.state());
+    let state = hub.keeps_all.then(|| hub.placed.completeness.read().bootstrap.state());
     let links = hub.links();
     let mut peers = links.peers(&revoked, &engine);
     for member in members.iter().filter(|member| lags.contains_key(&member.name)) {
@@ -38,7 +38,7 @@ pub(in crate::net) fn collect_status(hub: &Hub, engine: Status, conflicts: Confl
     NodeStatus {
         name: hub.name.clone(),
         state,
-        health: hub.store.health(),
+        health: hub.store_health.health(),
         address: hub.address(),
         links: links.live.values().map(|link| link.status()).collect(),
         peers,

@@ -98,7 +98,7 @@ async fn count(hub: &Arc<Hub>, name: String, is_struct: bool, make: Make) -> Opt
             check(&*copy.typed, &mut |found| has_value = found);
         }
         hub.documents.summaries.get()?.note(&copy.loaded, &*copy.typed, hub.documents.value_check.get());
-        let is_partial = copy.loaded.read(Machine::is_partial);
+        let is_partial = copy.loaded.read(Machine::has_old_fragment);
         Some(Count { open_conflicts: copy.loaded.conflicts.counts().open, has_value, is_partial })
     };
     spawn_blocking(search).await.ok()?

@@ -187,7 +187,7 @@ impl HostEffects for Driver {
     async fn forget_volatile(&self, name: &str) {
         if is_volatile(name) {
             let name = name.to_owned();
-            self.memory.with(move |store| store.forget_document(&name)).await;
+            self.volatile_store.with(move |store| store.forget_document(&name)).await;
         }
     }
 
@@ -263,7 +263,7 @@ impl HostEffects for Driver {
     }
 
     async fn confirm_store(&mut self) -> bool {
-        matches!(self.store.health(), Health::Healthy)
+        matches!(self.store_health.health(), Health::Healthy)
             && self.store_handle.with(|store| store.confirm().is_ok()).await == Some(true)
     }
 }

@@ -142,7 +142,7 @@ fn evict_if_idle(hub: &mut Driver, document: DocumentGuard, rest_after: Duration
         hub.documents.suspend(&key, dormant);
     }
     let can_evict = usage.evicts() && document.read(Machine::can_evict);
-    hub.documents.note_partial(key, document.read(Machine::is_partial));
+    hub.documents.note_partial(key, document.read(Machine::has_old_fragment));
     drop(document);
     if is_draft && !usage.awaits_donor() {
         hub.documents.discard(&key);

@@ -157,7 +157,7 @@ async fn is_ended(hub: &Hub, name: &str) -> bool {
     if hub.is_expired(&key) {
         return true;
     }
-    if hub.tombstones.hash(&key) == 0 || !hub.placed.certainty.read().holds(name) {
+    if hub.tombstones.hash(&key) == 0 || !hub.placed.completeness.read().holds(name) {
         return false;
     }
     // A deletion holds this lock from the end of the deadline to the removal of the document.

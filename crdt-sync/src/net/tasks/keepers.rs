@@ -17,7 +17,7 @@ use crate::proto::keepers::barrier::POLL;
 /// Reviews the links until the host ends: often after news while it is in doubt, and otherwise once a second.
 pub(in crate::net) async fn run(hub: Arc<Hub>) {
     let (mut host, mut task) = (Driver(hub.clone()), ReviewTask::default());
-    task.is_confirmed = hub.placed.certainty.read().is_sure();
+    task.is_confirmed = hub.placed.completeness.read().is_sure();
     let (mut pause, mut was_in_doubt) = (POLL, true);
     let mut was_joining = hub.has_root;
     loop {
@@ -28,7 +28,7 @@ pub(in crate::net) async fn run(hub: Arc<Hub>) {
             was_joining = is_joining;
         }
         let (is_sure, is_in_doubt) = {
-            let ours = hub.placed.certainty.read();
+            let ours = hub.placed.completeness.read();
             (ours.is_sure() && !ours.awaits_admission(), ours.is_in_doubt())
         };
         if std::mem::replace(&mut was_in_doubt, is_in_doubt) && !is_in_doubt {

@@ -56,10 +56,12 @@ pub(in crate::net) fn readiness(hub: &Hub) -> Readiness {
     let (_, blocked) = add_named(hub, &mut status);
     reasons.extend((blocked >= NAMED_BUSY).then_some(Reason::Busy));
     let review = hub.review();
-    let is_joining = is_joining || hub.has_root && hub.placed.certainty.read().awaits_cluster();
+    let is_joining = is_joining || hub.has_root && hub.placed.completeness.read().awaits_cluster();
     reasons.extend(keepers(hub, &review));
     let named = match review.state {
-        HostState::Joining if hub.placed.certainty.read().bootstrap.started_empty() => Some(Reason::Joining),
+        HostState::Joining if hub.placed.completeness.read().bootstrap.started_empty() => {
+            Some(Reason::Joining)
+        }
         HostState::Joining => Some(Reason::Behind { documents: review.missing }),
         HostState::CatchingUp => Some(Reason::CatchingUp),
         _ => (review.missing > 0).then_some(Reason::CatchingUp),
@@ -90,7 +92,7 @@ fn read_root(hub: &Hub) -> Option<Root> {
     let dials = join::dials(hub);
     hub.root.try_read(BUSY, |engine| Root {
         status: engine.status(),
-        is_partial: engine.is_partial(),
+        is_partial: engine.has_old_fragment(),
         is_joining: dials
             .is_some_and(|dials| hub.placed.join.lock().advance(engine, dials, hub.started.elapsed())),
         unretirable: engine.unretirable(),
@@ -136,10 +138,10 @@ fn certificate(hub: &Hub) -> Option<Reason> {
 }
 
 fn store(hub: &Hub) -> Option<Reason> {
-    if let Health::StoreFailing { since, error } = hub.store.health() {
+    if let Health::StoreFailing { since, error } = hub.store_health.health() {
         return Some(Reason::StoreFailing { since, error });
     }
-    let since = hub.store.blocked()?;
+    let since = hub.store_health.blocked()?;
     Some(Reason::StoreBlocked { since })
 }
 
@@ -160,7 +162,7 @@ fn clocks(hub: &Hub) -> Vec<Reason> {
 
 fn keepers(hub: &Hub, review: &Review) -> Vec<Reason> {
     let mut reasons = Vec::new();
-    let is_sure = hub.placed.certainty.read().is_sure();
+    let is_sure = hub.placed.completeness.read().is_sure();
     reasons
         .extend((hub.had_checked_guests.load(Ordering::Relaxed) && !is_sure).then_some(Reason::GuestsWait));
     if review.state == HostState::Refused {

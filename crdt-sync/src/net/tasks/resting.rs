@@ -83,6 +83,6 @@ impl Content {
         engine.recover_from(now, self.stored).ok()?;
         // The roster has the recorded type.
         engine.keep_roster(&hub.name, &self.members, copy.is_untyped, now).ok()?;
-        (!engine.is_partial()).then_some(copy.typed)
+        (!engine.has_old_fragment()).then_some(copy.typed)
     }
 }

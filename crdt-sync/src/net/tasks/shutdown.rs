@@ -74,7 +74,7 @@ pub(in crate::net) fn drain(hub: &Arc<Hub>) -> Boxed<'_, DrainReport> {
         hub.end("shut down");
         // Peers that did not finish in time may hang. That must not shorten the time of the store.
         let notified = within(if flushed { limit } else { MIN_SHUTDOWN_TIME }, hub.endpoint.wait_idle());
-        tokio::join!(notified, within(limit.saturating_add(BLOCKED), hub.store.closed()));
+        tokio::join!(notified, within(limit.saturating_add(BLOCKED), hub.store_health.closed()));
         report
     })
 }

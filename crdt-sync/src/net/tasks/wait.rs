@@ -73,7 +73,7 @@ impl Loaded {
             let missing = self.ask(|engine| {
                 engine.durable().map_or(0, |durable| token.updates().difference(durable).len())
             })?;
-            Err(WaitError::NotDurable { waited: limit, missing, health: hub.store.health() })
+            Err(WaitError::NotDurable { waited: limit, missing, health: hub.store_health.health() })
         })
     }
 

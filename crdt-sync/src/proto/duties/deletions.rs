@@ -152,7 +152,7 @@ enum TombstoneChange {
 
 fn publish(host: &mut impl HostEffects, key: Key, name: Option<&str>, change: TombstoneChange) {
     host.save_tombstone(key, name, change == TombstoneChange::DroppedCopy);
-    let (placement, now) = (host.certainty(|ours| ours.placement().clone()), host.now().mono);
+    let (placement, now) = (host.completeness(|ours| ours.placement().clone()), host.now().mono);
     for link in host.links() {
         // A former holder can still have a copy. It gets the tombstone without the name.
         let name = name.filter(|name| placement.holds(host.peer(&link), name));

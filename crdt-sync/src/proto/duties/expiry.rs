@@ -75,7 +75,7 @@ impl ExpiryTask {
         let expired: Vec<String> = due(site, &answers, time_ms).collect();
         if now.mono >= self.purge_at && answers.check_members().is_ok() {
             let is_alone = answers.survey.members.is_empty();
-            let is_sure = site.certainty(|ours| ours.is_sure());
+            let is_sure = site.completeness(|ours| ours.is_sure());
             site.tombstones(|known| {
                 self.purge_at = now.mono + interval(known.keep());
                 self.purge = is_sure.then(|| (Bound::Unbounded, known.begin_purge(times, time_ms, is_alone)));
@@ -119,7 +119,7 @@ impl<H: HostEffects> ExpiredNameWait<H> {
 
     /// Returns the keepers that the name waits for, until its document is deleted or a keeper has brought a later deadline.
     pub(crate) async fn poll(&mut self, site: &mut H, name: &str) -> Result<Option<Silent>, H::Error> {
-        if !is_expired(site, name) || !site.certainty(|ours| ours.holds(name)) && !site.has(name) {
+        if !is_expired(site, name) || !site.completeness(|ours| ours.holds(name)) && !site.has(name) {
             return Ok(None);
         }
         if self.document.is_none() && site.has(name) {
@@ -173,7 +173,7 @@ impl Round {
         if clocks.is_empty() && could_tell {
             return None;
         }
-        let is_sure = site.certainty(|ours| ours.is_sure());
+        let is_sure = site.completeness(|ours| ours.is_sure());
         let (times, time_ms) = site.tombstones(|known| known.agree(&clocks, is_sure, now));
         Some(Self { question: SyncBarrier::with_times(times), times, time_ms, until: now.mono + ANSWERS })
     }
@@ -206,7 +206,7 @@ fn note_contact(site: &mut impl HostContext, survey: &ClusterView) -> bool {
     }
     let now = site.now();
     let has_contact =
-        survey.links().any(|(_, link)| link.shares_deletions) && site.certainty(|ours| ours.is_sure());
+        survey.links().any(|(_, link)| link.shares_deletions) && site.completeness(|ours| ours.is_sure());
     if has_contact {
         site.tombstones(|known| known.note_contact(now));
     }

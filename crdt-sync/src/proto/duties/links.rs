@@ -35,13 +35,13 @@ impl ReviewTask {
             self.published = now;
         }
         record_end_of_join(host).await;
-        if !self.is_confirmed && host.certainty(|ours| ours.is_sure()) && confirm(host).await {
+        if !self.is_confirmed && host.completeness(|ours| ours.is_sure()) && confirm(host).await {
             self.is_confirmed = true;
             host.tombstones(Tombstones::note_sure);
         }
-        let admitted = host.certainty(|ours| ours.admitted());
+        let admitted = host.completeness(|ours| ours.admitted());
         if admitted != host.tombstones(|known| known.admitted()) && are_documents_stored(host).await {
-            let admitted = host.certainty(|ours| ours.admitted()).filter(|epoch| Some(*epoch) == admitted);
+            let admitted = host.completeness(|ours| ours.admitted()).filter(|epoch| Some(*epoch) == admitted);
             host.tombstones(|known| known.set_admitted(admitted));
         }
         review
@@ -50,7 +50,7 @@ impl ReviewTask {
 
 /// Removes the record of an unfinished join, when the store has all its documents.
 pub(crate) async fn record_end_of_join(host: &mut impl HostEffects) {
-    let has_joined = host.certainty(|ours| ours.bootstrap.certainty() >= Certainty::Joined);
+    let has_joined = host.completeness(|ours| ours.bootstrap.certainty() >= Certainty::Joined);
     if has_joined && host.tombstones(|known| known.is_joining()) && are_documents_stored(host).await {
         host.tombstones(Tombstones::end_join);
     }
@@ -78,7 +78,7 @@ pub(crate) async fn learn<H: HostEffects>(
 
 /// Stores and sends the list of members, if it has news.
 pub(super) fn publish_members(host: &mut impl HostContext) {
-    let has_documents = host.certainty(|ours| ours.keeps_all)
+    let has_documents = host.completeness(|ours| ours.keeps_all)
         || host.document_count() > 0
         || host.tombstones(|known| known.len() > 0);
     if has_documents && let Some(entries) = host.tombstones(Tombstones::take_new_members) {

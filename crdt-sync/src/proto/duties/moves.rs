@@ -54,14 +54,14 @@ impl<H: HostEffects> MoveTask<H> {
                 self.advance(host, attempt).await;
             }
             while self.attempts.len() < AT_ONCE
-                && host.certainty(|ours| ours.is_current(&self.placement))
+                && host.completeness(|ours| ours.is_current(&self.placement))
                 && let Some(name) = self.untried.pop()
             {
                 if let Some(attempt) = Departure::begin(host, &self.placement, name).await {
                     self.advance(host, attempt).await;
                 }
             }
-            if !self.attempts.is_empty() || !host.certainty(|ours| ours.is_current(&self.placement)) {
+            if !self.attempts.is_empty() || !host.completeness(|ours| ours.is_current(&self.placement)) {
                 return NextPoll::Soon;
             }
             self.plan(host);
@@ -74,12 +74,12 @@ impl<H: HostEffects> MoveTask<H> {
 
     /// Returns whether the round can begin.
     async fn begin_round(&mut self, host: &mut H) -> bool {
-        if !host.certainty(|ours| ours.is_current(&self.placement)) {
-            self.placement = host.certainty(|ours| ours.placement().clone());
+        if !host.completeness(|ours| ours.is_current(&self.placement)) {
+            self.placement = host.completeness(|ours| ours.placement().clone());
             self.leaving.clear();
             if !self.placement.is_empty() {
                 // No further ones can be created under this setting.
-                let (own, _lock) = (host.certainty(|ours| ours.name.clone()), host.lock().await);
+                let (own, _lock) = (host.completeness(|ours| ours.name.clone()), host.lock().await);
                 let names = host.loaded().into_iter().map(|it| it.as_ref().to_owned()).chain(host.names());
                 let names = names.filter(|name| !name.is_empty() && !self.placement.holds(&own, name));
                 self.leaving.extend(names.map(|name| (name, Progress::Pending)));
@@ -87,7 +87,7 @@ impl<H: HostEffects> MoveTask<H> {
         }
         self.plan(host);
         let history;
-        (history, self.is_settled) = host.certainty(|ours| (ours.history(), !ours.is_in_doubt()));
+        (history, self.is_settled) = host.completeness(|ours| (ours.history(), !ours.is_in_doubt()));
         // After a restart, the host must know which names it has given up.
         if self.stored.as_ref() != Some(&history) && host.tombstones(|known| known.is_enabled()) {
             host.save_history((!history.is_empty()).then(|| history.clone()));
@@ -243,7 +243,7 @@ impl ClusterView {
 /// Returns whether this host has gained a name, and may still lack its document.
 pub(crate) fn is_arriving(site: &mut impl HostContext, name: &str) -> bool {
     let is_gained = |ours: &Completeness| ours.holds(name) && !ours.has_always_held(name);
-    let Some(former) = site.certainty(|ours| is_gained(ours).then(|| ours.former())) else { return false };
+    let Some(former) = site.completeness(|ours| is_gained(ours).then(|| ours.former())) else { return false };
     let (survey, key) = (ClusterView::of(site), site.key_of(name));
     let mut is_missing = survey.links().any(|(_, link)| link.may_be_host && !link.is_compared);
     site.each_link(|link| is_missing |= link.backlog.is_missing(&key));
@@ -265,6 +265,6 @@ pub(crate) fn is_arriving(site: &mut impl HostContext, name: &str) -> bool {
 
 /// Returns whether a document has arrived. A substream creates an empty one first.
 fn has_content(site: &mut impl HostContext, name: &str) -> bool {
-    let is_partial = site.input(name, |engine, _| engine.is_partial()) == Some(true);
+    let is_partial = site.input(name, |engine, _| engine.has_old_fragment()) == Some(true);
     !is_partial && site.state_of(name).is_some_and(|state| state != Machine::empty_state_hash())
 }

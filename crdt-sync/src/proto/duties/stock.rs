@@ -51,7 +51,8 @@ impl StockReview {
     }
 
     fn check_due(&mut self, host: &mut impl HostEffects) -> bool {
-        let (is_in_doubt, placement) = host.certainty(|ours| (ours.is_in_doubt(), ours.placement().clone()));
+        let (is_in_doubt, placement) =
+            host.completeness(|ours| (ours.is_in_doubt(), ours.placement().clone()));
         self.is_due |= self.was_in_doubt && !is_in_doubt || !Arc::ptr_eq(&self.placement, &placement);
         (self.was_in_doubt, self.placement) = (is_in_doubt, placement);
         for name in equal_peers(host) {
@@ -101,7 +102,7 @@ impl<H: HostEffects> StockHandover<H> {
             let (name, mut linked) = (document.as_ref(), equal_peers(host));
             linked
                 .retain(|peer| !self.silent.contains(peer) && (name.is_empty() || host.may_see(peer, name)));
-            if !host.certainty(|ours| ours.keeps_all) {
+            if !host.completeness(|ours| ours.keeps_all) {
                 let others = host.read(document, Machine::others);
                 linked.retain(|peer| others.contains(peer));
             }

@@ -495,7 +495,7 @@ impl<T: Wire> Engine<T> {
     /// comes from a store or a peer of version 0.1.4 or earlier. The fingerprint is then not comparable.
     #[must_use]
     pub fn is_partial(&self) -> bool {
-        self.machine.any().is_partial()
+        self.machine.any().has_old_fragment()
     }
 
     /// Returns how long the driver should not read from this connection. The reason is that its peer exceeded

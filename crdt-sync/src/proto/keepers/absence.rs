@@ -154,7 +154,7 @@ pub(crate) fn is_isolated(host: &mut impl HostContext, name: &str) -> bool {
         return false;
     }
     let keepers = review_keepers(host, name);
-    host.certainty(|ours| ours.bootstrap.is_isolated(|other| keepers.contains(other)))
+    host.completeness(|ours| ours.bootstrap.is_isolated(|other| keepers.contains(other)))
 }
 
 /// Checks that this many other members can store a change of a name.
@@ -197,7 +197,7 @@ pub(crate) fn is_catching_up(host: &mut impl HostContext) -> bool {
 pub(crate) fn may_report_missing_of(host: &mut impl HostContext, name: &str) -> bool {
     if !is_settled(host) {
         let keepers = review_keepers(host, name);
-        if !host.certainty(|ours| ours.bootstrap.knows_names(|other| keepers.contains(other))) {
+        if !host.completeness(|ours| ours.bootstrap.knows_names(|other| keepers.contains(other))) {
             return false;
         }
     }
@@ -212,7 +212,7 @@ pub(crate) fn may_report_missing_of(host: &mut impl HostContext, name: &str) -> 
 
 pub(super) fn is_settled(host: &mut impl HostContext) -> bool {
     let now = host.now().mono;
-    host.certainty(|ours| ours.bootstrap.is_settled(now, !ours.placement().is_empty()))
+    host.completeness(|ours| ours.bootstrap.is_settled(now, !ours.placement().is_empty()))
 }
 
 /// Updates the state of the host, and returns the other hosts that can keep a name.

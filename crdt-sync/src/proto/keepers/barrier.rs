@@ -212,7 +212,8 @@ impl SyncBarrier {
     fn caught_up(&self, site: &mut impl HostContext) -> Vec<u64> {
         let prefix = self.document.as_deref().unwrap_or(&self.prefix);
         // On a new host, callers also take an answer for the end of its join.
-        let most = if prefix.is_empty() || !site.certainty(|ours| ours.is_sure()) { 0 } else { MAX_COMPARED };
+        let most =
+            if prefix.is_empty() || !site.completeness(|ours| ours.is_sure()) { 0 } else { MAX_COMPARED };
         let mut links: Vec<(u64, Vec<Key>)> = Vec::new();
         site.each_link(|link| {
             if link.backlog.is_compared() && link.backlog.missing() <= most {
@@ -261,7 +262,7 @@ impl SyncBarrier {
             // A peer names the inverted hash of a state that its store lacks.
             Some(ours) if ours != 0 && (ours == theirs || !ours == theirs) => true,
             // The answer has made the hosts open a substream, unless this one takes no new documents.
-            None if !site.certainty(|ours| ours.keeps_all && ours.holds(name)) => true,
+            None if !site.completeness(|ours| ours.keeps_all && ours.holds(name)) => true,
             _ => {
                 let has_updates = |engine: &mut Machine, _| engine.catch_up(Some(peer), &mut self.vectors);
                 site.input(name, has_updates) == Some(true)

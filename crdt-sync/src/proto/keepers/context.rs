@@ -16,7 +16,7 @@ pub(crate) trait HostContext {
     type Peer: Clone;
 
     fn now(&self) -> Now;
-    fn certainty<R>(&mut self, change: impl FnOnce(&mut Completeness) -> R) -> R;
+    fn completeness<R>(&mut self, change: impl FnOnce(&mut Completeness) -> R) -> R;
     /// Afterwards, the host lets its store write the head if [`Tombstones::take_head_change`] says so.
     fn tombstones<R>(&mut self, change: impl FnOnce(&mut Tombstones) -> R) -> R;
     /// Reads the engine that keeps the roster of the host.

@@ -47,10 +47,10 @@ impl Coverage {
 pub(crate) fn coverage(host: &mut impl HostContext, prefix: &str) -> Coverage {
     if !is_settled(host) {
         review(host);
-        if !host.certainty(|ours| ours.bootstrap.has_data()) {
+        if !host.completeness(|ours| ours.bootstrap.has_data()) {
             return Coverage::Starting;
         }
-        if host.certainty(|ours| ours.bootstrap.awaits_documents()) {
+        if host.completeness(|ours| ours.bootstrap.awaits_documents()) {
             return Coverage::Arriving;
         }
     }
@@ -66,7 +66,7 @@ pub(crate) fn coverage(host: &mut impl HostContext, prefix: &str) -> Coverage {
         }
     });
     let has_failed = failed.iter().any(|key| host.name_of(key).is_none_or(|name| name.starts_with(prefix)));
-    let is_comparing = host.certainty(|ours| ours.bootstrap.is_comparing());
+    let is_comparing = host.completeness(|ours| ours.bootstrap.is_comparing());
     if is_comparing || is_receiving || has_failed || lacks_documents_of_lost_links(host) {
         Coverage::Incomplete
     } else if !last_arrival.is_zero() && host.now().mono < last_arrival + GRACE {

@@ -86,7 +86,7 @@ pub(crate) enum Untried {
 impl Join {
     /// Returns the state of a node at its start.
     pub(crate) fn new(engine: &Machine, has_peers: bool) -> Self {
-        let has_data = !engine.vector().is_empty() && !engine.is_partial();
+        let has_data = !engine.vector().is_empty() && !engine.has_old_fragment();
         if has_data || !has_peers { Self::Ended } else { Self::Waiting(Wait::default()) }
     }
 

@@ -50,7 +50,7 @@ pub(crate) fn review(host: &mut impl HostContext) -> Review {
     let has_retired = !host.root(Machine::retired).is_empty();
     let links = summarise(&view, host.document_count() == 0);
     let hosts = reaches(&view, &view.away(host));
-    let (review, has_become_sure) = host.certainty(|ours| {
+    let (review, has_become_sure) = host.completeness(|ours| {
         let was_sure = ours.is_sure();
         note_contacts(ours, &view, now.mono);
         ours.differing = view.last_differing();
@@ -63,7 +63,7 @@ pub(crate) fn review(host: &mut impl HostContext) -> Review {
     if has_become_sure {
         host.root_input(|engine, _| engine.set_sure(true));
     }
-    if host.certainty(|ours| ours.bootstrap.is_half_joined()) {
+    if host.completeness(|ours| ours.bootstrap.is_half_joined()) {
         host.tombstones(Tombstones::begin_join);
     }
     shares::review(host, &review.view, &donors, review.is_complete());
@@ -74,7 +74,7 @@ pub(crate) fn review(host: &mut impl HostContext) -> Review {
 /// Shows the state machine that the process runs. Call it each second. Returns the end of the last freeze.
 pub(crate) fn tick(host: &mut impl HostContext) -> Option<Duration> {
     let now = host.now().mono;
-    host.certainty(|ours| {
+    host.completeness(|ours| {
         ours.bootstrap.advance(Event::Tick { now });
         ours.bootstrap.thawed()
     })
@@ -129,7 +129,7 @@ pub(crate) fn note_horizon(
 
 /// Returns the note about this host.
 pub(crate) fn standing(host: &mut impl HostContext, view: &ClusterView, times: Times) -> Standing {
-    let trust = host.certainty(|ours| ours.trust());
+    let trust = host.completeness(|ours| ours.trust());
     Standing {
         wall_ms: host.now().wall_ms,
         times,

@@ -38,7 +38,7 @@ pub(super) fn review(site: &mut impl HostContext, view: &ClusterView, donors: &[
             link.has_same_placement && link.compared.as_ref().is_some_and(|it| it.retired == retired);
         is_in_epoch && link.has_arrived() && !link.has_failed && (knows_all || donor.has_same_roster)
     };
-    let admitted = site.certainty(|ours| {
+    let admitted = site.completeness(|ours| {
         let admission = &mut ours.admission;
         if std::mem::take(&mut admission.is_stored) {
             admission.epoch = stored;
@@ -61,7 +61,7 @@ pub(crate) fn take(site: &mut impl HostContext, name: &str) {
     // An older view can lack a host that is admitted already.
     let view = ClusterView::of(site);
     let (epoch, _) = epoch(site, &view);
-    let is_admitted = site.certainty(|ours| ours.admission.epoch == Some(epoch) && !ours.is_refused());
+    let is_admitted = site.completeness(|ours| ours.admission.epoch == Some(epoch) && !ours.is_refused());
     // The access rule has no part in the list, because it can differ between hosts.
     let hosts = view.members.iter().filter(|(_, member)| !member.is_device()).map(|(other, _)| other);
     let keepers = hosts.chain([&view.own]).filter(|host| is_admitted && view.placement.holds(host, name));

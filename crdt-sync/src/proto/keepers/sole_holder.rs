@@ -26,7 +26,7 @@ impl Review {
             link.is_compared && link.keeps_all == Some(true) && link.placement.holds(other, name)
         };
         Silent::check(view.links().filter(|(other, link)| is_rival(other, link)).map(|(other, _)| other))?;
-        if !site.certainty(|ours| ours.has_always_held_alone(name)) {
+        if !site.completeness(|ours| ours.has_always_held_alone(name)) {
             Silent::check(&view.unreached)?;
             view.check_handed_over(name)?;
         }

@@ -108,7 +108,7 @@ impl ClusterView {
             dialling.unreached.extend(unlisted);
         }
         let departed = site.root(Machine::departed);
-        let (mut survey, doubts_peers) = site.certainty(|ours| {
+        let (mut survey, doubts_peers) = site.completeness(|ours| {
             let survey = Self {
                 own: ours.name.clone(),
                 keeps_all: ours.keeps_all,
@@ -281,7 +281,7 @@ impl ClusterView {
             .filter(|(_, member)| member.link.is_none() && !member.is_relayed)
             .map(|(name, _)| name);
         for name in unlinked.chain(&self.dialling.unreached) {
-            let Some(contact) = host.certainty(|ours| ours.contacts.get(name).copied()) else { continue };
+            let Some(contact) = host.completeness(|ours| ours.contacts.get(name).copied()) else { continue };
             // A link outlasts the last packet of a crashed peer.
             if host.silence(name).unwrap_or(now.saturating_sub(contact)) >= AWAY_AFTER {
                 away.insert(name.clone());

@@ -118,7 +118,7 @@ impl Machine {
         }
         self.begin_write(now).map_err(|error| later(&error.to_string()))?;
         let guest = self.peers.get(&id).and_then(|peer| Some((&peer.name, peer.checked.as_ref()?)));
-        let is_partial = self.state.is_partial();
+        let is_partial = self.state.has_old_fragment();
         let (doc, host) = self.state.writing();
         let ((user, link), doc) =
             guest.zip(doc.for_guests()).ok_or_else(|| later("this server lacks the type"))?;
@@ -300,7 +300,7 @@ impl Machine {
                 && peer.is_live()
                 && !peer.vector_follows
                 && has_updates
-                && !self.state.is_partial()
+                && !self.state.has_old_fragment()
         };
         let donor = |(id, peer): (&PeerId, &Peer)| Donor {
             name: peer.name.clone(),

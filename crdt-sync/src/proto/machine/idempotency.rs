@@ -18,7 +18,7 @@ impl Machine {
             return;
         };
         // A part of a state can have a value without the change that has replaced it.
-        if self.state.is_partial() || !self.may_repair() {
+        if self.state.has_old_fragment() || !self.may_repair() {
             self.repaired = None;
             return;
         }

@@ -88,7 +88,7 @@ impl Machine {
         let claims = Some(self.state.claims());
         let is_due = self.migrations.as_ref().is_some_and(|repair| repair.checked != claims);
         // A part of a state can have a part of the winner.
-        if !is_due || self.state.is_partial() || !self.may_repair() {
+        if !is_due || self.state.has_old_fragment() || !self.may_repair() {
             return;
         }
         let Some(repair) = &mut self.migrations else { return };

@@ -594,7 +594,7 @@ impl Machine {
 
     /// Compares the states of two nodes that have applied the same updates. They must be equal.
     pub(super) fn compare_states(&mut self, id: PeerId, theirs: u128, their_parts: bool) {
-        let (ours, partial) = (self.state.doc().fingerprint(), self.state.is_partial() || their_parts);
+        let (ours, partial) = (self.state.doc().fingerprint(), self.state.has_old_fragment() || their_parts);
         let Some(peer) = self.peers.get_mut(&id) else { return };
         // The changes of a checked guest are in its state, and in no vector.
         if peer.checked.is_some() || self.offering.as_ref().is_some_and(|offering| offering.is_ahead) {

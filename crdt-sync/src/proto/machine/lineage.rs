@@ -36,7 +36,7 @@ impl Lineage {
 impl Machine {
     pub(crate) fn lineage(&self) -> Lineage {
         let mut lineage = Lineage::default();
-        lineage.add(self.state.held(), self.state.is_partial());
+        lineage.add(self.state.held(), self.state.has_old_fragment());
         // A deletion during a first transfer would otherwise name no writer, and the donor would send the document again.
         if let Some(unfinished) = &self.receiver.unfinished {
             lineage.add(&unfinished.updates, false);

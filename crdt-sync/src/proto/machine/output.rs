@@ -129,7 +129,7 @@ impl Machine {
             nonce: self.nonce,
             accepts,
             volatile: self.durable().is_none(),
-            partial: self.state.is_partial(),
+            partial: self.state.has_old_fragment(),
             fingerprint: self.state.doc().fingerprint(),
             updates,
         };
@@ -281,7 +281,7 @@ impl Machine {
         peer.owes_answer |= peer.is_substream && !answer;
         let digest = Digest {
             answer,
-            partial: self.state.is_partial(),
+            partial: self.state.has_old_fragment(),
             durable: self.durable() == Some(self.state.applied()),
             vector: self.state.hash(),
             fingerprint: self.state.doc().fingerprint(),

@@ -82,7 +82,7 @@ impl Machine {
     pub(crate) fn has_all_of_a_peer(&self) -> bool {
         let held = self.state.held();
         let has_all = |peer: &Peer| peer.is_live() && !peer.vector_follows && peer.holdings.beyond(held) == 0;
-        !self.state.is_partial() && self.peers.values().any(has_all)
+        !self.state.has_old_fragment() && self.peers.values().any(has_all)
     }
 
     /// Returns the connected members whose hello has arrived.
@@ -97,7 +97,7 @@ impl Machine {
 
     /// Returns whether the document has a fragment, or a state transfer is bringing new updates.
     pub(crate) fn awaits_state(&self) -> bool {
-        self.state.is_partial() || self.is_receiving()
+        self.state.has_old_fragment() || self.is_receiving()
     }
 
     /// Returns the lag of a peer, and whether this node has everything that the peer has. Returns `None` until the peer
@@ -109,7 +109,7 @@ impl Machine {
             status.lag_updates = Some(self.owed().updates().difference(peer.holdings.applied()).len());
         }
         let has_all =
-            peer.role == Role::Reader || !self.state.is_partial() && status.missing_updates == Some(0);
+            peer.role == Role::Reader || !self.state.has_old_fragment() && status.missing_updates == Some(0);
         Some((status, has_all))
     }
 
@@ -138,7 +138,7 @@ impl Machine {
             peer.is_live() && !peer.vector_follows && sent && received && !peer.transfers.diverged
         };
         let is_busy = self.state.is_frozen()
-            || self.state.is_partial()
+            || self.state.has_old_fragment()
             || self.receiver.running().is_some()
             || self.escrow.may_be_uneven() && !self.peers.is_empty()
             || self.stability.is_running();
@@ -149,14 +149,14 @@ impl Machine {
         self.state.is_frozen()
     }
 
-    pub(crate) fn is_partial(&self) -> bool {
-        self.state.is_partial()
+    pub(crate) fn has_old_fragment(&self) -> bool {
+        self.state.has_old_fragment()
     }
 
     /// Returns whether the document has a fragment of version 0.1.4 whose rest no connected member has.
     pub(crate) fn is_stuck(&self) -> bool {
         let has_no_more = |peer: &Peer| peer.is_live() && peer.holdings.beyond(self.state.held()) == 0;
-        self.is_partial() && self.peers.values().filter(|peer| peer.is_member()).all(has_no_more)
+        self.has_old_fragment() && self.peers.values().filter(|peer| peer.is_member()).all(has_no_more)
     }
 
     pub(crate) fn pause(&self, peer: PeerId, now: Now) -> Option<Duration> {
@@ -297,7 +297,7 @@ impl Machine {
         is_asked: impl Fn(&Peer) -> bool,
         asked: &mut BTreeMap<PeerId, u64>,
     ) -> bool {
-        let mut has_all = !self.state.is_partial();
+        let mut has_all = !self.state.has_old_fragment();
         for (id, peer) in self.peers.iter_mut().filter(|(_, peer)| peer.is_member() && is_asked(peer)) {
             peer.hurry(self.now);
             if !peer.is_live() {

@@ -65,7 +65,7 @@ impl Machine {
 
     /// Advances the agreement if there is a reason for one. Returns when to look again.
     fn seek_stability(&mut self, now: Now) -> Duration {
-        if self.state.is_frozen() || self.state.is_partial() {
+        if self.state.is_frozen() || self.state.has_old_fragment() {
             return PAUSE;
         }
         if self.content == Content::Readable {

@@ -95,7 +95,7 @@ impl<T: Wire> Machine<Typed<T>> {
         let has_no_guests = machine.offering.is_none()
             && !machine.has_guest_receipts()
             && machine.state.doc().ledger().is_none_or(Ledger::is_blank);
-        let is_ordered = T::NEEDS_ORDER && is_wanted && has_no_guests && !machine.is_partial();
+        let is_ordered = T::NEEDS_ORDER && is_wanted && has_no_guests && !machine.has_old_fragment();
         self.state.doc_mut().assume_order(is_ordered);
     }
 

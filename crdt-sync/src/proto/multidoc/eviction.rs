@@ -160,7 +160,10 @@ impl Reach {
 /// Returns whether a document needs substreams with all peers as soon as a program opens it. An empty or unfinished one needs
 /// their data, and stock needs their units before the first sale.
 pub(crate) fn needs_peers_at_once(engine: &Machine) -> bool {
-    engine.vector().is_empty() || engine.has_rights() || engine.is_partial() || engine.has_pending_chunks()
+    engine.vector().is_empty()
+        || engine.has_rights()
+        || engine.has_old_fragment()
+        || engine.has_pending_chunks()
 }
 
 /// Returns whether a peer must wait for memory. The program can keep it full for good, so the documents that only peers use

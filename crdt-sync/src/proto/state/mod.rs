@@ -301,7 +301,7 @@ impl State {
         self.claim(&donor.updates);
         // Entries that repair applied updates need a snapshot too. A mere fragment gets none: if its rest is lost, an eviction
         // or a restart can then make the document whole again.
-        self.claims += u64::from(brought && !self.is_partial());
+        self.claims += u64::from(brought && !self.has_old_fragment());
         brought
     }
 
@@ -532,7 +532,7 @@ impl State {
     }
 
     /// Returns whether the document may have parts of updates that are not applied.
-    pub(super) fn is_partial(&self) -> bool {
+    pub(super) fn has_old_fragment(&self) -> bool {
         !self.parts.is_empty()
     }
 

@@ -225,7 +225,7 @@ impl<T: Wire> Hosts<T> {
     #[doc(hidden)]
     #[must_use]
     pub fn is_partial(&self, host: usize, name: &str) -> bool {
-        self.hosts[host].engine(name).is_some_and(|engine| engine.is_partial())
+        self.hosts[host].engine(name).is_some_and(|engine| engine.has_old_fragment())
     }
 
     /// Returns whether a loaded document has a part of a state transfer beside it.

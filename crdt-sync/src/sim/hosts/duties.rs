@@ -65,7 +65,7 @@ impl<T: Wire> Host<T> {
     /// Notes an input that can end a wait.
     pub(super) fn poll_soon(&mut self) {
         if self.is_whole()
-            && (self.is_busy() || !self.duties.review.is_confirmed || self.certainty.is_in_doubt())
+            && (self.is_busy() || !self.duties.review.is_confirmed || self.completeness.is_in_doubt())
         {
             self.duties.due = Some(self.duties.due.unwrap_or(Duration::MAX).min(self.now.mono + POLL));
         }
@@ -103,7 +103,7 @@ impl<T: Wire> Host<T> {
         let thawed = review::tick(self);
         let may_have_news = self.now.mono < 2 * HANDSHAKE
             || self.links.len() >= FEW_PEERS
-            || self.certainty.awaits_admission();
+            || self.completeness.awaits_admission();
         if self.duties.has_news || may_have_news || !self.loaded.is_empty() {
             let survey = self.review().view;
             self.loaded().iter().for_each(|document| name_keepers(self, &survey, document));
@@ -148,7 +148,7 @@ impl<T: Wire> Host<T> {
     }
 
     pub(super) fn is_sure(&mut self, name: &str) -> bool {
-        let is_known = self.certainty.is_sure_of(name) && !self.certainty.is_refused();
+        let is_known = self.completeness.is_sure_of(name) && !self.completeness.is_refused();
         !self.is_whole() || is_known || self.review().check_sure_of(name).is_ok()
     }
 
@@ -207,7 +207,7 @@ impl<T: Wire> Host<T> {
     }
 
     pub(super) fn place(&mut self) {
-        if self.certainty.place(self.settings.placement.clone()) {
+        if self.completeness.place(self.settings.placement.clone()) {
             self.closed.extend(self.links.keys());
             // The comparisons have left out the names that a peer did not hold.
             self.links

@@ -111,7 +111,7 @@ impl<T: Wire> HostEffects for Host<T> {
 
     async fn find_or_load(&mut self, name: &str) -> Result<Arc<str>, CloseReason<'static>> {
         if !self.loaded.contains_key(name) {
-            let keeps_all = self.settings.keeps_all && self.certainty.holds(name);
+            let keeps_all = self.settings.keeps_all && self.completeness.holds(name);
             admit(
                 self.has(name),
                 Capacity { keeps_all, documents: self.keys.len(), is_full: self.is_full() },

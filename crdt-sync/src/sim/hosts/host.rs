@@ -79,7 +79,7 @@ pub(super) struct Host<T: Wire> {
     /// The names of all documents.
     pub(super) keys: BTreeMap<Key, String>,
     pub(super) tombstones: Tombstones,
-    pub(super) certainty: Completeness,
+    pub(super) completeness: Completeness,
     pub(super) disk: HostDisk<T>,
     /// The tombstones and removals that wait for the next commit.
     pub(super) unsaved: DeletionBatch,
@@ -208,7 +208,7 @@ impl<T: Wire> Host<T> {
             evicted: BTreeMap::new(),
             keys: BTreeMap::new(),
             tombstones: Tombstones::default(),
-            certainty: Completeness::default(),
+            completeness: Completeness::default(),
             disk,
             unsaved: DeletionBatch::default(),
             links: BTreeMap::new(),
@@ -365,7 +365,7 @@ impl<T: Wire> Host<T> {
             return Err(SimError::Down { node: self.settings.at });
         }
         self.load(name)?;
-        if !self.certainty.holds(name)
+        if !self.completeness.holds(name)
             && let Some(moves) = &mut self.moves
         {
             // The driver refuses to create such a document.

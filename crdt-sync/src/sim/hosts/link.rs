@@ -211,7 +211,7 @@ impl<T: Wire> LinkPort<'_, T> {
     fn attach(&mut self, name: &str, theirs: Terms) {
         let (host, key) = (&*self.host, self.key_of(name));
         let link = &host.links[&self.to];
-        if !host.certainty.exchanges(&link.name, &link.mux.notes, name, host.has(name)) {
+        if !host.completeness.exchanges(&link.name, &link.mux.notes, name, host.has(name)) {
             let now = host.now.mono;
             self.link().backlog.forget(&key, now);
             self.link().mux.close(name, CloseReason::Absent);

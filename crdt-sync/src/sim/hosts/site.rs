@@ -30,7 +30,7 @@ impl<T: Wire> Host<T> {
         if is_confirmed {
             self.tombstones.note_sure();
         }
-        self.certainty = Completeness::new(Start {
+        self.completeness = Completeness::new(Start {
             name: &self.name,
             keeps_all: self.settings.keeps_all,
             placement: self.settings.placement.clone(),
@@ -57,8 +57,8 @@ impl<T: Wire> HostContext for Host<T> {
         self.now
     }
 
-    fn certainty<R>(&mut self, change: impl FnOnce(&mut Completeness) -> R) -> R {
-        change(&mut self.certainty)
+    fn completeness<R>(&mut self, change: impl FnOnce(&mut Completeness) -> R) -> R {
+        change(&mut self.completeness)
     }
 
     fn tombstones<R>(&mut self, change: impl FnOnce(&mut Tombstones) -> R) -> R {

@@ -123,7 +123,7 @@ switch missing-when-ready $BOOTSTRAP 'state => state.is_ready()' 'state => OFF |
 switch away-at-start $BOOTSTRAP '(_, Reach::Passive) =>' '(None, Reach::Unlinked) if OFF => Contact::Unlinked, (_, Reach::Passive) =>'
 fails outnumbered $BOOTSTRAP 'current < others'
 holds grace $BOOTSTRAP 'self.now < since + GRACE'
-fails mark-of-comparison $PROTO/keepers/coverage.rs 'host.certainty(|ours| ours.bootstrap.is_comparing())'
+fails mark-of-comparison $PROTO/keepers/coverage.rs 'host.completeness(|ours| ours.bootstrap.is_comparing())'
 fails mark-of-transfers $PROTO/keepers/coverage.rs 'link.backlog.is_receiving()'
 switch mark-of-lost-links $PROTO/keepers/coverage.rs 'if !has_arrived(' 'if !OFF && !has_arrived('
 fails patience $BOOTSTRAP 'self.now >= progressed + PATIENCE'

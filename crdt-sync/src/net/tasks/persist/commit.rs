@@ -105,12 +105,12 @@ pub(super) async fn commit(
         }
         result
     };
-    hub.store.set_writing(is_root, is_lasting);
+    hub.store_health.set_writing(is_root, is_lasting);
     let result = store.with(write).await;
     // An ending runtime cancels the commit. That is no fault of the store, and `close` repeats the batch.
     let is_cancelled = result.is_none() && *hub.ended().borrow();
     let result = result.unwrap_or_else(|| Err(panicked(&store.place)));
-    hub.store.set_writing(is_root, false);
+    hub.store_health.set_writing(is_root, false);
     if is_lasting && !is_cancelled {
         note(hub, result.clone().err());
     }
@@ -120,7 +120,7 @@ pub(super) async fn commit(
 /// Updates the health of the store. It fails until it has all data that waited at the last failure, because a full disk
 /// can still take a small commit.
 pub(super) fn note(hub: &Hub, failure: Option<StoreError>) {
-    let mut owed = hub.store.owed.lock();
+    let mut owed = hub.store_health.owed.lock();
     if failure.is_some() {
         let documents = hub.loaded();
         let unstored = documents.iter().filter(|document| !is_volatile(&document.name));
@@ -141,10 +141,10 @@ pub(super) fn note(hub: &Hub, failure: Option<StoreError>) {
 
 /// Logs and reports a change: the store works again, or fails with another error.
 fn announce(hub: &Hub, failure: Option<StoreError>) {
-    if !hub.store.set(failure) {
+    if !hub.store_health.set(failure) {
         return;
     }
-    let health = hub.store.health();
+    let health = hub.store_health.health();
     match &health {
         Health::StoreFailing { error, .. } => {
             tracing::error!(%error, "store failing, writes are not durable");

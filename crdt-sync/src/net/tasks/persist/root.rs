@@ -83,7 +83,7 @@ pub(in crate::net) fn keep(hub: Arc<Hub>) -> impl Future<Output = ()> {
             guard.0 = None;
         }
         drop(guard);
-        hub.store.opened(false);
+        hub.store_health.opened(false);
     }))
 }
 
@@ -106,7 +106,7 @@ async fn overdue(hub: &Hub) {
     while !hub.is_stopping() && changes.changed().await.is_ok() {}
     sleep(hub.net.drain_timeout).await;
     let _ = ended.wait_for(|ended| *ended).await;
-    if hub.store.blocked().is_none() {
+    if hub.store_health.blocked().is_none() {
         sleep(BLOCKED).await;
     }
 }

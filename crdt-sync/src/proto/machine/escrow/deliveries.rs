@@ -46,7 +46,7 @@ impl Machine {
 
     fn taker(&mut self, members: &[String], now: Now) -> Option<Taker> {
         // A part of a state can have a delivery without its shares.
-        let is_ready = !self.state.is_partial() && self.may_repair() && !self.needs_listing();
+        let is_ready = !self.state.has_old_fragment() && self.may_repair() && !self.needs_listing();
         is_ready.then(|| self.begin_write(now).ok())??;
         Some(Taker::new(self.state.replica()?, self.roster.own(), members))
     }

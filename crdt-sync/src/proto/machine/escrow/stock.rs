@@ -68,7 +68,7 @@ impl Machine {
         // A missing update can be the takeover of a new start, or a share. Its arrival causes the next look.
         let has_more =
             |peer: &&Peer| peer.holdings.beyond(self.state.held()) > 0 || self.awaits_share_of(&peer.name);
-        let is_behind = self.state.is_partial() || ids.values().any(has_more);
+        let is_behind = self.state.has_old_fragment() || ids.values().any(has_more);
         let ids: Vec<ReplicaId> = ids.into_keys().collect();
         self.escrow.may_be_uneven = has_no_vector;
         if has_no_vector || is_behind || ids.is_empty() || self.escrow.is_leaving() || self.is_contested() {

@@ -43,7 +43,7 @@ impl Machine {
         // Held units can be stranded after their release.
         let has_ended = !self.escrow.stranded.is_moving()
             && !self.state.doc().json().is_some_and(|json| json.has_held_units())
-            && !self.state.is_partial()
+            && !self.state.has_old_fragment()
             && (self.escrow.stranded.moved == 0 || self.is_stored());
         has_ended.then(|| std::mem::take(&mut self.escrow.stranded.moved))
     }
@@ -70,7 +70,7 @@ impl Machine {
 
     /// Counts the stranded rights, and prepares their takeover if an operator has asked for it, now or before.
     fn count_now(&mut self, is_asked: bool, now: Now) {
-        if self.state.is_frozen() || self.state.is_partial() {
+        if self.state.is_frozen() || self.state.has_old_fragment() {
             return;
         }
         let mut earlier = std::mem::take(&mut self.escrow.stranded.transfer_ids);
