@@ -29,6 +29,7 @@
 // - `file`: creates and replaces the file of a store
 // - `part_file`: a file that appears only when it is complete
 // - `journal`: the write-ahead log for frequent commits
+// - `database_file`: the open database, and its recovery after an error
 // - `options`: the settings of a store in a file
 // - `redb`: a store in one file
 // - `overlay`: reads a file and keeps all changes in memory
@@ -43,6 +44,8 @@ mod changes;
 mod check;
 #[cfg(feature = "redb")]
 mod closed;
+#[cfg(feature = "redb")]
+mod database_file;
 #[cfg(feature = "redb")]
 mod entry;
 mod error;

@@ -130,12 +130,16 @@ impl RedbOptions {
         backend: impl Fn() -> B + Send + 'static,
     ) -> Result<RedbStore, StoreError> {
         let options = self.clone();
-        RedbStore::open_by(name.as_ref(), self, move |_| options.database().create_with_backend(backend()))
+        RedbStore::open_by(
+            name.as_ref(),
+            self,
+            Box::new(move |_| options.database().create_with_backend(backend())),
+        )
     }
 
     pub(super) fn open_existing(self, path: &Path) -> Result<RedbStore, StoreError> {
         let options = self.clone();
-        RedbStore::open_by(path, self, move |path| options.database().open(path))
+        RedbStore::open_by(path, self, Box::new(move |path| options.database().open(path)))
     }
 
     pub(super) fn wait(&self) -> Duration {

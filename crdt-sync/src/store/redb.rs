@@ -1,22 +1,29 @@
-//! A store in one file.
+//! A store in one file, on the embedded database redb.
+//!
+//! A commit is one transaction. While commits of named documents are frequent, they go to the [`Journal`] instead, which
+//! is faster. Two rules keep the two files consistent:
+//!
+//! - Each transaction also stores all batches of the journal. So the journal has only batches that are newer than the database.
+//! - Each read of a named document also sees the batches of the journal.
+//!
+//! [`DatabaseFile`] handles errors of the disk. The modules `root`, `named` and their siblings know the tables.
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
 use crdt_core::ReplicaId;
-use redb::{
-    CompactionError, Database, DatabaseError, Error, ReadTransaction, ReadableDatabase, WriteTransaction,
-};
+use redb::{CompactionError, Database, Error, ReadTransaction, ReadableDatabase, WriteTransaction};
 
 use super::changes::{ChangeKind, Note, StoredChanges};
-use super::faults::{fault, guarded, opening, reading};
-use super::file::{FileId, Found, Lock, file_at, guard_database};
+use super::database_file::{DatabaseFile, FailedCommit, Open};
+use super::faults::{fault, reading};
+use super::file::Found;
 use super::journal::{Journal, Recovered};
 use super::named::Logged;
 use super::options::RedbOptions;
-use super::root::{check, encode, load, members, name_journal, write};
+use super::root::{encode, load, members, name_journal};
 use super::source::Source;
 use super::starts::{self, FileIdentity, Unlisted};
 use super::{
@@ -26,11 +33,12 @@ use super::{
 use crate::proto::{Batch, Stored};
 
 /// A file does not shrink by itself for fewer free bytes than this.
-const LEAST_GAIN: u64 = 1 << 20;
-/// Nor does it with more bytes in use, because commits wait while these move.
-const MOST_MOVED: u64 = 256 << 20;
-/// This many commits of named documents between two [checkpoints](Store::checkpoint) are frequent. A slow disk must reach it too.
-const FREQUENT: u32 = 8;
+const MIN_SHRINK_GAIN: u64 = 1 << 20;
+/// A file with more bytes in use does not shrink by itself, because commits wait while these bytes move.
+const MAX_SHRINK_MOVED: u64 = 256 << 20;
+/// This many commits of named documents between two [checkpoints](Store::checkpoint) start the journal. The number is low,
+/// because a slow disk must reach it too.
+const FREQUENT_COMMITS: u32 = 8;
 
 /// Stores the data of a node in one file. Each batch is one transaction, or an entry of a [journal](RedbOptions::journal).
 ///
@@ -72,32 +80,28 @@ const FREQUENT: u32 = 8;
 /// # Ok::<(), crdt_sync::store::StoreError>(())
 /// ```
 pub struct RedbStore {
-    path: PathBuf,
-    /// `None` while the disk fails.
-    database: Option<Database>,
-    /// Holds the lock of the file on a system where the database cannot. It is dropped after the database.
-    _lock: Option<std::fs::File>,
-    /// Identifies the open file. If another file is at the path, data written to this one is lost when the
-    /// process ends.
-    file: Option<FileId>,
-    /// The number of batches acknowledged by all starts.
-    commits: u64,
-    options: RedbOptions,
-    /// Whether this process has listed a start.
-    has_begun: bool,
-    /// The next transaction lists these starts, so that opening a document needs no transaction of its own.
-    unlisted: Unlisted,
-    /// The bytes of the documents that were removed since the last look at the free space.
-    freed: u64,
-    /// The last number in the list of changes, from the first commit of this process on.
-    last_change: Option<u64>,
-    /// The start that this process has added to that list.
-    reader: Option<u64>,
+    file: DatabaseFile,
     journal: Journal,
+    options: RedbOptions,
     /// The commits of named documents since the last call of [`Store::checkpoint`].
-    recent: u32,
-    /// Opens the file, or the replacement in a test.
-    open: Open,
+    recent_commits: u32,
+    /// Whether this process has counted itself as a start of this file.
+    has_counted_start: bool,
+    /// The replica ids that the next transaction lists, so that opening a document needs no transaction of its own.
+    unlisted_starts: Unlisted,
+    /// The bytes of the documents that were removed since the last check of the free space.
+    freed_bytes: u64,
+    /// The last number in the *feed*, the list of changed documents. `None` until this process has committed or read the feed.
+    last_change: Option<u64>,
+    /// The id of the running host, once it has read the feed.
+    feed_reader: Option<u64>,
+}
+
+/// Whether commits can go to the journal after a transaction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum JournalUse {
+    Continue,
+    End,
 }
 
 /// The sizes of a file in bytes, from [`RedbStore::compact_file`].
@@ -110,11 +114,9 @@ pub struct Compacted {
     pub after: u64,
 }
 
-type Open = Box<dyn Fn(&Path) -> Result<Database, DatabaseError> + Send>;
-
 impl fmt::Debug for RedbStore {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("RedbStore").field("path", &self.path).finish_non_exhaustive()
+        f.debug_struct("RedbStore").field("path", &self.file.path()).finish_non_exhaustive()
     }
 }
 
@@ -170,12 +172,8 @@ impl RedbStore {
     ///
     /// If the disk fails. All acknowledged data is still there, and you can call the store again.
     pub fn compact(&mut self) -> Result<bool, StoreError> {
-        self.catch_up()?;
-        let compacted = self.database().and_then(|database| guarded(|| database.compact().map_err(reading)));
-        compacted.map_err(|fault| {
-            self.close();
-            self.error(fault)
-        })
+        self.flush_journal()?;
+        self.maintain(|database| database.compact().map_err(reading))
     }
 
     /// Shrinks the file of a stopped node, like [`compact`](Self::compact). It works in place, and the file stays the
@@ -199,200 +197,182 @@ impl RedbStore {
         Ok(Compacted { before, after: size()? })
     }
 
-    /// Begins a read transaction over all committed data.
-    fn backup(&mut self) -> Result<Backup, StoreError> {
-        let source = self.look(|database, logged| Source::of(database, logged.clone()))?;
-        Ok(Backup::new(self.place(), source))
+    /// Opens the database with `open`, and completes it with the journal of a crashed process.
+    pub(super) fn open_by(path: &Path, options: RedbOptions, open: Open) -> Result<Self, StoreError> {
+        let failed = |fault| StoreError::new(path.display().to_string(), fault);
+        let file = DatabaseFile::open(path, open).map_err(failed)?;
+        let mut journal = Journal::beside(path);
+        let recovered = file.read(|database| journal.recover(database)).map_err(failed)?;
+        let mut store = Self {
+            file,
+            journal,
+            options,
+            recent_commits: 0,
+            has_counted_start: false,
+            unlisted_starts: Unlisted::new(),
+            freed_bytes: 0,
+            last_change: None,
+            feed_reader: None,
+        };
+        store.finish_recovery(recovered)?;
+        Ok(store)
     }
 
-    pub(super) fn open_by(
-        path: &Path,
-        options: RedbOptions,
-        open: impl Fn(&Path) -> Result<Database, DatabaseError> + Send + 'static,
-    ) -> Result<Self, StoreError> {
-        let lock = guard_database(path, Lock::Exclusive);
-        let lock = lock.map_err(|fault| StoreError::new(path.display().to_string(), fault))?;
-        let path = path.to_owned();
-        let open = Box::new(open);
-        let mut store = Self {
-            journal: Journal::beside(&path),
-            recent: 0,
-            path,
-            database: None,
-            _lock: lock,
-            file: None,
-            commits: 0,
-            options,
-            has_begun: false,
-            unlisted: Unlisted::new(),
-            freed: 0,
-            last_change: None,
-            reader: None,
-            open,
-        };
-        let (database, commits) = store.reopen().map_err(|fault| store.error(fault))?;
-        let recovered = guarded(|| store.journal.recover(&database)).map_err(|fault| store.error(fault))?;
-        (store.database, store.commits) = (Some(database), commits);
-        store.file = file_at(&store.path);
+    /// Moves the batches that a crash has left in the journal into the database.
+    fn finish_recovery(&mut self, recovered: Recovered) -> Result<(), StoreError> {
         match recovered {
             Recovered::Nothing => {}
             // A full disk must not prevent a start. The next transaction tries again.
-            Recovered::Batches => _ = store.end_journal(|_| Ok(())),
+            Recovered::Batches => _ = self.end_journal(|_| Ok(())),
+            // In the last two cases, acknowledged sales can be missing. The store must record that before the node starts,
+            // or the node would take over rights that it has used already.
             Recovered::GivenUp => {
-                store.end_journal(starts::note_loss)?;
+                self.end_journal(starts::note_loss)?;
                 #[cfg(feature = "quic")]
                 tracing::warn!(
-                    file = store.place(),
+                    file = self.place(),
                     "empty journal, the last writes before a crash are given up"
                 );
             }
             Recovered::CutShort => {
-                store.end_journal(starts::note_loss)?;
+                self.end_journal(starts::note_loss)?;
                 #[cfg(feature = "quic")]
                 tracing::warn!(
-                    file = store.place(),
+                    file = self.place(),
                     "journal cut short, the last writes before a crash may be lost; this store takes over no stock"
                 );
             }
         }
-        Ok(store)
+        Ok(())
     }
 
-    fn reopen(&self) -> Result<(Database, u64), StoreFault> {
-        guarded(|| {
-            let database = (self.open)(&self.path).map_err(opening)?;
-            let commits = check(&database)?;
-            Ok((database, commits))
-        })
-    }
-
-    /// Closes the file. This also writes, so it can find damage that earlier calls did not find.
-    fn close(&mut self) {
-        let database = self.database.take();
-        // All acknowledged data is committed already.
-        let _ = guarded(|| {
-            drop(database);
-            Ok(())
-        });
-    }
-
-    /// Writes a batch and the additions of `also` in one transaction.
-    fn write<R>(
+    /// Runs a transaction with a batch of the document without a name, and with the further changes of `also`. `notes`
+    /// names the documents that `also` changes, for the feed.
+    fn transact<R>(
         &mut self,
         batch: &Batch,
+        notes: &[(&str, Note)],
+        journal_use: JournalUse,
         also: impl FnOnce(&WriteTransaction) -> Result<R, Error>,
     ) -> Result<R, StoreError> {
-        self.write_noted(batch, &[], also)
+        self.reopen()?;
+        let number = self.file.next_commit();
+        let is_first = self.last_change.is_none();
+
+        // This ends the epoch of the journal. After an error, the database may name the old epoch or the new one, so the
+        // journal takes no entry until a transaction has succeeded.
+        let wanted_for = (journal_use == JournalUse::Continue).then_some(self.file.path());
+        let next_journal = self.journal.begin_checkpoint(wanted_for);
+
+        let written = self.file.commit(batch, |write| {
+            starts::list(write, &self.unlisted_starts)?;
+
+            // The feed changes in the transaction of its documents, so a crash cannot hide a change from its readers.
+            let has_feed = feed::maintain(write, number, is_first)?;
+            let notes = Note::of_batches(self.journal.batches()).chain(notes.iter().copied());
+            let last_change = if has_feed { feed::record(write, notes)? } else { 0 };
+
+            // The batches of the journal are older than the changes of `also`. In the other order, they would restore a
+            // document that `also` removes.
+            if !self.journal.logged().is_empty() {
+                named::write(write, self.journal.batches(), encode)?;
+            }
+            if let Some(journal) = next_journal {
+                name_journal(write, journal)?;
+            }
+            Ok((also(write)?, last_change))
+        });
+
+        // After an error, the starts and the batches of the journal stay for the next transaction.
+        let (result, last_change) = written.map_err(|fault| self.error(fault))?;
+        self.unlisted_starts.clear();
+        self.last_change = Some(last_change);
+        self.journal.end_checkpoint(next_journal.map(|(_, epoch)| epoch));
+        debug_assert!(self.journal.logged().is_empty(), "the database has all batches");
+        Ok(result)
     }
 
-    /// Gives the database the batches of the journal.
-    fn catch_up(&mut self) -> Result<(), StoreError> {
-        if self.journal.logged().is_empty() { Ok(()) } else { self.commit(&Batch::default()) }
+    /// Runs a transaction without a batch of the document without a name.
+    fn write<R>(
+        &mut self,
+        notes: &[(&str, Note)],
+        work: impl FnOnce(&WriteTransaction) -> Result<R, Error>,
+    ) -> Result<R, StoreError> {
+        self.transact(&Batch::default(), notes, self.journal_use(), work)
     }
 
+    /// Moves the batches of the journal into the database. The journal continues.
+    fn flush_journal(&mut self) -> Result<(), StoreError> {
+        if self.journal.logged().is_empty() {
+            return Ok(());
+        }
+        self.commit(&Batch::default())
+    }
+
+    /// Moves the batches of the journal into the database, and removes the journal.
     fn end_journal(
         &mut self,
         also: impl FnOnce(&WriteTransaction) -> Result<(), Error>,
     ) -> Result<(), StoreError> {
-        self.transact((&Batch::default(), &[]), false, also)?;
+        // The file goes last, because a database refuses to open without the journal that it names.
+        self.transact(&Batch::default(), &[], JournalUse::End, also)?;
         self.journal.remove();
         Ok(())
     }
 
-    /// Also changes the list of changed documents, if there is one.
-    fn write_noted<R>(
+    fn maintain<R>(
         &mut self,
-        batch: &Batch,
-        notes: &[(&str, Note)],
-        also: impl FnOnce(&WriteTransaction) -> Result<R, Error>,
+        work: impl FnOnce(&mut Database) -> Result<R, StoreFault>,
     ) -> Result<R, StoreError> {
-        let is_frequent = self.recent >= FREQUENT || self.journal.is_open();
-        self.transact((batch, notes), is_frequent && self.options.has_journal(), also)
+        self.reopen()?;
+        self.file.maintain(work).map_err(|fault| self.error(fault))
     }
 
-    /// Runs a transaction. It begins with the batches of the journal.
-    fn transact<R>(
-        &mut self,
-        (batch, notes): (&Batch, &[(&str, Note)]),
-        wants_journal: bool,
-        also: impl FnOnce(&WriteTransaction) -> Result<R, Error>,
-    ) -> Result<R, StoreError> {
-        let commits = match self.database() {
-            Ok(_) => self.commits + 1,
-            Err(fault) => return Err(self.error(fault)),
-        };
-        let unlisted = std::mem::take(&mut self.unlisted);
-        let is_first = self.last_change.is_none();
-        let next = self.journal.begin_checkpoint(wants_journal.then_some(&self.path));
-        let journal = &self.journal;
-        let also = |write: &WriteTransaction| {
-            starts::list(write, &unlisted)?;
-            let has_list = feed::maintain(write, commits, is_first)?;
-            let notes = Note::of_batches(journal.batches()).chain(notes.iter().copied());
-            let last_change = if has_list { feed::record(write, notes)? } else { 0 };
-            if !journal.logged().is_empty() {
-                named::write(write, journal.batches(), encode)?;
-            }
-            next.map_or(Ok(()), |journal| name_journal(write, journal))?;
-            Ok((also(write)?, last_change))
-        };
-        let database = self.database.as_ref().ok_or(StoreFault::Replaced);
-        let written = database.and_then(|database| guarded(|| write(database, batch, commits, also)));
-        let in_place = file_at(&self.path) == self.file;
-        match written.and_then(|result| if in_place { Ok(result) } else { Err(StoreFault::Replaced) }) {
-            Ok((result, last_change)) => {
-                (self.commits, self.last_change) = (commits, Some(last_change));
-                self.journal.end_checkpoint(next.map(|(_, epoch)| epoch));
-                Ok(result)
-            }
-            Err(fault) => {
-                self.unlisted = unlisted;
-                self.close();
-                Err(self.error(fault))
-            }
-        }
-    }
-
+    /// Reads tables that the journal does not cover.
     fn read<R>(&mut self, work: impl FnOnce(&ReadTransaction) -> Result<R, Error>) -> Result<R, StoreError> {
         self.read_named(|read, _| work(read).map_err(fault))
     }
 
+    /// Reads named documents. `work` also gets their newer batches in the journal.
     fn read_named<R>(
         &mut self,
         work: impl FnOnce(&ReadTransaction, &Logged) -> Result<R, StoreFault>,
     ) -> Result<R, StoreError> {
-        self.look(|database, logged| work(&database.begin_read().map_err(reading)?, logged))
+        self.read_database(|database, logged| work(&database.begin_read().map_err(reading)?, logged))
     }
 
-    fn look<R>(
+    fn read_database<R>(
         &mut self,
         work: impl FnOnce(&Database, &Logged) -> Result<R, StoreFault>,
     ) -> Result<R, StoreError> {
-        let done = self.database().map(drop).and_then(|()| {
-            guarded(|| work(self.database.as_ref().ok_or(StoreFault::Replaced)?, self.journal.logged()))
-        });
-        done.map_err(|fault| self.error(fault))
+        self.reopen()?;
+        self.file.read(|database| work(database, self.journal.logged())).map_err(|fault| self.error(fault))
+    }
+
+    /// Begins a read transaction over all committed data.
+    fn backup(&mut self) -> Result<Backup, StoreError> {
+        let source = self.read_database(|database, logged| Source::of(database, logged.clone()))?;
+        Ok(Backup::new(self.place(), source))
+    }
+
+    /// Opens the database again if an error has closed it.
+    fn reopen(&mut self) -> Result<(), StoreError> {
+        let failed = self.file.reopen().map_err(|fault| self.error(fault))?;
+        if failed == FailedCommit::Written {
+            // That transaction had the batches of the journal. A second write would put them over its newer changes.
+            self.journal.clear();
+        }
+        Ok(())
+    }
+
+    /// A journal begins when commits are frequent. Only a checkpoint or the closing of the store ends it.
+    fn journal_use(&self) -> JournalUse {
+        let is_frequent = self.recent_commits >= FREQUENT_COMMITS || self.journal.is_open();
+        if is_frequent && self.options.has_journal() { JournalUse::Continue } else { JournalUse::End }
     }
 
     fn error(&self, fault: StoreFault) -> StoreError {
         StoreError::new(self.place(), fault)
-    }
-
-    /// Returns the open file. After an error, opens it again and checks that it has all acknowledged data.
-    fn database(&mut self) -> Result<&mut Database, StoreFault> {
-        if self.database.is_none() {
-            let (database, commits) = self.reopen()?;
-            // There is one more if the failed batch was written completely.
-            if commits < self.commits || commits > self.commits + 1 {
-                return Err(StoreFault::Replaced);
-            }
-            if commits > self.commits {
-                self.journal.clear();
-            }
-            (self.database, self.commits) = (Some(database), commits);
-            self.file = file_at(&self.path);
-        }
-        self.database.as_mut().ok_or(StoreFault::Replaced)
     }
 }
 
@@ -402,21 +382,20 @@ impl Drop for RedbStore {
             // After an error, the next start reads the journal.
             let _ = self.end_journal(|_| Ok(()));
         }
-        self.close();
     }
 }
 
 impl Store for RedbStore {
     fn place(&self) -> String {
-        self.path.display().to_string()
+        self.file.path().display().to_string()
     }
 
     fn load(&mut self) -> Result<Stored, StoreError> {
-        self.look(|database, _| load(database))
+        self.read_database(|database, _| load(database))
     }
 
     fn members(&mut self) -> Result<Vec<u8>, StoreError> {
-        self.look(|database, _| members(database))
+        self.read_database(|database, _| members(database))
     }
 
     fn is_moved(&self) -> bool {
@@ -424,13 +403,13 @@ impl Store for RedbStore {
     }
 
     fn is_confirmed(&mut self) -> bool {
-        let place = FileIdentity::of(&self.path);
-        self.read(|read| starts::is_confirmed(read, place)).unwrap_or(false)
+        let identity = FileIdentity::of(self.file.path());
+        self.read(|read| starts::is_confirmed(read, identity)).unwrap_or(false)
     }
 
     fn confirm(&mut self) -> Result<(), StoreError> {
-        let place = FileIdentity::of(&self.path);
-        self.write(&Batch::default(), |write| starts::confirm(write, place))
+        let identity = FileIdentity::of(self.file.path());
+        self.write(&[], |write| starts::confirm(write, identity))
     }
 
     fn longest_wait(&self) -> Duration {
@@ -442,25 +421,35 @@ impl Store for RedbStore {
         document: &str,
         ids: &[ReplicaId],
     ) -> Result<Option<Vec<ReplicaId>>, StoreError> {
+        // Two clones of a disk would both take over the same rights.
         if self.options.has_clones() {
             return Ok(None);
         }
-        if !self.has_begun {
-            let (place, is_moved) = (FileIdentity::of(&self.path), self.options.is_moved());
-            let starts = self.write(&Batch::default(), |write| starts::begin(write, place, is_moved))?;
-            starts::count(&self.path, starts);
-            self.has_begun = true;
+        if !self.has_counted_start {
+            // If the file is a copy, this transaction ends the claim to the rights of the earlier starts.
+            let identity = FileIdentity::of(self.file.path());
+            let is_moved = self.options.is_moved();
+            let starts = self.write(&[], |write| starts::begin(write, identity, is_moved))?;
+            starts::count(self.file.path(), starts);
+            self.has_counted_start = true;
         }
+
+        // A document that this process opens again also succeeds its starts that no transaction has listed yet.
         let mut earlier = self.read(|read| starts::earlier(read, document))?;
-        let unlisted = self.unlisted.entry(document.to_owned()).or_default();
+        let unlisted = self.unlisted_starts.entry(document.to_owned()).or_default();
         earlier.extend(&*unlisted);
         unlisted.extend(ids);
         // A transaction that reported a failure can have listed some of them.
         earlier.sort_unstable();
         earlier.dedup();
-        if document.is_empty() {
-            // After an error, the node does not hold back its sales for the store. So no start may take over its rights.
-            self.commit(&Batch::default()).inspect_err(|_| _ = self.unlisted.remove(document))?;
+
+        // The ids of a named document can wait for its first commit. Those of the document without a name cannot.
+        if document.is_empty()
+            && let Err(error) = self.commit(&Batch::default())
+        {
+            // The node now sells without waiting for the store. So no later start may take over its rights.
+            self.unlisted_starts.remove(document);
+            return Err(error);
         }
         Ok(Some(earlier))
     }
@@ -470,11 +459,11 @@ impl Store for RedbStore {
     }
 
     fn forget_starts(&mut self, document: &str, ids: &[ReplicaId]) -> Result<(), StoreError> {
-        self.write(&Batch::default(), |write| starts::forget(write, document, ids))
+        self.write(&[], |write| starts::forget(write, document, ids))
     }
 
     fn commit(&mut self, batch: &Batch) -> Result<(), StoreError> {
-        self.write(batch, |_| Ok(()))
+        self.transact(batch, &[], self.journal_use(), |_| Ok(()))
     }
 
     fn documents(&mut self) -> Result<Option<BTreeMap<String, DocumentInfo>>, StoreError> {
@@ -490,22 +479,20 @@ impl Store for RedbStore {
     }
 
     fn commit_documents(&mut self, documents: &[NamedBatch]) -> Result<(), StoreError> {
-        self.recent = self.recent.saturating_add(1);
-        let is_in_place = || self.database.is_some() && file_at(&self.path) == self.file;
-        if self.journal.is_open()
-            && self.unlisted.is_empty()
-            && is_in_place()
-            && self.journal.append(documents)
-        {
+        self.recent_commits = self.recent_commits.saturating_add(1);
+        // The journal has no room for starts, and they must be durable with the first batch of their document. It is also
+        // worthless without its database.
+        let may_append = self.journal.is_open() && self.unlisted_starts.is_empty() && self.file.is_in_place();
+        if may_append && self.journal.append(documents) {
             return Ok(());
         }
         let notes: Vec<_> = Note::of_batches(documents).collect();
-        self.write_noted(&Batch::default(), &notes, |write| named::write(write, documents, encode))
+        self.write(&notes, |write| named::write(write, documents, encode))
     }
 
     fn forget_document(&mut self, name: &str) -> Result<(), StoreError> {
         let notes = [(name, Note::Removal(ChangeKind::Dropped))];
-        self.freed += self.write_noted(&Batch::default(), &notes, |write| forget(write, name))?;
+        self.freed_bytes += self.write(&notes, |write| forget(write, name))?;
         Ok(())
     }
 
@@ -514,8 +501,11 @@ impl Store for RedbStore {
     }
 
     fn commit_summaries(&mut self, rows: &BTreeMap<String, Vec<u8>>) -> Result<(), StoreError> {
-        let is_stored = self.read(|read| summaries::has(read, rows))?;
-        if is_stored { Ok(()) } else { self.write(&Batch::default(), |write| summaries::write(write, rows)) }
+        // A read is much cheaper than a transaction that changes nothing.
+        if self.read(|read| summaries::has(read, rows))? {
+            return Ok(());
+        }
+        self.write(&[], |write| summaries::write(write, rows))
     }
 
     fn tombstones(&mut self) -> Result<Option<Vec<TombstoneRow>>, StoreError> {
@@ -524,7 +514,7 @@ impl Store for RedbStore {
 
     fn commit_deletions(&mut self, batch: &DeletionBatch) -> Result<(), StoreError> {
         let notes: Vec<_> = Note::of_deletions(batch).collect();
-        self.freed += self.write_noted(&Batch::default(), &notes, |write| {
+        self.freed_bytes += self.write(&notes, |write| {
             tombstones::write(write, &batch.tombstones)?;
             batch.documents.iter().map(|name| forget(write, name)).sum::<Result<u64, _>>()
         })?;
@@ -532,42 +522,41 @@ impl Store for RedbStore {
     }
 
     fn changes(&mut self, start: u64, after: u64, limit: usize) -> Result<Option<StoredChanges>, StoreError> {
-        if self.reader != Some(start) {
-            self.write(&Batch::default(), |write| feed::begin(write, start))?;
-            self.reader = Some(start);
+        if self.feed_reader != Some(start) {
+            self.write(&[], |write| feed::begin(write, start))?;
+            self.feed_reader = Some(start);
         }
-        self.catch_up()?;
+        // The batches of the journal get their numbers only in a transaction.
+        self.flush_journal()?;
         let list = self.read(|read| feed::read(read, after, limit))?;
         self.last_change = Some(list.last);
         Ok(Some(list))
     }
 
     fn last_change(&self) -> u64 {
+        // Batches in the journal have no number yet, but must wake the readers of the feed.
         self.last_change.unwrap_or(0) + u64::from(!self.journal.logged().is_empty())
     }
 
     fn checkpoint(&mut self) -> Result<bool, StoreError> {
-        if std::mem::take(&mut self.recent) >= FREQUENT {
-            self.catch_up()?;
+        if std::mem::take(&mut self.recent_commits) >= FREQUENT_COMMITS {
+            self.flush_journal()?;
         } else if self.journal.is_open() {
+            // Commits have become rare. Without a journal, the one file is the whole store again.
             self.end_journal(|_| Ok(()))?;
         }
         Ok(self.journal.is_open())
     }
 
     fn shrink(&mut self) -> Result<(), StoreError> {
-        let size = self.path.metadata().map_or(0, |file| file.len());
-        // The count of the used pages reads the whole file.
-        if size < 2 * LEAST_GAIN || self.freed < size / 16 {
+        let size = self.file.path().metadata().map_or(0, |file| file.len());
+        // Counting the used pages reads the whole file, so wait until a sixteenth of it was freed.
+        if size < 2 * MIN_SHRINK_GAIN || self.freed_bytes < size / 16 {
             return Ok(());
         }
-        match self.database().and_then(|database| guarded(|| shrink(database, size))) {
-            Ok(true) => self.freed = 0,
-            Ok(false) => {}
-            Err(fault) => {
-                self.close();
-                return Err(self.error(fault));
-            }
+        let is_done = self.maintain(|database| shrink(database, size))?;
+        if is_done {
+            self.freed_bytes = 0;
         }
         Ok(())
     }
@@ -595,7 +584,7 @@ fn shrink(database: &mut Database, size: u64) -> Result<bool, StoreFault> {
     write.abort().map_err(reading)?;
     let used = (stats.leaf_pages() + stats.branch_pages()) * stats.page_size() as u64;
     let used = used.max(stats.stored_bytes() + stats.metadata_bytes());
-    if used > MOST_MOVED || size < 2 * used {
+    if used > MAX_SHRINK_MOVED || size < 2 * used {
         return Ok(true);
     }
     match database.compact() {
