@@ -13,16 +13,37 @@ use super::StoreFault;
 use super::faults::{guarded, opening};
 use super::file::{FileId, Lock, file_at, guard_database};
 use super::root;
+use super::watched_file::WatchedFile;
 use crate::proto::Batch;
 
 /// Opens the file at a path, or the simulated disk of a test.
-pub(super) type Open = Box<dyn Fn(&Path) -> Result<Database, DatabaseError> + Send>;
+pub(super) type Open = Box<dyn Fn(&Path) -> Result<Opened, DatabaseError> + Send>;
+
+/// An open database.
+pub(super) struct Opened {
+    pub(super) database: Database,
+    /// `None` on a simulated disk.
+    pub(super) file: Option<WatchedFile>,
+}
+
+impl Opened {
+    fn is_overwritten(&self) -> bool {
+        self.file.as_ref().is_some_and(WatchedFile::is_overwritten)
+    }
+}
+
+enum State {
+    Open(Opened),
+    /// An error has closed the database. Its file should still have all acknowledged data.
+    Failed,
+    /// The database is closed, and the file at its path lacks acknowledged data.
+    Replaced,
+}
 
 /// A database that is opened again after each error.
 pub(super) struct DatabaseFile {
     path: PathBuf,
-    /// `None` from an error until the next successful [`reopen`](Self::reopen).
-    database: Option<Database>,
+    state: State,
     /// Holds the lock of the file on a system where the database cannot. It is dropped after the database.
     _lock: Option<File>,
     /// Identifies the open file. If another file is at the path, data written to this one is lost when the process ends.
@@ -44,24 +65,27 @@ pub(super) enum FailedCommit {
 impl DatabaseFile {
     pub(super) fn open(path: &Path, open: Open) -> Result<Self, StoreFault> {
         let lock = guard_database(path, Lock::Exclusive)?;
-        let (database, commits) = open_verified(path, &open)?;
+        let (opened, commits) = open_verified(path, &open)?;
         let id = file_at(path);
-        Ok(Self { path: path.to_owned(), database: Some(database), _lock: lock, id, commits, open })
+        Ok(Self { path: path.to_owned(), state: State::Open(opened), _lock: lock, id, commits, open })
     }
 
     /// Opens the database again if an error has closed it. Refuses a file that lacks acknowledged data.
     pub(super) fn reopen(&mut self) -> Result<FailedCommit, StoreFault> {
-        if self.database.is_some() {
+        if let State::Open(_) = self.state {
             return Ok(FailedCommit::Absent);
         }
-        let (database, commits) = open_verified(&self.path, &self.open)?;
+        let (opened, commits) = open_verified(&self.path, &self.open)?;
         let failed = match commits.checked_sub(self.commits) {
             Some(0) => FailedCommit::Absent,
             Some(1) => FailedCommit::Written,
             // The file is an older copy, or another process has written it. The next batch would leave a gap in it.
-            _ => return Err(StoreFault::Replaced),
+            _ => {
+                self.state = State::Replaced;
+                return Err(StoreFault::Replaced);
+            }
         };
-        self.database = Some(database);
+        self.state = State::Open(opened);
         self.commits = commits;
         self.id = file_at(&self.path);
         Ok(failed)
@@ -77,7 +101,7 @@ impl DatabaseFile {
         let mut written = self.read(|database| root::write(database, batch, commits, also));
         // The system lets a process write to a removed file. This check follows the write, so that a removal during the
         // write is noticed too.
-        if written.is_ok() && !self.is_in_place() {
+        if !self.is_in_place() {
             written = Err(StoreFault::Replaced);
         }
         match written {
@@ -92,8 +116,8 @@ impl DatabaseFile {
         &mut self,
         work: impl FnOnce(&mut Database) -> Result<R, StoreFault>,
     ) -> Result<R, StoreFault> {
-        let database = self.database.as_mut().ok_or(StoreFault::Replaced)?;
-        let done = guarded(|| work(database));
+        let State::Open(opened) = &mut self.state else { return Err(StoreFault::Replaced) };
+        let done = guarded(|| work(&mut opened.database));
         if done.is_err() {
             self.close();
         }
@@ -105,13 +129,27 @@ impl DatabaseFile {
         &self,
         work: impl FnOnce(&Database) -> Result<R, StoreFault>,
     ) -> Result<R, StoreFault> {
-        let database = self.database.as_ref().ok_or(StoreFault::Replaced)?;
-        guarded(|| work(database))
+        let State::Open(opened) = &self.state else { return Err(StoreFault::Replaced) };
+        // A removed file can still be read. In an overwritten one, the known pages have other content.
+        if opened.is_overwritten() {
+            return Err(StoreFault::Replaced);
+        }
+        guarded(|| work(&opened.database))
     }
 
     /// Returns whether the database is open, and a new start would find this very file.
     pub(super) fn is_in_place(&self) -> bool {
-        self.database.is_some() && file_at(&self.path) == self.id
+        matches!(self.state, State::Open(_)) && !self.is_lost()
+    }
+
+    /// Returns whether the file with the acknowledged data is gone from its path.
+    pub(super) fn is_lost(&self) -> bool {
+        let has_other_content = match &self.state {
+            State::Open(opened) => opened.is_overwritten(),
+            State::Failed => false,
+            State::Replaced => true,
+        };
+        has_other_content || file_at(&self.path) != self.id
     }
 
     /// Returns the number of the next transaction.
@@ -124,7 +162,8 @@ impl DatabaseFile {
     }
 
     fn close(&mut self) {
-        let database = self.database.take();
+        let closed = if self.is_lost() { State::Replaced } else { State::Failed };
+        let database = std::mem::replace(&mut self.state, closed);
         // Closing writes, so it can find damage and panic. That loses nothing, because all acknowledged data is committed.
         let _ = guarded(|| {
             drop(database);
@@ -140,10 +179,10 @@ impl Drop for DatabaseFile {
 }
 
 /// Opens a database, checks that it is a store, and returns it with its number of transactions.
-fn open_verified(path: &Path, open: &Open) -> Result<(Database, u64), StoreFault> {
+fn open_verified(path: &Path, open: &Open) -> Result<(Opened, u64), StoreFault> {
     guarded(|| {
-        let database = open(path).map_err(opening)?;
-        let commits = root::check(&database)?;
-        Ok((database, commits))
+        let opened = open(path).map_err(opening)?;
+        let commits = root::check(&opened.database)?;
+        Ok((opened, commits))
     })
 }

@@ -29,6 +29,7 @@
 // - `file`: creates and replaces the file of a store
 // - `part_file`: a file that appears only when it is complete
 // - `journal`: the write-ahead log for frequent commits
+// - `watched_file`: notices a file that is overwritten in place
 // - `database_file`: the open database, and its recovery after an error
 // - `options`: the settings of a store in a file
 // - `redb`: a store in one file
@@ -84,6 +85,8 @@ mod starts;
 mod summaries;
 #[cfg(feature = "redb")]
 mod tombstones;
+#[cfg(feature = "redb")]
+mod watched_file;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -274,6 +277,19 @@ pub trait Store: Send {
     /// # Errors
     /// If the store cannot be written. The node tries again.
     fn confirm(&mut self) -> Result<(), StoreError> {
+        Ok(())
+    }
+
+    /// Checks that a new start would still find the committed data. A node calls this every five seconds and before it
+    /// stops, so it must be quick.
+    ///
+    /// Default: the data is there. A store that wraps another one forwards this call.
+    ///
+    /// # Errors
+    ///
+    /// [`StoreFault::Replaced`] if the data is gone, for example with a removed file. Until it is back, the node counts no
+    /// update as durable.
+    fn check_presence(&mut self) -> Result<(), StoreError> {
         Ok(())
     }
 

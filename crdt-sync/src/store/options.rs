@@ -6,7 +6,9 @@ use std::time::Duration;
 use redb::{Builder, Database};
 
 use super::backup::import_in_place;
+use super::database_file::Opened;
 use super::file::{self, Found};
+use super::watched_file::WatchedFile;
 use super::{RedbStore, StoreError, StoreFault};
 
 /// Settings of a [`RedbStore`], from [`RedbStore::options`].
@@ -130,16 +132,19 @@ impl RedbOptions {
         backend: impl Fn() -> B + Send + 'static,
     ) -> Result<RedbStore, StoreError> {
         let options = self.clone();
-        RedbStore::open_by(
-            name.as_ref(),
-            self,
-            Box::new(move |_| options.database().create_with_backend(backend())),
-        )
+        let open = move |_: &Path| {
+            Ok(Opened { database: options.database().create_with_backend(backend())?, file: None })
+        };
+        RedbStore::open_by(name.as_ref(), self, Box::new(open))
     }
 
     pub(super) fn open_existing(self, path: &Path) -> Result<RedbStore, StoreError> {
         let options = self.clone();
-        RedbStore::open_by(path, self, Box::new(move |path| options.database().open(path)))
+        let open = move |path: &Path| {
+            let file = WatchedFile::open(path)?;
+            Ok(Opened { database: options.database().create_with_backend(file.clone())?, file: Some(file) })
+        };
+        RedbStore::open_by(path, self, Box::new(open))
     }
 
     pub(super) fn wait(&self) -> Duration {

@@ -42,7 +42,7 @@ const FREQUENT_COMMITS: u32 = 8;
 
 /// Stores the data of a node in one file. Each batch is one transaction, or an entry of a [journal](RedbOptions::journal).
 ///
-/// A second process that opens the file is refused. If the file is removed or replaced while it is open, all
+/// A second process that opens the file is refused. If the file is removed, replaced or overwritten while it is open, all
 /// further commits fail. After an error of the disk, the store opens the file again at the next commit,
 /// because the cache of the operating system is unreliable after a failed `fsync`. If the file then lacks
 /// acknowledged data, the store returns an error and does not change the file.
@@ -410,6 +410,13 @@ impl Store for RedbStore {
     fn confirm(&mut self) -> Result<(), StoreError> {
         let identity = FileIdentity::of(self.file.path());
         self.write(&[], |write| starts::confirm(write, identity))
+    }
+
+    fn check_presence(&mut self) -> Result<(), StoreError> {
+        if self.file.is_lost() {
+            return Err(self.error(StoreFault::Replaced));
+        }
+        Ok(())
     }
 
     fn longest_wait(&self) -> Duration {

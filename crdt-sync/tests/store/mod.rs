@@ -12,6 +12,7 @@ mod idle;
 mod journal;
 mod kill;
 #[cfg(unix)]
+mod lost;
 mod making;
 mod memory;
 mod restore;

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use crate::net::env;
 use crate::proto::Token;
-use crate::store::StoreError;
+use crate::store::{StoreError, StoreFault};
 
 /// The time for one write, or for closing, after which a store counts as blocked.
 pub(in crate::net) const BLOCKED: Duration = Duration::from_secs(3);
@@ -43,6 +43,8 @@ impl fmt::Display for Health {
 #[derive(Default)]
 pub(in crate::net) struct StoreHealth {
     failing: watch::Sender<Option<(Instant, StoreError)>>,
+    /// Whether the store has lost data that it had acknowledged, since it last worked.
+    has_lost_data: watch::Sender<bool>,
     open: watch::Sender<bool>,
     /// Since when the writer of the named documents, and that of the other one, has waited for a commit.
     writing: Mutex<[Option<Instant>; 2]>,
@@ -62,6 +64,12 @@ impl StoreHealth {
 
     /// Records a success or a failure. Returns whether the state or the error is new.
     pub(in crate::net) fn set(&self, failure: Option<StoreError>) -> bool {
+        match &failure {
+            None => _ = self.has_lost_data.send_replace(false),
+            Some(error) if error.fault == StoreFault::Replaced => _ = self.has_lost_data.send_replace(true),
+            // A removed file gives other errors at later commits, and is still gone.
+            Some(_) => {}
+        }
         self.failing.send_if_modified(|failing| match (failing.as_mut(), failure) {
             (None, None) => false,
             (Some((_, old)), Some(new)) => std::mem::replace(old, new.clone()) != new,
@@ -70,6 +78,16 @@ impl StoreHealth {
                 true
             }
         })
+    }
+
+    pub(in crate::net) fn has_lost_data(&self) -> bool {
+        *self.has_lost_data.borrow()
+    }
+
+    /// Waits until the store has its acknowledged data again.
+    pub(in crate::net) async fn regained(&self) {
+        // The sender is this very value.
+        let _ = self.has_lost_data.subscribe().wait_for(|is_lost| !is_lost).await;
     }
 
     /// Records whether one of the two writers waits for a commit from now on.

@@ -56,7 +56,11 @@ pub(in crate::net) fn drain(hub: &Arc<Hub>) -> Boxed<'_, DrainReport> {
             }
         };
         let flush = async { tokio::join!(write, flush) };
-        let flushed = within(limit.saturating_sub(begun.elapsed()), flush).await.is_some();
+        let left = limit.saturating_sub(begun.elapsed());
+        // The file of the store may have been removed since the last commit.
+        let presence = within(left.min(BLOCKED), persist::presence::check(hub));
+        let (flushed, _) = tokio::join!(within(left, flush), presence);
+        let flushed = flushed.is_some();
         let report = report(hub, &mut drain, flushed, has_tombstones);
         if report.only_here > 0 || !flushed {
             name_silent(hub).await;
@@ -125,7 +129,7 @@ fn report(hub: &Arc<Hub>, drain: &mut Drain<Driver>, flushed: bool, has_tombston
     // Updates of peers can arrive after the wait for a copy.
     if !hub.read(|engine| is_elsewhere(engine) || flushed && is_received(engine)) {
         left.only_here += 1;
-        left.unsaved += usize::from(!hub.read(is_stored));
+        left.unsaved += usize::from(!hub.read(is_stored) || hub.store_health.has_lost_data());
     }
     let loses_rights = hub.loaded().iter().any(|document| document.read(Machine::would_lose_rights));
     if loses_rights {
@@ -157,10 +161,11 @@ fn standing(hub: &Hub, key: &Key, has_tombstones: bool) -> Option<CopyStatus> {
     };
     let is_waiting = hub.tombstones.unsaved().tombstones.contains_key(key)
         || hub.tombstones.saving.load(Ordering::SeqCst) > 0;
+    let is_present = !hub.store_health.has_lost_data();
     Some(CopyStatus {
         is_elsewhere,
-        is_stored,
-        is_tombstone_stored: is_lasting && (has_tombstones || !is_waiting),
+        is_stored: is_stored && is_present,
+        is_tombstone_stored: is_lasting && is_present && (has_tombstones || !is_waiting),
     })
 }
 

@@ -63,7 +63,7 @@ impl Loaded {
         hub.boxed(async move {
             match self.ask(|engine| engine.durable().map(|_| engine.covers_durably(token)))? {
                 None => return Err(WaitError::Volatile),
-                Some(true) => return Ok(()),
+                Some(true) => return still_durable(hub, token, limit).await,
                 Some(false) => {}
             }
             self.input(hub, |engine, now| engine.flush_store(token, now));
@@ -222,4 +222,14 @@ pub(in crate::net) async fn flush_store(hub: &Hub) -> bool {
         }
     }
     true
+}
+
+/// Confirms updates that the store has acknowledged, unless it has lost its data since then.
+async fn still_durable(hub: &Hub, token: &Token, limit: Duration) -> Result<(), WaitError> {
+    let missing = token.updates().len();
+    let store = &hub.store_health;
+    if missing == 0 || !store.has_lost_data() || within(limit, store.regained()).await.is_some() {
+        return Ok(());
+    }
+    Err(WaitError::NotDurable { waited: limit, missing, health: store.health() })
 }

@@ -8,7 +8,7 @@ use tokio::sync::Notify;
 use tokio::time::sleep;
 
 use super::commit::{PAUSES, commit, next_batch, note};
-use super::deletions;
+use super::{deletions, presence};
 use crate::net::document::registry::DocumentGuard;
 use crate::net::document::store::is_volatile;
 use crate::net::env::spread_below;
@@ -31,6 +31,7 @@ pub(in crate::net) async fn keep(hub: &Arc<Hub>) {
     tokio::select! {
         () = write_until_end(hub, &commits) => {}
         () = checkpoint(hub, &commits) => {}
+        () = presence::watch(hub) => {}
     }
 }
 

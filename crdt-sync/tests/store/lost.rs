@@ -1,0 +1,91 @@
+//! The file of a running store is removed, or overwritten in place.
+
+use std::fs;
+use std::path::Path;
+use std::time::Duration;
+
+use crdt_core::GCounter;
+use crdt_sync::certs::Ca;
+use crdt_sync::store::{RedbStore, StoreFault};
+use crdt_sync::{Health, Host, Node, WaitError};
+
+use crate::net::support::{LIMIT, until};
+use crate::store::file::{path, remove_open};
+
+/// Starts a host, and stores one write.
+async fn start(file: &Path) -> (Host, Node<GCounter>) {
+    let identity = Ca::generate("lost").unwrap().issue("a").unwrap();
+    let builder = Host::builder().listen(([127, 0, 0, 1], 0).into()).identity(identity);
+    let host = builder.store(RedbStore::open(file).unwrap()).start().await.unwrap();
+    let visits = host.open::<GCounter>("visits").await.unwrap();
+    let written = visits.update(|visits| visits.add(1)).unwrap();
+    visits.durable(&written.token, LIMIT).await.unwrap();
+    (host, visits)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_idle_host_confirms_nothing_while_its_file_is_gone() {
+    let file = path("idle.redb");
+    let elsewhere = path("elsewhere.redb");
+    let (host, visits) = start(&file).await;
+    let token = visits.token().unwrap();
+
+    fs::rename(&file, &elsewhere).unwrap();
+    until("the loss is noticed", || host.health() != Health::Healthy).await;
+    let error = visits.durable(&token, Duration::ZERO).await.expect_err("no start would find the write");
+    assert!(matches!(error, WaitError::NotDurable { missing: 1, .. }), "{error}");
+
+    fs::rename(&elsewhere, &file).unwrap();
+    visits.durable(&token, LIMIT).await.expect("the file is back");
+    assert_eq!(host.drain().await.unsaved, 0);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stop_reports_the_documents_of_a_removed_file_as_lost() {
+    let file = path("removed.redb");
+    let (host, _visits) = start(&file).await;
+    remove_open(&file);
+    let report = host.drain().await;
+    assert_eq!((report.unsaved, report.is_complete), (1, false));
+    let Health::StoreFailing { error, .. } = host.health() else { panic!("the store counts as healthy") };
+    assert_eq!(error.fault, StoreFault::Replaced);
+}
+
+/// Windows refuses to overwrite a locked file.
+#[cfg(unix)]
+#[test]
+fn a_file_that_an_older_copy_overwrites_acknowledges_nothing_and_stays_whole() {
+    use crdt_core::{Dot, ReplicaId};
+    use crdt_sync::proto::{Batch, Record};
+    use crdt_sync::store::{DocumentInfo, NamedBatch, Store};
+
+    let record = |index| Record {
+        index,
+        number: Dot::new(ReplicaId::from_u128(7), index + 1),
+        bytes: vec![7; 3_000].into(),
+    };
+    let batches = |index| {
+        let batch = Batch { records: vec![record(index)], ..Batch::default() };
+        [NamedBatch::new("notes", DocumentInfo::default(), batch)]
+    };
+    for has_journal in [false, true] {
+        let file = path(&format!("overwritten-{has_journal}.redb"));
+        let mut store = RedbStore::options().journal(has_journal).open(&file).unwrap();
+        store.commit_documents(&batches(0)).unwrap();
+        let older = fs::read(&file).unwrap();
+        for index in 1..20 {
+            store.commit_documents(&batches(index)).unwrap();
+        }
+        assert_eq!(file.with_extension("redb.journal").exists(), has_journal);
+        store.check_presence().unwrap();
+
+        fs::write(&file, &older).unwrap();
+        assert_eq!(store.check_presence().unwrap_err().fault, StoreFault::Replaced);
+        assert_eq!(store.load_document("notes").unwrap_err().fault, StoreFault::Replaced);
+        assert_eq!(store.commit_documents(&batches(20)).unwrap_err().fault, StoreFault::Replaced);
+        assert!(fs::read(&file).unwrap() == older, "the store has written into the copy");
+        assert_eq!(store.commit_documents(&batches(20)).unwrap_err().fault, StoreFault::Replaced);
+        drop(store);
+        assert_eq!(RedbStore::open(&file).unwrap().load_document("notes").unwrap().records, [record(0)]);
+    }
+}
