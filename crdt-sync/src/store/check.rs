@@ -28,7 +28,8 @@ impl StoreFile {
         let mut checks = Vec::new();
         for document in self.documents() {
             let document = document?;
-            let (name, stored) = (document.name.clone(), &document.stored);
+            let name = document.name.clone();
+            let stored = &document.stored;
             let records = stored.records.iter().map(|record| record.bytes.len());
             let bytes = stored.state.iter().map(Vec::len).chain(records).sum::<usize>() as u64;
             let cluster = stored.cluster().ok().flatten();
@@ -91,7 +92,10 @@ fn content(document: StoredDocument) -> Option<Result<Content, RecoverError>> {
     if document.name.is_empty() {
         let updates = document.stored.updates();
         let is_empty = updates.as_ref().is_ok_and(CausalContext::is_empty);
-        return (!is_empty).then(|| updates.map(|updates| (updates, None)));
+        if is_empty {
+            return None;
+        }
+        return Some(updates.map(|updates| (updates, None)));
     }
     Some(if document.info.is_struct {
         load::<UntypedStruct>(document)

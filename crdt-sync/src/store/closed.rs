@@ -2,11 +2,10 @@
 
 use std::fmt;
 use std::fs::File;
-use std::io;
 use std::path::Path;
 
 use super::entry::Entry;
-use super::faults::{guarded, opening};
+use super::faults::{disk, guarded, opening};
 use super::file::{Found, Lock, guard_database};
 use super::journal::{Journal, Recovered};
 use super::overlay::Overlay;
@@ -62,7 +61,7 @@ impl StoreFile {
     ///
     /// # Errors
     ///
-    /// [`StoreFault::InUse`] if a node has the file open. [`StoreFault::Disk`] with [`io::ErrorKind::NotFound`] if it is
+    /// [`StoreFault::InUse`] if a node has the file open. [`StoreFault::Disk`] with [`std::io::ErrorKind::NotFound`] if it is
     /// missing. Other faults if it is empty, damaged or neither a store nor a backup.
     pub fn open(path: impl AsRef<Path>) -> Result<Self, StoreError> {
         let place = path.as_ref().display().to_string();
@@ -106,7 +105,8 @@ impl StoreFile {
 
     /// Reads one document at a time, sorted by name. The caller stops at the first error.
     pub(super) fn documents(&mut self) -> impl Iterator<Item = Result<StoredDocument, StoreError>> {
-        let (place, mut entries) = (&self.place, self.source.entries());
+        let place = &self.place;
+        let mut entries = self.source.entries();
         let mut current: Option<StoredDocument> = None;
         std::iter::from_fn(move || {
             for entry in entries.by_ref() {
@@ -132,7 +132,6 @@ impl StoreFile {
 
 /// Returns the content of a file, and whether its journal lacks writes.
 fn open(path: &Path) -> Result<(Source, bool), StoreFault> {
-    let disk = |error: io::Error| StoreFault::from(&error);
     let file = File::open(path).map_err(disk)?;
     match Found::of(&file).map_err(disk)? {
         Found::Nothing => Err(StoreFault::NotAStore { reason: "it is empty".to_owned() }),

@@ -51,6 +51,10 @@ pub(super) fn fault(error: Error) -> StoreFault {
     }
 }
 
+pub(super) fn disk(error: io::Error) -> StoreFault {
+    StoreFault::from(&error)
+}
+
 pub(super) fn reading(error: impl Into<Error>) -> StoreFault {
     fault(error.into())
 }

@@ -73,7 +73,8 @@ impl FaultyStore {
     #[must_use]
     pub fn cloned(&self) -> Self {
         let disk = self.disk();
-        let (now, starts) = (disk.now.clone(), disk.starts.clone());
+        let now = disk.now.clone();
+        let starts = disk.starts.clone();
         Self(Arc::new(Mutex::new(Disk { now, starts, ..Disk::default() })))
     }
 

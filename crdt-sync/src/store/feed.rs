@@ -46,7 +46,8 @@ pub(super) fn begin(write: &WriteTransaction, start: u64) -> Result<(), Error> {
         write.delete_table(NUMBERS)?;
         write.delete_table(REMOVALS)?;
         write.delete_table(HEAD)?;
-        let (mut rows, mut numbers) = (write.open_table(ROWS)?, write.open_table(NUMBERS)?);
+        let mut rows = write.open_table(ROWS)?;
+        let mut numbers = write.open_table(NUMBERS)?;
         for (number, document) in (1..).zip(write.open_table(named::DOCUMENTS)?.iter()?) {
             let (name, _) = document?;
             rows.insert(number, (name.value(), code(ChangeKind::Changed)))?;
@@ -62,8 +63,10 @@ pub(super) fn record<'a>(
     write: &WriteTransaction,
     notes: impl Iterator<Item = (&'a str, Note)>,
 ) -> Result<u64, Error> {
-    let (mut rows, mut numbers) = (write.open_table(ROWS)?, write.open_table(NUMBERS)?);
-    let (mut removals, mut last) = (write.open_table(REMOVALS)?, last(&rows)?);
+    let mut rows = write.open_table(ROWS)?;
+    let mut numbers = write.open_table(NUMBERS)?;
+    let mut removals = write.open_table(REMOVALS)?;
+    let mut last = last(&rows)?;
     for (name, note) in notes {
         let old = numbers.get(name)?.map(|number| number.value());
         let old_kind = old.map(|old| rows.get(old)).transpose()?.flatten().map(|row| kind(row.value().1));

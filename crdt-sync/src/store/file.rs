@@ -13,7 +13,7 @@ use redb::backends::FileBackend;
 
 use super::StoreFault;
 use super::backup::{SIGNATURE, is_backup};
-use super::faults::opening;
+use super::faults::{disk, opening};
 
 /// The device and the inode of a file, or its volume and its index on Windows.
 pub(super) type FileId = (u64, u64);
@@ -68,11 +68,12 @@ pub(super) fn private() -> OpenOptions {
 
 /// Creates an empty database at a path with no file or an empty one.
 pub(super) fn make(path: &Path) -> Result<(), StoreFault> {
-    let mut fill = |_: &File, new| {
-        let database = FileBackend::new(new).and_then(|new| Database::builder().create_with_backend(new));
-        database.and_then(Database::close).map_err(opening)
-    };
-    replace(path, Found::Nothing, &mut fill).map(drop)
+    replace(path, Found::Nothing, &mut |_, new| create_database(new)).map(drop)
+}
+
+fn create_database(file: File) -> Result<(), StoreFault> {
+    let backend = FileBackend::new(file).map_err(opening)?;
+    Database::builder().create_with_backend(backend).and_then(Database::close).map_err(opening)
 }
 
 /// Writes the new file. It gets the old file and the new one.
@@ -83,7 +84,6 @@ pub(super) type Fill<'a> = &'a mut dyn FnMut(&File, File) -> Result<(), StoreFau
 /// The process that locks the old file writes the new one. It does not use the rest of an interrupted attempt. The new
 /// file gets the permissions of an empty file that an operator has prepared. Otherwise it is private.
 pub(super) fn replace(path: &Path, expected: Found, fill: Fill<'_>) -> Result<bool, StoreFault> {
-    let disk = |error: io::Error| StoreFault::from(&error);
     if Found::at(path).map_err(disk)? != expected {
         return Ok(false);
     }
@@ -104,7 +104,8 @@ pub(super) fn replace(path: &Path, expected: Found, fill: Fill<'_>) -> Result<bo
         _ => {}
     }
     // Follow a symbolic link, so that the rename does not replace it.
-    let (path, like) = (path.canonicalize().map_err(disk)?, old.metadata().map_err(disk)?);
+    let path = path.canonicalize().map_err(disk)?;
+    let like = old.metadata().map_err(disk)?;
     if Found::of(&old).map_err(disk)? != expected || file_at(&path) != id(&old) {
         return Ok(false);
     }
@@ -129,7 +130,6 @@ pub(super) fn replace(path: &Path, expected: Found, fill: Fill<'_>) -> Result<bo
 
 /// Writes the new file to the disk, with the permissions of `like`.
 fn lay_out(beside: &Path, old: &File, like: Option<&Metadata>, fill: Fill<'_>) -> Result<(), StoreFault> {
-    let disk = |error: io::Error| StoreFault::from(&error);
     match fs::remove_file(beside) {
         Err(error) if error.kind() != ErrorKind::NotFound => return Err(disk(error)),
         _ => {}

@@ -25,7 +25,9 @@ pub(crate) fn inherit(
     if !document.is_empty() {
         engine.await_listing();
     }
-    if let Some(ended) = ended.filter(|_| write_all(engine, store, (document, is_struct), now)) {
+    if let Some(ended) = ended
+        && write_all(engine, store, (document, is_struct), now)
+    {
         // Together these ids have no rights any more. If this fails, they are listed for longer.
         let _ = store.forget_starts(document, &ended);
     }

@@ -65,7 +65,8 @@ impl Journal {
         let Some((id, epoch, has_fixed_length)) = root::journal(database)? else {
             return Ok(Recovered::Nothing);
         };
-        let (mut bytes, path) = (Vec::new(), self.path.display());
+        let mut bytes = Vec::new();
+        let path = self.path.display();
         let refusal = |kind, cause: String| StoreFault::Disk {
             kind,
             reason: format!(
@@ -86,8 +87,11 @@ impl Journal {
         }
         let batches = encoding::read(&bytes, FIRST_ENTRY, epoch)
             .map_err(|at| refusal(ErrorKind::InvalidData, format!("is damaged at byte {at}")))?;
-        batches.iter().for_each(|batch| self.keep(batch));
-        (self.is_open, self.id) = (true, id);
+        for batch in &batches {
+            self.keep(batch);
+        }
+        self.is_open = true;
+        self.id = id;
         Ok(if has_fixed_length && bytes.len() < MOST_BYTES {
             Recovered::CutShort
         } else {
@@ -115,11 +119,14 @@ impl Journal {
         };
         let written = file.seek(SeekFrom::Start(self.end as u64)).and_then(|_| file.write_all(&entry));
         if written.and_then(|()| file.sync_data()).is_err() || file_at(&self.path) != *id {
-            (self.file, self.epoch) = (None, None);
+            self.file = None;
+            self.epoch = None;
             return false;
         }
         self.end += entry.len();
-        batches.iter().for_each(|batch| self.keep(batch));
+        for batch in batches {
+            self.keep(batch);
+        }
         true
     }
 
@@ -130,15 +137,17 @@ impl Journal {
             return;
         };
         if let Some(keep_from) = new.batch.snapshot.as_ref().and_then(|snapshot| snapshot.keep_from) {
-            known.iter_mut().for_each(|old| old.batch.records.retain(|record| record.index >= keep_from));
+            for old in known.iter_mut() {
+                old.batch.records.retain(|record| record.index >= keep_from);
+            }
         }
-        match known.last_mut().filter(|_| new.batch.snapshot.is_none()) {
-            Some(last) => {
+        match known.last_mut() {
+            Some(last) if new.batch.snapshot.is_none() => {
                 last.info = new.info;
                 last.batch.records.extend_from_slice(&new.batch.records);
                 last.batch.members = new.batch.members.clone().or(last.batch.members.take());
             }
-            None => known.push(new.clone()),
+            _ => known.push(new.clone()),
         }
     }
 
@@ -147,15 +156,16 @@ impl Journal {
         self.epoch = None;
         let store = wanted_for?;
         if self.file.is_none() {
-            (self.is_open, self.file) = (true, self.open(store).ok());
+            self.is_open = true;
+            self.file = self.open(store).ok();
         }
         self.file.as_ref().map(|_| (self.id, random()))
     }
 
     /// A file with the present id keeps its entries, because they count until the transaction has succeeded.
     fn open(&mut self, store: &Path) -> io::Result<(File, Option<FileId>)> {
-        let (mut file, mut found) =
-            (file::private().create(true).truncate(false).open(&self.path)?, Vec::new());
+        let mut file = file::private().create(true).truncate(false).open(&self.path)?;
+        let mut found = Vec::new();
         (&file).take(FIRST_ENTRY as u64).read_to_end(&mut found)?;
         if found != self.id.to_le_bytes() {
             self.id = random();
@@ -178,12 +188,15 @@ impl Journal {
     /// Continues after a transaction with this epoch.
     pub(super) fn end_checkpoint(&mut self, epoch: Option<u64>) {
         self.clear();
-        (self.epoch, self.end) = (epoch, FIRST_ENTRY);
+        self.epoch = epoch;
+        self.end = FIRST_ENTRY;
     }
 
     /// Removes the file. Call it only while the database names no journal.
     pub(super) fn remove(&mut self) {
-        (self.is_open, self.file, self.id) = (false, None, random());
+        self.is_open = false;
+        self.file = None;
+        self.id = random();
         // A file that stays has no effect.
         let _ = fs::remove_file(&self.path);
     }

@@ -38,7 +38,9 @@ impl Content {
     /// Applies a batch of the document without a name.
     pub(super) fn commit(&mut self, batch: &Batch) {
         self.root.apply(batch);
-        batch.members.iter().for_each(|members| self.members.clone_from(members));
+        if let Some(members) = &batch.members {
+            self.members.clone_from(members);
+        }
     }
 
     pub(super) fn documents(&self) -> BTreeMap<String, DocumentInfo> {
@@ -82,7 +84,9 @@ impl Content {
             let named = self.named.entry(document.name.clone()).or_default();
             named.info = document.info;
             named.stored.apply(&document.batch);
-            document.batch.members.iter().for_each(|members| named.members.clone_from(members));
+            if let Some(members) = &document.batch.members {
+                named.members.clone_from(members);
+            }
         }
     }
 }

@@ -4,6 +4,10 @@
 //! store has no access to documents, peers or time, and the engine has none to files. The driver passes
 //! [`Batch`]es from the engine to the store, on a thread that may block.
 //!
+//! The state is a *snapshot*, which the engine writes in pieces over several batches. The updates are *records* of its log.
+//! The last batch of a snapshot replaces the old state, and removes the records that the new one covers. So a crash at any
+//! time leaves one whole state, with all acknowledged updates after it.
+//!
 //! A store gives these guarantees:
 //! - After a power failure, the store contains a batch completely or not at all.
 //! - If `commit` has returned `Ok`, the batch survives every crash. If it has returned an error, the store
@@ -171,6 +175,10 @@ pub struct DeletionBatch {
 }
 
 /// Stores the state and the updates of one node. All calls come from one thread and may block it.
+///
+/// A store needs only [`place`](Store::place), [`load`](Store::load) and [`commit`](Store::commit). The other methods add
+/// the list of members, the takeover of rights, named documents, deletions, the list of changes and backups, in this order.
+/// Each names its default.
 ///
 /// ```
 /// use crdt_sync::proto::Stored;

@@ -81,7 +81,9 @@ pub(super) fn load(read: &ReadTransaction, name: &str, logged: &Logged) -> Resul
             stored.records.push(decode(key.value().3, bytes.value())?);
         }
     }
-    logged.get(name).into_iter().flatten().for_each(|named| stored.apply(&named.batch));
+    for named in logged.get(name).into_iter().flatten() {
+        stored.apply(&named.batch);
+    }
     Ok(Stored { unfinished: Vec::new(), ..stored })
 }
 
@@ -125,7 +127,8 @@ fn logged_entries(
     name: &str,
     logged: &Logged,
 ) -> Result<Entries<'static>, StoreFault> {
-    let (Stored { state, records, .. }, members) = (load(read, name, logged)?, members(read, name, logged)?);
+    let Stored { state, records, .. } = load(read, name, logged)?;
+    let members = members(read, name, logged)?;
     let info = logged[name].last().map(|batch| batch.info).unwrap_or_default();
     let parts = state.into_iter().map(Entry::Piece).chain(records.into_iter().map(Entry::Record));
     let parts = parts.chain((!members.is_empty()).then_some(Entry::Members(members)));
@@ -156,7 +159,8 @@ pub(super) fn write<'a>(
     documents: impl IntoIterator<Item = &'a NamedBatch>,
     encode: impl Fn(&Record) -> Vec<u8>,
 ) -> Result<(), Error> {
-    let (mut rows, mut parts) = (write.open_table(DOCUMENTS)?, write.open_table(PARTS)?);
+    let mut rows = write.open_table(DOCUMENTS)?;
+    let mut parts = write.open_table(PARTS)?;
     for document in documents {
         let row = rows.get(document.name.as_str())?.map(|row| row.value());
         let (number, mut generation, ..) = match row {

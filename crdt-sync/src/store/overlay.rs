@@ -54,7 +54,8 @@ impl Overlay {
 fn pages(offset: u64, len: usize) -> impl Iterator<Item = (u64, Range<usize>, Range<usize>)> {
     let end = offset + len as u64;
     (offset / PAGE..end.div_ceil(PAGE)).map(move |page| {
-        let (from, to) = (offset.max(page * PAGE), end.min((page + 1) * PAGE));
+        let from = offset.max(page * PAGE);
+        let to = end.min((page + 1) * PAGE);
         let after = |start: u64| (from - start) as usize..(to - start) as usize;
         (page, after(page * PAGE), after(offset))
     })

@@ -55,7 +55,8 @@ impl Backup {
 
     /// Returns the keys under which the chosen documents have their tombstones.
     fn keys(&self, prefixes: &[&str]) -> Result<BTreeSet<Key>, StoreFault> {
-        let (mut names, mut cluster) = (Vec::new(), None);
+        let mut names = Vec::new();
+        let mut cluster = None;
         for entry in self.source.entries() {
             match entry? {
                 Entry::Document { name, .. } if !name.is_empty() && is_chosen(&name, prefixes) => {

@@ -22,7 +22,9 @@ fn checksum(epoch: u64, at: usize, body: &[u8]) -> u64 {
 /// Returns the entry for a position in the file, unless it is longer than `room`.
 pub(super) fn entry(batches: &[NamedBatch], epoch: u64, at: usize, room: usize) -> Option<Vec<u8>> {
     let mut to = Writer { bytes: vec![0; HEAD], room };
-    batches.iter().try_for_each(|batch| to.batch(batch))?;
+    for batch in batches {
+        to.batch(batch)?;
+    }
     let (head, body) = to.bytes.split_at_mut(HEAD);
     head[..8].copy_from_slice(&epoch.to_le_bytes());
     head[8..16].copy_from_slice(&checksum(epoch, at, body).to_le_bytes());
@@ -34,20 +36,28 @@ pub(super) fn entry(batches: &[NamedBatch], epoch: u64, at: usize, room: usize) 
 ///
 /// A crash can tear only the last entry, which was not acknowledged. So a wrong entry before a right one is damage.
 pub(super) fn read(file: &[u8], mut at: usize, epoch: u64) -> Result<Vec<NamedBatch>, usize> {
-    let body_at = |at: usize| {
-        let mut from = Reader(&file[at..]);
-        let sum = from.number().filter(|found| *found == epoch).and_then(|_| from.number())?;
-        from.bytes().filter(|body| checksum(epoch, at, body) == sum)
-    };
     let mut batches = Vec::new();
-    while let Some(body) = body_at(at) {
+    while let Some(body) = body_at(file, at, epoch) {
         let mut from = Reader(body);
         while !from.0.is_empty() {
             batches.push(from.batch().ok_or(at)?);
         }
         at += HEAD + body.len();
     }
-    if (at..file.len()).any(|later| body_at(later).is_some()) { Err(at) } else { Ok(batches) }
+    if (at..file.len()).any(|later| body_at(file, later, epoch).is_some()) {
+        return Err(at);
+    }
+    Ok(batches)
+}
+
+/// Returns the body of the entry at this position, if it is whole and of this epoch.
+fn body_at(file: &[u8], at: usize, epoch: u64) -> Option<&[u8]> {
+    let mut from = Reader(&file[at..]);
+    if from.number()? != epoch {
+        return None;
+    }
+    let sum = from.number()?;
+    from.bytes().filter(|body| checksum(epoch, at, body) == sum)
 }
 
 struct Writer {
@@ -57,7 +67,11 @@ struct Writer {
 
 impl Writer {
     fn raw(&mut self, bytes: &[u8]) -> Option<()> {
-        (self.bytes.len() + bytes.len() <= self.room).then(|| self.bytes.extend_from_slice(bytes))
+        if self.bytes.len() + bytes.len() > self.room {
+            return None;
+        }
+        self.bytes.extend_from_slice(bytes);
+        Some(())
     }
 
     fn number(&mut self, number: u64) -> Option<()> {
@@ -86,19 +100,26 @@ impl Writer {
         self.bytes(name.as_bytes())?;
         self.number(info.state)?;
         self.raw(&[flags.into_iter().filter_map(|(flag, is_set)| is_set.then_some(flag)).sum()])?;
-        members.iter().try_for_each(|members| self.bytes(members))?;
+        if let Some(members) = members {
+            self.bytes(members)?;
+        }
         if let Some(Snapshot { pieces, .. }) = snapshot {
             self.count(pieces.len())?;
-            pieces.iter().try_for_each(|piece| self.bytes(piece))?;
-            keep_from.into_iter().try_for_each(|index| self.number(index))?;
+            for piece in pieces {
+                self.bytes(piece)?;
+            }
+            if let Some(index) = keep_from {
+                self.number(index)?;
+            }
         }
         self.count(records.len())?;
-        records.iter().try_for_each(|Record { index, number, bytes }| {
+        for Record { index, number, bytes } in records {
             self.number(*index)?;
             self.raw(number.replica.as_bytes())?;
             self.number(number.seq)?;
-            self.bytes(bytes)
-        })
+            self.bytes(bytes)?;
+        }
+        Some(())
     }
 }
 
@@ -123,7 +144,9 @@ impl<'a> Reader<'a> {
     }
 
     fn batch(&mut self) -> Option<NamedBatch> {
-        let (name, state, [flags]) = (str::from_utf8(self.bytes()?).ok()?, self.number()?, self.array()?);
+        let name = str::from_utf8(self.bytes()?).ok()?;
+        let state = self.number()?;
+        let [flags] = self.array()?;
         let has = |flag: u8| flags & flag != 0;
         let mut batch = Batch::default();
         if has(HAS_MEMBERS) {
@@ -140,7 +163,8 @@ impl<'a> Reader<'a> {
     }
 
     fn record(&mut self) -> Option<Record> {
-        let (index, replica) = (self.number()?, ReplicaId::from_bytes(self.array()?));
+        let index = self.number()?;
+        let replica = ReplicaId::from_bytes(self.array()?);
         let seq = self.number().filter(|seq| (1..=Dot::MAX_SEQ).contains(seq))?;
         Some(Record { index, number: Dot::new(replica, seq), bytes: self.bytes()?.into() })
     }
