@@ -56,7 +56,8 @@ struct World {
 pub fn run(days: u64) -> Result<Cost, Failure> {
     let mut world = World::default();
     let mut pod = world.start(Stored::default())?;
-    let (mut near, mut far) = (world.start(Stored::default())?, world.start(Stored::default())?);
+    let mut near = world.start(Stored::default())?;
+    let mut far = world.start(Stored::default())?;
     world.write(&mut pod)?;
     for _ in 0..days {
         world.crash_often(&mut pod)?;
@@ -79,7 +80,8 @@ pub fn run(days: u64) -> Result<Cost, Failure> {
     pod = world.start(pod.disk)?;
     world.write(&mut pod)?;
     let link = world.talk(&mut pod, &mut new)?;
-    let (ids, document) = (new.engine.status().replicas, new.engine.doc().stats().bytes);
+    let ids = new.engine.status().replicas;
+    let document = new.engine.doc().stats().bytes;
     Ok(Cost { ids, document, stored, link, start, write: world.time_writes(&mut new)? })
 }
 
@@ -94,7 +96,8 @@ impl World {
         seed[..8].copy_from_slice(&self.serial.to_le_bytes());
         let mut config = Config::new("restarts");
         // The log is shorter than one day, so ids also travel in groups and in state transfers.
-        (config.log_bytes, config.store_log_bytes) = (config.max_update_bytes, config.max_update_bytes);
+        config.log_bytes = config.max_update_bytes;
+        config.store_log_bytes = config.max_update_bytes;
         Ok(Engine::recover(config, seed, self.now, disk)?)
     }
 
@@ -141,7 +144,8 @@ impl World {
     /// Links two nodes until they have the same updates. Returns the bytes in both directions.
     fn talk(&mut self, one: &mut Node, other: &mut Node) -> Result<usize, Failure> {
         self.serial += 1;
-        let (link, mut bytes) = (PeerId(self.serial), 0);
+        let link = PeerId(self.serial);
+        let mut bytes = 0;
         one.engine.connected(link, "other", self.now);
         other.engine.connected(link, "one", self.now);
         for _ in 0..100 {
@@ -185,7 +189,8 @@ impl World {
 
     fn time_writes(&mut self, node: &mut Node) -> Result<Duration, Failure> {
         const WRITES: u32 = 200;
-        let (begun, mut token) = (Instant::now(), node.engine.token());
+        let begun = Instant::now();
+        let mut token = node.engine.token();
         for _ in 0..WRITES {
             let (key, value) = self.next_write();
             let written = node.engine.update(self.now, |map| map.insert(key, value))?;

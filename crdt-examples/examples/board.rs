@@ -41,7 +41,8 @@ fn add(board: &ListEditor<'_, Card>, column: &str, title: &str) -> Option<Dot> {
 
 /// Puts a card before another one, into its column. Ids stay right while others move cards, and indices do not.
 fn put_before(board: &ListEditor<'_, Card>, card: Dot, next: Dot) -> Option<()> {
-    let (from, next) = (board.index_of(card)?, board.index_of(next)?);
+    let from = board.index_of(card)?;
+    let next = board.index_of(next)?;
     let column = board.entry(next).column.get()?;
     board.entry(from).column.set(column);
     board.move_to(from, if from < next { next - 1 } else { next });
@@ -50,7 +51,8 @@ fn put_before(board: &ListEditor<'_, Card>, card: Dot, next: Dot) -> Option<()> 
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
-    let (ca, any) = (Ca::generate("board")?, SocketAddr::from((Ipv4Addr::LOCALHOST, 0)));
+    let ca = Ca::generate("board")?;
+    let any = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
     let oslo = Node::<Board>::builder().listen(any).identity(ca.issue("oslo")?).start().await?;
     let lima = Node::<Board>::builder().listen(any).identity(ca.issue("lima")?);
     let lima = lima.peers([oslo.local_addr()]).start().await?;
@@ -64,7 +66,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let colour = start.value.ok_or("the card is in")?;
     lima.wait_for(&start.token, PATIENCE).await?;
     let card = |at| oslo.read(|board| board.id(at));
-    let (paint, buy) = (card(0)?.ok_or("it is in")?, card(1)?.ok_or("it is in")?);
+    let paint = card(0)?.ok_or("it is in")?;
+    let buy = card(1)?.ok_or("it is in")?;
 
     // The edits reach the other nodes at any time and in any order.
     let one = oslo.update(|board| {

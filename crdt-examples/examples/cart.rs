@@ -14,8 +14,10 @@ fn lines(cart: &Cart) -> Vec<(&str, i128)> {
 
 fn main() {
     // Each device writes with its own replica id. The cart itself is plain data.
-    let (mut phone, mut laptop) = (Replica::random(), Replica::random());
-    let (mut on_phone, mut on_laptop) = (Doc::<Cart>::new(), Doc::<Cart>::new());
+    let mut phone = Replica::random();
+    let mut laptop = Replica::random();
+    let mut on_phone = Doc::<Cart>::new();
+    let mut on_laptop = Doc::<Cart>::new();
     on_laptop.merge(on_phone.update(&mut phone, |cart| cart.entry("pen").add(3)));
 
     // Both change the cart while they are disconnected. An update returns its changes as a delta.

@@ -42,7 +42,8 @@ fn main() {
 fn version_check() {
     let mut us_row = Versioned { version: 4, title: "Sale in New York" };
     let mut eu_row = Versioned { version: 4, title: "Sale in Paris" };
-    let (from_us, from_eu) = (us_row.clone(), eu_row.clone());
+    let from_us = us_row.clone();
+    let from_eu = eu_row.clone();
     assert!(!accept_if_newer(&mut us_row, &from_eu));
     assert!(!accept_if_newer(&mut eu_row, &from_us));
 
@@ -52,8 +53,10 @@ fn version_check() {
 }
 
 fn replicated_map() {
-    let (mut us, mut eu) = (Replica::random(), Replica::random());
-    let (mut in_us, mut in_eu) = (Doc::<Site>::default(), Doc::<Site>::default());
+    let mut us = Replica::random();
+    let mut eu = Replica::random();
+    let mut in_us = Doc::<Site>::default();
+    let mut in_eu = Doc::<Site>::default();
     in_eu.merge(in_us.update(&mut us, |site| {
         set_meta(site, "title", "Sale");
     }));

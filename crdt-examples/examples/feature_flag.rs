@@ -19,8 +19,10 @@ fn is_on(flags: &Flags, name: &str, user: u64, is_staff: bool) -> bool {
 }
 
 fn main() {
-    let (mut ann, mut bob) = (Replica::random(), Replica::random());
-    let (mut tokyo, mut london) = (Doc::<Flags>::new(), Doc::<Flags>::new());
+    let mut ann = Replica::random();
+    let mut bob = Replica::random();
+    let mut tokyo = Doc::<Flags>::new();
+    let mut london = Doc::<Flags>::new();
     let set = |doc: &mut Doc<Flags>, me: &mut Replica, percent, for_staff| {
         doc.update(me, |flags| flags.entry("checkout").set(Rollout { percent, for_staff }))
     };
@@ -29,7 +31,8 @@ fn main() {
     assert!(is_on(&london, "checkout", 42, true) && !is_on(&london, "search", 7, true));
 
     // Ann widens the rollout while Bob stops it. The later write wins in both regions, and the other one stays readable.
-    let (wider, stopped) = (set(&mut tokyo, &mut ann, 50, true), set(&mut london, &mut bob, 0, false));
+    let wider = set(&mut tokyo, &mut ann, 50, true);
+    let stopped = set(&mut london, &mut bob, 0, false);
     tokyo.merge(stopped);
     london.merge(wider);
     assert_eq!(tokyo["checkout"].get(), london["checkout"].get());

@@ -50,8 +50,9 @@ impl Journal {
                 };
                 for (_, entry) in delta.entries() {
                     if let WikiEntry::Pages((page, written)) = entry {
-                        let (page, text, at_ms) =
-                            (page.clone(), written.value.clone(), written.stamp.millis());
+                        let page = page.clone();
+                        let text = written.value.clone();
+                        let at_ms = written.stamp.millis();
                         self.records.push(Record { update, at_ms, page, text });
                     }
                 }
@@ -87,11 +88,13 @@ fn write(node: &Node<Wiki>, user: &str, page: &str, text: &str) -> Result<(), Bo
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
-    let (ca, any) = (Ca::generate("wiki")?, SocketAddr::from((Ipv4Addr::LOCALHOST, 0)));
+    let ca = Ca::generate("wiki")?;
+    let any = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
     let oslo = Node::<Wiki>::builder().listen(any).identity(ca.issue("oslo")?).start().await?;
     let lima = Node::<Wiki>::builder().listen(any).identity(ca.issue("lima")?);
     let lima = lima.peers([oslo.local_addr()]).start().await?;
-    let (mut journal, mut events) = (Journal::default(), oslo.subscribe());
+    let mut journal = Journal::default();
+    let mut events = oslo.subscribe();
 
     write(&oslo, "ann", "tea", "Boil water.")?;
     lima.wait_for(&oslo.token()?, Duration::from_secs(60)).await?;

@@ -42,7 +42,9 @@ fn slow_line(target: SocketAddr, delay: Duration) -> std::io::Result<SocketAddr>
     let far = Arc::new(UdpSocket::bind((Ipv4Addr::LOCALHOST, 0))?);
     let address = near.local_addr()?;
     let dialler = Arc::new(Mutex::new(None));
-    let (known, to_target, to_dialler) = (dialler.clone(), far.clone(), near.clone());
+    let known = dialler.clone();
+    let to_target = far.clone();
+    let to_dialler = near.clone();
     forward(near, delay, move |packet, source| {
         *known.lock().unwrap_or_else(PoisonError::into_inner) = Some(source);
         let _ = to_target.send_to(packet, target); // a lost packet is sent again
@@ -69,7 +71,8 @@ fn vote(node: &Node<Votes>) -> Result<Vec<Duration>, crdt_sync::NodeError> {
 
 /// Lets both nodes write at once. Returns the median and the 99th percentile of the write times.
 async fn measure(round_trip: Duration) -> Result<(Duration, Duration), Box<dyn Error>> {
-    let (ca, any) = (Ca::generate("votes")?, SocketAddr::from((Ipv4Addr::LOCALHOST, 0)));
+    let ca = Ca::generate("votes")?;
+    let any = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
     let tokyo = Node::<Votes>::builder().listen(any).identity(ca.issue("tokyo")?).start().await?;
     let line = slow_line(tokyo.local_addr(), round_trip / 2)?;
     let london = Node::<Votes>::builder().listen(any).identity(ca.issue("london")?);
@@ -79,7 +82,8 @@ async fn measure(round_trip: Duration) -> Result<(Duration, Duration), Box<dyn E
     let hello = tokyo.update(|votes| votes.entry("dogs").add(1))?;
     london.wait_for(&hello.token, PATIENCE).await?;
 
-    let (one, other) = (tokyo.clone(), london.clone());
+    let one = tokyo.clone();
+    let other = london.clone();
     let writers = [thread::spawn(move || vote(&one)), thread::spawn(move || vote(&other))];
     let mut times = Vec::new();
     for writer in writers {

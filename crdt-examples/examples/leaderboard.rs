@@ -170,8 +170,10 @@ fn main() -> Result<(), Box<dyn Error>> {
 
     // An example by hand: two arcades, and a map of boards. The type works like the built-in ones.
     type Boards = OrMap<String, Leaderboard>;
-    let (mut here, mut there) = (Doc::<Boards>::default(), Doc::<Boards>::default());
-    let (mut us, mut them) = (Replica::random(), Replica::random());
+    let mut here = Doc::<Boards>::default();
+    let mut there = Doc::<Boards>::default();
+    let mut us = Replica::random();
+    let mut them = Replica::random();
     let ours = here.update(&mut us, |boards| {
         for (points, player) in [(10, "ana"), (30, "bob"), (20, "cy"), (5, "dan")] {
             boards.entry("pinball").report(points, player);

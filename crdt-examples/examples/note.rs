@@ -72,7 +72,8 @@ fn type_into(person: &Person, old: &str, new: &str) -> Result<(), Failed> {
 }
 
 fn main() -> Result<(), Failed> {
-    let (mut ann, mut bob) = (Person::open("ann")?, Person::open("bob")?);
+    let mut ann = Person::open("ann")?;
+    let mut bob = Person::open("bob")?;
     type_into(&ann, "", "Take the cat.\n")?;
     let first = ann.read_file()?.ok_or("Ann has typed")?;
     bob.receive(&first)?;

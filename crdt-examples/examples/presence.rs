@@ -43,7 +43,8 @@ async fn until(node: &Node<Presence>, expected: &[&str]) -> Result<(), Box<dyn E
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
-    let (ca, any) = (Ca::generate("notes")?, SocketAddr::from((Ipv4Addr::LOCALHOST, 0)));
+    let ca = Ca::generate("notes")?;
+    let any = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
     let ann =
         Host::builder().listen(any).identity(ca.issue("ann")?).start().await?.open::<Presence>(ROOM).await?;
     let start = async |name: &str| {

@@ -34,11 +34,14 @@ fn forget_before(gateway: &Node<Requests>, minute: u64) -> Result<(), NodeError>
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
-    let (secret, any, limit) = (Identity::new_secret(), "127.0.0.1:0".parse()?, Duration::from_secs(60));
+    let secret = Identity::new_secret();
+    let any = "127.0.0.1:0".parse()?;
+    let limit = Duration::from_secs(60);
     let gateway = |name| {
         Identity::from_secret("gateways", name, &secret).map(|it| Node::builder().listen(any).identity(it))
     };
-    let (tokyo, london) = (gateway("tokyo")?.start().await?, gateway("london")?.start().await?);
+    let tokyo = gateway("tokyo")?.start().await?;
+    let london = gateway("london")?.start().await?;
 
     // Both count while they have no link. With "last writer wins", the sum would be 6 or 3.
     for (gateway, requests) in [(&tokyo, 6), (&london, 3)] {

@@ -23,8 +23,10 @@ struct Shop {
 
 /// Lets both offices write at once, then merges. Both have the same data in the end.
 fn at_once(delete: impl FnOnce(ShopEditor<'_>), refund: impl FnOnce(ShopEditor<'_>)) -> Doc<Shop> {
-    let (mut tokyo, mut london) = (Replica::random(), Replica::random());
-    let (mut in_tokyo, mut in_london) = (Doc::<Shop>::default(), Doc::<Shop>::default());
+    let mut tokyo = Replica::random();
+    let mut london = Replica::random();
+    let mut in_tokyo = Doc::<Shop>::default();
+    let mut in_london = Doc::<Shop>::default();
     in_london.merge(in_tokyo.update(&mut tokyo, |shop| {
         shop.orders.entry(&ORDER).item.set("book".to_owned());
         shop.open_orders.insert(ORDER);

@@ -61,8 +61,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let asia = start(&ca, "asia.1", &[]).await?;
     let europe = start(&ca, "europe.1", &[&asia]).await?;
     let observer = start(&ca, "observer", &[&asia, &europe]).await?;
-    let (here, there) =
-        (asia.open::<Sales>("sales/asia").await?, europe.open::<Sales>("sales/europe").await?);
+    let here = asia.open::<Sales>("sales/asia").await?;
+    let there = europe.open::<Sales>("sales/europe").await?;
     let tokens = [sell(&here, "order 1", 30)?, sell(&there, "order 2", 12)?];
 
     let mut regions = Vec::new();

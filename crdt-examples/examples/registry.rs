@@ -46,7 +46,8 @@ impl Balancer {
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
-    let (secret, any) = (Identity::new_secret(), "127.0.0.1:0".parse()?);
+    let secret = Identity::new_secret();
+    let any = "127.0.0.1:0".parse()?;
     let node = |name| {
         Identity::from_secret("registry", name, &secret)
             .map(|it| Node::<Registry>::builder().listen(any).identity(it))
@@ -56,7 +57,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let two = node("two")?.peers([gateway.local_addr()]).start().await?;
     let mut balancer = Balancer { watch: gateway.watch(), routes: BTreeMap::new() };
 
-    let (first, second) = ("192.0.2.1:80".parse()?, "192.0.2.2:80".parse()?);
+    let first = "192.0.2.1:80".parse()?;
+    let second = "192.0.2.2:80".parse()?;
     one.update(|registry| registry.entry("web").insert(first))?;
     two.update(|registry| registry.entry("web").insert(second))?;
     balancer.until(r#"{"web": [192.0.2.1:80, 192.0.2.2:80]}"#).await?;

@@ -71,11 +71,13 @@ fn sweep(show: &Node<Show>, now: u64) -> Result<u64, NodeError> {
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
-    let (ca, any) = (Ca::generate("tickets")?, SocketAddr::from((Ipv4Addr::LOCALHOST, 0)));
+    let ca = Ca::generate("tickets")?;
+    let any = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
     let web = Host::builder().listen(any).identity(ca.issue("web")?).start().await?;
     let desk =
         Host::builder().listen(any).identity(ca.issue("desk")?).peers([web.local_addr()]).start().await?;
-    let (web, desk) = (web.open::<Show>("shows/hamlet").await?, desk.open::<Show>("shows/hamlet").await?);
+    let web = web.open::<Show>("shows/hamlet").await?;
+    let desk = desk.open::<Show>("shows/hamlet").await?;
     desk.wait_for(&web.update(|show| show.free.add(4))?.token, PATIENCE).await?;
 
     let noon = 1_800_000_000_000;

@@ -41,7 +41,8 @@ impl Resolve<Version> for UserEdited {
 /// Both sides exchange their versions at the same time, in each round. Returns how often they agree
 /// afterwards.
 fn pairwise(rounds: usize) -> usize {
-    let (mut tokyo, mut london) = (by_user("from Tokyo"), by_user("from London"));
+    let mut tokyo = by_user("from Tokyo");
+    let mut london = by_user("from London");
     let mut agreed = 0;
     for _ in 0..rounds {
         (tokyo, london) = (resolve_pair(&tokyo, &london), resolve_pair(&london, &tokyo));
@@ -51,7 +52,8 @@ fn pairwise(rounds: usize) -> usize {
 }
 
 fn as_siblings() -> [Doc<ResolvedRegister<Version, UserEdited>>; 2] {
-    let (mut tokyo, mut london) = (Replica::random(), Replica::random());
+    let mut tokyo = Replica::random();
+    let mut london = Replica::random();
     let mut in_tokyo = Doc::<ResolvedRegister<Version, UserEdited>>::default();
     let mut in_london = in_tokyo.clone();
     let ours = in_tokyo.update(&mut tokyo, |title| title.set(by_user("from Tokyo")));

@@ -76,11 +76,13 @@ async fn meet(one: &Sessions, two: &Sessions) -> Result<(), Box<dyn Error>> {
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
-    let (ca, any) = (Ca::generate("sessions")?, SocketAddr::from((Ipv4Addr::LOCALHOST, 0)));
+    let ca = Ca::generate("sessions")?;
+    let any = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
     let oslo = Node::<Store>::builder().listen(any).identity(ca.issue("oslo")?).start().await?;
     let lima = Node::<Store>::builder().listen(any).identity(ca.issue("lima")?);
     let lima = lima.peers([oslo.local_addr()]).start().await?;
-    let (oslo, lima) = (Sessions(oslo), Sessions(lima));
+    let oslo = Sessions(oslo);
+    let lima = Sessions(lima);
 
     let noon = 1_800_000_000_000;
     oslo.open("ann's phone", "ann", noon)?;

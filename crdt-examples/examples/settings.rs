@@ -23,8 +23,10 @@ fn theme(account: &Account) -> &str {
 }
 
 fn main() {
-    let (mut tokyo, mut london) = (Replica::random(), Replica::random());
-    let (mut in_tokyo, mut in_london) = (Doc::<Account>::new(), Doc::<Account>::new());
+    let mut tokyo = Replica::random();
+    let mut london = Replica::random();
+    let mut in_tokyo = Doc::<Account>::new();
+    let mut in_london = Doc::<Account>::new();
 
     // All changes of one update are sent together, and become visible together.
     let ours = in_tokyo.update(&mut tokyo, |account| {

@@ -55,10 +55,12 @@ fn sell(region: &Region) -> Outcome<bool> {
 
 /// Sells up to `units` in one region. Stops when no right has come for three seconds.
 async fn sell_many(region: &Region, units: u32) -> Outcome<u32> {
-    let (mut sold, mut last) = (0, Instant::now());
+    let mut sold = 0;
+    let mut last = Instant::now();
     while sold < units && last.elapsed() < 3 * SECOND {
         if sell(region)? {
-            (sold, last) = (sold + 1, Instant::now());
+            sold = sold + 1;
+            last = Instant::now();
         } else {
             sleep(SECOND / 100).await;
         }

@@ -48,8 +48,10 @@ fn create(task: &TaskEditor<'_>, author: &str, title: &str) {
 }
 
 fn first_edits() -> Doc<Board> {
-    let (mut ann, mut laptop) = (Replica::random(), Doc::<Board>::new());
-    let (mut bob, mut phone) = (Replica::random(), Doc::<Board>::new());
+    let mut ann = Replica::random();
+    let mut laptop = Doc::<Board>::new();
+    let mut bob = Replica::random();
+    let mut phone = Doc::<Board>::new();
     let delta = laptop.update(&mut ann, |board| {
         create(&board.tasks.entry(&1), "Ann", "Roof");
         create(&board.tasks.entry(&2), "Ann", "Door");
@@ -77,7 +79,8 @@ fn load(path: &Path) -> Result<Doc<Board>> {
 
 fn share_a_file(path: &Path) -> Result {
     save(&first_edits(), path)?;
-    let (mut laptop, mut phone) = (load(path)?, load(path)?);
+    let mut laptop = load(path)?;
+    let mut phone = load(path)?;
     let _ = laptop.update(&mut Replica::random(), |board| board.notes.push_str("Buy nails."));
     let _ = phone.update(&mut Replica::random(), |board| board.tasks.entry(&1).done.enable());
     save(&phone, path)?;
@@ -223,7 +226,8 @@ fn choose_a_variant() -> Result {
         let value = serde_json::json!({ "reminder": reminder });
         settings.try_update(&mut Replica::random(), |settings| settings.with_kinds(&kinds).set_from(&value))
     };
-    let (mut laptop, mut phone) = (Doc::<Json>::new(), Doc::<Json>::new());
+    let mut laptop = Doc::<Json>::new();
+    let mut phone = Doc::<Json>::new();
     phone.merge(choose(&mut laptop, &Reminder::Days { before: 1 })?.1);
 
     let choices = [Reminder::Days { before: 7 }, Reminder::Hours { before: 1 }];
@@ -474,7 +478,8 @@ fn remove_label(labels: &LabelsEditor<'_>, name: &str) {
 }
 
 fn remove_an_old_label() {
-    let (mut laptop, mut phone) = (Doc::<Labels>::new(), Doc::<Labels>::new());
+    let mut laptop = Doc::<Labels>::new();
+    let mut phone = Doc::<Labels>::new();
     phone.merge(laptop.update(&mut Replica::random(), |labels| labels.old_names.insert("home".into())));
     let _ = laptop.update(&mut Replica::random(), |labels| remove_label(&labels, "home"));
     let _ = phone.update(&mut Replica::random(), |labels| labels.colours.insert("work".into(), 7));
@@ -530,7 +535,8 @@ async fn link_over_tcp(laptop: &Node<Board>, phone: &Node<Board>) -> Result {
 
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     let address = listener.local_addr()?;
-    let (server, client) = (laptop.clone(), phone.clone());
+    let server = laptop.clone();
+    let client = phone.clone();
     let accepting = tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
             let Ok(pipe) = server.attach("phone") else { return };
@@ -559,8 +565,10 @@ async fn link_over_tcp(laptop: &Node<Board>, phone: &Node<Board>) -> Result {
 
 fn send_messages() -> Result {
     let limits = Limits::default();
-    let (mut ann, mut laptop) = (Replica::random(), Doc::<Board>::new());
-    let (mut bob, mut phone) = (Replica::random(), Doc::<Board>::new());
+    let mut ann = Replica::random();
+    let mut laptop = Doc::<Board>::new();
+    let mut bob = Replica::random();
+    let mut phone = Doc::<Board>::new();
     let message = laptop.update(&mut ann, |board| create(&board.tasks.entry(&1), "Ann", "Roof")).encode()?;
     let _lost = phone.update(&mut bob, |board| create(&board.tasks.entry(&2), "Bob", "Door"));
     phone.merge(Delta::decode(&message, &limits)?);

@@ -52,7 +52,8 @@ fn duplicates(accounts: &Accounts) -> Vec<UniqueId> {
 }
 
 fn main() {
-    let (mut tokyo, mut london) = (Region::new(), Region::new());
+    let mut tokyo = Region::new();
+    let mut london = Region::new();
 
     // The check works within one region.
     let first = tokyo.sign_up("aoi@example.org").expect("a new email");

@@ -111,7 +111,8 @@ impl Client {
 
     /// Returns whether the status is 200, and the length of the body.
     async fn http_head(&mut self) -> Result<(bool, usize)> {
-        let (is_success, mut length) = (self.next_line().await?.starts_with("HTTP/1.1 200"), 0);
+        let is_success = self.next_line().await?.starts_with("HTTP/1.1 200");
+        let mut length = 0;
         while !self.next_line().await?.is_empty() {
             if let Some(value) = self.line.strip_prefix("content-length:") {
                 length = value.trim().parse().map_err(Error::other)?;

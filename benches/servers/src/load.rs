@@ -48,11 +48,14 @@ impl Counters {
         for _ in 0..load.clients {
             clients.push(Client::connect(self.server.protocol, self.server.address).await?);
         }
-        let (before, begun, mut tasks) = (self.server.processor_time()?, Instant::now(), JoinSet::new());
+        let before = self.server.processor_time()?;
+        let begun = Instant::now();
+        let mut tasks = JoinSet::new();
         for (seed, client) in (0..).zip(clients) {
             tasks.spawn(send(client, seed, load.additions, self.expected.clone(), begun + time));
         }
-        let (mut times, start) = (Vec::new(), self.expected.clone());
+        let mut times = Vec::new();
+        let start = self.expected.clone();
         while let Some(done) = tasks.join_next().await {
             let (own, counters) = done??;
             times.extend(own);
@@ -60,7 +63,8 @@ impl Counters {
                 self.expected[key] += value - start[key];
             }
         }
-        let (seconds, done) = (begun.elapsed().as_secs_f64(), (times.len() * load.additions.max(1)) as f64);
+        let seconds = begun.elapsed().as_secs_f64();
+        let done = (times.len() * load.additions.max(1)) as f64;
         let processor_time = (self.server.processor_time()? - before) / done;
         times.sort_unstable();
         Ok(Measured { rate: done / seconds, latency: times[times.len() / 2].as_secs_f64(), processor_time })
@@ -85,7 +89,8 @@ async fn send(
     mut counters: Vec<u64>,
     end: Instant,
 ) -> Result<(Vec<Duration>, Vec<u64>)> {
-    let (mut state, mut times) = (seed, Vec::new());
+    let mut state = seed;
+    let mut times = Vec::new();
     let mut next_key = move || {
         state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(2 * seed + 1);
         (state >> 33) as usize % KEYS

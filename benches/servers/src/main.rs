@@ -75,8 +75,12 @@ fn main() -> ExitCode {
 fn options() -> Result<Options, lexopt::Error> {
     use lexopt::Arg::Long;
 
-    let (mut host, mut redis, mut folder) = (None, "redis-server".into(), ".".into());
-    let (mut json, mut is_quick, mut parser) = (None, false, lexopt::Parser::from_env());
+    let mut host = None;
+    let mut redis = "redis-server".into();
+    let mut folder = ".".into();
+    let mut json = None;
+    let mut is_quick = false;
+    let mut parser = lexopt::Parser::from_env();
     let mut is_cluster = false;
     while let Some(argument) = parser.next()? {
         match argument {

@@ -50,7 +50,9 @@ pub(crate) enum Task {
 pub(crate) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Task, Error> {
     use lexopt::Arg::{Long, Short};
     let mut args = Parser::from_args(args);
-    let (mut updates, mut web, mut listen) = (None, false, None);
+    let mut updates = None;
+    let mut web = false;
+    let mut listen = None;
     while let Some(arg) = args.next()? {
         let wanted = match arg {
             Long("as-region") => return Ok(Task::Region),

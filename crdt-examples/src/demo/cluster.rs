@@ -68,7 +68,8 @@ impl Cluster {
             let known: Vec<SocketAddr> = members.values().map(|member: &Member| member.address).collect();
             let any = SocketAddr::from(([127, 0, 0, 1], 0));
             let (process, address) = start_region(&secret, place, any, known, true)?;
-            let (expected, known) = (Oracle::default(), CausalContext::default());
+            let expected = Oracle::default();
+            let known = CausalContext::default();
             members.insert(place, Member { process, address, expected, known });
         }
         Ok(Self { secret, members, apart: Place::ALL.into(), writes: 0, progress })
@@ -82,7 +83,8 @@ impl Cluster {
     /// Lets several regions write at the same time. Each change is one update.
     pub(crate) fn write(&mut self, work: &[(Place, Vec<Change>)]) -> Result<(), Failure> {
         let longest = work.iter().map(|(_, changes)| changes.len()).max().unwrap_or(0);
-        let (total, mut done) = (work.iter().map(|(_, changes)| changes.len()).sum::<usize>(), 0);
+        let total = work.iter().map(|(_, changes)| changes.len()).sum::<usize>();
+        let mut done = 0;
         for at in (0..longest).step_by(CHUNK) {
             let rest = work.iter().filter(|(_, changes)| at < changes.len());
             let chunks: Vec<(Place, &[Change])> =
@@ -183,7 +185,8 @@ impl Cluster {
         let address = self.member(place).address;
         let (process, address) = start_region(&self.secret, place, address, peers, false)?;
         let member = self.member(place);
-        (member.process, member.address) = (process, address);
+        member.process = process;
+        member.address = address;
         Ok(mark)
     }
 
@@ -241,7 +244,8 @@ impl Cluster {
     /// From this call on, each of these regions must show the writes of all of them. Returns the ids of these
     /// updates.
     fn meet(&mut self, group: &[Place]) -> CausalContext {
-        let (mut expected, mut known) = (Oracle::default(), CausalContext::default());
+        let mut expected = Oracle::default();
+        let mut known = CausalContext::default();
         for place in group {
             expected.hear(&self.members[place].expected);
             known.union_with(&self.members[place].known);

@@ -98,7 +98,8 @@ pub(crate) fn mismatch(expected: &View, seen: &View) -> Option<String> {
     if expected == seen {
         return None;
     }
-    let (expected, seen) = (expected.facts(), seen.facts());
+    let expected = expected.facts();
+    let seen = seen.facts();
     let lacks = some_of("lacks", expected.difference(&seen));
     let extra = some_of("shows but must not", seen.difference(&expected));
     Some([lacks, extra].into_iter().flatten().collect::<Vec<_>>().join("; "))

@@ -47,9 +47,11 @@ fn tell(
     let ending = (story.play)(cluster, updates)?;
     Progress { shown: stderr().is_terminal() }.clear();
     writeln!(out, "{}", table(["region", "shows", "before", "after"], &rows(story, &ending)))?;
-    let (took, sent) = (ending.convergence.took, ending.convergence.sent);
+    let took = ending.convergence.took;
+    let sent = ending.convergence.sent;
     let millis = grouped(took.as_millis().max(1));
-    let (bytes, frames) = (grouped(sent.bytes), grouped(sent.frames));
+    let bytes = grouped(sent.bytes);
+    let frames = grouped(sent.frames);
     writeln!(out, "   equal after {millis} ms, {bytes} bytes in {frames} frames")?;
     writeln!(out, "   holds: {}\n", ending.holds.replace('\n', "\n   "))?;
     out.flush()?;

@@ -143,7 +143,8 @@ fn partition(cluster: &mut Cluster, updates: usize) -> Result<Ending, Failure> {
     let ending = reunite(cluster)?;
     let open = plan.open_at_last();
     ensure(&ending.after, |view| view.orders == open)?;
-    let (written, closed) = (grouped(plan.changes().count()), grouped(plan.closed().count()));
+    let written = grouped(plan.changes().count());
+    let closed = grouped(plan.closed().count());
     Ok(ending.because(format!(
         "of {written} updates, {closed} of them removals, none is lost and nothing removed is back;\n\
          {} orders closed in tokyo and opened again in sao-paulo stay open",
@@ -247,7 +248,8 @@ impl Plan {
     /// Sao-paulo writes as many updates as tokyo and london together. Tokyo closes the first third of the
     /// shared orders, both sides the second, and sao-paulo the last.
     fn new(updates: usize) -> Self {
-        let (shared, third) = (shared_orders(updates), shared_orders(updates).end / 3);
+        let shared = shared_orders(updates);
+        let third = shared_orders(updates).end / 3;
         let reopened = 0..third / 2;
         let work = [
             (Tokyo, busy(FRESH, updates / 2, 0..third, 0..0)),
@@ -284,7 +286,8 @@ impl Plan {
 /// Creates `count` updates of one region. Of five updates, two open an order and one counts a like. One
 /// closes a shared order, and one closes an order that the region has just opened.
 fn busy(fresh: u64, count: usize, mut close: Range<u64>, mut reopen: Range<u64>) -> Vec<Change> {
-    let (mut opened, mut closed) = (fresh.., fresh..);
+    let mut opened = fresh..;
+    let mut closed = fresh..;
     let mut open = |known: Option<u64>| Change::Open(known.or_else(|| opened.next()).unwrap_or(fresh));
     let change = |n: usize| match n % 5 {
         0 => open(None),

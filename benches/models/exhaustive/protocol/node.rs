@@ -155,7 +155,9 @@ impl Node {
             Input::Restart => {
                 self.engine = self.next_start()?;
                 self.starts += 1;
-                (self.links, self.batch, self.ever) = ([None; 3], None, 0);
+                self.links = [None; 3];
+                self.batch = None;
+                self.ever = 0;
                 self.observed.memory = View::default();
             }
             Input::Connect(other) => {
@@ -276,7 +278,9 @@ fn start(
         config.name = NAMES[usize::from(index)].to_owned();
     }
     if bounds.has_short_log {
-        (config.max_update_bytes, config.log_bytes, config.store_log_bytes) = (SHORT_LOG, SHORT_LOG, 0);
+        config.max_update_bytes = SHORT_LOG;
+        config.log_bytes = SHORT_LOG;
+        config.store_log_bytes = 0;
     }
     let seed = [index + 3 * starts; 32];
     if bounds.stores[usize::from(index)] == Store::None {

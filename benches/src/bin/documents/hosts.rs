@@ -55,7 +55,8 @@ async fn link(a: &Host, b: &Host, documents: u64) -> Result<f64, Failure> {
 /// One host has many documents. A second one copies them, and returns after each of two restarts.
 pub(crate) async fn resting(quick: bool) -> Result<(), Failure> {
     let documents = if quick { 10_000 } else { 100_000 };
-    let (ca, scratch) = (Ca::generate("boards")?, Scratch::new()?);
+    let ca = Ca::generate("boards")?;
+    let scratch = Scratch::new()?;
     let a = start(&ca, scratch.path(), "a").await?;
     for number in 0..documents {
         open(&a, number).await?.update(|board| board.insert(0, number))?;
@@ -102,8 +103,10 @@ pub(crate) async fn resting(quick: bool) -> Result<(), Failure> {
 pub(crate) async fn busy(quick: bool) -> Result<(), Failure> {
     const ROUNDS: u32 = 20;
     let documents = if quick { 1_000 } else { 10_000 };
-    let (ca, before) = (Ca::generate("boards")?, resident()?);
-    let (mut hosts, mut boards) = (Vec::<Host>::new(), Vec::new());
+    let ca = Ca::generate("boards")?;
+    let before = resident()?;
+    let mut hosts = Vec::<Host>::new();
+    let mut boards = Vec::new();
     for name in ["a", "b", "c"] {
         let host = Host::builder().listen(FREE_PORT).identity(ca.issue(name)?);
         let host = host.peers(hosts.iter().map(Host::local_addr)).start().await?;
@@ -115,7 +118,8 @@ pub(crate) async fn busy(quick: bool) -> Result<(), Failure> {
         hosts.push(host);
     }
     sleep(2 * SECOND).await;
-    let (begun, used) = (Instant::now(), processor_seconds()?);
+    let begun = Instant::now();
+    let used = processor_seconds()?;
     for round in 0..ROUNDS {
         sleep((round * SECOND).saturating_sub(begun.elapsed())).await;
         for number in 0..documents {

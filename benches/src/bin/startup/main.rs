@@ -151,7 +151,8 @@ impl Host {
         let fields = stat.rsplit(')').next().unwrap_or_default().split_whitespace();
         let used = fields.skip(11).take(2).map(str::parse::<f64>).sum::<Result<f64, _>>()? / 100.0;
         let files = fs::read_dir(data)?.map(|file| Ok(file?.metadata()?.len())).sum::<Outcome<u64>>()?;
-        let (resident, peak) = (megabytes("VmRSS:")?, megabytes("VmHWM:")?);
+        let resident = megabytes("VmRSS:")?;
+        let peak = megabytes("VmHWM:")?;
         println!("| {row} | {seconds:.2} | {used:.2} | {resident} | {peak} | {} |", files / 1_000_000);
         Ok(())
     }

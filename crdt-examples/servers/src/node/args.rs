@@ -142,7 +142,8 @@ impl Given {
 
 fn certs(args: &mut Parser) -> Result<Task, Error> {
     use lexopt::Arg::{Long, Short, Value};
-    let (mut dir, mut names) = (None, Vec::new());
+    let mut dir = None;
+    let mut names = Vec::new();
     while let Some(arg) = args.next()? {
         match arg {
             Long("help") | Short('h') => return Ok(Task::Help),

@@ -16,7 +16,8 @@ const LISTED: usize = 100;
 
 /// Compares the databases of two stopped nodes, and changes neither. Returns the differences as text.
 pub(crate) fn compare(one: &Path, other: &Path) -> Result<String, String> {
-    let (mut here, mut there) = (open(one)?, open(other)?);
+    let mut here = open(one)?;
+    let mut there = open(other)?;
     let mut documents = here.compare(&mut there).map_err(|error| error.to_string())?;
     let mut said = String::new();
     let mut is_same = true;
@@ -68,7 +69,8 @@ fn compare_shops(
         return true;
     }
     for (engine, name) in [(here, a), (there, b)] {
-        let (updates, entries) = (engine.vector().len(), engine.doc().live_len());
+        let updates = engine.vector().len();
+        let entries = engine.doc().live_len();
         line(said, &format!("{name}: {updates} updates, {entries} entries, {:032x}", engine.fingerprint()));
     }
     updates(said, &here.vector().difference(there.vector()), a);

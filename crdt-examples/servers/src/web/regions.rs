@@ -34,8 +34,8 @@ impl Regions {
         let ca = Ca::generate("demo").map_err(text)?;
         // Links come and go by a click. Short pauses suit them.
         let mut net = NetConfig::default();
-        (net.dial_backoff_min, net.dial_backoff_max) =
-            (Duration::from_millis(20), Duration::from_millis(200));
+        net.dial_backoff_min = Duration::from_millis(20);
+        net.dial_backoff_max = Duration::from_millis(200);
         let mut nodes: Vec<Node<Json>> = Vec::new();
         for name in NAMES {
             let peers: Vec<SocketAddr> = nodes.iter().map(Node::local_addr).collect();

@@ -54,7 +54,8 @@ pub(crate) fn execute(plan: &Plan) -> Result<Report, String> {
 
 impl Run {
     fn new(dir: &Path, seed: u64) -> Result<Self, String> {
-        let (cluster, dir) = (Cluster::new(&NAMES)?, dir.to_owned());
+        let cluster = Cluster::new(&NAMES)?;
+        let dir = dir.to_owned();
         let mut run = Self { cluster, dir, addresses: [None; 3], copied: [false; 3], dice: seed | 1 << 63 };
         (0..3).try_for_each(|node| run.start(node))?;
         Ok(run)
@@ -62,7 +63,8 @@ impl Run {
 
     /// Waits for new durable writes. On a slow machine, a kill would otherwise put nothing at risk.
     fn await_writes(&mut self) -> Result<(), String> {
-        let (begun, before) = (Instant::now(), self.cluster.record().sums().durable);
+        let begun = Instant::now();
+        let before = self.cluster.record().sums().durable;
         while self.cluster.record().sums().durable < before + WRITES_BEFORE_A_KILL {
             if begun.elapsed() > PATIENCE {
                 return Err(format!("the nodes acknowledged no durable writes for {PATIENCE:?}"));
@@ -75,7 +77,8 @@ impl Run {
 
     fn execute(&mut self, plan: &Plan) -> Result<Report, String> {
         let begun = Instant::now();
-        let (mut restores, mut clones) = (0, 0);
+        let mut restores = 0;
+        let mut clones = 0;
         for kill in 0..plan.kills {
             self.await_writes()?;
             sleep(Duration::from_millis(20 + self.draw(180)));

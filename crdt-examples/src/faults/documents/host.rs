@@ -150,7 +150,9 @@ async fn store(show: &Node<Show>) -> Result<(), String> {
 
 /// Writes to some documents, and sells a seat in each. Returns the next note.
 async fn work(host: &Host, documents: u64, first: u64) -> Result<u64, String> {
-    let (mut shows, mut notes, mut sold) = (Vec::new(), Vec::new(), Vec::new());
+    let mut shows = Vec::new();
+    let mut notes = Vec::new();
+    let mut sold = Vec::new();
     for note in first..first + BATCH {
         // Each start visits the documents in another order.
         let number = note.wrapping_mul(0x9e37_79b9_7f4a_7c15) % documents;

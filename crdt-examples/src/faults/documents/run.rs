@@ -62,7 +62,8 @@ fn execute_in(plan: &Plan, place: PathBuf) -> Result<(), String> {
     // The sockets are closed before the hosts start, and keep their ports for all starts.
     let sockets = NAMES.map(|_| UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)));
     let listen = sockets.into_iter().map(|socket| socket?.local_addr()).collect::<Result<_, _>>();
-    let (ca, listen) = (Ca::generate("shows").map_err(text)?, listen.map_err(text)?);
+    let ca = Ca::generate("shows").map_err(text)?;
+    let listen = listen.map_err(text)?;
     let mut run = Run { ca, place, listen, documents: plan.documents, starts: 0, record: Record::default() };
     let mut hosts = (0..NAMES.len()).map(|at| run.start(at)).collect::<Result<Vec<_>, _>>()?;
 

@@ -59,7 +59,8 @@ pub(crate) fn help() -> String {
 pub(crate) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Task, Error> {
     use lexopt::Arg::{Long, Short, Value};
     let mut args = Parser::from_args(args);
-    let (mut scenes, mut left) = (Vec::new(), None);
+    let mut scenes = Vec::new();
+    let mut left = None;
     while let Some(arg) = args.next()? {
         match arg {
             Long("as-member") => return Ok(Task::Node),

@@ -41,7 +41,8 @@ impl Stage {
         let dir = format!("crdt-network-test-{}-{}", std::process::id(), scene.name);
         let dir = std::env::temp_dir().join(dir);
         fs::create_dir_all(&dir).map_err(|error| format!("cannot make {}: {error}", dir.display()))?;
-        let (cluster, network) = (Cluster::new(&NAMES)?, Network::new(number, NAMES.len())?);
+        let cluster = Cluster::new(&NAMES)?;
+        let network = Network::new(number, NAMES.len())?;
         let mut stage = Self { cluster, network, dir, ballast: scene.ballast };
         ALL.iter().try_for_each(|node| stage.start(*node))?;
         stage.is_whole()?;

@@ -26,7 +26,8 @@ pub(crate) fn play(scenes: &[&Scenario]) -> Result<(), String> {
     let begun = Instant::now();
     let played = play_all(scenes);
     println!("{:<12} {:>8} {:>8} {:>8}  what happened", "scene", "whole in", "redials", "shown");
-    let (mut sums, mut failures) = (Sums::default(), Vec::new());
+    let mut sums = Sums::default();
+    let mut failures = Vec::new();
     for (scene, played) in scenes.iter().zip(played) {
         match played {
             Ok(played) => {

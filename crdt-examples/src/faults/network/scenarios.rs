@@ -88,7 +88,8 @@ fn unplugged(stage: &mut Stage) -> Result<(), String> {
 
 /// London sends to a network card that is gone.
 fn one_way(stage: &mut Stage) -> Result<(), String> {
-    let (london, tokyo) = (stage.network.host(LONDON), address(TOKYO));
+    let london = stage.network.host(LONDON);
+    let tokyo = address(TOKYO);
     london.ip(&[&format!("neigh replace {tokyo} lladdr 02:00:00:00:00:01 nud permanent dev eth0")])?;
     others_pass_on(stage)?;
     stage.network.host(LONDON).ip(&[&format!("neigh del {tokyo} dev eth0")])
@@ -102,7 +103,8 @@ fn no_route(stage: &mut Stage) -> Result<(), String> {
 }
 
 fn route(stage: &Stage, what: &str) -> Result<(), String> {
-    let (there, back) = (address(LONDON), address(TOKYO));
+    let there = address(LONDON);
+    let back = address(TOKYO);
     stage.network.host(TOKYO).ip(&[&format!("route {what} unreachable {there}")])?;
     stage.network.host(LONDON).ip(&[&format!("route {what} blackhole {back}")])
 }
@@ -137,7 +139,8 @@ fn narrow(stage: &mut Stage) -> Result<(), String> {
 
 /// Connections that london dialled move to the new address. Connections to its old address cannot.
 fn renumbered(stage: &mut Stage) -> Result<(), String> {
-    let (old, london) = (address(LONDON), stage.network.host(LONDON));
+    let old = address(LONDON);
+    let london = stage.network.host(LONDON);
     london.ip(&[&format!("addr del {old}/24 dev eth0"), "addr add 10.0.0.13/24 dev eth0"])
 }
 

@@ -39,8 +39,10 @@ impl Network {
 
     /// Adds a host with one cable to this bridge.
     fn add(&mut self, bridge: &str) -> Result<(), String> {
-        let (number, host) = (self.hosts.len(), Host::new()?);
-        let (wire, keeper) = (self.own(&format!("h{number}")), host.keeper.id());
+        let number = self.hosts.len();
+        let host = Host::new()?;
+        let wire = self.own(&format!("h{number}"));
+        let keeper = host.keeper.id();
         ip(
             &[],
             &[
@@ -79,7 +81,8 @@ impl Network {
     pub(crate) fn swallowed(&self) -> Result<u64, String> {
         let shown = ip(&[], &[format!("link show {}", self.own("right"))])?;
         let mut lines = shown.lines().skip_while(|line| !line.trim_start().starts_with("RX:"));
-        let (names, counts) = (lines.next().unwrap_or_default(), lines.next().unwrap_or_default());
+        let names = lines.next().unwrap_or_default();
+        let counts = lines.next().unwrap_or_default();
         let mut counts = names.split_whitespace().skip(1).zip(counts.split_whitespace());
         let dropped = counts.find(|(name, _)| *name == "dropped").and_then(|(_, count)| count.parse().ok());
         dropped.ok_or_else(|| format!("how many packets were dropped? {shown}"))
@@ -97,8 +100,10 @@ impl Host {
         let keeper = command.spawn().map_err(|error| format!("unshare: {error}"))?;
         let mut host = Self { keeper };
         // When the process repeats its input, it has become `cat` and is in its namespace.
-        let (keys, screen) = (host.keeper.stdin.as_mut(), host.keeper.stdout.as_mut());
-        let (keys, screen) = (keys.expect("the input is piped"), screen.expect("the output is piped"));
+        let keys = host.keeper.stdin.as_mut();
+        let screen = host.keeper.stdout.as_mut();
+        let keys = keys.expect("the input is piped");
+        let screen = screen.expect("the output is piped");
         let said = keys.write_all(b"\n").and_then(|()| screen.read_exact(&mut [0]));
         said.map_err(|error| format!("there is no namespace for a host: {error}"))?;
         Ok(host)

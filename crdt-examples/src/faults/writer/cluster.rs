@@ -53,11 +53,14 @@ impl Cluster {
     pub fn start(&mut self, node: usize, place: Place, through: &[String]) -> Result<(), String> {
         let start = self.record.start(node);
         let member = &mut self.members[node];
-        let (cert, key) = (member.identity.cert_pem().to_owned(), member.identity.key_pem().to_owned());
-        let (ca, first) = (self.ca.cert_pem().to_owned(), start as u64 * RANGE);
+        let cert = member.identity.cert_pem().to_owned();
+        let key = member.identity.key_pem().to_owned();
+        let ca = self.ca.cert_pem().to_owned();
+        let first = start as u64 * RANGE;
         let mut process = Process::spawn(through)?;
         process.order(&Order::Start(Start { ca, cert, key, place, first }))?;
-        (member.start, member.process) = (start, Some(process));
+        member.start = start;
+        member.process = Some(process);
         Ok(())
     }
 

@@ -82,7 +82,9 @@ async fn start_node(start: &Start) -> Result<Node<Notes>, String> {
     let store = RedbStore::open(&place.data).map_err(text)?;
     let mut config = Config::new(identity.cluster());
     // These limits are small. Kills then hit snapshots, and nodes that were away need state transfers.
-    (config.max_update_bytes, config.log_bytes, config.store_log_bytes) = (4_096, 16_384, 32_768);
+    config.max_update_bytes = 4_096;
+    config.log_bytes = 16_384;
+    config.store_log_bytes = 32_768;
     let mut net = NetConfig::default();
     net.dial_backoff_min = Duration::from_millis(20);
     net.dial_backoff_max = Duration::from_millis(100);
@@ -120,7 +122,8 @@ async fn write(node: Node<Notes>, first: u64, place: Place, stopped: Arc<AtomicB
         let written = edit.map_err(text)?;
         let number = written.update.ok_or("a write without a number")?;
         let removed = removed.filter(|_| written.value);
-        let (replica, seq) = (format!("{:032x}", number.replica.as_u128()), number.seq);
+        let replica = format!("{:032x}", number.replica.as_u128());
+        let seq = number.seq;
         say(&Said::Wrote(Update { replica, seq, added, removed }))?;
         // An error means that both reporters have failed. They return the reason.
         let _ = sender.send((count, written.token));
