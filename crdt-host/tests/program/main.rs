@@ -173,9 +173,9 @@ impl Host {
     fn exchange(&self, line: &str, headers: &str, body: &str) -> (String, String) {
         let mut answer = Vec::new();
         // After a refusal, the rest of the request can reset the connection.
-        let _ = self.send(line, headers, body).read_to_end(&mut answer);
+        let end = self.send(line, headers, body).read_to_end(&mut answer);
         let answer = String::from_utf8(answer).unwrap();
-        assert!(answer.contains("\r\n\r\n"), "{line}: {answer:?}");
+        assert!(answer.contains("\r\n\r\n"), "{line}: {answer:?}, and then {end:?}");
         let (head, body) = answer.split_once("\r\n\r\n").unwrap();
         (head.to_owned(), body.to_owned())
     }
