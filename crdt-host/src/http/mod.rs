@@ -2,6 +2,7 @@
 
 // The layers. Each one uses only those above it.
 // - `options`: the settings
+// - `compatibility`: the rules that depend on the versions of other members
 // - `limits`: rates, quotas, and the places for connections and followers
 // - `message`: bodies, media types, conditions and refusals
 // - `users`: the users of the token file
@@ -22,6 +23,7 @@
 mod accounting;
 mod app;
 mod auth;
+mod compatibility;
 mod event_source;
 mod floor;
 mod limits;

@@ -24,6 +24,7 @@ use crate::documents::Refused;
 use crate::http::accounting::Hold;
 use crate::http::app::App;
 use crate::http::auth::caller::Caller;
+use crate::http::compatibility;
 use crate::http::message::failure::Failure;
 use crate::http::message::problem::Problem;
 use crate::http::options::Commit;
@@ -170,7 +171,7 @@ impl Call {
                     format!("only a change can have the header {REPEAT}"),
                 ));
             }
-            if app.documents.host().all_keep_promises() {
+            if compatibility::repeats_in_first_session(app.documents.host()) {
                 after.retain(|state| !matches!(state, After::All));
                 after.push(first);
             }

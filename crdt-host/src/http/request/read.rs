@@ -10,12 +10,12 @@ use super::call::{Call, Parameters};
 use super::reply::Reply;
 use super::session::After;
 use super::{kinds, seen};
-use crate::http::floor;
 use crate::http::limits::heavy;
 use crate::http::limits::memory::Share;
 use crate::http::message::conditions::{self, Conditions, Digest};
 use crate::http::message::failure::Failure;
 use crate::http::message::problem::Problem;
+use crate::http::{compatibility, floor};
 
 /// The result of one look at a document.
 struct Found {
@@ -57,7 +57,7 @@ pub(crate) async fn read(
     };
     let seen = if parameters.conflicts {
         None
-    } else if app.documents.host().all_members_have_0_1_2() {
+    } else if compatibility::describes_value_in_seen(app.documents.host()) {
         Some(seen::encode(&token, &parameters.at, (items, &digest), &writers))
     } else {
         // The next request can reach a host of version 0.1.1.

@@ -11,6 +11,7 @@ use serde::Serialize;
 use serde_json::value::RawValue;
 use tokio::time::{Instant, sleep};
 
+use crate::http::compatibility;
 use crate::http::message::conditions::{self, Digest};
 use crate::http::message::failure::{Advice, Failure, Reason};
 use crate::http::options::Commit;
@@ -133,7 +134,7 @@ impl Applied {
     /// Returns whether a second run with the same key counts once, also on a host that lacks this one.
     fn counts_once(&self, host: &Host) -> bool {
         let Some((node, _)) = &self.update else { return false };
-        host.all_keep_promises() || node.read(|doc| !doc.has_rights()) == Ok(true)
+        compatibility::counts_repeated_stock_once(host) || node.read(|doc| !doc.has_rights()) == Ok(true)
     }
 }
 

@@ -17,6 +17,7 @@ use super::edit_error::{Cause, EditError, refusal};
 use super::idempotency::{as_answer, from_answer};
 use super::pointer::Resolved;
 use super::{deletion, expiry, pointer, unique};
+use crate::http::compatibility;
 use crate::http::limits::heavy;
 use crate::http::message::conditions::{self, Digest, digest};
 use crate::http::message::failure::{Failure, Reason};
@@ -79,14 +80,11 @@ impl Change<'_> {
         let host = self.call.app.documents.host();
         let has_new_kinds = self.kinds.contains(Kind::Value) || self.kinds.contains(Kind::Stock);
         let end = Instant::now() + self.call.until.limit(ANNOUNCEMENT);
-        while (has_new_kinds || self.call.parameters.expires.is_some())
-            && !host.all_members_have_0_1_2()
-            && Instant::now() < end
-        {
+        while self.needs_missing_feature(has_new_kinds) && Instant::now() < end {
             sleep(ANNOUNCEMENT / 100).await;
         }
         expiry::check_expiry(&self.call)?;
-        if has_new_kinds && !host.all_members_have_0_1_2() {
+        if has_new_kinds && !compatibility::accepts_whole_and_stock(host) {
             let text = "nothing was written: the kinds `whole` and `stock` need version 0.1.2 on all members";
             return Err(Problem::new(StatusCode::CONFLICT, text).into());
         }
@@ -109,6 +107,14 @@ impl Change<'_> {
             unique::check_holder(&self.call, self.once.as_ref()).await?;
         }
         Ok(())
+    }
+
+    /// Returns whether the change needs a feature that some member has not announced.
+    fn needs_missing_feature(&self, has_new_kinds: bool) -> bool {
+        let host = self.call.app.documents.host();
+        let has_expiry = self.call.parameters.expires.is_some();
+        (has_new_kinds && !compatibility::accepts_whole_and_stock(host))
+            || (has_expiry && !compatibility::accepts_expiry(host))
     }
 
     /// Writes a value if the document never had one.
@@ -275,7 +281,7 @@ impl Change<'_> {
             }
             Ok::<_, EditError>(())
         };
-        if self.is_upgraded() {
+        if self.divides_deliveries() {
             json.use_rules_of_0_1_4();
         }
         if self.conditions.only_creates() && json.before().and_then(Json::kind).is_none() {
@@ -313,9 +319,10 @@ impl Change<'_> {
         Ok(self.share.try_resize(self.share.bytes().saturating_add(value.get().len()))?)
     }
 
-    fn is_upgraded(&self) -> bool {
-        (self.once.is_some() || self.conditions.only_creates())
-            && self.call.app.documents.host().all_take_shares()
+    /// Returns whether the edit follows the rules of version 0.1.4. They matter only with a key, or for a creation.
+    fn divides_deliveries(&self) -> bool {
+        let may_run_twice = self.once.is_some() || self.conditions.only_creates();
+        may_run_twice && compatibility::divides_deliveries(self.call.app.documents.host())
     }
 
     fn request(&self) -> Option<Request> {

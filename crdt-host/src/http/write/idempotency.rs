@@ -6,6 +6,7 @@ use axum::http::{HeaderMap, Method, StatusCode};
 use crdt_core::json::{Request, Value};
 use crdt_sync::Host;
 
+use crate::http::compatibility;
 use crate::http::message::conditions::{Digest, digest, etag, json_of};
 use crate::http::message::problem::Problem;
 use crate::http::request::call::Call;
@@ -38,7 +39,7 @@ pub(crate) struct Once {
 impl Once {
     /// Returns the request in the form that all members understand.
     pub(crate) fn request(&self, host: &Host) -> Request {
-        self.parsed.or_bytes(&self.bytes, host.all_keep_promises())
+        self.parsed.or_bytes(&self.bytes, compatibility::identifies_requests_by_value(host))
     }
 
     /// Returns whether this host has a run of the request.
