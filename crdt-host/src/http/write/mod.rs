@@ -8,7 +8,7 @@
 // - `json_patch`: JSON Patch
 // - `merge_patch`: JSON Merge Patch
 // - `action`: what a change does, by its method and its body
-// - `reach`: the parts of a document that a change can alter
+// - `touched`: the parts of a document that a change can alter
 // - `idempotency`: the header `Idempotency-Key`, and the hash of a request
 // - `growth`: the share of a change in the quotas of its user
 // - `change`: one typed change, from a request of its own or from a batch
@@ -32,7 +32,7 @@ mod json_patch;
 mod merge_patch;
 mod operation;
 mod pointer;
-mod reach;
 mod room;
 mod stale;
+mod touched;
 mod unique;

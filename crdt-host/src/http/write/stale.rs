@@ -7,7 +7,7 @@ use crdt_sync::{Node, NodeError, TryError};
 use super::change::Change;
 use super::edit_error::{Cause, EditError};
 use super::pointer::{self, Resolved};
-use super::reach::{Reach, Trail};
+use super::touched::{TouchedPlaces, Trail};
 use crate::http::request::seen::{self, Dependence, Read};
 
 /// The knowledge of a client about the present document.
@@ -29,7 +29,8 @@ impl Change<'_> {
     pub(super) fn known<'a>(&self, node: &Node<Json>, read: &'a Read) -> Result<Known<'a>, NodeError> {
         let (at, observed) = (&self.call.parameters.at, node.read(|doc| read.observed(doc))?);
         // Only an editor shows the observed state. Its failure writes nothing.
-        let copy = |json: JsonEditor<'_>| Err::<(), _>(Reach::in_maps(json, &self.action, at).copy(json));
+        let copy =
+            |json: JsonEditor<'_>| Err::<(), _>(TouchedPlaces::in_maps(json, &self.action, at).copy(json));
         let useful = observed.as_ref().filter(|_| self.action.dependence(at) == Dependence::Fields);
         let fields = match useful.map(|observed| node.try_update_observed(observed, copy)) {
             Some(Err(TryError::Closure(fields))) => Some(fields),
@@ -55,13 +56,13 @@ impl Change<'_> {
         if needs_all && is_current() {
             return self.edit(json, place);
         }
-        let reach = Reach::new(json, &self.action, place.text());
-        let (present, record) = (reach.copy(json), Record::new(json, place, read, at));
+        let touched = TouchedPlaces::new(json, &self.action, place.text());
+        let (present, record) = (touched.copy(json), Record::new(json, place, read, at));
         self.edit(json, place).map_err(|error| match error.cause {
             Cause::Mismatch | Cause::SoldOut if needs_all => EditError::stale(),
             _ => error,
         })?;
-        let new = reach.copy(json);
+        let new = touched.copy(json);
         let is_safe = present == new
             || dependence == Dependence::Nothing && !seen::creates_object(Some(&present), &new)
             || known.fields.as_ref().is_some_and(|fields| {

@@ -26,14 +26,15 @@ use crate::http::routes::replica::{self, FURTHER_DOCUMENT};
 /// The time that a client waits for the host to learn from its cluster whether a document exists.
 const CERTAINTY: Duration = Duration::from_secs(2);
 
-pub(super) struct Admission {
+/// The result of the checks: the room that a user may enter, and the places that the user takes meanwhile.
+pub(super) struct RoomAccess {
     pub(super) room: Arc<Room>,
     pub(super) user: Arc<User>,
     pub(super) may_write: bool,
     pub(super) places: (Arc<Permit>, Option<Hold>),
 }
 
-impl Admission {
+impl RoomAccess {
     /// A further document of a socket waits for the rate, because that refusal would end the other documents too.
     pub(super) async fn check(
         rooms: &Arc<Rooms>,

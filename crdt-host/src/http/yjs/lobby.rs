@@ -1,4 +1,4 @@
-//! The documents of one socket that wait for their admission. That can take round trips to other hosts, so they wait together.
+//! The documents of one socket that wait for their access. That can take round trips to other hosts, so they wait together.
 
 use std::collections::HashMap;
 
@@ -6,7 +6,7 @@ use axum::body::Bytes;
 use crdt_web::server::Refusal;
 use tokio::task::JoinSet;
 
-use super::admission::Admission;
+use super::admission::RoomAccess;
 use super::inbox::Inbox;
 use super::outbox::OVERHEAD;
 
@@ -18,7 +18,7 @@ pub(super) struct Verdict {
     pub(super) address: Bytes,
     /// Whether the client has asked for the admission, and expects an answer.
     pub(super) is_asked: bool,
-    pub(super) admission: Result<Admission, Refusal>,
+    pub(super) access: Result<RoomAccess, Refusal>,
 }
 
 #[derive(Default)]
@@ -38,7 +38,7 @@ impl Lobby {
         &mut self,
         address: &[u8],
         first: Option<&[u8]>,
-        check: impl Future<Output = Result<Admission, Refusal>> + Send + 'static,
+        check: impl Future<Output = Result<RoomAccess, Refusal>> + Send + 'static,
     ) {
         let address = Bytes::copy_from_slice(address);
         let mut held = std::mem::take(&mut self.released);
@@ -48,7 +48,7 @@ impl Lobby {
         self.bytes += held.bytes();
         self.held.insert(address.clone(), held);
         let is_asked = first.is_none() && !address.is_empty();
-        self.checks.spawn(async move { Verdict { address, is_asked, admission: check.await } });
+        self.checks.spawn(async move { Verdict { address, is_asked, access: check.await } });
     }
 
     /// Keeps a message if its document waits.

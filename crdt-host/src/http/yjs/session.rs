@@ -9,7 +9,7 @@ use crdt_web::server::Refusal;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use super::admission::{Admission, may_write};
+use super::admission::{RoomAccess, may_write};
 use super::audience::Seat;
 use super::handshake::Handshake;
 use super::messages::{self, Incoming};
@@ -47,8 +47,8 @@ pub(super) struct Session {
 }
 
 impl Session {
-    pub(super) fn new(admission: Admission, outbox: Outbox, download: Download) -> Result<Self, Refusal> {
-        let (room, user, may_write) = (admission.room.clone(), admission.user.clone(), admission.may_write);
+    pub(super) fn new(access: RoomAccess, outbox: Outbox, download: Download) -> Result<Self, Refusal> {
+        let (room, user, may_write) = (access.room.clone(), access.user.clone(), access.may_write);
         let mut audience = room.audience();
         if audience.len() >= room.app.options.config.max_guests {
             return Err(Refusal::new(close_code::AGAIN, "the document has too many clients (--max-guests)"));
@@ -57,7 +57,7 @@ impl Session {
         drop(audience);
         room.figures.clients.increment(1);
         Ok(Self {
-            guard: guard(admission, outbox.clone()),
+            guard: guard(access, outbox.clone()),
             outbox,
             may_write,
             room,
@@ -69,9 +69,9 @@ impl Session {
     }
 
     /// Continues with a new token. The client keeps its seat, and so its caret.
-    pub(super) fn renew(&mut self, admission: Admission) {
-        (self.user, self.may_write) = (admission.user.clone(), admission.may_write);
-        self.guard = guard(admission, self.outbox.clone());
+    pub(super) fn renew(&mut self, access: RoomAccess) {
+        (self.user, self.may_write) = (access.user.clone(), access.may_write);
+        self.guard = guard(access, self.outbox.clone());
     }
 
     /// Returns the memory of the answer. Keep it until the answer is sent. `further` has the updates that wait behind an update.
@@ -197,7 +197,7 @@ impl Drop for Session {
     }
 }
 
-fn guard(Admission { room, user, places, may_write }: Admission, outbox: Outbox) -> JoinSet<()> {
+fn guard(RoomAccess { room, user, places, may_write }: RoomAccess, outbox: Outbox) -> JoinSet<()> {
     let mut guard = JoinSet::new();
     guard.spawn(async move {
         let _places = places;

@@ -13,7 +13,7 @@ use crdt_web::server::Refusal;
 use futures_util::{FutureExt, SinkExt};
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep, sleep_until, timeout};
 
-use super::admission::Admission;
+use super::admission::RoomAccess;
 use super::inbox::Inbox;
 use super::lobby::{Lobby, Verdict};
 use super::messages::{self, Incoming};
@@ -253,26 +253,26 @@ impl Socket {
         let expired = if address.is_empty() { close_code::RESTART } else { 4401 };
         let check = async move {
             let user = sign_in(&rooms.app, &token, expired).await?;
-            Admission::check(&rooms, &places, &name, user, is_further).await
+            RoomAccess::check(&rooms, &places, &name, user, is_further).await
         };
         self.lobby.enter(address, first, check);
     }
 
-    fn end_admission(&mut self, Verdict { address, is_asked, admission }: Verdict) -> Result<(), End> {
-        let admission = match admission {
-            Ok(admission) => admission,
+    fn end_admission(&mut self, Verdict { address, is_asked, access }: Verdict) -> Result<(), End> {
+        let access = match access {
+            Ok(access) => access,
             Err(refusal) => return self.refuse(&address, refusal),
         };
-        let (outbox, may_write) = (self.outbox.to(&address), admission.may_write);
+        let (outbox, may_write) = (self.outbox.to(&address), access.may_write);
         if is_asked {
             outbox.send(messages::admitted(may_write));
         }
         let has_more_rights = if let Some(Some(session)) = self.sessions.get_mut(&address) {
             let could_write = session.may_write;
-            session.renew(admission);
+            session.renew(access);
             may_write && !could_write
         } else {
-            let session = Session::new(admission, outbox, self.target.download)?;
+            let session = Session::new(access, outbox, self.target.download)?;
             self.sessions.insert(address.clone(), Some(session)).is_some()
         };
         if has_more_rights {

@@ -6,11 +6,11 @@ use crdt_core::{Dot, Json, JsonEditor};
 use super::action::Action;
 
 /// The places that a change names, as a tree.
-pub(crate) enum Reach {
+pub(crate) enum TouchedPlaces {
     All,
-    Keys(Vec<(String, Reach)>),
+    Keys(Vec<(String, TouchedPlaces)>),
     /// The length of a list, and some of its items.
-    Items(Vec<(usize, Reach)>),
+    Items(Vec<(usize, TouchedPlaces)>),
     /// Only the fact that the value is a list.
     List,
 }
@@ -23,8 +23,8 @@ enum Step {
     Item(Dot),
 }
 
-impl Reach {
-    /// Returns the reach of an action at the pointer `at`. Call it before the action runs.
+impl TouchedPlaces {
+    /// Returns the places that an action at the pointer `at` touches. Call it before the action runs.
     pub(crate) fn new(json: JsonEditor<'_>, action: &Action, at: &str) -> Self {
         Self::below(Some(json), &paths(action, at), 0, true)
     }
@@ -39,12 +39,12 @@ impl Reach {
         match (self, place.kind()) {
             (Self::Keys(keys), Some(Kind::Map)) => Value::Map(
                 keys.iter()
-                    .filter_map(|(key, reach)| Some((key.clone(), reach.copy(place.get(key)?))))
+                    .filter_map(|(key, touched)| Some((key.clone(), touched.copy(place.get(key)?))))
                     .collect(),
             ),
             (Self::Items(items), Some(Kind::List)) => {
                 let items =
-                    items.iter().filter_map(|(index, reach)| Some(reach.copy(place.item(*index).ok()?)));
+                    items.iter().filter_map(|(index, touched)| Some(touched.copy(place.item(*index).ok()?)));
                 Value::List([Value::from(place.size() as u64)].into_iter().chain(items).collect())
             }
             (Self::List, Some(Kind::List)) => Value::List(Vec::new()),
