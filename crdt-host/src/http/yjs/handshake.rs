@@ -1,50 +1,92 @@
-//! The confirmations for Hocuspocus between its vector and its difference.
+//! Decides how many updates of a Hocuspocus client get a confirmation while the client connects.
 //!
-//! The client counts its unconfirmed messages, and shows "saved" at zero. When it sends its vector, it resets the count to one,
-//! for the difference. Then it sends the queue of its offline updates, which it no longer counts. A confirmation for one of
-//! those would pass for that of a later edit, so they get none. The others wait for the difference, which has all offline edits.
+//! The client counts its unconfirmed messages, and shows "saved" at zero. It connects in three steps:
+//!
+//! 1. It sends its *vector*, which has the next clock of each writer, and resets its count to one, for the difference.
+//! 2. It sends the *queue* of its offline updates, which it no longer counts. New edits can follow, and it counts those.
+//! 3. It answers the host's vector with the *difference*: all edits that the host lacks, including the offline ones.
+//!
+//! A confirmation for an update of the queue would pass for that of a later edit, so the queue gets none. The other
+//! confirmations are held until the difference is written, because only the difference is sure to have all offline edits.
+//!
+//! If the age of an update is unknown, the update gets a confirmation. With one too many, the client shows "saved" too
+//! early. With one too few, it would never reach zero.
 
 use super::update::ranges::Vector;
 use super::update::run::Id;
 
 /// The writers that a handshake remembers, so that a long vector cannot fill the memory.
-const WRITERS: usize = 64;
+const MAX_WRITERS: usize = 64;
 
+/// The state of one client between its vector and its difference.
 pub(super) struct Handshake {
-    vector: Vector,
-    /// The confirmations that wait for the difference.
-    pub(super) held: usize,
-    /// The last update with clocks, if it is older than the vector, and `held` at that time.
-    last_old: Option<(Id, usize)>,
+    /// A part of the client's vector. An update below it was made before the client connected.
+    client_vector: Vector,
+    /// The number of confirmations that wait for the difference.
+    held: usize,
+    /// The last update of the queue, unless a new edit with an id has arrived since.
+    last_queued: Option<QueuedUpdate>,
+}
+
+/// An update that is older than the client's vector.
+#[derive(Clone, Copy)]
+struct QueuedUpdate {
+    first_id: Id,
+    /// The number of held confirmations when the update was counted. Each further one is for a removal after it.
+    held: usize,
 }
 
 impl Handshake {
+    /// Starts a handshake when the vector of a client arrives.
     pub(super) fn new(client: &Vector, host: &Vector) -> Self {
-        // Another tab may have brought the offline edits already, so known writers fill the remaining places.
-        let ahead = client.iter().filter(|(writer, end)| host.get(writer) < Some(end));
-        let vector = ahead.chain(client).take(WRITERS).map(|(writer, end)| (*writer, *end)).collect();
-        Self { vector, held: 0, last_old: None }
+        // The queue most likely comes from a writer whose edits the host lacks. But another tab may have brought the
+        // offline edits already, so the other writers fill the remaining places.
+        let ahead_of_host = client.iter().filter(|(writer, end)| host.get(writer) < Some(end));
+        let writers = ahead_of_host.chain(client).take(MAX_WRITERS);
+        let client_vector = writers.map(|(writer, end)| (*writer, *end)).collect();
+        Self { client_vector, held: 0, last_queued: None }
     }
 
-    /// Counts written updates, by their first ids. A removal has none, so nothing shows its age.
-    ///
-    /// The queue arrives in one piece and in the order of its clocks, so it includes the removals between two such updates. Any
-    /// other removal gets a confirmation, because the client would never reach zero with one too few. With `flushDelay`, the
-    /// last old update and some new ones can overtake the queue.
+    /// Counts written updates in the order of their arrival, by their first ids. An update that only removes has no id.
     pub(super) fn count(&mut self, first_ids: &[Option<Id>]) {
-        for first in first_ids {
-            match *first {
-                Some(id) if self.vector.get(&id.client).is_some_and(|end| id.clock < *end) => {
-                    if let Some((last, held)) = self.last_old
-                        && last < id
-                    {
-                        self.held = held;
-                    }
-                    self.last_old = Some((id, self.held));
+        for first_id in first_ids {
+            match *first_id {
+                Some(id) if self.is_queued(id) => self.count_queued(id),
+                Some(_) => {
+                    self.held += 1;
+                    // Otherwise a later update of the queue would take back the confirmation of this new edit.
+                    self.last_queued = None;
                 }
-                Some(_) => (self.held, self.last_old) = (self.held + 1, None),
+                // Nothing shows the age of a removal. It counts as new, until the next update proves it part of the queue.
                 None => self.held += 1,
             }
         }
+    }
+
+    /// Ends the handshake when the difference arrives. Returns the number of held confirmations.
+    pub(super) fn finish(self) -> usize {
+        self.held
+    }
+
+    /// Returns whether the update with this first id was made before the client sent its vector.
+    fn is_queued(&self, id: Id) -> bool {
+        self.client_vector.get(&id.client).is_some_and(|end| id.clock < *end)
+    }
+
+    /// Counts an update of the queue, which gets no confirmation.
+    fn count_queued(&mut self, first_id: Id) {
+        // The queue arrives in one piece and in the order of its clocks. So the removals between two of its updates are
+        // part of it, and lose their confirmations. If the ids do not rise, the previous update has overtaken the queue, as
+        // it can with the client's option `flushDelay`. The removals since then can be new, and keep their confirmations.
+        if let Some(previous) = self.last_queued
+            && previous.first_id < first_id
+        {
+            debug_assert!(
+                previous.held <= self.held,
+                "the count only rises between two updates of the queue"
+            );
+            self.held = previous.held;
+        }
+        self.last_queued = Some(QueuedUpdate { first_id, held: self.held });
     }
 }

@@ -168,7 +168,7 @@ impl Session {
             first_ids.push(update.first_id());
         })
         .await?;
-        let held = self.handshake.take_if(|_| is_first).map_or(0, |handshake| handshake.held);
+        let held = self.handshake.take_if(|_| is_first).map_or(0, Handshake::finish);
         if self.may_write {
             self.room.write(&self.user, &update, Some(self.seat)).await?;
             if let Some(handshake) = &mut self.handshake {
