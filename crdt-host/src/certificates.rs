@@ -82,7 +82,9 @@ fn certified_name(file: &Path) -> Option<String> {
 /// # Errors
 /// If a file cannot be read, or the files do not fit together.
 pub fn load(name: &str, ca: &Path, cert: &Path, key: &Path) -> Result<Identity, String> {
-    let (ca, pem, key) = (read(ca)?, read(cert)?, read(key)?);
+    let ca = read(ca)?;
+    let pem = read(cert)?;
+    let key = read(key)?;
     let identity = Identity::from_pem(&ca, &pem, &key).map_err(|error| error.to_string())?;
     if identity.name() == name {
         Ok(identity)

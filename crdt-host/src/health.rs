@@ -31,7 +31,9 @@ pub fn status(status: &NodeStatus, readiness: &Readiness) -> Value {
         .iter()
         .map(|reason| json!({ "name": reason.name(), "blocks": reason.blocks(), "text": reason.to_string() }))
         .collect();
-    let (engine, links, conflicts) = (&status.engine, &status.connections, &status.conflicts);
+    let engine = &status.engine;
+    let links = &status.connections;
+    let conflicts = &status.conflicts;
     json!({
         "name": status.name,
         "address": status.address.to_string(),

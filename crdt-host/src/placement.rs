@@ -43,7 +43,8 @@ impl PlacementFile {
 }
 
 fn parse(text: &str) -> Result<(Placement, BTreeMap<String, String>), String> {
-    let (mut rules, mut urls) = (String::new(), BTreeMap::new());
+    let mut rules = String::new();
+    let mut urls = BTreeMap::new();
     for (line, number) in text.lines().zip(1..) {
         match line.split_whitespace().collect::<Vec<_>>()[..] {
             ["host", name, url] if !name.contains('=') => {

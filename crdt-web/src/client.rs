@@ -92,13 +92,18 @@ fn config(cluster: &str) -> Config {
     config.move_rights = false;
     // A browser has one peer, so no update arrives there from elsewhere.
     config.relay_delay = Duration::ZERO;
-    (config.log_bytes, config.pinned_bytes, config.held_bytes) = (8 * MIB, 8 * MIB, 8 * MIB);
+    config.log_bytes = 8 * MIB;
+    config.pinned_bytes = 8 * MIB;
+    config.held_bytes = 8 * MIB;
     // A page replays its records at each load.
-    (config.store_log_bytes, config.store_batch_bytes) = (MIB / 16, MIB);
+    config.store_log_bytes = MIB / 16;
+    config.store_batch_bytes = MIB;
     // No caller waits for the reports of a page, and its socket loses no message. Each message costs the node a system call.
-    (config.ack_delay, config.exchange_every) = (Duration::from_secs(1), Duration::from_secs(10));
+    config.ack_delay = Duration::from_secs(1);
+    config.exchange_every = Duration::from_secs(10);
     // A frame can wait behind those of other documents on a slow socket. The page notices a dead socket by itself.
-    (config.hello_timeout, config.walk_timeout) = (Duration::from_secs(300), Duration::from_secs(300));
+    config.hello_timeout = Duration::from_secs(300);
+    config.walk_timeout = Duration::from_secs(300);
     config
 }
 
@@ -173,7 +178,8 @@ impl<T: Wire> Client<T> {
         other.connected_guest(link, "document", false, now);
         let merged = exchange(&mut self.engine, &mut other, link, &mut now);
         self.engine.disconnected(link, now);
-        (self.ahead, self.now) = (self.ahead + now.mono.saturating_sub(self.now), now.mono);
+        self.ahead += now.mono.saturating_sub(self.now);
+        self.now = now.mono;
         self.written = self.engine.token();
         self.merge_outbox(&outbox, now).and(merged)
     }
@@ -229,7 +235,8 @@ impl<T: Wire> Client<T> {
     /// Reports that a link to the node with this name is open. An earlier link ends.
     pub fn connected(&mut self, node: &str, now: Now) {
         self.disconnected(now);
-        let (link, now) = (self.new_link(), self.time(now));
+        let link = self.new_link();
+        let now = self.time(now);
         self.link = Some(link);
         self.check_rebuild(now);
         self.engine.set_ahead(self.offers.len() > 0);
@@ -243,7 +250,8 @@ impl<T: Wire> Client<T> {
         let now = self.time(now);
         if let Some(link) = self.link.take() {
             self.linked_mut().disconnected(link, now);
-            (self.rebuilding, self.is_welcome) = (None, false);
+            self.rebuilding = None;
+            self.is_welcome = false;
             self.clock.unlink();
             self.offers.restart(&self.outbox);
         }
@@ -264,7 +272,8 @@ impl<T: Wire> Client<T> {
 
     /// Returns the next message for the node.
     pub fn next_message(&mut self, now: Now) -> Option<Vec<u8>> {
-        let (now, link) = (self.time(now), self.link?);
+        let now = self.time(now);
+        let link = self.link?;
         self.offer(link, now);
         if self.is_urgent && self.engine.may_write_at(link) == Some(true) {
             self.is_urgent = false;
@@ -302,7 +311,8 @@ impl<T: Wire> Client<T> {
         if self.saving.is_some() {
             return None;
         }
-        let (batch, mut changes) = (self.engine.poll_persist(), self.replacement.clone());
+        let batch = self.engine.poll_persist();
+        let mut changes = self.replacement.clone();
         let saving = (batch.is_some(), changes.len());
         changes.extend(batch.into_iter().flat_map(|batch| self.layout.changes(batch)));
         self.outbox.save(&mut changes);
@@ -342,7 +352,8 @@ impl<T: Wire> Client<T> {
     /// Returns whether the node accepts changes from this replica. Returns `None` while there is no link.
     #[must_use]
     pub fn may_write(&self) -> Option<bool> {
-        let (engine, link) = (self.linked(), self.link?);
+        let engine = self.linked();
+        let link = self.link?;
         Some(engine.may_write_at(link)? || engine.is_checked_at(link))
     }
 
@@ -350,7 +361,8 @@ impl<T: Wire> Client<T> {
     /// replica, so that they survive a crash of the node. Returns `None` while there is no link.
     #[must_use]
     pub fn unsent(&self) -> Option<u64> {
-        let (lag, changes) = (self.lag(self.link?)?, self.offers.len() as u64);
+        let lag = self.lag(self.link?)?;
+        let changes = self.offers.len() as u64;
         Some(changes + if self.are_updates_saved(&self.written) { 0 } else { lag.max(1) })
     }
 
@@ -382,7 +394,8 @@ impl<T: Wire> Client<T> {
     /// store them at once. Without this call, they wait for its next commit.
     pub fn checkpoint(&mut self) {
         self.is_urgent = true;
-        (self.checkpoint, self.checkpoint_name) = (self.written.clone(), self.outbox.end());
+        self.checkpoint = self.written.clone();
+        self.checkpoint_name = self.outbox.end();
     }
 
     /// Returns whether the node has stored all changes before the last [`checkpoint`](Client::checkpoint). Unlike

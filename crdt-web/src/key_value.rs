@@ -48,7 +48,8 @@ impl Layout {
         let state = state
             .map(|(key, value)| number(key, std::str::from_utf8(value).unwrap_or_default()))
             .transpose()?;
-        let (mut layout, mut stored) = (Self { number: state.unwrap_or(0), pieces: 0 }, Stored::default());
+        let mut layout = Self { number: state.unwrap_or(0), pieces: 0 };
+        let mut stored = Stored::default();
         for (key, value) in entries {
             let mut parts = key.split('/');
             match (parts.next(), parts.next(), parts.next()) {
@@ -97,7 +98,8 @@ impl Layout {
 
     fn save(&mut self, snapshot: Snapshot, changes: &mut Vec<Change>) {
         if snapshot.first {
-            (self.number, self.pieces) = (self.number + 1, 0);
+            self.number += 1;
+            self.pieces = 0;
         }
         for piece in snapshot.pieces {
             changes.push(Change::Put(format!("{}{:010}", piece_keys(self.number), self.pieces), piece));

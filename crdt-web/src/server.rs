@@ -230,7 +230,8 @@ where
         let first = admit.clone();
         let further = move |mut greeting: Greeting| -> Opening {
             let admit = admit.clone();
-            let (document, after) = (std::mem::take(&mut greeting.document), greeting.after.take());
+            let document = std::mem::take(&mut greeting.document);
+            let after = greeting.after.take();
             let admit =
                 move |Greeting { token, .. }| admit(Admission { document, token, after, is_first: false });
             Box::pin(admitted(greeting, admit))

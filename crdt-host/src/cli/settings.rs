@@ -283,7 +283,8 @@ impl Settings {
     pub(crate) fn raise_defaults(&mut self) {
         /// A list of digits takes five times as many bytes in a change as in JSON.
         const GROWTH: usize = 8;
-        let (default, config) = (Self::default().config, &mut self.config);
+        let default = Self::default().config;
+        let config = &mut self.config;
         let raise = |limit: &mut usize, default: usize, least: usize| {
             if *limit == default {
                 *limit = least.max(default);

@@ -250,7 +250,8 @@ impl Place {
         self.recent.push_back(patches.to_owned());
         self.recent_bytes += patches.len();
         self.value_bytes = self.value_bytes.saturating_add(patches.len());
-        (self.version, self.value) = (self.version + 1, None);
+        self.version += 1;
+        self.value = None;
     }
 
     fn value(&mut self, doc: Option<&Doc<Json>>, at: &str) -> (Arc<str>, u128) {

@@ -64,7 +64,8 @@ pub fn router(app: Arc<App>) -> Router {
 
 /// Checks and counts each request. One layer does both, because a layer costs several allocations.
 async fn attend(State(app): State<Arc<App>>, request: Request, next: Next) -> Response {
-    let (method, uri) = (request.method().clone(), request.uri().clone());
+    let method = request.method().clone();
+    let uri = request.uri().clone();
     let answer = pin!(origin::check(&app, request, next));
     download::count(app.requests.observe(&method, &uri, answer).await).await
 }

@@ -53,7 +53,8 @@ impl Readers {
 
     /// Makes the writer keep all values of the query's prefix in the copy, from its next round on.
     pub(super) fn register(&self, query: &Arc<Query>) {
-        let (mut running, query) = (lock(&self.running), Arc::downgrade(query));
+        let mut running = lock(&self.running);
+        let query = Arc::downgrade(query);
         running.retain(|other| other.strong_count() > 0 && !other.ptr_eq(&query));
         running.push(query);
     }

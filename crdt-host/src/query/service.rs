@@ -96,7 +96,8 @@ impl Queries {
         self.order(Job::Follow, "the host still fills its copy for queries").await?;
         let priorities: &[_] =
             if asker.is_limited { &[Priority::Limited] } else { &[Priority::Normal, Priority::Urgent] };
-        let (mut priorities, mut is_first) = (priorities.iter(), true);
+        let mut priorities = priorities.iter();
+        let mut is_first = true;
         loop {
             match self.search(query, other_parts, asker, is_first).await? {
                 Found::Answer(answer) => return Ok(answer),
@@ -123,8 +124,10 @@ impl Queries {
         if is_first && !(asker.charge)(Duration::ZERO) {
             return Err(QueryError::TooFast);
         }
-        let (query, asker, host, readers) =
-            (query.clone(), asker.clone(), self.host.clone(), self.readers.clone());
+        let query = query.clone();
+        let asker = asker.clone();
+        let host = self.host.clone();
+        let readers = self.readers.clone();
         let other_parts = other_parts.to_vec();
         // This work counts also if the client has left.
         blocking(move || {

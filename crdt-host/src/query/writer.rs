@@ -109,7 +109,8 @@ impl Writer {
 
     /// Returns when the next round is due.
     fn pause(&self) -> impl Future<Output = ()> + use<> {
-        let (host, changes) = (self.host.clone(), self.changes.clone());
+        let host = self.host.clone();
+        let changes = self.changes.clone();
         let position = self.copy.as_ref().and_then(|copy| copy.position);
         async move {
             if changes.receiver_count() == 0 {
@@ -155,7 +156,8 @@ impl Writer {
                 Ok(())
             }
             Job::Index { index, priority, charge } => {
-                let (begun, uses) = (Instant::now(), lock(&self.readers.uses).clone());
+                let begun = Instant::now();
+                let uses = lock(&self.readers.uses).clone();
                 self.written.get_or_insert(begun);
                 let dropped = self.with_copy(move |copy| copy.add_index(&index, priority, &uses)).await?;
                 lock(&self.readers.uses).retain(|name, _| Some(name) != dropped.as_ref());
@@ -173,7 +175,8 @@ impl Writer {
                 self.copy = Some(self.readers.alone(|readers| CopyFile::open(&readers.file)).await?);
                 self.stale = Stale::new(self.with_copy(CopyFile::stale).await?);
                 // A crash can have left a write-ahead log.
-                (self.is_complete, self.written) = (false, Some(Instant::now()));
+                self.is_complete = false;
+                self.written = Some(Instant::now());
             }
             (_, Some(cause)) => return Err(QueryError::Damaged(cause)),
             _ if !self.readers.file.exists() => {
@@ -192,7 +195,9 @@ impl Writer {
     /// Copies one page of the feed. Returns whether more follow.
     async fn next_page(&mut self) -> Result<bool, QueryError> {
         let after = self.copy.as_ref().and_then(|copy| copy.position);
-        let (host, stale, skipped) = (&self.host, &self.stale, Mutex::new(BTreeSet::new()));
+        let host = &self.host;
+        let stale = &self.stale;
+        let skipped = Mutex::new(BTreeSet::new());
         let is_copied = |name: &str| {
             let can_wait = stale.may_skip(name) && host.contains(name);
             if can_wait {

@@ -69,7 +69,8 @@ pub(super) fn place(steps: &[Step<'_>], doc: &Json) -> String {
     if steps.is_empty() {
         return "the document".to_owned();
     }
-    let (mut pointer, mut json) = (String::new(), Some(doc));
+    let mut pointer = String::new();
+    let mut json = Some(doc);
     for step in steps {
         let (text, below) = match *step {
             Step::Key(key) => (escape_key(&short(key, SHOWN.0)), json.and_then(|json| json.get(key))),

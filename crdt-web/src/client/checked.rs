@@ -69,7 +69,8 @@ impl<T: Wire> Client<T> {
 
     /// Handles the end of a write.
     pub(super) fn note_write(&mut self) {
-        let (key, user) = (self.engine.key(), self.outbox.terms().user.clone());
+        let key = self.engine.key();
+        let user = self.outbox.terms().user.clone();
         self.last_change = None;
         if let Some(delta) = self.engine.poll_change() {
             let name =
@@ -180,7 +181,8 @@ impl<T: Wire> Client<T> {
             }
             self.offers.restart(&self.outbox);
             self.written = self.engine.token();
-            (self.checkpoint, self.checkpoint_name) = (self.written.clone(), 0);
+            self.checkpoint = self.written.clone();
+            self.checkpoint_name = 0;
         }
         let marker = self.marker.map(|(name, _)| name);
         if self.outbox.items().len() > usize::from(marker.is_some()) && self.unsent() == Some(0) {

@@ -120,7 +120,8 @@ impl Offers {
         if self.ahead(outbox).any(|(_, item)| item.is_unanswered) {
             self.slow_start = Some(SMALL_GROUP_BYTES);
             if let Some((name, _)) = self.ahead(outbox).take_while(|(_, item)| item.is_taken).last() {
-                (self.pass.at, self.pass.has_skipped) = (name, true);
+                self.pass.at = name;
+                self.pass.has_skipped = true;
             }
         }
     }
@@ -129,7 +130,8 @@ impl Offers {
     pub(super) fn add(&mut self, name: Name, now: Duration) {
         self.open.insert(name, Open::New);
         if name < self.pass.at {
-            (self.pass.must_repeat, self.pass.end) = (true, Some(self.pass.at));
+            self.pass.must_repeat = true;
+            self.pass.end = Some(self.pass.at);
         }
         self.next_pass = self.next_pass.map(|at| at.min(now + FIRST_PAUSE));
     }
@@ -243,7 +245,8 @@ impl Offers {
             let may_overtake = chain.waits && chain.refusal.is_none() && item.bases.is_empty();
             // After many changes had to wait, only a removal is worth an offer: it may make room.
             if self.pass.waiting >= MAX_UNANSWERED && !only_removes() {
-                (chain.waits, chain.judged_at) = (true, is_new.then_some(self.answered));
+                chain.waits = true;
+                chain.judged_at = is_new.then_some(self.answered);
             } else if may_overtake && (only_removes() || !self.fits(&chain, outbox)) {
                 // The remedy for a waiting change must not wait with it.
                 self.pass.chains.push(chain);
@@ -329,8 +332,8 @@ impl Offers {
             let last_taken = self.pass.last_taken;
             let is_outdated =
                 |chain: &Chain| chain.judged_at.is_none_or(|at| !chain.waits && at < last_taken);
-            (self.pass.at, self.pass.retries) =
-                (end, Some(self.pass.chains.take_if(&is_outdated).into_iter()));
+            self.pass.at = end;
+            self.pass.retries = Some(self.pass.chains.take_if(&is_outdated).into_iter());
         }
         while let Some(chain) = self.pass.retries.as_mut().and_then(Iterator::next) {
             if self.fits(&chain, outbox) {
@@ -354,7 +357,10 @@ impl Offers {
         }
         self.has_dropped = self.open.values().any(|open| matches!(open, Open::Dropped(_)));
         if !self.has_dropped && (!self.pass.must_repeat || self.open.is_empty()) {
-            (self.pass, self.repeats, self.next_pass, self.waiting) = (Pass::default(), 0, None, None);
+            self.pass = Pass::default();
+            self.repeats = 0;
+            self.next_pass = None;
+            self.waiting = None;
             self.slow_start.take_if(|_| self.open.is_empty());
             return self.advance(outbox);
         }
@@ -377,7 +383,8 @@ impl Offers {
                     self.slow_start.map(|limit| limit.saturating_add(outbox.bytes_of(offer.names())));
                 offer.names().iter().for_each(|name| self.take(*name, number, outbox));
                 self.pass.stride = self.pass.stride.map(|stride| stride.saturating_mul(2));
-                (self.pass.failures, self.pass.last_taken) = (0, number);
+                self.pass.failures = 0;
+                self.pass.last_taken = number;
             }
             // The verdict does not count, because this host may lack the skipped changes.
             _ if self.pass.has_skipped => {
@@ -391,7 +398,8 @@ impl Offers {
             }
             Offer::Run(names) => (self.pass.at, self.pass.stride) = (names[0] - 1, Some(names.len() / 2)),
             Offer::Chain(mut chain, is_final) => {
-                (self.pass.stride, self.pass.failures) = (Some(1), self.pass.failures + 1);
+                self.pass.stride = Some(1);
+                self.pass.failures += 1;
                 chain.judged_at = Some(number);
                 self.fail(chain, verdict, is_final, outbox);
             }
@@ -415,7 +423,9 @@ impl Offers {
                 if self.pass.waiting == 0 {
                     self.waiting = Some(reason);
                 }
-                (self.pass.waiting, self.pass.must_repeat, chain.waits) = (self.pass.waiting + 1, true, true);
+                self.pass.waiting += 1;
+                self.pass.must_repeat = true;
+                chain.waits = true;
                 self.hold(chain, 0);
             }
             _ if is_final && earlier.all(|(_, open)| matches!(open, Open::Dropped(_))) => {
@@ -468,10 +478,12 @@ impl Offers {
         for (name, open) in &mut self.open {
             if chains.drags(*name, outbox) || matches!(open, Open::Waiting | Open::Part(_)) {
                 chains.add(*name, outbox);
-                (*open, has_dropped) = (Open::Dropped(None), true);
+                *open = Open::Dropped(None);
+                has_dropped = true;
             }
         }
-        (self.has_dropped, self.waiting) = (self.has_dropped || has_dropped, None);
+        self.has_dropped = self.has_dropped || has_dropped;
+        self.waiting = None;
         has_dropped
     }
 

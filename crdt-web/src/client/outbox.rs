@@ -105,10 +105,13 @@ impl Outbox {
             Some(field)
         };
         let keys = field()?.as_chunks().0.iter().copied().map(GuestKey).collect();
-        let (user, note, delta) = (text(field()?)?, text(field()?)?, field()?.to_vec());
+        let user = text(field()?)?;
+        let note = text(field()?)?;
+        let delta = field()?.to_vec();
         let name = Name::from_str_radix(name, 16).ok().filter(|name| *name != TERMS)?;
         let bases = rest.as_chunks().0.iter().copied().map(Name::from_le_bytes).collect();
-        let (is_update, is_taken) = (flag & 1 != 0, flag & 2 != 0);
+        let is_update = flag & 1 != 0;
+        let is_taken = flag & 2 != 0;
         let is_unanswered = flag & 4 != 0;
         let footprint = OnceLock::new();
         self.keep(

@@ -106,7 +106,8 @@ impl<T: Wire> Client<T> {
             open.union_with(&self.outbox.footprint(item).needs);
         }
         self.disconnected(now);
-        let (now, seed) = (self.time(now), self.engine.draw_seed());
+        let now = self.time(now);
+        let seed = self.engine.draw_seed();
         // The same settings have made the present engine.
         let Ok(mut engine) = Engine::recover(self.engine.config().clone(), seed, now, &Stored::default())
         else {
@@ -181,7 +182,8 @@ impl<T: Wire> Client<T> {
         let Some(rebuilding) = self.rebuilding.take() else { return };
         let Rebuilding { mut engine, dropped, .. } = *rebuilding;
         let leaving = self.leaving(&dropped);
-        let (refused, has_dropped) = (self.rebuilt.get_or_insert_default(), !dropped.is_empty());
+        let refused = self.rebuilt.get_or_insert_default();
+        let has_dropped = !dropped.is_empty();
         for (name, reason) in leaving {
             // The edit behind a conversion reports the refusal.
             let item = self.outbox.remove(name).filter(|item| !item.is_conversion());
@@ -202,7 +204,8 @@ impl<T: Wire> Client<T> {
         }
         self.set_checked(true);
         self.offers.restart(&self.outbox);
-        (self.written, self.is_spoiled) = (self.engine.token(), false);
+        self.written = self.engine.token();
+        self.is_spoiled = false;
         self.checkpoint = self.written.clone();
         self.replace_store(now);
     }
@@ -214,7 +217,8 @@ impl<T: Wire> Client<T> {
 
     /// Makes one change of the updates that the host lacks.
     fn convert(&mut self, unsent: Delta<T>, now: Now) {
-        let (dots, mut change) = (unsent.context(), Item::default());
+        let dots = unsent.context();
+        let mut change = Item::default();
         let mut texts = Vec::new();
         let mut conversions = Vec::new();
         for name in self.outbox.select(&|item| item.is_update) {

@@ -25,7 +25,8 @@ impl Large<'_> {
 pub(super) fn with_exact_integers(value: &Value, old: impl FnOnce() -> Option<Value>) -> Value {
     let mut value = value.clone();
     let Some(mut old) = has_large(&value).then(old).flatten() else { return value };
-    let (mut written, mut exact) = (Vec::new(), Vec::new());
+    let mut written = Vec::new();
+    let mut exact = Vec::new();
     collect(&mut value, 0, &mut written);
     collect(&mut old, 0, &mut exact);
     // The groups keep the search short. The first number of a group is at its end.
@@ -81,7 +82,8 @@ fn collect<'a>(value: &'a mut Value, keys: u64, all: &mut Vec<Large<'a>>) -> u64
         }
         Value::List(items) => {
             for item in items {
-                let (first, is_number) = (all.len(), matches!(item, Value::Number(_)));
+                let first = all.len();
+                let is_number = matches!(item, Value::Number(_));
                 let rounded = collect(item, keys, all);
                 if !is_number {
                     all[first..].iter_mut().for_each(|large| large.item = large.item.or(Some(rounded)));

@@ -148,7 +148,8 @@ impl JsonReplica {
     /// # Errors
     /// As [`run_with_kinds`](Self::run_with_kinds).
     pub fn peek(&mut self, operations: &str, kinds: Option<String>, route: &str) -> Result<String, JsError> {
-        let (operations, mut found) = (Operations::parse(operations, kinds.as_deref())?, None);
+        let operations = Operations::parse(operations, kinds.as_deref())?;
+        let mut found = None;
         let route = serde_json::from_str(route)?;
         let cancelled = self.write(&mut |doc| {
             operations.run(doc)?;

@@ -19,7 +19,8 @@ impl TextCopy {
     /// Adopts a newer copy. Returns the changes in their order, as a JSON array of `[at, removed, inserted]`. Indices
     /// count UTF-16 units.
     pub fn update(&mut self, newer: &Self) -> String {
-        let (mut grown, mut shrunk) = (0, 0);
+        let mut grown = 0;
+        let mut shrunk = 0;
         let changes = newer.0.changes_since(&self.0).into_iter().map(|change| {
             // Everything before this change is equal to the newer text.
             let old = change.at + shrunk - grown;

@@ -97,7 +97,8 @@ impl JsonReplica {
             });
             step.inspect(|step| made = Some(step.clone()))
         };
-        let (log, client) = (&mut history.0, &mut self.page.0);
+        let log = &mut history.0;
+        let client = &mut self.page.0;
         let is_done = if is_undo {
             log.undo_in(client, Client::doc, write)
         } else {

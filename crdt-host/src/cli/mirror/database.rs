@@ -46,7 +46,8 @@ struct Server {
 impl<'a> Database<'a> {
     pub(super) fn new(text: &str, options: &'a MirrorOptions) -> Result<Self, String> {
         let given = Parameters::new(text)?;
-        let (config, servers) = (config(&given)?, servers(&given)?);
+        let config = config(&given)?;
+        let servers = servers(&given)?;
         let tls = Tls::new(&given, options.authorities.as_deref(), servers.iter().all(Server::is_local))?;
         let password_file = options.password_file.as_deref();
         if password_file.is_none()
@@ -140,7 +141,8 @@ impl Server {
 }
 
 fn config(given: &Parameters) -> Result<Config, String> {
-    let (mut config, mut pairs) = (Config::new(), String::new());
+    let mut config = Config::new();
+    let mut pairs = String::new();
     for key in DELEGATED.split_whitespace() {
         let (known, value) = match (key, given.get(key)) {
             (_, None) => continue,
@@ -168,7 +170,9 @@ fn config(given: &Parameters) -> Result<Config, String> {
 
 fn servers(given: &Parameters) -> Result<Vec<Server>, String> {
     let list = |key| given.get(key).map_or_else(Vec::new, |list| list.split(',').collect::<Vec<_>>());
-    let (hosts, addresses, ports) = (list("host"), list("hostaddr"), list("port"));
+    let hosts = list("host");
+    let addresses = list("hostaddr");
+    let ports = list("port");
     let count = hosts.len().max(addresses.len()).max(1);
     let invalid = |key| format!("{} needs one valid value for each server", given.name(key));
     let server = |place: usize| {

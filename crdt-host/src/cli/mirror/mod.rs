@@ -85,7 +85,8 @@ struct Mirror<'a> {
 impl Mirror<'_> {
     /// Returns only for a wrong setting at the start. Later, a person can repair the other side while the mirror waits.
     async fn keep_trying(&mut self) -> String {
-        let (mut pause, mut logged) = (RETRY.0, None::<(String, Instant)>);
+        let mut pause = RETRY.0;
+        let mut logged = None::<(String, Instant)>;
         loop {
             let pages = self.pages;
             let Err(Failure { mut text, is_lasting, is_slow, .. }) = self.follow().await;
@@ -97,7 +98,8 @@ impl Mirror<'_> {
                 text += &format!("; the page size is now {}", self.page_size);
             }
             if self.pages > pages {
-                (pause, logged) = (RETRY.0, None);
+                pause = RETRY.0;
+                logged = None;
             }
             if logged.as_ref().is_none_or(|(last, at)| *last != text || at.elapsed() >= REMINDER) {
                 tracing::warn!(error = text, "mirror interrupted, retrying");
@@ -111,8 +113,10 @@ impl Mirror<'_> {
     /// Connects to both sides, and copies changes until one of them fails.
     async fn follow(&mut self) -> Result<Infallible, Failure> {
         let mut table = Table::open(self.database.connect().await?, &self.names, self.prefix).await?;
-        let (mut sweep_at, mut sweep_pause) = (Instant::now(), SWEEP.0);
-        let (first_page, mut has_more) = (self.pages, true);
+        let mut sweep_at = Instant::now();
+        let mut sweep_pause = SWEEP.0;
+        let first_page = self.pages;
+        let mut has_more = true;
         let mut has_caught_up = false;
         loop {
             let next = Instant::now() + PACE;
@@ -128,7 +132,9 @@ impl Mirror<'_> {
                 Err(reason) => {
                     tracing::warn!(reason, "the host cannot continue, reading all documents again");
                     table.begin_pass().await?;
-                    (has_more, sweep_at, sweep_pause) = (true, Instant::now(), SWEEP.0);
+                    has_more = true;
+                    sweep_at = Instant::now();
+                    sweep_pause = SWEEP.0;
                     sleep_until(next).await;
                     continue;
                 }
@@ -170,7 +176,9 @@ impl Mirror<'_> {
 /// A tombstone proves that. Without one, the host may only lack the document. Its word counts if it has the data of all
 /// members, and at least half of the table.
 async fn sweep(source: &mut Source<'_>, table: &mut Table<'_>, size: usize) -> Result<(), Failure> {
-    let (mut after, mut unknown, mut is_complete) = (String::new(), Vec::new(), true);
+    let mut after = String::new();
+    let mut unknown = Vec::new();
+    let mut is_complete = true;
     loop {
         let names = table.leftovers(&after).await?;
         let Some(last) = names.last() else { break };

@@ -203,7 +203,8 @@ fn parse_pairs(mut text: &str) -> Option<Pairs> {
     let mut pairs = Pairs::new();
     while !text.trim().is_empty() {
         let (key, rest) = text.split_once('=')?;
-        let (key, rest) = (key.trim(), rest.trim_start());
+        let key = key.trim();
+        let rest = rest.trim_start();
         if key.is_empty() || !key.chars().all(|letter| letter.is_ascii_alphanumeric() || letter == '_') {
             return None;
         }
@@ -235,7 +236,8 @@ fn parse_url(url: &str) -> Option<Pairs> {
     let (user, password) = account.split_once(':').unwrap_or((account, ""));
     let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
     let (servers, database) = rest.split_once('/').unwrap_or((rest, ""));
-    let (mut hosts, mut ports) = (Vec::new(), Vec::new());
+    let mut hosts = Vec::new();
+    let mut ports = Vec::new();
     for server in servers.split(',') {
         let (host, port) = match server.strip_prefix('[') {
             Some(server) => server.split_once("]:").or_else(|| Some((server.strip_suffix(']')?, "")))?,
@@ -244,7 +246,8 @@ fn parse_url(url: &str) -> Option<Pairs> {
         hosts.push(host);
         ports.push(port);
     }
-    let (hosts, ports) = (hosts.join(","), ports.join(","));
+    let hosts = hosts.join(",");
+    let ports = ports.join(",");
     let mut pairs = vec![
         ("user", user),
         ("password", password),

@@ -220,7 +220,11 @@ impl<'a> Table<'a> {
             (&self.updated_at, Type::TIMESTAMPTZ),
         ];
         let row = self.session.row(&update, &arguments).await?;
-        (self.position, self.pass, self.updated_at) = (next, row.try_get(0)?, row.try_get(1)?);
+        let pass = row.try_get(0)?;
+        let updated_at = row.try_get(1)?;
+        self.position = next;
+        self.pass = pass;
+        self.updated_at = updated_at;
         Ok(())
     }
 
@@ -300,8 +304,11 @@ impl<'a> Table<'a> {
 
     async fn execute(&self, rows: &[Row]) -> Result<(), Failure> {
         let Self { session, names: Names { rows: table, positions }, prefix, pass, .. } = self;
-        let (mut names, mut values, mut problems) = (Vec::new(), Vec::new(), Vec::new());
-        let (mut deleted, mut abandoned) = (Vec::new(), Vec::new());
+        let mut names = Vec::new();
+        let mut values = Vec::new();
+        let mut problems = Vec::new();
+        let mut deleted = Vec::new();
+        let mut abandoned = Vec::new();
         for Row { name, action } in rows {
             match action {
                 Action::Write { json, problem } => {
@@ -348,7 +355,8 @@ async fn wait_for_turn(
              NOT pg_try_advisory_xact_lock_shared(hashtextextended($1, $3::regclass::oid::bigint)) AS is_locked
          FROM {positions} WHERE prefix = $1"
     );
-    let (mut first, mut is_standby) = (None, false);
+    let mut first = None;
+    let mut is_standby = false;
     loop {
         let row = session.row(&select, &[text(&prefix), text(rows), text(positions)]).await?;
         let updated_at: Option<SystemTime> = row.try_get("updated_at")?;

@@ -81,7 +81,8 @@ impl Verifier {
         for depth in 0..=between.len() {
             let has_signed = |issuer: &X509Certificate<'_>| {
                 let key = &issuer.public_key().subject_public_key.data;
-                let (content, signature) = (last.tbs_certificate.as_ref(), &last.signature_value.data);
+                let content = last.tbs_certificate.as_ref();
+                let signature = &last.signature_value.data;
                 issuer.subject().as_raw() == last.issuer().as_raw()
                     && check_dates(issuer, now).is_ok()
                     && allows(issuer, Some(depth))

@@ -127,7 +127,8 @@ impl Table {
         if cells.iter().map(|cell| cell.trim_start_matches('\u{feff}').trim()).eq(&self.keys) {
             return Err(Fault::Record("the row repeats the header".to_owned()));
         }
-        let (mut fields, mut marks) = (BTreeMap::new(), Vec::new());
+        let mut fields = BTreeMap::new();
+        let mut marks = Vec::new();
         for ((key, cell), Cell { is_literal, former, .. }) in self.keys.iter().zip(&cells).zip(&row) {
             let value = if key.is_empty() && cell.is_empty() {
                 continue;

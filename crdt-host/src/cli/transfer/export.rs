@@ -38,7 +38,8 @@ async fn export(mut client: Client, settings: &Settings, needs_all: bool) -> Res
         writeln!(out, "{}", json!({START: 1})).map_err(unwritable)?;
     }
     let mut progress = Progress::new("exported", 0);
-    let (mut count, mut bytes) = (0, 0);
+    let mut count = 0;
+    let mut bytes = 0;
     while !names.is_empty() {
         let found = client.read_whole(&names).await?;
         let last = names.drain(..found.len()).next_back().unwrap_or_default();

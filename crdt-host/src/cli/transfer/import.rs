@@ -161,7 +161,8 @@ impl Totals {
         writes: Vec<(Write, Document)>,
     ) -> Result<Option<(u64, String)>, String> {
         let (writes, documents): (Vec<_>, Vec<_>) = writes.into_iter().unzip();
-        let (mut full, mut present) = (None, Vec::new());
+        let mut full = None;
+        let mut present = Vec::new();
         for (document, outcome) in documents.iter().zip(write::send(client, &writes).await?) {
             let Document { record, line, .. } = document;
             let name = &record.name;

@@ -66,7 +66,8 @@ impl Splitter {
             _ => values.byte_offset() > line.len(),
         };
         let find = |pattern| Regex::new(pattern).expect("the pattern is valid").captures(start);
-        let (mut sample, mut is_backup) = (Input::of_text(start), false);
+        let mut sample = Input::of_text(start);
+        let mut is_backup = false;
         let has_features = matches!(sample.eat(b'{'), Ok(true))
             && enter(&mut sample, "features", |_, value| is_backup |= value.starts_with(COUCHBACKUP))
                 .unwrap_or(false);
@@ -207,7 +208,8 @@ impl Splitter {
 /// Reads the members of an open object up to an array with this key, or to its end. Returns whether the array follows.
 fn enter(input: &mut Input, wanted: &str, mut visit: impl FnMut(&[u8], &[u8])) -> Result<bool, Fault> {
     loop {
-        let (mut key, mut value) = (Vec::new(), Vec::new());
+        let mut key = Vec::new();
+        let mut value = Vec::new();
         input.skip(|byte| byte.is_ascii_whitespace() || byte == b',')?;
         if input.eat(b'}')? {
             return Ok(false);

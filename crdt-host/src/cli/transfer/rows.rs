@@ -43,7 +43,8 @@ impl Rows {
 
     /// Returns the rows at the beginning of a file. A bad row has no cells.
     pub(super) fn sample(dialect: Dialect, head: &str) -> Vec<Vec<String>> {
-        let (mut rows, mut input) = (Self::new(dialect), Input::of_text(head));
+        let mut rows = Self::new(dialect);
+        let mut input = Input::of_text(head);
         let all = std::iter::from_fn(|| rows.next(&mut input).unwrap_or(Some(Vec::new())));
         all.map(|row| row.iter().map(|cell| String::from_utf8_lossy(&cell.bytes).into_owned()).collect())
             .collect()
@@ -75,7 +76,8 @@ impl Rows {
     fn quoted_row(&mut self, input: &mut Input, delimiter: u8, is_padded: bool) -> Result<Vec<Cell>, Fault> {
         // At the start of a row, the reader would skip a line end and a byte order mark. After a delimiter, it does not.
         self.reader.read_field(&[delimiter], &mut [0]);
-        let (mut cells, mut source) = (Vec::new(), Vec::new());
+        let mut cells = Vec::new();
+        let mut source = Vec::new();
         loop {
             if is_padded {
                 input.skip(|byte| byte == b' ' && byte != delimiter)?;
@@ -90,7 +92,9 @@ impl Rows {
 
     /// Returns a cell, and whether it ends its row. Appends its bytes in the file to `source`.
     fn quoted_cell(&mut self, input: &mut Input, source: &mut Vec<u8>) -> Result<(Cell, bool), Fault> {
-        let (start, mut bytes, mut output) = (source.len(), Vec::new(), [0; 256]);
+        let start = source.len();
+        let mut bytes = Vec::new();
+        let mut output = [0; 256];
         let (is_last, has_terminator) = loop {
             let buffer = input.buffer()?;
             let has_more = !buffer.is_empty();
@@ -175,7 +179,8 @@ pub(super) fn unescape(source: &[u8]) -> Option<Vec<u8>> {
     if source == ESCAPED_NULL.as_bytes() {
         return Some(source.to_vec());
     }
-    let (mut rest, mut bytes) = (source.iter().copied(), Vec::with_capacity(source.len()));
+    let mut rest = source.iter().copied();
+    let mut bytes = Vec::with_capacity(source.len());
     while let Some(byte) = rest.next() {
         bytes.push(match byte {
             b'\\' => match rest.next()? {

@@ -65,7 +65,8 @@ impl Source {
         head: &str,
         options: &TransferOptions,
     ) -> Result<Self, Fault> {
-        let (mut id, mut warnings) = (Id::new(options.id.as_deref()), Vec::new());
+        let mut id = Id::new(options.id.as_deref());
+        let mut warnings = Vec::new();
         let allows_couchdb = matches!(options.format, None | Some(Format::Couchdb));
         let splitter = Splitter::new(input, head, &id.names, allows_couchdb)?;
         let mut numbers = NumberFields::default();

@@ -15,7 +15,9 @@ pub(crate) fn of_page(app: &Arc<App>, user: &Arc<User>, document: &str) -> Optio
         return None;
     }
     let quota = if user.is_unlimited() { u64::MAX } else { app.options.guest_quota };
-    let (app, user, document) = (app.clone(), user.clone(), document.to_owned());
+    let app = app.clone();
+    let user = user.clone();
+    let document = document.to_owned();
     Some(Checks::new().quota(quota).rule(move |change, doc| {
         app.rules.check(&document, &user, change, doc)?;
         // A smaller value fits at the limit, and still counts as a change.

@@ -43,9 +43,15 @@ impl<'a> Measured<'a> {
 /// Measures a text, which need not be valid.
 pub(crate) fn nesting(json: &[u8]) -> Nesting {
     const LEVEL: usize = 128;
-    let (mut levels, mut route, mut sum, mut depth) = (Vec::new(), 0, 0usize, 0);
-    let (mut string, mut in_string, mut is_escaped) = (0, false, false);
-    let (mut values, mut containers) = (0, 0);
+    let mut levels = Vec::new();
+    let mut route = 0;
+    let mut sum = 0usize;
+    let mut depth = 0;
+    let mut string = 0;
+    let mut in_string = false;
+    let mut is_escaped = false;
+    let mut values = 0;
+    let mut containers = 0;
     for byte in json {
         if in_string {
             string += 1;
@@ -55,7 +61,10 @@ pub(crate) fn nesting(json: &[u8]) -> Nesting {
         }
         values += usize::from(matches!(byte, b',' | b']' | b'}'));
         match byte {
-            b'"' => (in_string, string) = (true, 0),
+            b'"' => {
+                in_string = true;
+                string = 0;
+            }
             b':' => route = levels.last().map_or(0, |outer| outer + LEVEL + string),
             b'[' | b'{' => {
                 containers += 1;

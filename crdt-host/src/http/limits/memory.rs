@@ -103,7 +103,8 @@ impl Share {
 
     /// Sets the size without a wait. A smaller size always fits.
     pub(crate) fn try_resize(&self, bytes: usize) -> Result<(), NoRoom> {
-        let (old, new) = (self.bytes(), bytes.min(LARGEST));
+        let old = self.bytes();
+        let new = bytes.min(LARGEST);
         if old != new && old.max(new) > FREE {
             let mut pools = lock(&self.budget.pools);
             if new > old {

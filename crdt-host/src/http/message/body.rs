@@ -62,7 +62,8 @@ async fn receive(body: Body, most: usize, share: &Share) -> Result<Option<Bytes>
     if body.size_hint().lower() > most as u64 {
         return Ok(None);
     }
-    let (mut parts, mut bytes) = (body.into_data_stream(), Vec::new());
+    let mut parts = body.into_data_stream();
+    let mut bytes = Vec::new();
     let mut pace = Pace::new(SILENCE);
     let late = |_| Problem::new(StatusCode::REQUEST_TIMEOUT, "the body did not arrive in time");
     while let Some(part) = pace.wait(parts.next()).await.map_err(late)? {

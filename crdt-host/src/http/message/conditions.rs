@@ -116,7 +116,8 @@ pub(crate) fn preference<'a>(headers: &'a HeaderMap, wanted: &str) -> Option<&'a
 fn tags(headers: &HeaderMap, name: &HeaderName) -> Result<Option<Vec<String>>, Problem> {
     let mut tags = Vec::new();
     for value in headers.get_all(name) {
-        let (line, mut is_quoted) = (String::from_utf8_lossy(value.as_bytes()), false);
+        let line = String::from_utf8_lossy(value.as_bytes());
+        let mut is_quoted = false;
         let items = line.split(|character| {
             is_quoted ^= character == '"';
             character == ',' && !is_quoted

@@ -244,7 +244,8 @@ impl Call {
 
     /// If the document has expired, waits until its keepers have freed the name or brought a later deadline.
     pub(crate) async fn wait_for_name(&self) -> Result<(), Failure> {
-        let (host, name) = (self.app.documents.host(), self.name.as_str());
+        let host = self.app.documents.host();
+        let name = self.name.as_str();
         if host.expires_at(name).is_none() || host.contains(name) {
             return Ok(());
         }

@@ -106,7 +106,8 @@ impl Detour {
         };
         let mut body = json!({ "error": text, "location": location });
         if let Some(members) = away {
-            (body["reason"], body["members"]) = ("away".into(), members.into());
+            body["reason"] = "away".into();
+            body["members"] = members.into();
         }
         let mut response = json_response(status, &body);
         let headers = response.headers_mut();
@@ -138,7 +139,8 @@ impl From<Detour> for Refusal {
 /// neither the redirect nor the refusal after it.
 fn can_follow(headers: &HeaderMap) -> bool {
     let text = |name: &str| headers.get(name).map(|value| value.to_str().unwrap_or_default());
-    let (relation, origin) = (text("sec-fetch-site"), text("origin"));
+    let relation = text("sec-fetch-site");
+    let origin = text("origin");
     // Over plain HTTP, browsers send no `Sec-Fetch-Site`, and a read of their own site has only `Referer`.
     let is_browser = relation.or(origin).or(text("referer")).is_some();
     let is_own_site = |origin: &str| match relation {

@@ -226,7 +226,8 @@ fn keeps_items(read: &[Value], present: &[Value], new: &[Value]) -> bool {
     fn by_id(items: &[Value]) -> HashMap<Vec<u8>, &Value> {
         items.iter().filter_map(|item| Some((json_of(item.get("id")?), item))).collect()
     }
-    let (read_ids, new_ids) = (by_id(read), by_id(new));
+    let read_ids = by_id(read);
+    let new_ids = by_id(new);
     let keeps_id = |(id, item): (&Vec<u8>, &&Value)| {
         keeps_additions(read_ids.get(id).copied(), Some(item), new_ids.get(id).copied())
     };

@@ -227,7 +227,8 @@ async fn wait_with_floor(
         }
         // The awaited updates can raise the floor.
         node.wait_for(&token, end.saturating_duration_since(Instant::now())).await?;
-        (writers, is_floor) = (node.read(|doc| doc.floor())?, true);
+        writers = node.read(|doc| doc.floor())?;
+        is_floor = true;
     }
 }
 

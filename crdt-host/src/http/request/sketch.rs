@@ -90,7 +90,8 @@ fn locator(sums: &[u64]) -> Vec<u64> {
             *factor = subtract(*factor, multiply(scale, *correction));
         }
         if locator.len() > before.len() {
-            (earlier, earlier_error) = (before, error);
+            earlier = before;
+            earlier_error = error;
         }
     }
     locator

@@ -102,7 +102,8 @@ pub(crate) async fn retire(command: Command, Path(name): Path<String>) -> Result
 }
 
 pub(crate) async fn reclaim(command: Command) -> Result<Response, Problem> {
-    let (host, name) = (command.host(), command.host().name());
+    let host = command.host();
+    let name = command.host().name();
     let unavailable = |text: String| Problem::new(StatusCode::SERVICE_UNAVAILABLE, text);
     // A host cannot count the units of documents that it still lacks.
     let ready = async {

@@ -399,8 +399,11 @@ fn redirect(detour: Detour) -> Reply {
 /// Makes the changes in memory, and reads. A failed change ends the changes of its document, so that a second attempt keeps
 /// their order. Also returns the size of the values for the answer.
 async fn begin_all(changes: Vec<(Entry<'_>, Result<(), Reply>)>, share: &Share) -> (Vec<Begun>, usize) {
-    let (mut all, mut failed, start) = (Vec::with_capacity(changes.len()), BTreeMap::new(), Instant::now());
-    let (batch_bytes, mut value_bytes) = (share.bytes(), 0);
+    let mut all = Vec::with_capacity(changes.len());
+    let mut failed = BTreeMap::new();
+    let start = Instant::now();
+    let batch_bytes = share.bytes();
+    let mut value_bytes = 0;
     let mut changes = VecDeque::from(changes);
     let mut copies = Vec::new().into_iter();
     while let Some((mut change, prepared)) = changes.pop_front() {
@@ -459,7 +462,8 @@ fn late(cause: &str) -> Problem {
 
 /// The first wait for the store starts a commit of all changes. Other hosts need a request for each document.
 async fn reply_to_all(changes: Vec<Begun>, copies: usize) -> Vec<Reply> {
-    let (mut replies, begun) = (Vec::with_capacity(changes.len()), Instant::now());
+    let mut replies = Vec::with_capacity(changes.len());
+    let begun = Instant::now();
     let waits = changes.into_iter().map(|change| reply(change, begun));
     if copies > 0 {
         return join_all(waits).await;
@@ -487,8 +491,9 @@ fn summarize(replies: &[Reply], reads: &[bool]) -> Response {
     });
     let error = refused.next().map(|(index, (reply, _))| {
         let body: serde_json::Value = serde_json::from_slice(&reply.body).unwrap_or_default();
-        let (count, all, reason) =
-            (1 + refused.count(), replies.len(), body["error"].as_str().unwrap_or_default());
+        let count = 1 + refused.count();
+        let all = replies.len();
+        let reason = body["error"].as_str().unwrap_or_default();
         let written = items().filter(|(reply, is_read)| !**is_read && reply.status.is_success()).count();
         let what = if reads.contains(&true) { "items" } else { "changes" };
         format!("{count} of {all} {what} failed, and {written} are written; index {index}: {reason}")

@@ -151,7 +151,8 @@ impl Follower {
 
     /// Waits until this host has the awaited state, or all that the cluster still has. Returns `None` when the stream ends.
     async fn catch_up(&mut self) -> Option<()> {
-        let (app, name) = (&self.app, &self.name);
+        let app = &self.app;
+        let name = &self.name;
         let reach = async |state: &After| {
             while state.wait(app, name, Deadline::default()).await.is_err() {
                 sleep(RETRY).await;

@@ -103,7 +103,8 @@ pub(crate) async fn list(
     let limit = asked.limit.map_or(MAX_NAMES, NonZeroUsize::get).min(MAX_NAMES);
     let feed = host.feed(&asked.prefix).filter(&is_readable).after(after).limit(limit);
     let feed = feed.wait(until.limit(Duration::from_secs(asked.wait)));
-    let (share, mut room) = (app.memory.share(&caller.0.name), Ok(()));
+    let share = app.memory.share(&caller.0.name);
+    let mut room = Ok(());
     let page = async {
         if asked.values {
             let mut page = feed.values(reader(&share, &mut room)).await?;
@@ -137,7 +138,8 @@ pub(crate) async fn absent(
     caller: Caller,
     request: Request,
 ) -> Result<Response, Failure> {
-    let (share, headers) = (app.memory.share(&caller.0.name), request.headers().clone());
+    let share = app.memory.share(&caller.0.name);
+    let headers = request.headers().clone();
     let bytes = body::decoded(request, app.limits.request_bytes, &share).await?;
     let names: Vec<String> =
         serde_json::from_slice(&bytes).map_err(|error| media::invalid(error.to_string()))?;
@@ -149,7 +151,8 @@ pub(crate) async fn absent(
     wait_below(&app, "", &headers, until).await?;
     let host = app.documents.host();
     let is_complete = is_complete(host);
-    let (mut deleted, mut unknown) = (Vec::new(), Vec::new());
+    let mut deleted = Vec::new();
+    let mut unknown = Vec::new();
     for name in &names {
         if caller.0.right(name) < Right::Read {
             unknown.push(name);

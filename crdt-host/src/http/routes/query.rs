@@ -67,7 +67,8 @@ pub(crate) async fn ask(
     caller: Caller,
     request: Request,
 ) -> Result<Response, Problem> {
-    let (uri, headers) = (request.uri().clone(), request.headers().clone());
+    let uri = request.uri().clone();
+    let headers = request.headers().clone();
     let share = app.memory.share(&caller.0.name);
     let json = body::decoded(request, app.limits.request_bytes, &share).await?;
     let asked = Asked::new(app, caller, &json, &headers)?;
@@ -97,7 +98,8 @@ pub(crate) async fn follow(
             NoPlace::Host(text) => Problem::new(StatusCode::SERVICE_UNAVAILABLE, text),
             NoPlace::User(text) => Problem::new(StatusCode::TOO_MANY_REQUESTS, text),
         })?;
-    let (changes, reloads) = (asked.queries()?.subscribe(), app.reloads.subscribe());
+    let changes = asked.queries()?.subscribe();
+    let reloads = app.reloads.subscribe();
     let first = match asked.first_answer(&headers).await {
         Ok((answer, _)) => answer,
         Err(refusal) => return Ok(refusal.answer(&uri, &headers)),
@@ -143,7 +145,8 @@ impl Asked {
             return Err(invalid(format!("no document can have the number {number:.40}")));
         }
         let is_limited = app.quotas.documents(&user, 0).is_some() || app.quotas.sockets(&user, 0).is_some();
-        let (host, payer) = (app.clone(), user.clone());
+        let host = app.clone();
+        let payer = user.clone();
         let charge = Arc::new(move |time: Duration| {
             host.charge_requests(&payer, time.div_duration_f64(REQUEST));
             host.admits_request(&payer, 0.0)
@@ -335,7 +338,8 @@ impl Follower {
                     problem: Problem { status: StatusCode::TOO_MANY_REQUESTS, .. },
                     ..
                 })) => {
-                    (is_due, self.pause) = (true, RETRY);
+                    is_due = true;
+                    self.pause = RETRY;
                 }
                 Err(refusal) => return Err(refusal),
             }

@@ -122,7 +122,8 @@ async fn admit(
     if let Some(allowance) = &socket.allowance {
         allowance.lift();
     }
-    let (user_name, checks) = (user.name.to_string(), page_checks::of_page(&app, &user, &name));
+    let user_name = user.name.to_string();
+    let checks = page_checks::of_page(&app, &user, &name);
     let watched = node.clone();
     // The page connects again. It then sends a new token, and gets its new rights, a refusal, or another host.
     let until = async move {

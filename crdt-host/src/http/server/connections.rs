@@ -67,7 +67,8 @@ pub async fn serve(
                     allowance: Allowance::unlimited(),
                     place: Some((place.ok(), app.connections.clone())),
                 };
-                let (routes, acceptor) = (routes.clone(), tls.as_ref().map(|tls| tls.acceptor()));
+                let routes = routes.clone();
+                let acceptor = tls.as_ref().map(|tls| tls.acceptor());
                 let app = app.clone();
                 tokio::spawn(async move {
                     if let Err(error) = attend(stream, acceptor, routes, &app).await {
@@ -197,7 +198,8 @@ impl Connection {
 impl Drop for Connection {
     fn drop(&mut self) {
         let (Some(stream), Ok(runtime)) = (self.stream.take(), Handle::try_current()) else { return };
-        let (app, place) = (self.app.clone(), self.place.take());
+        let app = self.app.clone();
+        let place = self.place.take();
         runtime.spawn(async move {
             let _place = place;
             tokio::select! {

@@ -70,7 +70,8 @@ pub(crate) async fn close(mut stream: TcpStream) {
 
 /// Takes parts of these sizes until they end or reach a limit.
 async fn discard(parts: impl Stream<Item = usize>) {
-    let (mut parts, mut sum) = (pin!(parts), 0);
+    let mut parts = pin!(parts);
+    let mut sum = 0;
     let mut pace = Pace::new(PAUSE);
     while sum < MOST_BYTES
         && let Ok(Some(bytes)) = pace.wait(parts.next()).await

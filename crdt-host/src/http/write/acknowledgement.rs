@@ -118,13 +118,18 @@ impl Applied {
     /// Waits for the copies that are possible. Returns their number, and the members whose absence has lowered it. A single
     /// host names none.
     async fn copies(&self, call: &Call) -> Result<(usize, Option<Silent>), WaitError> {
-        let (host, end) = (call.app.documents.host(), call.until.within(LIMIT));
-        let (mut count, mut away) = (call.parameters.copies, None);
+        let host = call.app.documents.host();
+        let end = call.until.within(LIMIT);
+        let mut count = call.parameters.copies;
+        let mut away = None;
         while count > 0 {
             tokio::select! {
                 biased;
                 copied = self.replicated(host, count, end.limit(LIMIT)) => return copied.map(|()| (count, away)),
-                (fewer, absent) = poll(|| host.check_copies(&call.name, count).err()) => (count, away) = (fewer, Some(absent)),
+                (fewer, absent) = poll(|| host.check_copies(&call.name, count).err()) => {
+                    count = fewer;
+                    away = Some(absent);
+                }
                 () = stays_single(host) => return Ok((0, Some(Silent::default()))),
             }
         }
@@ -157,7 +162,8 @@ fn needs_tombstone(waited: Result<(), WaitError>, has_tombstone: bool) -> Result
 /// Waits until a change is in the store of this host, unless its commit is gathered. Also waits for other hosts if the
 /// client asks for that. The status is 202 if the time is not enough, or the store fails. The change stays in any case.
 async fn acknowledge(call: &Call, change: &Applied, has_key: bool, begun: Instant) -> Reply {
-    let (host, copies) = (call.app.documents.host(), call.parameters.copies);
+    let host = call.app.documents.host();
+    let copies = call.parameters.copies;
     let mut receipt = Receipt {
         copies,
         created: change.created,

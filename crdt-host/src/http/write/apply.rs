@@ -171,7 +171,8 @@ impl Change<'_> {
     /// Makes the change, when the host has the state that the client knows.
     async fn apply(&self) -> Result<Option<Applied>, Failure> {
         let Call { app, name, until, .. } = &self.call;
-        let (host, end) = (app.documents.host(), until.within(RIGHTS.0));
+        let host = app.documents.host();
+        let end = until.within(RIGHTS.0);
         let mut absence = None;
         let is_new = !host.contains(name);
         let (node, Written { value: outcome, token, .. }) = loop {
@@ -267,7 +268,8 @@ impl Change<'_> {
 
     /// Runs an edit, unless the request has run before or one of its conditions fails. A repeat gets the first answer.
     fn guard(&self, json: JsonEditor<'_>, view: View, edit: &Edit<'_>) -> Result<Outcome, EditError> {
-        let (at, mut tag) = (&self.call.parameters.at, None);
+        let at = &self.call.parameters.at;
+        let mut tag = None;
         let mut run = || {
             if self.call.parameters.unique {
                 unique::check_free(json.before())?;

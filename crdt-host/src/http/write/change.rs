@@ -178,7 +178,8 @@ impl Head {
             terms: Terms { form, conditions, seen, kinds, key, key_options },
             is_followed,
         } = self;
-        let (at, is_large) = (&call.parameters.at, body.len() > heavy::BYTES);
+        let at = &call.parameters.at;
+        let is_large = body.len() > heavy::BYTES;
         let text = heavy::run(is_large, || Measured::new(body));
         let needed = memory::of_change(&text, at.len());
         if needed > UNCOUNTED {

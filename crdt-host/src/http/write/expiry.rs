@@ -27,7 +27,8 @@ pub(crate) async fn set_expiry(call: &Call, node: &Node<Json>, is_repeated: bool
     }
     // A client that disconnects ends its request. The change is made, so its deadline must follow anyway.
     let task = tokio::spawn({
-        let (host, name) = (host.clone(), call.name.clone());
+        let host = host.clone();
+        let name = call.name.clone();
         async move { host.expire(&name, after).await.map_err(|error| error.to_string()) }
     });
     match task.await.unwrap_or_else(|error| Err(error.to_string())) {

@@ -31,7 +31,8 @@ pub(crate) async fn admit(
     seen: Option<&Seen>,
 ) -> Result<Option<Hold>, Problem> {
     let Some(mut hold) = Hold::new(&call.app, &call.name) else { return Ok(None) };
-    let (user, at) = (&call.caller.0, &call.parameters.at);
+    let user = &call.caller.0;
+    let at = &call.parameters.at;
     let key_bytes = if has_key { KEY_BYTES } else { 0 };
     let effect = effect(call, action).await?;
     let growth = match effect {

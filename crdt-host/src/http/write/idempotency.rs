@@ -122,7 +122,8 @@ impl Key {
 
     /// Identifies a change with this key.
     fn once(&self, call: &Call, method: &Method, body: &[u8], is_lasting: bool) -> Once {
-        let (mut bytes, at) = (Vec::new(), call.parameters.at.as_str());
+        let mut bytes = Vec::new();
+        let at = call.parameters.at.as_str();
         let mut content = vec![Value::from(method.as_str()), at.into()];
         if method != Method::DELETE {
             bytes.extend(digest(method.as_str().as_bytes()));

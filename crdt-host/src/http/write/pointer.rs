@@ -22,7 +22,10 @@ struct Selected {
 
 impl<'a> Resolved<'a> {
     pub(crate) fn new(json: JsonEditor<'_>, given: &'a str) -> Self {
-        let (mut text, mut selected, mut place, mut rest) = (String::new(), Vec::new(), json, given);
+        let mut text = String::new();
+        let mut selected = Vec::new();
+        let mut place = json;
+        let mut rest = given;
         while rest.contains('=')
             && let Some((step, after)) = first_step(rest)
         {
@@ -96,10 +99,12 @@ fn first_step(pointer: &str) -> Option<(String, &str)> {
 
 /// Follows a pointer without a change. It stops at a plain or whole value, and returns the rest of the pointer.
 pub(crate) fn follow<'a, 'b>(json: JsonEditor<'a>, pointer: &'b str) -> Option<(JsonEditor<'a>, &'b str)> {
-    let (mut place, mut pointer) = (json, pointer);
+    let mut place = json;
+    let mut pointer = pointer;
     while !pointer.is_empty() && place.kind() != Some(Kind::Value) {
         let (step, rest) = first_step(pointer)?;
-        (place, pointer) = (child(place, &step)?, rest);
+        place = child(place, &step)?;
+        pointer = rest;
     }
     Some((place, pointer))
 }

@@ -27,7 +27,8 @@ struct Record<'a> {
 
 impl Change<'_> {
     pub(super) fn known<'a>(&self, node: &Node<Json>, read: &'a Read) -> Result<Known<'a>, NodeError> {
-        let (at, observed) = (&self.call.parameters.at, node.read(|doc| read.observed(doc))?);
+        let at = &self.call.parameters.at;
+        let observed = node.read(|doc| read.observed(doc))?;
         // Only an editor shows the observed state. Its failure writes nothing.
         let copy =
             |json: JsonEditor<'_>| Err::<(), _>(TouchedPlaces::in_maps(json, &self.action, at).copy(json));
@@ -47,7 +48,8 @@ impl Change<'_> {
         place: &Resolved<'_>,
         known: &Known<'_>,
     ) -> Result<(), EditError> {
-        let (at, read) = (&self.call.parameters.at, known.read);
+        let at = &self.call.parameters.at;
+        let read = known.read;
         let dependence = self.action.dependence(at);
         // This hashes all that was read, so it comes last if the changed places can decide.
         let is_current =
@@ -57,7 +59,8 @@ impl Change<'_> {
             return self.edit(json, place);
         }
         let touched = TouchedPlaces::new(json, &self.action, place.text());
-        let (present, record) = (touched.copy(json), Record::new(json, place, read, at));
+        let present = touched.copy(json);
+        let record = Record::new(json, place, read, at);
         self.edit(json, place).map_err(|error| match error.cause {
             Cause::Mismatch | Cause::SoldOut if needs_all => EditError::stale(),
             _ => error,
@@ -95,7 +98,8 @@ impl Change<'_> {
             return Err(EditError::stale());
         }
         self.edit(json, place)?;
-        let (present, new) = (trail.stored(json.before()), trail.edited(json));
+        let present = trail.stored(json.before());
+        let new = trail.edited(json);
         let is_safe = seen::keeps_additions(before.as_ref(), present.as_ref(), new.as_ref());
         if is_safe { Ok(()) } else { Err(EditError::stale()) }
     }

@@ -89,7 +89,8 @@ impl TouchedPlaces {
 impl Trail {
     /// Returns the way to the place at a pointer, or to the whole value that has this place.
     pub(crate) fn new(json: JsonEditor<'_>, pointer: &str) -> Option<Self> {
-        let (mut place, mut steps) = (json, Vec::new());
+        let mut place = json;
+        let mut steps = Vec::new();
         for step in pointer_steps(pointer).ok()? {
             match place.kind()? {
                 Kind::Value => break,

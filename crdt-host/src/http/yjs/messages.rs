@@ -62,7 +62,9 @@ impl<'a> Incoming<'a> {
 
 impl<'a> State<'a> {
     pub(super) fn read(from: &mut Reader<'a>) -> Result<Self> {
-        let (client, clock, json) = (from.number()?, from.number()?, from.string()?);
+        let client = from.number()?;
+        let clock = from.number()?;
+        let json = from.string()?;
         check_json(json)?;
         Ok(Self { client, clock, json: Some(json).filter(|json| json.trim() != "null") })
     }

@@ -103,7 +103,8 @@ impl Room {
         update: &Update,
         seat: Option<Seat>,
     ) -> Result<bool, Problem> {
-        let (app, name) = (&self.app, self.node.document());
+        let app = &self.app;
+        let name = self.node.document();
         app.admit_write()?;
         let _hold = self.charge(user, update, seat.is_some()).await?;
         let most = app.options.max_yjs_bytes().min(app.rules.max_bytes(name));
@@ -178,7 +179,9 @@ impl Room {
             // More updates join the next change, so a drag leaves a reserve for the requests and pages of its user.
             sleep(PAUSE).await;
         }
-        let (growth, mut may_merge, mut freed) = (Growth { bytes, deferred: 0 }, true, 0);
+        let growth = Growth { bytes, deferred: 0 };
+        let mut may_merge = true;
+        let mut freed = 0;
         loop {
             let admitted = hold.admit_request(user, growth, None).await;
             match admitted.or_else(|error| {
@@ -201,8 +204,9 @@ impl Room {
 
     /// Frees removed content for a user at the limit of bytes. Returns `false` if that user has caused too much work for now.
     async fn merge_for(&self, user: &User) -> Result<bool, Problem> {
-        let (mut parts, effort, now) =
-            (self.parts().await?, &self.app.quotas.effort, Instant::now().into_std());
+        let mut parts = self.parts().await?;
+        let effort = &self.app.quotas.effort;
+        let now = Instant::now().into_std();
         if !effort.admits_share(&user.name, parts.estimate() as f64, now) {
             return Ok(false);
         }

@@ -73,7 +73,8 @@ impl Rooms {
     /// A room without a document ends at once, because it takes a place below the limit of documents. So does one
     /// that only an export or an import has used.
     fn remove_if_unused(&self, room: &Arc<Room>) -> bool {
-        let (name, host) = (room.node.document(), self.app.documents.host());
+        let name = room.node.document();
+        let host = self.app.documents.host();
         let lingers = host.is_listed(name) && host.holds(name) && host.is_in_use(name);
         let mut open = lock(&self.open);
         let Some((_, used)) = open.get_mut(name).filter(|(listed, _)| Arc::ptr_eq(listed, room)) else {

@@ -95,7 +95,8 @@ async fn read(rooms: &Arc<Rooms>, call: &Call, headers: &HeaderMap) -> Result<Re
     if !app.documents.host().is_listed(name) {
         return Err(Problem::absent().into());
     }
-    let (room, share) = (rooms.open(name).await?, app.memory.share(&caller.0.name));
+    let room = rooms.open(name).await?;
+    let share = app.memory.share(&caller.0.name);
     let found = room.difference(&Vector::new(), &share).await;
     let (update, _) = found
         .map_err(|problem| if problem.status == StatusCode::GONE { Problem::absent() } else { problem })?;
@@ -117,7 +118,8 @@ async fn write(
         let text = r#"nothing was written: the rules must give the writer of a Yjs document the path """#;
         return Err(Problem::new(StatusCode::FORBIDDEN, text).into());
     }
-    let (most, share) = (app.options.max_yjs_bytes(), app.memory.share(&caller.0.name));
+    let most = app.options.max_yjs_bytes();
+    let share = app.memory.share(&caller.0.name);
     let key = Key::from_headers(request.headers())?;
     let key_options = KeyOptions::from_headers(request.headers())?;
     let only_creates = request.headers().contains_key(header::IF_NONE_MATCH);
@@ -142,7 +144,8 @@ async fn write(
     };
     let has_key = update.request.is_some();
     drop((bytes, update, share));
-    let (token, has_tombstone) = (node.token()?, expiry::set_expiry(&call, &node, is_repeated).await?);
+    let token = node.token()?;
+    let has_tombstone = expiry::set_expiry(&call, &node, is_repeated).await?;
     let applied = Applied { update: Some((node, token)), has_tombstone, is_repeated, ..Applied::default() };
     Ok(Pending { call, has_key, applied: Ok(Some(applied)) }.reply(Instant::now()).await.into_response())
 }

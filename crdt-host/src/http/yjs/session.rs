@@ -48,7 +48,9 @@ pub(super) struct Session {
 
 impl Session {
     pub(super) fn new(access: RoomAccess, outbox: Outbox, download: Download) -> Result<Self, Refusal> {
-        let (room, user, may_write) = (access.room.clone(), access.user.clone(), access.may_write);
+        let room = access.room.clone();
+        let user = access.user.clone();
+        let may_write = access.may_write;
         let mut audience = room.audience();
         if audience.len() >= room.app.options.config.max_guests {
             return Err(Refusal::new(close_code::AGAIN, "the document has too many clients (--max-guests)"));
@@ -70,7 +72,8 @@ impl Session {
 
     /// Continues with a new token. The client keeps its seat, and so its caret.
     pub(super) fn renew(&mut self, access: RoomAccess) {
-        (self.user, self.may_write) = (access.user.clone(), access.may_write);
+        self.user = access.user.clone();
+        self.may_write = access.may_write;
         self.guard = guard(access, self.outbox.clone());
     }
 

@@ -246,9 +246,12 @@ impl Socket {
 
     /// Without a token, that of the socket's address counts.
     fn begin_admission(&mut self, address: &[u8], name: &str, token: &str, first: Option<&[u8]>) {
-        let (rooms, places, is_further) = (self.rooms.clone(), self.places.clone(), self.is_admitted);
+        let rooms = self.rooms.clone();
+        let places = self.places.clone();
+        let is_further = self.is_admitted;
         let token = if token.is_empty() { &self.target.token } else { token };
-        let (name, token) = (name.to_owned(), token.to_owned());
+        let name = name.to_owned();
+        let token = token.to_owned();
         // After 4401, y-websocket would stay offline with a renewed token.
         let expired = if address.is_empty() { close_code::RESTART } else { 4401 };
         let check = async move {
@@ -263,7 +266,8 @@ impl Socket {
             Ok(access) => access,
             Err(refusal) => return self.refuse(&address, refusal),
         };
-        let (outbox, may_write) = (self.outbox.to(&address), access.may_write);
+        let outbox = self.outbox.to(&address);
+        let may_write = access.may_write;
         if is_asked {
             outbox.send(messages::admitted(may_write));
         }

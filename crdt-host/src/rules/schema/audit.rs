@@ -74,7 +74,8 @@ impl Audit<'_> {
     }
 
     fn container(&mut self, id: Id, kind: Kind, kinds: &Kinds) -> Result<(), String> {
-        let (schema, mut all) = (self.schema, Vec::new());
+        let schema = self.schema;
+        let mut all = Vec::new();
         let unkept = |(id, name): (Id, &str)| refusal(&schema.nodes[id].place, name, &why_unkept(name, kind));
         schema.expand(id, kind, &mut all).map_err(unkept)?;
         let declared: BTreeSet<&str> = kinds.next_steps().filter(|step| *step != "*").collect();

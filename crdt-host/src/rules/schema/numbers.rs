@@ -21,7 +21,8 @@ pub(super) fn compare(one: Number, other: Number) -> Ordering {
 
 /// Fractions count as their decimal text, so 19.99 is a multiple of 0.01. `unit` is above 0.
 pub(super) fn is_multiple(number: Number, unit: Number) -> bool {
-    let ((digits, power), (unit_digits, unit_power)) = (decimal(number), decimal(unit));
+    let (digits, power) = decimal(number);
+    let (unit_digits, unit_power) = decimal(unit);
     let rest = (unit_power..power).fold(digits % unit_digits, |rest, _| rest * 10 % unit_digits);
     if digits == 0 || power >= unit_power && rest == 0 {
         return true;

@@ -31,10 +31,12 @@ pub(super) fn compile(pattern: &str) -> Result<Regex, String> {
 /// Rewrites the parts that mean something else to the crate `regex`. There, `\d` matches the digits of all scripts.
 /// `dash` is the text for a `-` that stands for itself in a class.
 fn translated(pattern: &str, dash: &str) -> String {
-    let (mut out, mut class) = (String::new(), None);
+    let mut out = String::new();
+    let mut class = None;
     let mut characters = pattern.chars();
     while let Some(character) = characters.next() {
-        let (rest, last) = (characters.as_str(), class);
+        let rest = characters.as_str();
+        let last = class;
         class = last.map(|last| if last == Last::Dash { Last::Other } else { Last::Character });
         match (character, last) {
             ('\\', _) => {
@@ -79,7 +81,8 @@ fn class_start(rest: &str, is_negated: bool) -> &'static str {
 
 /// Reads the characters after a backslash, and returns their translation.
 fn escape(characters: &mut Chars<'_>, is_in_class: bool) -> String {
-    let (first, rest) = (characters.next(), characters.as_str());
+    let first = characters.next();
+    let rest = characters.as_str();
     let text = match first {
         Some('d') => "[0-9]",
         Some('D') => "[^0-9]",

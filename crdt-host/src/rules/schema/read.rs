@@ -89,7 +89,8 @@ impl Reader<'_> {
 
     /// Reads a keyword. It puts the subschemas for keys and items into the node, and returns an assertion.
     fn keyword(&mut self, node: &mut Node, name: &str, value: &Value) -> Result<Option<Keyword>, String> {
-        let (root, at) = (self.root, format!("{}/{}", node.place, escape_key(name)));
+        let root = self.root;
+        let at = format!("{}/{}", node.place, escape_key(name));
         let sibling =
             |name: &str| Some(format!("{}/{name}", node.place)).filter(|at| root.pointer(at).is_some());
         match name {

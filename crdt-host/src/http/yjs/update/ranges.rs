@@ -150,7 +150,8 @@ impl Ranges {
         while let Some((&other, &len)) = self.removed.range(start.at(0)..=start.at(end)).next_back()
             && other.clock + len >= start.clock
         {
-            (start, end) = (start.min(other), end.max(other.clock + len));
+            start = start.min(other);
+            end = end.max(other.clock + len);
             self.removed.remove(&other);
         }
         self.removed.insert(start, end - start.clock);
