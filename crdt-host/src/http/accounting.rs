@@ -110,7 +110,9 @@ impl App {
             if tick % SWEEP == 0 {
                 let names = lock(&self.quotas.usage).names();
                 heavy::run(names.len() > heavy::ENTRIES / 4, || {
-                    names.iter().for_each(|name| self.settle(name))
+                    for name in &names {
+                        self.settle(name);
+                    }
                 });
             }
             let begun = Instant::now();
@@ -159,12 +161,12 @@ impl App {
                 return;
             }
             // The lock of the document keeps changes from adding bytes between the measurement and its use.
-            let measure = |doc: &Doc<Json>| {
+            self.inspect(user, &name, |doc| {
                 let size = size_of_document(doc);
                 lock(&self.quotas.usage).measure(&name, size, Instant::now());
                 size
-            };
-            self.inspect(user, &name, measure).await;
+            })
+            .await;
         }
     }
 

@@ -130,9 +130,10 @@ impl App {
     /// Replaces the default options.
     #[must_use]
     pub fn with_options(self, options: Options) -> Self {
-        let encode = |doc: &Doc<Json>| heavy::run(doc.live_len() >= heavy::ENTRIES, || json_at(doc, ""));
-        let queries =
-            options.store_file.as_ref().map(|file| Queries::new(self.documents.host().clone(), file, encode));
+        let queries = options
+            .store_file
+            .as_ref()
+            .map(|file| Queries::new(self.documents.host().clone(), file, json_of_document));
         Self { options, queries, ..self }
     }
 
@@ -234,4 +235,9 @@ impl App {
         self.announce_stop();
         self.stopping.send_replace(true);
     }
+}
+
+/// Returns the JSON of a whole document for queries, or `None` if it has no value.
+fn json_of_document(doc: &Doc<Json>) -> Option<Vec<u8>> {
+    heavy::run(doc.live_len() >= heavy::ENTRIES, || json_at(doc, ""))
 }

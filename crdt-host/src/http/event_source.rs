@@ -11,7 +11,7 @@ use std::hash::{BuildHasher, RandomState};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
-use crdt_core::{Doc, Json};
+use crdt_core::{Delta, Doc, Json};
 use crdt_sync::{Node, NodeError};
 use ring::digest::{SHA256, digest};
 use tokio::sync::Semaphore;
@@ -190,11 +190,10 @@ impl Drop for Cursor {
 impl Feed {
     /// Brings the copy up to date, and records the patches.
     fn refresh(&mut self, node: &Node<Json>) -> Result<(), NodeError> {
-        // After a deletion, the name can belong to a new document, which does not continue the copy.
-        let news = |copy: &Doc<Json>| {
-            node.read(|doc| doc.context().is_superset(&copy.context()).then(|| doc.difference(copy)))
+        let delta = match &self.copy {
+            Some(copy) => node.read(|doc| changes_since(copy, doc))?,
+            None => None,
         };
-        let delta = self.copy.as_ref().map(news).transpose()?.flatten();
         let (Some(copy), Some(delta)) = (&mut self.copy, delta) else {
             self.replace(Some(heavy::run(true, || node.read(Doc::clone))?));
             return Ok(());
@@ -206,9 +205,11 @@ impl Feed {
         let (pointers, places): (Vec<_>, Vec<_>) =
             self.places.iter_mut().map(|(at, place)| (at.as_str(), place)).unzip();
         heavy::run(delta.context().len() > heavy::ENTRIES as u64 / 16, || {
-            let all = copy.merge_with_patches(delta, &pointers).into_iter().zip(places);
-            all.filter(|(patches, _)| !patches.is_empty())
-                .for_each(|(patches, place)| place.push(&one_line(&patches)));
+            for (patches, place) in copy.merge_with_patches(delta, &pointers).into_iter().zip(places) {
+                if !patches.is_empty() {
+                    place.push(&one_line(&patches));
+                }
+            }
         });
         Ok(())
     }
@@ -218,7 +219,9 @@ impl Feed {
         let old = std::mem::replace(&mut self.copy, new);
         // A draft has no value yet.
         if old.iter().chain(&self.copy).any(|doc| doc.kind().is_some()) {
-            self.places.values_mut().for_each(Place::replace);
+            for place in self.places.values_mut() {
+                place.replace();
+            }
         }
     }
 }
@@ -256,16 +259,8 @@ impl Place {
 
     fn value(&mut self, doc: Option<&Doc<Json>>, at: &str) -> (Arc<str>, u128) {
         let is_heavy = doc.is_some_and(|doc| doc.live_len() > heavy::ENTRIES);
-        let value = || {
-            let json = match doc.and_then(|doc| doc.pointer(at)) {
-                Some(json) => one_line(json),
-                None => one_line(&doc.and_then(|doc| doc.value_at(at))),
-            };
-            let hash =
-                *digest(&SHA256, json.as_bytes()).as_ref().first_chunk().expect("SHA-256 has 32 bytes");
-            (json.into(), u128::from_be_bytes(hash))
-        };
-        let (json, hash) = self.value.get_or_insert_with(|| heavy::run(is_heavy, value)).clone();
+        let (json, hash) =
+            self.value.get_or_insert_with(|| heavy::run(is_heavy, || json_and_hash(doc, at))).clone();
         self.value_bytes = json.len();
         (json, hash)
     }
@@ -280,4 +275,23 @@ fn one_line(value: &impl serde::Serialize) -> String {
 /// Returns JSON without the characters that some clients take for the end of a line.
 pub(crate) fn without_line_breaks(json: &str) -> String {
     json.replace('\u{85}', "\\u0085").replace('\u{2028}', "\\u2028").replace('\u{2029}', "\\u2029")
+}
+
+/// Returns the changes that a copy lacks, or `None` if `doc` does not continue the copy. After a deletion, the name can belong
+/// to a new document.
+fn changes_since(copy: &Doc<Json>, doc: &Doc<Json>) -> Option<Delta<Json>> {
+    if !doc.context().is_superset(&copy.context()) {
+        return None;
+    }
+    Some(doc.difference(copy))
+}
+
+/// Returns the value at a pointer as one line of JSON, with the hash of that line.
+fn json_and_hash(doc: Option<&Doc<Json>>, at: &str) -> (Arc<str>, u128) {
+    let json = match doc.and_then(|doc| doc.pointer(at)) {
+        Some(json) => one_line(json),
+        None => one_line(&doc.and_then(|doc| doc.value_at(at))),
+    };
+    let hash = *digest(&SHA256, json.as_bytes()).as_ref().first_chunk().expect("SHA-256 has 32 bytes");
+    (json.into(), u128::from_be_bytes(hash))
 }

@@ -56,7 +56,9 @@ impl Floors {
         }
         while writers.len() > MAX_WRITERS {
             node.update(|json| {
-                writers.iter().take(MAX_RAISE).for_each(|(id, last)| json.raise_floor(*id, *last))
+                for (id, last) in writers.iter().take(MAX_RAISE) {
+                    json.raise_floor(*id, *last);
+                }
             })?;
             (writers, vector) = above_floor(node)?;
         }

@@ -80,18 +80,21 @@ impl RequestMetrics {
         tracing::debug!(%method, path = uri.path(), status, seconds, "request answered");
         let first = uri.path().split('/').nth(1);
         let route = ROUTES.into_iter().find(|route| Some(*route) == first).unwrap_or("files");
-        let register = || {
-            let node = &self.node;
-            (
-                counter!(REQUESTS, "node" => node.to_owned(), "route" => route, "status" => status.to_string()),
-                histogram!(DURATION, "node" => node.to_owned(), "route" => route),
-            )
-        };
         let mut handles = self.handles.lock().unwrap_or_else(PoisonError::into_inner);
         let (answers, durations) =
-            handles.entry((status, route)).or_insert_with(|| with_local_recorder(&self.recorder, register));
+            handles.entry((status, route)).or_insert_with(|| self.register(route, status));
         answers.increment(1);
         durations.record(seconds);
         response
+    }
+
+    /// Returns the counter and the histogram for a route and a status.
+    fn register(&self, route: &'static str, status: u16) -> (Counter, Histogram) {
+        let node = &self.node;
+        with_local_recorder(&self.recorder, || {
+            let answers = counter!(REQUESTS, "node" => node.to_owned(), "route" => route, "status" => status.to_string());
+            let durations = histogram!(DURATION, "node" => node.to_owned(), "route" => route);
+            (answers, durations)
+        })
     }
 }

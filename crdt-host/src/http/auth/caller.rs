@@ -82,9 +82,8 @@ impl App {
         if let Some(user) = self.users.find(token) {
             return Ok(user);
         }
-        let (Some(jwt), Some(token)) = (&self.jwt, token.filter(|token| token.contains('.'))) else {
-            return Err(None);
-        };
+        let Some(jwt) = &self.jwt else { return Err(None) };
+        let Some(token) = token.filter(|token| token.contains('.')) else { return Err(None) };
         let user = jwt.user(token).await?;
         // Documents, limits and presence go by the name, and strangers can often choose theirs.
         if self.users.has_name(&user.name) {

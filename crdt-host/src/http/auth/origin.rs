@@ -138,12 +138,12 @@ pub(crate) fn is_unchecked_proxy(app: &App, parts: &Parts) -> bool {
 
 /// Returns whether a request shows signs of a proxy. By default, nginx adds no header but uses HTTP/1.0.
 fn is_proxied(parts: &Parts) -> bool {
-    let is_sign = |name: &HeaderName| {
-        let name = name.as_str();
-        name.starts_with("x-forwarded-")
-            || ["forwarded", "via", "x-real-ip", "cf-connecting-ip"].contains(&name)
-    };
-    parts.version == Version::HTTP_10 || parts.headers.keys().any(is_sign)
+    parts.version == Version::HTTP_10 || parts.headers.keys().any(is_proxy_header)
+}
+
+fn is_proxy_header(name: &HeaderName) -> bool {
+    let name = name.as_str();
+    name.starts_with("x-forwarded-") || ["forwarded", "via", "x-real-ip", "cf-connecting-ip"].contains(&name)
 }
 
 /// Returns the name under which the client addresses this host. HTTP/2 has it in the target, and needs no header `Host`.

@@ -20,9 +20,12 @@ pub(crate) fn of_page(app: &Arc<App>, user: &Arc<User>, document: &str) -> Optio
     let document = document.to_owned();
     Some(Checks::new().quota(quota).rule(move |change, doc| {
         app.rules.check(&document, &user, change, doc)?;
-        // A smaller value fits at the limit, and still counts as a change.
-        let growth = || usize::try_from(change.growth(doc).bytes).unwrap_or(0).max(1);
-        let bytes = if change.only_removes() { 0 } else { growth() };
+        let bytes = if change.only_removes() {
+            0
+        } else {
+            // A smaller value fits at the limit, and still counts as a change.
+            usize::try_from(change.growth(doc).bytes).unwrap_or(0).max(1)
+        };
         app.quotas.admit_change(&user, &document, bytes).map_err(Objection::Later)
     }))
 }

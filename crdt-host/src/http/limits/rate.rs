@@ -59,17 +59,20 @@ impl Rates {
 
     fn with_count<R>(&self, user: &Arc<str>, now: Instant, update: impl FnOnce(&mut f64) -> R) -> R {
         let most = self.per_second * BURST;
-        let present = |(count, last): (f64, Instant)| {
-            (count + now.saturating_duration_since(last).as_secs_f64() * self.per_second).min(most)
-        };
         let mut table = self.table.lock().unwrap_or_else(PoisonError::into_inner);
         if table.left.len() >= FEW.max(2 * table.kept) {
-            table.left.retain(|_, line| present(*line) < most);
+            table.left.retain(|_, line| self.refilled(*line, now) < most);
             table.kept = table.left.len();
         }
         let line = table.left.entry(user.clone()).or_insert((most, now));
-        *line = (present(*line), now.max(line.1));
+        *line = (self.refilled(*line, now), now.max(line.1));
         update(&mut line.0)
+    }
+
+    /// Returns the requests that a user has left at `now`, from the count at an earlier time.
+    fn refilled(&self, (count, counted_at): (f64, Instant), now: Instant) -> f64 {
+        let earned = now.saturating_duration_since(counted_at).as_secs_f64() * self.per_second;
+        (count + earned).min(self.per_second * BURST)
     }
 }
 

@@ -77,13 +77,11 @@ impl Usage {
 
     /// Returns the rows to store, if they have changed since the last call.
     pub(crate) fn take_unsaved(&mut self) -> Option<Vec<Stored>> {
-        let stored = |(name, Row { charges, .. }): (&Name, &Row)| Stored {
-            document: name.to_string(),
-            creator: charges.creator.as_deref().map(str::to_owned),
-            bytes: charges.bytes.iter().map(|(user, bytes)| (user.to_string(), *bytes)).collect(),
-        };
+        if !std::mem::take(&mut self.is_unsaved) {
+            return None;
+        }
         let rows = self.documents.iter().filter(|(_, row)| !row.charges.is_empty());
-        std::mem::take(&mut self.is_unsaved).then(|| rows.map(stored).collect())
+        Some(rows.map(|(name, row)| row.charges.to_stored(name)).collect())
     }
 
     pub(crate) fn mark_unsaved(&mut self) {
@@ -113,11 +111,8 @@ impl Usage {
         if creator.is_some_and(|creator| !self.accounts[creator].emptied.contains(name)) {
             return true;
         }
-        let counted = |account: &Account| {
-            let again = usize::from(account.emptied.contains(name));
-            account.documents - again - (account.emptied.len() - again).min(most)
-        };
-        let has_room = self.accounts.get(user).map_or(0, counted) < most;
+        let counted = self.accounts.get(user).map_or(0, |account| account.counted_documents(name, most));
+        let has_room = counted < most;
         if has_room {
             self.set_creator(name, Some(user.clone()));
         }
@@ -248,7 +243,23 @@ impl Usage {
     }
 }
 
+impl Account {
+    /// Returns the documents that count against the quota `most` when the user creates `name`. Up to `most` emptied ones are free.
+    fn counted_documents(&self, name: &Name, most: usize) -> usize {
+        let again = usize::from(self.emptied.contains(name));
+        self.documents - again - (self.emptied.len() - again).min(most)
+    }
+}
+
 impl Charges {
+    fn to_stored(&self, name: &Name) -> Stored {
+        Stored {
+            document: name.to_string(),
+            creator: self.creator.as_deref().map(str::to_owned),
+            bytes: self.bytes.iter().map(|(user, bytes)| (user.to_string(), *bytes)).collect(),
+        }
+    }
+
     fn is_empty(&self) -> bool {
         self.creator.is_none() && self.bytes.is_empty()
     }

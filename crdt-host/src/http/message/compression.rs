@@ -50,14 +50,16 @@ pub(super) fn gzip(plain: &[u8], level: Compression) -> io::Result<Vec<u8>> {
 
 /// Reads `Accept-Encoding` (RFC 9110, section 12.5.3).
 pub(crate) fn accepts_gzip(headers: &HeaderMap) -> bool {
-    let weight_of = |names: &[&str]| {
-        let lines = headers.get_all(header::ACCEPT_ENCODING).iter().filter_map(|line| line.to_str().ok());
-        lines.flat_map(|line| line.split(',')).find_map(|item| {
-            let (name, weight) = item.split_once(';').unwrap_or((item, "q=1"));
-            let weight = weight.split_once('=').and_then(|(_, weight)| weight.trim().parse::<f32>().ok());
-            names.iter().any(|known| name.trim().eq_ignore_ascii_case(known)).then_some(weight.unwrap_or(0.0))
-        })
-    };
-    let gzip = weight_of(&["gzip", "x-gzip"]).or_else(|| weight_of(&["*"])).unwrap_or(0.0);
-    gzip > 0.0 && gzip >= weight_of(&["identity"]).unwrap_or(0.0)
+    let gzip = weight_of(headers, &["gzip", "x-gzip"]).or_else(|| weight_of(headers, &["*"])).unwrap_or(0.0);
+    gzip > 0.0 && gzip >= weight_of(headers, &["identity"]).unwrap_or(0.0)
+}
+
+/// Returns the weight of the first encoding in `Accept-Encoding` that has one of these names.
+fn weight_of(headers: &HeaderMap, names: &[&str]) -> Option<f32> {
+    let lines = headers.get_all(header::ACCEPT_ENCODING).iter().filter_map(|line| line.to_str().ok());
+    lines.flat_map(|line| line.split(',')).find_map(|item| {
+        let (name, weight) = item.split_once(';').unwrap_or((item, "q=1"));
+        let weight = weight.split_once('=').and_then(|(_, weight)| weight.trim().parse::<f32>().ok());
+        names.iter().any(|known| name.trim().eq_ignore_ascii_case(known)).then_some(weight.unwrap_or(0.0))
+    })
 }

@@ -26,7 +26,8 @@ pub(crate) fn json_of(value: &impl serde::Serialize) -> Vec<u8> {
 pub(crate) fn json_at(doc: &Json, at: &str) -> Option<Vec<u8>> {
     match doc.pointer(at) {
         // An item without content shows as `null`.
-        Some(json) => (json.kind().is_some() || !at.is_empty()).then(|| json_of(json)),
+        Some(json) if json.kind().is_some() || !at.is_empty() => Some(json_of(json)),
+        Some(_) => None,
         None => doc.value_at(at).as_ref().map(json_of),
     }
 }

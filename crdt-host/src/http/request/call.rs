@@ -11,7 +11,7 @@ use crdt_core::Json;
 use crdt_core::json::pointer_steps;
 use crdt_sync::host::SingleUse;
 use crdt_sync::proto::Need;
-use crdt_sync::{OpenError, Silent};
+use crdt_sync::{Host, OpenError, Silent};
 use serde::Deserialize;
 
 use super::isolation::HostPreference;
@@ -249,14 +249,7 @@ impl Call {
         if host.expires_at(name).is_none() || host.contains(name) {
             return Ok(());
         }
-        let wait = |limit| async move {
-            match tokio::time::timeout(limit, host.open_draft::<Json>(name)).await {
-                Err(_) => Err(Silent::default()),
-                Ok(Err(OpenError::Expired { silent, .. })) => Err(silent),
-                // The caller opens the name again, and gets any other error.
-                Ok(_) => Ok(()),
-            }
-        };
+        let wait = |limit| open_expired(host, name, limit);
         // The opening has a limit of its own, after which it names the silent members.
         let freed =
             Box::pin(unless_away(host, (name, Need::ExpiredName), self.until.limit(Duration::MAX), wait))
@@ -277,5 +270,15 @@ impl Call {
     /// Returns the deadline of the document in Unix seconds, if it has one.
     pub(crate) fn deadline(&self) -> Option<u64> {
         Some(self.app.documents.host().expires_at(&self.name)?.duration_since(UNIX_EPOCH).ok()?.as_secs())
+    }
+}
+
+/// Opens the name of an expired document, which frees it. Fails with the members that keep it from being freed in time.
+async fn open_expired(host: &Host, name: &str, limit: Duration) -> Result<(), Silent> {
+    match tokio::time::timeout(limit, host.open_draft::<Json>(name)).await {
+        Err(_) => Err(Silent::default()),
+        Ok(Err(OpenError::Expired { silent, .. })) => Err(silent),
+        // The caller opens the name again, and gets any other error.
+        Ok(_) => Ok(()),
     }
 }

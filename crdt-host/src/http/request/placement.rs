@@ -147,5 +147,8 @@ fn can_follow(headers: &HeaderMap) -> bool {
         Some(relation) => relation == "same-origin",
         None => origin.split_once("://").is_some_and(|(_, site)| Some(site) == text("host")),
     };
-    !is_browser || !headers.contains_key(header::AUTHORIZATION) && origin.is_none_or(is_own_site)
+    if !is_browser {
+        return true;
+    }
+    !headers.contains_key(header::AUTHORIZATION) && origin.is_none_or(is_own_site)
 }

@@ -93,8 +93,11 @@ impl Seen {
         let seen = Read::parse(header, name)
             .map(Self::Read)
             .or_else(|| serde_json::from_str(header).ok().map(Self::Dots));
-        let text = || format!("the header {SEEN} must be the one of an earlier answer about this document");
-        seen.map(Some).ok_or_else(|| Problem::new(StatusCode::BAD_REQUEST, text()))
+        if seen.is_none() {
+            let text = format!("the header {SEEN} must be the one of an earlier answer about this document");
+            return Err(Problem::new(StatusCode::BAD_REQUEST, text));
+        }
+        Ok(seen)
     }
 }
 
@@ -129,28 +132,22 @@ impl Read {
     /// Returns the pointer that was read, if the place of the change is at or below it.
     pub(crate) fn scope<'a>(&self, at: &'a str) -> Option<&'a str> {
         let (scope, rest) = at.split_at_checked(self.at.0)?;
-        (digest(scope.as_bytes())[..4] == self.at.1 && (rest.is_empty() || rest.starts_with('/')))
-            .then_some(scope)
+        let is_same_pointer = digest(scope.as_bytes())[..4] == self.at.1;
+        let ends_at_step = rest.is_empty() || rest.starts_with('/');
+        (is_same_pointer && ends_at_step).then_some(scope)
     }
 
     /// Returns the dots that the client has read, unless the header does not tell them.
     pub(crate) fn observed(&self, doc: &Doc<Json>) -> Option<Observed> {
-        let up_to = |last: &dyn Fn(ReplicaId) -> Option<u64>| {
-            let mut dots = CausalContext::default();
-            for (id, _) in doc.observe_live().dots().iter() {
-                if let Some(last @ 1..) = last(id) {
-                    dots.insert_range(id, 1, last);
-                }
-            }
-            Observed::from(dots)
-        };
         match &self.writers {
             Writers::Listed(last) if last.is_empty() => None,
-            Writers::Listed(last) => Some(up_to(&|id| last.get(&id.as_bytes()[..5]).copied())),
+            Writers::Listed(last) => Some(observed_up_to(doc, &|id| last.get(&id.as_bytes()[..5]).copied())),
             Writers::Sketched(sketch) => {
                 let present = doc.context();
                 let changed = sketch.differences(&present)?;
-                Some(up_to(&|id| Some(changed.get(&id).copied().unwrap_or_else(|| present.max(id)))))
+                Some(observed_up_to(doc, &|id| {
+                    Some(changed.get(&id).copied().unwrap_or_else(|| present.max(id)))
+                }))
             }
         }
     }
@@ -187,6 +184,17 @@ fn hash_items(at: &str, id: &dyn Fn(&str, usize) -> Option<Dot>) -> [u8; 4] {
     let item = |(end, _)| id(&at[..end], at[end + 1..].split('/').next()?.parse().ok()?);
     let ids: Vec<Dot> = at.match_indices('/').filter_map(item).collect();
     *digest(&json_of(&ids)).first_chunk().expect("a digest is longer")
+}
+
+/// Returns the state that has the updates of each live writer of a document up to the number that `last` gives for it.
+fn observed_up_to(doc: &Doc<Json>, last: &dyn Fn(ReplicaId) -> Option<u64>) -> Observed {
+    let mut dots = CausalContext::default();
+    for (id, _) in doc.observe_live().dots().iter() {
+        if let Some(last @ 1..) = last(id) {
+            dots.insert_range(id, 1, last);
+        }
+    }
+    Observed::from(dots)
 }
 
 pub(crate) fn refusal() -> Problem {
@@ -235,10 +243,10 @@ fn keeps_items(read: &[Value], present: &[Value], new: &[Value]) -> bool {
     let is_aligned = read.len() == present.len() && read.len() == new.len();
     let keeps_item = |(at, item): (usize, &Value)| {
         let json = json_of(item);
-        item.get("id").is_some()
-            || in_present.contains(&json)
-            || in_new.contains(&json)
-            || is_aligned && keeps_additions(Some(item), present.get(at), new.get(at))
+        if item.get("id").is_some() || in_present.contains(&json) || in_new.contains(&json) {
+            return true;
+        }
+        is_aligned && keeps_additions(Some(item), present.get(at), new.get(at))
     };
     by_id(present).iter().all(keeps_id) && read.iter().enumerate().all(keeps_item)
 }

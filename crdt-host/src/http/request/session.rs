@@ -69,14 +69,15 @@ impl After {
 
     /// Returns the state in the header of a repeat, if the request has one.
     pub(crate) fn of_repeat(headers: &HeaderMap, name: &str) -> Result<Option<Self>, Problem> {
-        let parse = |token: &HeaderValue| match token.as_bytes() {
-            b"" | b"none" => Ok(Self::NOTHING),
+        let Some(header) = headers.get(REPEAT) else { return Ok(None) };
+        let state = match header.as_bytes() {
+            b"" | b"none" => Self::NOTHING,
             token => Self::parse(token, name).map_err(|_| {
                 let text = format!("{REPEAT} must be `none`, or the session token of the first attempt");
                 Problem::new(StatusCode::BAD_REQUEST, text)
-            }),
+            })?,
         };
-        headers.get(REPEAT).map(parse).transpose()
+        Ok(Some(state))
     }
 
     /// Reads a token: four bytes for the name, the mark of deletions with its length, and the writers.
@@ -84,26 +85,27 @@ impl After {
         if token == ALL.as_bytes() {
             return Ok(Self::All);
         }
-        let read = |bytes: &[u8]| {
-            let (deletions, rest) = match bytes.strip_prefix(&digest(name.as_bytes())[..4])?.split_first()? {
-                (0, rest) => (None, rest),
-                (12, rest) => rest
-                    .split_first_chunk()
-                    .map(|(mark, rest)| (Some(DeletionMark::from_bytes(*mark)), rest))?,
-                _ => return None,
-            };
-            let (writers, []) = rest.as_chunks::<22>() else { return None };
-            let writer = |bytes: &[u8; 22]| {
-                Some((ReplicaId::from_bytes(*bytes.first_chunk()?), number(&bytes[16..])?))
-            };
-            Some(Self::State { deletions, writers: writers.iter().map(writer).collect::<Option<_>>()? })
-        };
-        BASE64.decode(token).ok().and_then(|bytes| read(&bytes)).ok_or_else(|| {
+        BASE64.decode(token).ok().and_then(|bytes| Self::from_bytes(&bytes, name)).ok_or_else(|| {
             let text = format!(
                 "{AFTER} must be `all`, or the header {SESSION} of an earlier answer about this document"
             );
             Problem::new(StatusCode::BAD_REQUEST, text)
         })
+    }
+
+    /// Reads the bytes of a token. Returns `None` if they are damaged, or belong to another document.
+    fn from_bytes(bytes: &[u8], name: &str) -> Option<Self> {
+        let (deletions, rest) = match bytes.strip_prefix(&digest(name.as_bytes())[..4])?.split_first()? {
+            (0, rest) => (None, rest),
+            (12, rest) => {
+                rest.split_first_chunk().map(|(mark, rest)| (Some(DeletionMark::from_bytes(*mark)), rest))?
+            }
+            _ => return None,
+        };
+        let (writers, []) = rest.as_chunks::<22>() else { return None };
+        let writer =
+            |bytes: &[u8; 22]| Some((ReplicaId::from_bytes(*bytes.first_chunk()?), number(&bytes[16..])?));
+        Some(Self::State { deletions, writers: writers.iter().map(writer).collect::<Option<_>>()? })
     }
 
     pub(crate) fn encode(&self, name: &str) -> String {

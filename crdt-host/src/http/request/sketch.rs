@@ -56,7 +56,8 @@ impl Sketch {
         if changed.len() != locator.len() - 1 || changed.len() > MAX_DIFFERENCES {
             return None;
         }
-        let restore = |&(x, id): &(u64, ReplicaId)| {
+        let mut earlier = BTreeMap::new();
+        for &(x, id) in &changed {
             let mut sums = sums.clone();
             let mut scale = 1;
             // Each step cancels the terms of one other writer.
@@ -64,9 +65,12 @@ impl Sketch {
                 sums = sums.windows(2).map(|pair| subtract(pair[1], multiply(pair[0], *other))).collect();
                 scale = multiply(scale, subtract(x, *other));
             }
-            (scale != 0).then(|| (id, subtract(present.max(id) % PRIME, divide(sums[0], scale))))
-        };
-        changed.iter().map(restore).collect()
+            if scale == 0 {
+                return None;
+            }
+            earlier.insert(id, subtract(present.max(id) % PRIME, divide(sums[0], scale)));
+        }
+        Some(earlier)
     }
 }
 

@@ -193,7 +193,9 @@ pub(crate) async fn perform(
     let key = key.map(|key| heavy::run(is_large, || key.of_batch(&bytes)));
     let batch = Batch { app, caller, shared, headers, key, until, reuse };
     let mut changes = heavy::run(is_large, || batch.read(&bytes))?;
-    changes.iter().try_for_each(|entry| entry.call.check_preference())?;
+    for entry in &changes {
+        entry.call.check_preference()?;
+    }
     share.shrink_to(2 * bytes.len() + changes.len() * ENTRY_BYTES);
     let further = changes.len().saturating_sub(1) as f64;
     batch.app.charge_requests(&batch.caller.0, further * SHARE);
@@ -301,13 +303,15 @@ fn mistake(bytes: &[u8], error: &serde_json::Error) -> Problem {
         Ok(items) => items,
         Err(error) => return no_list(&error),
     };
-    let of_item = |(index, item): (usize, &&RawValue)| {
-        Some(at_index(index, &serde_json::from_str::<Item<'_>>(item.get()).err()?.to_string()))
-    };
-    check_count(items.len())
-        .err()
-        .or_else(|| items.iter().enumerate().find_map(of_item))
-        .unwrap_or_else(|| no_list(error))
+    if let Err(problem) = check_count(items.len()) {
+        return problem;
+    }
+    for (index, item) in items.iter().enumerate() {
+        if let Err(error) = serde_json::from_str::<Item<'_>>(item.get()) {
+            return at_index(index, &error.to_string());
+        }
+    }
+    no_list(error)
 }
 
 fn check_count(count: usize) -> Result<(), Problem> {
@@ -363,10 +367,7 @@ fn parse_header(name: &str, value: &str) -> Result<(HeaderName, HeaderValue), Pr
 
 /// Waits for all changes at once, so that their round trips to other hosts overlap. Most batches wait for nothing.
 async fn prepare_all(changes: &mut [Entry<'_>]) -> Vec<Result<(), Reply>> {
-    let is_ready = |Entry { call, .. }: &Entry<'_>| {
-        call.after.is_empty() && call.app.placement.is_none() && call.app.documents.knows(&call.name)
-    };
-    if changes.iter().all(is_ready) {
+    if changes.iter().all(|entry| is_ready(&entry.call)) {
         return changes.iter().map(|_| Ok(())).collect();
     }
     join_all(changes.iter_mut().map(prepare)).await
@@ -433,7 +434,8 @@ async fn begin_all(changes: Vec<(Entry<'_>, Result<(), Reply>)>, share: &Share) 
         let (begun, bytes) = begun.unwrap_or_else(|refusal| (Begun::Answered(refusal), 0));
         value_bytes += bytes;
         share.shrink_to(batch_bytes + value_bytes);
-        if let Some(name) = name.filter(|_| !matches!(begun, Begun::Change(Pending { applied: Ok(_), .. }))) {
+        let is_applied = matches!(begun, Begun::Change(Pending { applied: Ok(_), .. }));
+        if !is_applied && let Some(name) = name {
             failed.entry(name).or_insert(index);
         }
         all.push(begun);
@@ -515,4 +517,9 @@ fn summarize(replies: &[Reply], reads: &[bool]) -> Response {
         body: serde_json::from_slice(body).unwrap_or(RawValue::NULL),
     });
     json_response(status, &Answer { error, results: results.collect() })
+}
+
+/// Returns whether a change can run at once: it waits for no session, no placement and no document.
+fn is_ready(call: &Call) -> bool {
+    call.after.is_empty() && call.app.placement.is_none() && call.app.documents.knows(&call.name)
 }

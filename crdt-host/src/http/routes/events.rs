@@ -153,17 +153,11 @@ impl Follower {
     async fn catch_up(&mut self) -> Option<()> {
         let app = &self.app;
         let name = &self.name;
-        let reach = async |state: &After| {
-            while state.wait(app, name, Deadline::default()).await.is_err() {
-                sleep(RETRY).await;
-            }
-            poll(|| app.documents.knows(name).then_some(())).await;
-        };
         tokio::select! {
             biased;
             () = &mut self.end => return None,
-            () = reach(self.awaited.as_ref()?) => {}
-            () = reach(&After::All) => {}
+            () = wait_for_state(app, name, self.awaited.as_ref()?) => {}
+            () = wait_for_state(app, name, &After::All) => {}
         }
         self.document = app.documents.find(name).await.ok()?.map(|node| (node.subscribe(), node));
         self.awaited = None;
@@ -195,4 +189,12 @@ impl Follower {
         sleep(self.pause).await;
         Some(())
     }
+}
+
+/// Waits without a limit until the host has a state, and knows whether the document exists.
+async fn wait_for_state(app: &App, name: &str, state: &After) {
+    while state.wait(app, name, Deadline::default()).await.is_err() {
+        sleep(RETRY).await;
+    }
+    poll(|| app.documents.knows(name).then_some(())).await;
 }

@@ -98,7 +98,7 @@ pub(crate) async fn list(
         }
         _ => after,
     };
-    let _place = (asked.wait > 0).then(|| admit(&app, &caller)).transpose()?;
+    let _place = if asked.wait > 0 { Some(admit(&app, &caller)?) } else { None };
     let is_readable = |name: &str| caller.0.right(name) >= Right::Read;
     let limit = asked.limit.map_or(MAX_NAMES, NonZeroUsize::get).min(MAX_NAMES);
     let feed = host.feed(&asked.prefix).filter(&is_readable).after(after).limit(limit);
@@ -174,15 +174,13 @@ pub(crate) async fn absent(
 
 /// Returns whether no member can have a document that this host should have and lacks.
 fn is_complete(host: &Host) -> bool {
-    let lacks = |reason: &Reason| {
-        matches!(
-            reason,
-            Reason::Joining | Reason::Behind { .. } | Reason::CatchingUp | Reason::Isolated { .. }
-        )
-    };
     host.members().iter().all(|member| member.state != MemberState::Missed)
         && host.may_report_missing()
-        && !host.readiness().reasons.iter().any(lacks)
+        && !host.readiness().reasons.iter().any(may_lack_documents)
+}
+
+fn may_lack_documents(reason: &Reason) -> bool {
+    matches!(reason, Reason::Joining | Reason::Behind { .. } | Reason::CatchingUp | Reason::Isolated { .. })
 }
 
 /// Counts a waiting request as an event stream.

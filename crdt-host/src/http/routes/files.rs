@@ -86,7 +86,10 @@ async fn open(folder: &Path, uri: &Uri, headers: HeaderMap) -> Option<Response> 
         ServeDir::new(folder).append_index_html_on_directories(false).precompressed_br().precompressed_gzip();
     let mut response = files.try_call(request).await.ok()?;
     add_headers(response.headers_mut());
-    (response.status() != StatusCode::NOT_FOUND).then(|| response.map(Body::new))
+    if response.status() == StatusCode::NOT_FOUND {
+        return None;
+    }
+    Some(response.map(Body::new))
 }
 
 /// Returns whether `If-Range` names other bytes, such as a compressed copy. `ServeDir` ignores that header.

@@ -103,11 +103,12 @@ fn keys_warning(app: &App) -> Option<String> {
 
 fn reload_warnings(app: &App) -> Vec<Value> {
     let errors = app.reload_errors.lock().unwrap_or_else(PoisonError::into_inner);
-    let warning = |(files, error)| {
+    let mut warnings = Vec::new();
+    for (files, error) in errors.iter() {
         let text = format!("the host still uses the old {files}: {error}");
-        json!({ "name": "reload_failed", "blocks": false, "text": text })
-    };
-    errors.iter().map(warning).collect()
+        warnings.push(json!({ "name": "reload_failed", "blocks": false, "text": text }));
+    }
+    warnings
 }
 
 pub(crate) async fn metrics(State(app): State<Arc<App>>, caller: Caller) -> Result<Response, Problem> {

@@ -355,8 +355,10 @@ impl Follower {
         let next_look = answer.is_incomplete.then(|| SystemTime::now() + RETRY);
         self.expires = answer.expires.into_iter().chain(next_look).min();
         let hash = digest(answer.json.as_bytes());
-        let is_new = self.sent.replace(hash) != Some(hash);
-        is_new.then(|| Event::default().event("value").data(without_line_breaks(&answer.json)))
+        if self.sent.replace(hash) == Some(hash) {
+            return None;
+        }
+        Some(Event::default().event("value").data(without_line_breaks(&answer.json)))
     }
 
     /// Returns when the answer can differ.
@@ -384,10 +386,7 @@ impl Follower {
 
 /// Refuses a header that is neither `all` nor a token.
 fn check_tokens(headers: &HeaderMap) -> Result<(), Problem> {
-    let is_token = |word: &[u8]| {
-        word.len() >= 7 && word.iter().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(byte))
-    };
-    if tokens(headers).all(|word| word == b"all" || is_token(word)) {
+    if tokens(headers).all(|word| word == b"all" || has_form_of_token(word)) {
         return Ok(());
     }
     Err(invalid(format!("{AFTER} of a query must be `all`; put session tokens into `after`")))
@@ -396,17 +395,13 @@ fn check_tokens(headers: &HeaderMap) -> Result<(), Problem> {
 /// Waits until the store has a state of a document, and starts a commit for that.
 async fn wait_for_store(app: &App, name: &str, state: &After, until: Deadline) -> Result<(), Failure> {
     state.wait(app, name, until).await?;
-    let stored = |result| match result {
-        Ok(()) | Err(WaitError::Volatile) => Ok(()),
-        Err(error) => Err(later(&error.to_string())),
-    };
     if let Some(node) = app.documents.find(name).await? {
         let result = node.durable(&node.token()?, until.limit(WAIT)).await;
         if !node.is_deleted() {
-            stored(result)?;
+            check_stored(result)?;
         }
     }
-    Ok(stored(app.documents.host().deletions_durable(until.limit(WAIT)).await)?)
+    Ok(check_stored(app.documents.host().deletions_durable(until.limit(WAIT)).await)?)
 }
 
 fn problem(error: QueryError) -> Problem {
@@ -422,4 +417,16 @@ fn problem(error: QueryError) -> Problem {
 
 fn invalid(text: impl Into<String>) -> Problem {
     Problem::new(StatusCode::BAD_REQUEST, text)
+}
+
+fn has_form_of_token(word: &[u8]) -> bool {
+    word.len() >= 7 && word.iter().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(byte))
+}
+
+/// Turns a failed wait for the store into a refusal. A host without a store has nothing to wait for.
+fn check_stored(result: Result<(), WaitError>) -> Result<(), Problem> {
+    match result {
+        Ok(()) | Err(WaitError::Volatile) => Ok(()),
+        Err(error) => Err(later(&error.to_string())),
+    }
 }

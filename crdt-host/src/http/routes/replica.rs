@@ -107,7 +107,9 @@ async fn admit(
     // Only the host writes the parts of a Yjs document.
     let right =
         user.right(&name).min(if app.options.yjs.names.has(&name) { Right::Read } else { Right::Write });
-    if let Some(after) = after.filter(|_| right >= Right::Read) {
+    if right >= Right::Read
+        && let Some(after) = after
+    {
         let after = After::parse(after.as_bytes(), &name)
             .map_err(|_| Refusal::new(4400, "`after` is no session of this document"))?;
         after

@@ -197,7 +197,8 @@ impl Connection {
 /// The client may still be sending, whatever has ended the connection. It keeps its place until it has the last answer.
 impl Drop for Connection {
     fn drop(&mut self) {
-        let (Some(stream), Ok(runtime)) = (self.stream.take(), Handle::try_current()) else { return };
+        let Some(stream) = self.stream.take() else { return };
+        let Ok(runtime) = Handle::try_current() else { return };
         let app = self.app.clone();
         let place = self.place.take();
         runtime.spawn(async move {

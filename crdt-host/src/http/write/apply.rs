@@ -6,7 +6,7 @@ use axum::http::StatusCode;
 use crdt_core::json::{Kind, Request};
 use crdt_core::{Delta, Doc, Json, JsonEditor, Observed, Offered, Replica, ReplicaId};
 use crdt_sync::proto::{AbsenceCheck, Engine, Need, Now, TryUpdateError};
-use crdt_sync::{Node, NodeError, TryError, Written};
+use crdt_sync::{Node, NodeError, Silent, TryError, Written};
 use serde_json::value::{RawValue, to_raw_value};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -27,8 +27,10 @@ use crate::http::request::seen::{self, Seen};
 use crate::http::request::wait::until_sure;
 use crate::rules::misfit;
 
-/// The time that a request waits for the rights to units of a stock, and the longest pause between two attempts.
-const RIGHTS: (Duration, Duration) = (Duration::from_secs(10), Duration::from_millis(100));
+/// The time that a request waits for the rights to units of a stock.
+const RIGHTS_WAIT: Duration = Duration::from_secs(10);
+/// The longest pause between two attempts during that wait.
+const RIGHTS_PAUSE: Duration = Duration::from_millis(100);
 /// The time in which a member that has just linked tells its features.
 const ANNOUNCEMENT: Duration = Duration::from_secs(2);
 /// The time that a request waits for a new or restored host to get the data of its cluster.
@@ -90,14 +92,8 @@ impl Change<'_> {
         }
         if self.once.is_some() || self.call.parameters.expires.is_some() {
             // The host may lack the first run of this request, or a later deadline.
-            let problem = |silent| {
-                let text = format!(
-                    "nothing was written: this host may lack earlier changes, and {silent}; use another host"
-                );
-                Problem::new(StatusCode::SERVICE_UNAVAILABLE, text)
-            };
             let sure = until_sure(host, &self.call.name, self.call.until.limit(CERTAINTY)).await;
-            sure.map_err(|unmet| unmet.refusal(problem))?;
+            sure.map_err(|unmet| unmet.refusal(may_lack_changes))?;
         }
         self.call.wait_for_session().await?;
         if let Some(Seen::Read(read)) = &self.seen {
@@ -172,7 +168,7 @@ impl Change<'_> {
     async fn apply(&self) -> Result<Option<Applied>, Failure> {
         let Call { app, name, until, .. } = &self.call;
         let host = app.documents.host();
-        let end = until.within(RIGHTS.0);
+        let end = until.within(RIGHTS_WAIT);
         let mut absence = None;
         let is_new = !host.contains(name);
         let (node, Written { value: outcome, token, .. }) = loop {
@@ -201,7 +197,7 @@ impl Change<'_> {
                     if end.has_passed() {
                         return Err(error.problem.into());
                     }
-                    let _ = timeout(end.limit(RIGHTS.1), node.subscribe().changed()).await;
+                    let _ = timeout(end.limit(RIGHTS_PAUSE), node.subscribe().changed()).await;
                 }
                 Err(TryError::Closure(error)) => {
                     let isolated = error.cause == Cause::SoldOut && host.is_isolated(name);
@@ -260,7 +256,10 @@ impl Change<'_> {
             self.guard(json, View::Present, &|json, place| self.edit_present(json, place, &known))
         });
         let is_stale = matches!(&first, Err(TryError::Closure(error)) if error.cause == Cause::Stale);
-        let Some(observed) = known.observed.filter(|_| is_stale) else { return first };
+        if !is_stale {
+            return first;
+        }
+        let Some(observed) = known.observed else { return first };
         self.try_update(node, Some(&observed), |json| {
             self.guard(json, View::AsRead, &|json, place| self.edit_as_read(json, place, read))
         })
@@ -268,19 +267,9 @@ impl Change<'_> {
 
     /// Runs an edit, unless the request has run before or one of its conditions fails. A repeat gets the first answer.
     fn guard(&self, json: JsonEditor<'_>, view: View, edit: &Edit<'_>) -> Result<Outcome, EditError> {
-        let at = &self.call.parameters.at;
         let mut tag = None;
         let mut run = || {
-            if self.call.parameters.unique {
-                unique::check_free(json.before())?;
-            }
-            let place = Resolved::new(json, at);
-            self.conditions.check(json.before(), if view == View::Present { place.text() } else { at })?;
-            edit(json, &place)?;
-            if view != View::AsRead && self.conditions.wants_etag() {
-                tag = pointer::value_at(json, place.after_edit(json))
-                    .map(|value| digest(&conditions::json_of(&value)));
-            }
+            tag = self.run_edit(json, view, edit)?;
             Ok::<_, EditError>(())
         };
         if self.divides_deliveries() {
@@ -293,7 +282,9 @@ impl Change<'_> {
         match self.request() {
             None => run()?,
             Some(request) if json.run_once(&request, run)? => {
-                tag.into_iter().for_each(|tag| json.keep_answer(&request, as_answer(tag)));
+                if let Some(tag) = tag {
+                    json.keep_answer(&request, as_answer(tag));
+                }
             }
             Some(request) => {
                 is_repeated = true;
@@ -305,6 +296,27 @@ impl Change<'_> {
         let value = returned.and_then(|at| to_raw_value(&pointer::value_at(json, at)?).ok());
         self.reserve(value.as_deref())?;
         Ok(Outcome { is_repeated, digest: tag, value })
+    }
+
+    /// Checks the conditions of the request, and runs an edit. Returns the hash of the new value, if the answer has an `ETag`.
+    fn run_edit(
+        &self,
+        json: JsonEditor<'_>,
+        view: View,
+        edit: &Edit<'_>,
+    ) -> Result<Option<Digest>, EditError> {
+        let at = &self.call.parameters.at;
+        if self.call.parameters.unique {
+            unique::check_free(json.before())?;
+        }
+        let place = Resolved::new(json, at);
+        self.conditions.check(json.before(), if view == View::Present { place.text() } else { at })?;
+        edit(json, &place)?;
+        if view == View::AsRead || !self.conditions.wants_etag() {
+            return Ok(None);
+        }
+        let value = pointer::value_at(json, place.after_edit(json));
+        Ok(value.map(|value| digest(&conditions::json_of(&value))))
     }
 
     /// Reads the value that the parameter `return` names, in a step of its own.
@@ -346,19 +358,16 @@ impl Change<'_> {
         if matches!(self.seen, Some(Seen::Read(_))) {
             return Err(seen::refusal());
         }
-        let failed = |error: String| {
-            Problem::new(StatusCode::INTERNAL_SERVER_ERROR, format!("nothing was written: {error}"))
-        };
         // The time only gives timestamps their usual size.
         let now = Now { mono: Duration::ZERO, wall_ms: 1 << 41 };
         let engine = Engine::<Json>::new(self.call.app.options.config.clone(), [0; 32], now);
-        let mut engine = engine.map_err(|error| failed(error.to_string()))?;
+        let mut engine = engine.map_err(|error| trial_failure(&error.to_string()))?;
         let edit = |json: JsonEditor<'_>| self.edit(json, &Resolved::new(json, &self.call.parameters.at));
         match engine.try_update_if(now, edit, |change, doc| self.check_rules(change, doc)) {
             Ok(written) => Ok(written.update.is_some()),
             Err(TryUpdateError::Closure(error)) => Err(self.locate(error, &Doc::new())),
             Err(TryUpdateError::Update(error)) => Err(NodeError::Update(error).into()),
-            Err(error) => Err(failed(format!("{error:?}"))),
+            Err(error) => Err(trial_failure(&format!("{error:?}"))),
         }
     }
 
@@ -411,4 +420,14 @@ impl Change<'_> {
         let violation = trial.ok().and_then(|((), change)| misfit(&kinds, &doc.offered(&change), doc));
         violation.map_or(problem, Problem::from)
     }
+}
+
+fn may_lack_changes(silent: Silent) -> Problem {
+    let text =
+        format!("nothing was written: this host may lack earlier changes, and {silent}; use another host");
+    Problem::new(StatusCode::SERVICE_UNAVAILABLE, text)
+}
+
+fn trial_failure(error: &str) -> Problem {
+    Problem::new(StatusCode::INTERNAL_SERVER_ERROR, format!("nothing was written: {error}"))
 }

@@ -32,11 +32,10 @@ pub(crate) async fn delete(change: &Change<'_>) -> Result<Option<Applied>, Probl
         }
     } else {
         let Some(node) = call.app.documents.find(&call.name).await? else { return Ok(None) };
-        let is_read = |doc: &Json| {
-            seen.as_ref()
-                .is_none_or(|seen| matches!(seen, Seen::Read(read) if read.scope("").is_some() && read.is_current(Some(doc), "", "")))
-        };
-        match node.delete_if(|doc| is_read(doc) && conditions.check(Some(doc), "").is_ok()).await {
+        match node
+            .delete_if(|doc| has_read_all(seen.as_ref(), doc) && conditions.check(Some(doc), "").is_ok())
+            .await
+        {
             Ok(false) => return Ok(None),
             deleted => deleted,
         }
@@ -48,4 +47,13 @@ pub(crate) async fn delete(change: &Change<'_>) -> Result<Option<Applied>, Probl
         deleted => deleted?,
     };
     Ok(Some(Applied { has_tombstone: true, ..Applied::default() }))
+}
+
+/// Returns whether the client has read the whole present document. Without the header `crdt-seen`, it need not.
+fn has_read_all(seen: Option<&Seen>, doc: &Json) -> bool {
+    match seen {
+        None => true,
+        Some(Seen::Read(read)) => read.scope("").is_some() && read.is_current(Some(doc), "", ""),
+        Some(Seen::Dots(_)) => false,
+    }
 }

@@ -22,6 +22,16 @@ enum Effect {
     MayDoNothing,
 }
 
+impl Effect {
+    fn of(only_removes: bool, has_removal: bool) -> Self {
+        match (only_removes, has_removal) {
+            (false, _) => Self::MayAdd,
+            (true, true) => Self::Removes,
+            (true, false) => Self::MayDoNothing,
+        }
+    }
+}
+
 /// Counts a change with a body of this size, or refuses it. A change that removes a value and adds none is never refused.
 pub(crate) async fn admit(
     call: &Call,
@@ -54,19 +64,14 @@ pub(crate) async fn admit(
 
 async fn effect(call: &Call, action: &Action) -> Result<Effect, Problem> {
     let Call { app, name, parameters, .. } = call;
-    let of = |only_removes, has_removal| match (only_removes, has_removal) {
-        (false, _) => Effect::MayAdd,
-        (true, true) => Effect::Removes,
-        (true, false) => Effect::MayDoNothing,
-    };
     Ok(match action {
         Action::Remove => Effect::Removes,
         Action::Replace(_) => Effect::MayAdd,
         _ if !app.documents.host().is_listed(name) => Effect::MayAdd,
-        Action::Operations(all) => of(all.iter().all(Operation::only_removes), !all.is_empty()),
-        Action::JsonPatch(patch) => of(patch.only_removes(), patch.has_removal()),
+        Action::Operations(all) => Effect::of(all.iter().all(Operation::only_removes), !all.is_empty()),
+        Action::JsonPatch(patch) => Effect::of(patch.only_removes(), patch.has_removal()),
         Action::MergePatch(patch) => {
-            let of_value = |json: &Json| of(patch.only_removes(json), patch.has_removal(json));
+            let of_value = |json: &Json| Effect::of(patch.only_removes(json), patch.has_removal(json));
             let node = app.documents.find(name).await?;
             let effect =
                 node.and_then(|node| node.read(|doc| doc.pointer(&parameters.at).map(of_value)).ok()?);

@@ -228,7 +228,8 @@ impl<'a> Target<'a, '_> {
         if from.steps == to.steps {
             return Ok(true);
         }
-        let (Some((parent, old)), Some((other, new))) = (from.split(), to.split()) else { return Ok(false) };
+        let Some((parent, old)) = from.split() else { return Ok(false) };
+        let Some((other, new)) = to.split() else { return Ok(false) };
         if parent.steps != other.steps {
             return Ok(false);
         }
@@ -368,9 +369,12 @@ impl Shape {
             // The declaration must not bind later operations.
             let _ = copy.with_kinds(&Kinds::default());
         }
-        self.below
-            .iter()
-            .try_for_each(|(step, shape)| child(copy, step).map_or(Ok(()), |copy| shape.restore(copy)))
+        for (step, shape) in &self.below {
+            if let Some(copy) = child(copy, step) {
+                shape.restore(copy)?;
+            }
+        }
+        Ok(())
     }
 }
 

@@ -80,8 +80,12 @@ pub(crate) fn perform(
 
 /// Returns how much these operations below a pointer depend on an earlier read.
 pub(crate) fn dependence(operations: &[Operation], base: &str) -> Dependence {
+    operations.iter().map(|operation| dependence_of(operation, base)).max().unwrap_or(Dependence::Nothing)
+}
+
+fn dependence_of(operation: &Operation, base: &str) -> Dependence {
     let has_index = |at: &str| at.split('/').any(|step| step.parse::<usize>().is_ok());
-    let of = |operation: &Operation| match operation {
+    match operation {
         Operation::Set { value: Value::Map(_) | Value::List(_), .. }
         | Operation::Move { .. }
         | Operation::Text { index: Some(_), .. } => Dependence::Everything,
@@ -90,15 +94,14 @@ pub(crate) fn dependence(operations: &[Operation], base: &str) -> Dependence {
         Operation::Insert { at, .. } if !at.ends_with("/-") => Dependence::Everything,
         _ if has_index(base) || has_index(operation.at()) => Dependence::Fields,
         _ => Dependence::Nothing,
-    };
-    operations.iter().map(of).max().unwrap_or(Dependence::Nothing)
+    }
 }
 
 /// Returns the pointers of the operations that depend on an earlier read.
 pub(crate) fn dependent_places(operations: &[Operation], base: &str) -> Vec<String> {
-    let depends =
-        |operation: &&Operation| dependence(std::slice::from_ref(*operation), base) > Dependence::Nothing;
-    operations.iter().filter(depends).map(|operation| format!("{base}{}", operation.at())).collect()
+    let dependent =
+        operations.iter().filter(|operation| dependence_of(operation, base) > Dependence::Nothing);
+    dependent.map(|operation| format!("{base}{}", operation.at())).collect()
 }
 
 impl Operation {

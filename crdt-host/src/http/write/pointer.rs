@@ -29,7 +29,9 @@ impl<'a> Resolved<'a> {
         while rest.contains('=')
             && let Some((step, after)) = first_step(rest)
         {
-            if let (Some(Kind::List), Some((field, _))) = (place.kind(), step.split_once('=')) {
+            if place.kind() == Some(Kind::List)
+                && let Some((field, _)) = step.split_once('=')
+            {
                 let Ok(index) = place.index(&step) else { break };
                 let Ok(item) = place.item(index) else { break };
                 text.push('/');

@@ -32,12 +32,16 @@ impl Change<'_> {
         // Only an editor shows the observed state. Its failure writes nothing.
         let copy =
             |json: JsonEditor<'_>| Err::<(), _>(TouchedPlaces::in_maps(json, &self.action, at).copy(json));
-        let useful = observed.as_ref().filter(|_| self.action.dependence(at) == Dependence::Fields);
-        let fields = match useful.map(|observed| node.try_update_observed(observed, copy)) {
-            Some(Err(TryError::Closure(fields))) => Some(fields),
-            Some(Err(TryError::Node(error))) => return Err(error),
-            _ => None,
-        };
+        let mut fields = None;
+        if let Some(observed) = &observed
+            && self.action.dependence(at) == Dependence::Fields
+        {
+            match node.try_update_observed(observed, copy) {
+                Err(TryError::Closure(copied)) => fields = Some(copied),
+                Err(TryError::Node(error)) => return Err(error),
+                _ => {}
+            }
+        }
         Ok(Known { read, observed, fields })
     }
 
@@ -66,14 +70,21 @@ impl Change<'_> {
             _ => error,
         })?;
         let new = touched.copy(json);
-        let is_safe = present == new
-            || dependence == Dependence::Nothing && !seen::creates_object(Some(&present), &new)
-            || known.fields.as_ref().is_some_and(|fields| {
-                seen::changes_only_read_at(&self.action.dependent_places(at), fields, &present, &new)
-            })
-            || !needs_all && is_current();
+        if present == new {
+            return Ok(());
+        }
+        if dependence == Dependence::Nothing && !seen::creates_object(Some(&present), &new) {
+            return Ok(());
+        }
+        if let Some(fields) = &known.fields
+            && seen::changes_only_read_at(&self.action.dependent_places(at), fields, &present, &new)
+        {
+            return Ok(());
+        }
+        if !needs_all && is_current() {
+            return Ok(());
+        }
         match record.zip(known.observed.as_ref()) {
-            _ if is_safe => Ok(()),
             Some((record, observed)) => record.judge(json, read, observed, !needs_all),
             None => Err(EditError::stale()),
         }
@@ -90,11 +101,8 @@ impl Change<'_> {
         let trail = Trail::new(json, place.start(scope)).ok_or_else(EditError::stale)?;
         let before = trail.edited(json);
         let (_, inside) = pointer::split(scope, trail.depth());
-        if !before
-            .as_ref()
-            .and_then(|value| value.pointer(inside))
-            .is_some_and(|value| read.has_value(value) && read.has_items_of_editor(json, scope))
-        {
+        let value = before.as_ref().and_then(|value| value.pointer(inside)).ok_or_else(EditError::stale)?;
+        if !read.has_value(value) || !read.has_items_of_editor(json, scope) {
             return Err(EditError::stale());
         }
         self.edit(json, place)?;

@@ -79,7 +79,7 @@ impl Audience {
         }
         let value = format!("yjs {client} {clock} {json}");
         let owned = || self.present.values().filter(|present| present.owner == owner).count();
-        if value.len() > Presence::MAX_BYTES || !is_owner && owned() >= MAX_OWNED {
+        if value.len() > Presence::MAX_BYTES || (!is_owner && owned() >= MAX_OWNED) {
             return;
         }
         let presence = self.present.remove(&client).and_then(|old| old.presence).unwrap_or_else(new_presence);
@@ -133,8 +133,10 @@ impl Audience {
     }
 
     fn clock_of(&self, client: u64) -> Option<u64> {
-        let left = || self.left.iter().find(|(other, _)| *other == client).map(|(_, clock)| *clock);
-        self.present.get(&client).map(|present| present.clock).or_else(left)
+        if let Some(present) = self.present.get(&client) {
+            return Some(present.clock);
+        }
+        self.left.iter().find(|(other, _)| *other == client).map(|(_, clock)| *clock)
     }
 
     fn remove_all_of(&mut self, owner: Owner) {

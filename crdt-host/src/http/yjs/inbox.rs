@@ -28,7 +28,9 @@ impl Inbox {
     }
 
     pub(super) fn pop(&mut self) -> Option<Bytes> {
-        self.messages.pop_front().inspect(|message| self.bytes -= message.len() + OVERHEAD)
+        let message = self.messages.pop_front()?;
+        self.bytes -= message.len() + OVERHEAD;
+        Some(message)
     }
 
     /// Takes the next updates of a document, without their address. They overtake only carets and other documents.

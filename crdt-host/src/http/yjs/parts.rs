@@ -106,7 +106,9 @@ impl Parts {
                 let update = news.encode(self.removed);
                 tell(&update);
                 self.estimate += update.len();
-                self.add(news).inspect(|ready| tell(ready));
+                if let Some(ready) = self.add(news) {
+                    tell(&ready);
+                }
             }
         });
         Ok(has_arrived)

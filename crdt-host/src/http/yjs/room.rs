@@ -30,7 +30,8 @@ use crate::http::message::problem::Problem;
 use crate::http::write::idempotency::KEY_BYTES;
 
 /// The wait for a merge has a fixed and a random share. So hosts rarely repeat each other's work.
-const MERGE_WAIT: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(8));
+const MERGE_WAIT_FIXED: Duration = Duration::from_secs(2);
+const MERGE_WAIT_RANDOM: Duration = Duration::from_secs(8);
 /// Each merge without a write of an own client doubles the random share, this many times.
 const MAX_DOUBLINGS: u32 = 5;
 /// The time that one attempt waits for the store.
@@ -38,7 +39,8 @@ const STORE_WAIT: Duration = Duration::from_secs(10);
 /// The pause after the presence of other hosts, and that of a socket above a rate.
 pub(super) const PAUSE: Duration = Duration::from_millis(30);
 /// The memory for an update while it is written: for each byte, and for each run or interval, which takes two bytes or more.
-const MEMORY: (usize, usize) = (12, 400);
+const MEMORY_PER_BYTE: usize = 12;
+const MEMORY_PER_RANGE: usize = 400;
 
 pub(super) struct Room {
     pub(super) app: Arc<App>,
@@ -75,7 +77,10 @@ impl Room {
             return Err(deleted());
         }
         let refreshed = parts.refresh(|news| self.audience().tell(&messages::update(news), None));
-        if refreshed.inspect_err(|_| self.has_ended.store(true, Ordering::SeqCst))? {
+        if refreshed.is_err() {
+            self.has_ended.store(true, Ordering::SeqCst);
+        }
+        if refreshed? {
             self.part.notify_one();
         }
         Ok(parts)
@@ -260,7 +265,9 @@ impl Room {
                 self.node.durable(&self.node.token()?, STORE_WAIT).await
             {
                 self.app.admit_write()?;
-                lock(&self.unconfirmed).drain(..count).for_each(|(outbox, event)| outbox.post(event));
+                for (outbox, event) in lock(&self.unconfirmed).drain(..count) {
+                    outbox.post(event);
+                }
             } else {
                 lock(&self.unconfirmed).retain(|(outbox, _)| outbox.is_open());
                 self.confirmation.notify_one();
@@ -269,14 +276,12 @@ impl Room {
     }
 
     async fn merge_parts(&self) -> Result<Infallible, Problem> {
-        let wait =
-            |doublings: u32| MERGE_WAIT.0 + MERGE_WAIT.1 * (u32::from(random::<1>()[0]) << doublings) / 256;
         let mut doublings = 0;
         loop {
             self.part.notified().await;
-            let end = Instant::now() + wait(doublings);
+            let end = Instant::now() + merge_wait(doublings);
             if tokio::time::timeout_at(end, self.own_part.notified()).await.is_ok() {
-                sleep_until(if doublings == 0 { end } else { end.min(Instant::now() + wait(0)) }).await;
+                sleep_until(if doublings == 0 { end } else { end.min(Instant::now() + merge_wait(0)) }).await;
                 doublings = 0;
             }
             if self.merge(&mut *self.parts().await?, Scope::Excess)? {
@@ -304,7 +309,7 @@ impl Update {
         mut inspect: impl FnMut(&Ranges),
     ) -> Result<Self, Problem> {
         let bytes: usize = updates.iter().map(|update| update.len()).sum();
-        let memory = |ranges: usize| MEMORY.0 * bytes + MEMORY.1 * ranges;
+        let memory = |ranges: usize| MEMORY_PER_BYTE * bytes + MEMORY_PER_RANGE * ranges;
         share.resize(memory(MAX_RANGES.min(bytes / 2))).await?;
         let is_large = bytes > heavy::BYTES;
         let ranges = heavy::run(is_large, || {
@@ -325,4 +330,9 @@ pub(super) fn is_closed(app: &App, name: &str) -> bool {
     let host = app.documents.host();
     let has_expired = || host.expires_at(name).is_some_and(|deadline| deadline.elapsed().is_ok());
     !host.is_listed(name) && (host.deletion_mark(name).has_deletion() || has_expired())
+}
+
+/// Draws the time until the next merge.
+fn merge_wait(doublings: u32) -> Duration {
+    MERGE_WAIT_FIXED + MERGE_WAIT_RANDOM * (u32::from(random::<1>()[0]) << doublings) / 256
 }

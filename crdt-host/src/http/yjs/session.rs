@@ -150,12 +150,7 @@ impl Session {
         share: &Share,
     ) -> Result<(), Problem> {
         let mut updates = vec![first];
-        let read = further.iter().try_for_each(|message| {
-            if let Incoming::Update(update, _) = Incoming::read(Reader(message))? {
-                updates.push(update);
-            }
-            Ok(())
-        });
+        let read = append_updates(further, &mut updates);
         if updates.len() == 1 || self.write(&updates, is_first, share).await.is_err() {
             for update in updates {
                 self.write(&[update], is_first, share).await?;
@@ -171,7 +166,7 @@ impl Session {
             first_ids.push(update.first_id());
         })
         .await?;
-        let held = self.handshake.take_if(|_| is_first).map_or(0, Handshake::finish);
+        let held = if is_first { self.handshake.take().map_or(0, Handshake::finish) } else { 0 };
         if self.may_write {
             self.room.write(&self.user, &update, Some(self.seat)).await?;
             if let Some(handshake) = &mut self.handshake {
@@ -198,6 +193,16 @@ impl Drop for Session {
         self.room.audience().leave(self.seat);
         self.room.figures.clients.decrement(1);
     }
+}
+
+/// Appends the updates in these messages, up to the first invalid message.
+fn append_updates<'a>(messages: &'a [Bytes], updates: &mut Vec<&'a [u8]>) -> Result<(), Problem> {
+    for message in messages {
+        if let Incoming::Update(update, _) = Incoming::read(Reader(message))? {
+            updates.push(update);
+        }
+    }
+    Ok(())
 }
 
 fn guard(RoomAccess { room, user, places, may_write }: RoomAccess, outbox: Outbox) -> JoinSet<()> {

@@ -176,10 +176,10 @@ impl Socket {
                 Message::Close(_) => {}
                 _ => return Ok(()),
             }
-            let reads = self.is_admitted && self.inbox.has_room();
-            let Some(next) = reads.then(|| self.stream.recv().now_or_never()).flatten() else {
+            if !self.is_admitted || !self.inbox.has_room() {
                 return Ok(());
-            };
+            }
+            let Some(next) = self.stream.recv().now_or_never() else { return Ok(()) };
             message = next;
         }
     }
@@ -283,7 +283,9 @@ impl Socket {
             self.expect_vector(&address);
         }
         self.is_admitted = true;
-        self.target.allowance.iter().for_each(Allowance::lift);
+        if let Some(allowance) = &self.target.allowance {
+            allowance.lift();
+        }
         Ok(())
     }
 

@@ -24,7 +24,10 @@ impl Frontier {
         let starts = self.advance(union, spans.iter().map(|(id, _)| id.client).collect());
         let passed: u128 = starts.iter().map(|(client, start)| u128::from(self.end(*client) - start)).sum();
         let new = spans.iter().filter(|(id, _)| self.has(*id)).map(|(_, len)| u128::from(*len));
-        (passed > new.sum()).then(|| self.runs_since(union, starts))
+        if passed <= new.sum() {
+            return None;
+        }
+        Some(self.runs_since(union, starts))
     }
 
     /// Moves past the ready runs of these clients, and of those that wait for them. Returns the former ends.
@@ -53,7 +56,9 @@ impl Frontier {
         let mut passed = Ranges::default();
         for (client, clock) in starts {
             let mut next = Id { client, clock };
-            while let Some((id, run)) = covering(&union.runs, next).filter(|_| self.has(next)) {
+            while let Some((id, run)) = covering(&union.runs, next)
+                && self.has(next)
+            {
                 let mut cutter = Cutter::new(id, run);
                 if id < next {
                     cutter.cut(next.clock);

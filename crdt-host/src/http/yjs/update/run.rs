@@ -205,8 +205,9 @@ impl<'a> Cutter<'a> {
 
 fn read_place(from: &mut Reader<'_>, head: u8, id: Id) -> Result<Place> {
     if head & (HAS_LEFT | HAS_RIGHT) != 0 {
-        let mut neighbour = |bit: u8| (head & bit != 0).then(|| id.read_other(from)).transpose();
-        return Ok(Place::Between(neighbour(HAS_LEFT)?, neighbour(HAS_RIGHT)?));
+        let left = if head & HAS_LEFT != 0 { Some(id.read_other(from)?) } else { None };
+        let right = if head & HAS_RIGHT != 0 { Some(id.read_other(from)?) } else { None };
+        return Ok(Place::Between(left, right));
     }
     let start = *from;
     let parent = match from.number()? {
@@ -252,8 +253,15 @@ fn read_content<'a>(from: &mut Reader<'a>, kind: u8) -> Result<(u64, &'a [u8])> 
 }
 
 fn skip_values(from: &mut Reader<'_>, kind: u8, count: u64) -> Result<()> {
-    (0..count).try_for_each(|_| match kind {
-        VALUES => from.value(0).map(drop),
-        _ => from.string().and_then(|json| if json == "undefined" { Ok(()) } else { check_json(json) }),
-    })
+    for _ in 0..count {
+        if kind == VALUES {
+            from.value(0)?;
+        } else {
+            let json = from.string()?;
+            if json != "undefined" {
+                check_json(json)?;
+            }
+        }
+    }
+    Ok(())
 }
