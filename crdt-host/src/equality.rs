@@ -5,7 +5,8 @@ use crdt_core::json::{Number, Value};
 /// Returns the integer that a number equals, if it has fewer than 31 digits.
 pub(crate) fn integer(number: Number) -> Option<i128> {
     let double = number.as_f64();
-    number.as_integer().or((double.fract() == 0.0 && double.abs() < 1e30).then_some(double as i128))
+    let is_whole = double.fract() == 0.0 && double.abs() < 1e30;
+    number.as_integer().or(is_whole.then_some(double as i128))
 }
 
 /// Returns a text that is equal exactly for the values that the standard calls equal.

@@ -92,7 +92,10 @@ pub(crate) fn replace(file: &Path, content: &[u8]) -> io::Result<()> {
     fs::rename(next, file)?;
     // The new name is a part of the directory. Not every system, file system or user can sync that.
     let file = path::absolute(file)?;
-    let Some(directory) = file.parent().filter(|_| cfg!(unix)) else { return Ok(()) };
+    if !cfg!(unix) {
+        return Ok(());
+    }
+    let Some(directory) = file.parent() else { return Ok(()) };
     match File::open(directory)?.sync_all() {
         Err(error) if matches!(error.kind(), InvalidInput | Unsupported | PermissionDenied) => Ok(()),
         synced => synced,

@@ -17,8 +17,6 @@ pub(crate) fn check_pattern(place: &str, pattern: &str) {
 }
 
 fn mistake(prefix: &str) -> Option<&'static str> {
-    let is_quote = |sign| matches!(sign, '"' | '\'' | '`' | '«' | '»' | '\u{2018}'..='\u{201f}');
-    let is_invisible = |sign| matches!(sign, '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{2060}' | '\u{feff}');
     let has_part = |parts: &[&str]| parts.iter().any(|part| prefix.contains(part));
     let is_path = ["/", "./", "../"].iter().any(|start| prefix.starts_with(start));
     Some(if prefix.contains(char::is_whitespace) || has_part(&[",", ";", "/|", "/=", "/:"]) {
@@ -34,4 +32,12 @@ fn mistake(prefix: &str) -> Option<&'static str> {
     } else {
         return None;
     })
+}
+
+fn is_quote(sign: char) -> bool {
+    matches!(sign, '"' | '\'' | '`' | '«' | '»' | '\u{2018}'..='\u{201f}')
+}
+
+fn is_invisible(sign: char) -> bool {
+    matches!(sign, '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{2060}' | '\u{feff}')
 }

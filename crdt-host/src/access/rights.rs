@@ -113,16 +113,14 @@ impl Rights {
 
     /// Returns a text that changes if the set of readable documents does.
     pub(super) fn reading(&self) -> String {
-        let line = |(pattern, right): &(Pattern, Right)| {
+        let mut lines = String::new();
+        for (pattern, right) in &self.patterns {
             let (Pattern::Prefix(text) | Pattern::Exact(text)) = pattern;
-            format!(
-                "{} {} {} {text}",
-                *right >= Right::Read,
-                matches!(pattern, Pattern::Exact(_)),
-                text.len()
-            )
-        };
-        self.patterns.iter().map(line).collect()
+            let may_read = *right >= Right::Read;
+            let is_exact = matches!(pattern, Pattern::Exact(_));
+            lines += &format!("{may_read} {is_exact} {} {text}", text.len());
+        }
+        lines
     }
 
     /// Returns the access to a document.

@@ -10,12 +10,7 @@ use super::settings::{CLUSTER, Settings};
 /// Makes or renews certificates, and prints a line for each name.
 pub(crate) fn make(settings: &Settings, dir: &Path, names: &[String]) -> Result<(), String> {
     let cluster = cluster(settings, dir)?;
-    let line = |name: &String| match (dir.join(format!("{name}.pem")).exists(), settings.renews) {
-        (true, false) => format!("{name}: kept; --renew replaces it\n"),
-        (true, true) => format!("{name}: renewed for the cluster {cluster}\n"),
-        (false, _) => format!("{name}: made for the cluster {cluster}\n"),
-    };
-    let lines: String = names.iter().map(line).collect();
+    let lines: String = names.iter().map(|name| report_line(settings, dir, &cluster, name)).collect();
     if settings.renews {
         certificates::renew(&cluster, dir, names)?;
     } else {
@@ -37,4 +32,13 @@ pub(crate) fn cluster(settings: &Settings, dir: &Path) -> Result<String, String>
         ));
     }
     Ok(found.into_iter().next().unwrap_or_else(|| CLUSTER.to_owned()))
+}
+
+/// Returns the line that tells what happens to the certificate of one host. Call it before the files are written.
+fn report_line(settings: &Settings, dir: &Path, cluster: &str, name: &str) -> String {
+    match (dir.join(format!("{name}.pem")).exists(), settings.renews) {
+        (true, false) => format!("{name}: kept; --renew replaces it\n"),
+        (true, true) => format!("{name}: renewed for the cluster {cluster}\n"),
+        (false, _) => format!("{name}: made for the cluster {cluster}\n"),
+    }
 }

@@ -12,8 +12,10 @@ use crdt_sync::certs::Ca;
 use super::settings::{CLUSTER, Settings};
 use super::{backup, block_on, counted, log, open_files, options, print, text};
 
-/// The number of packets to a peer, and the wait for an answer to each.
-const PROBES: (u32, Duration) = (3, Duration::from_secs(1));
+/// The number of packets to a peer.
+const PROBES: u32 = 3;
+/// The wait for an answer to each packet.
+const PROBE_WAIT: Duration = Duration::from_secs(1);
 /// The warning time before a certificate ends.
 const SOON: Duration = Duration::from_secs(30 * 24 * 60 * 60);
 
@@ -158,24 +160,14 @@ fn peer(settings: &Settings, peer: &str) -> Result<String, String> {
     let addresses: Vec<SocketAddr> =
         peer.to_socket_addrs().map_err(|error| format!("{peer}: {error}"))?.map(unmapped).collect();
     // All hosts can have the same list of peers.
-    let is_own = |address: &SocketAddr| {
-        let is_any = settings.listen.ip().is_unspecified() && address.port() == settings.listen.port();
-        *address == settings.listen || is_any && is_of_this_machine(address.ip())
-    };
-    if addresses.iter().any(is_own) {
+    if addresses.iter().any(|address| is_own(settings.listen, *address)) {
         return Ok(format!("{peer} is this host"));
     }
     let listen = settings.listen.ip();
-    let is_out_of_reach = |address: &SocketAddr| {
-        source(listen, *address).is_none() || listen.is_loopback() && !is_of_this_machine(address.ip())
-    };
-    let is_answering = |address: &&SocketAddr| {
-        source(listen, **address).is_some_and(|source| answers(source, **address).unwrap_or(false))
-    };
-    match addresses.iter().find(is_answering) {
+    match addresses.iter().find(|address| is_answering(listen, **address)) {
         Some(address) => Ok(format!("{peer} answers at {address}")),
         None if addresses.is_empty() => Err(format!("{peer} has no address")),
-        None if addresses.iter().all(is_out_of_reach) => Err(format!(
+        None if addresses.iter().all(|address| is_out_of_reach(listen, *address)) => Err(format!(
             "a host that listens on {listen} cannot reach {peer}; use --listen with [::], or for IPv4 with 0.0.0.0"
         )),
         None => {
@@ -214,12 +206,12 @@ fn source(listen: IpAddr, peer: SocketAddr) -> Option<IpAddr> {
 fn answers(source: IpAddr, address: SocketAddr) -> std::io::Result<bool> {
     let socket = UdpSocket::bind((source, 0))?;
     socket.connect(address)?;
-    socket.set_read_timeout(Some(PROBES.1))?;
+    socket.set_read_timeout(Some(PROBE_WAIT))?;
     // A long header, the version, and two connection ids of eight bytes. Servers ignore less than 1,200 bytes.
     let mut packet = b"\xc0\x1a\x2a\x3a\x4a\x08crdthost\x08doctor00".to_vec();
     packet.resize(1200, 0);
     let mut answer = [0; 1500];
-    for _ in 0..PROBES.0 {
+    for _ in 0..PROBES {
         socket.send(&packet)?;
         if socket
             .recv(&mut answer)
@@ -229,4 +221,19 @@ fn answers(source: IpAddr, address: SocketAddr) -> std::io::Result<bool> {
         }
     }
     Ok(false)
+}
+
+/// Returns whether an address leads to the host that listens on `listen`.
+fn is_own(listen: SocketAddr, address: SocketAddr) -> bool {
+    let is_any = listen.ip().is_unspecified() && address.port() == listen.port();
+    address == listen || (is_any && is_of_this_machine(address.ip()))
+}
+
+/// Returns whether a host that listens on `listen` cannot send to an address.
+fn is_out_of_reach(listen: IpAddr, address: SocketAddr) -> bool {
+    source(listen, address).is_none() || (listen.is_loopback() && !is_of_this_machine(address.ip()))
+}
+
+fn is_answering(listen: IpAddr, address: SocketAddr) -> bool {
+    source(listen, address).is_some_and(|source| answers(source, address).unwrap_or(false))
 }

@@ -205,16 +205,14 @@ fn explain(error: ConfigError, settings: &Settings) -> String {
         _ => error.rule,
     };
     let text = format!("{} {rule}", error.field);
-    let word = |word: &str| {
-        let name = word.replace('_', "-");
-        let is_option = all().any(|option| option.name == name.trim_end_matches([',', ';']));
-        if is_option && (word.contains('_') || word == error.field) {
-            format!("--{name}")
-        } else {
-            word.to_owned()
-        }
-    };
-    text.split(' ').map(word).collect::<Vec<_>>().join(" ")
+    text.split(' ').map(|word| as_option(word, error.field)).collect::<Vec<_>>().join(" ")
+}
+
+/// Spells a word of an error about `field` as an option, if the word names a setting that has one.
+fn as_option(word: &str, field: &str) -> String {
+    let name = word.replace('_', "-");
+    let is_option = all().any(|option| option.name == name.trim_end_matches([',', ';']));
+    if is_option && (word.contains('_') || word == field) { format!("--{name}") } else { word.to_owned() }
 }
 
 fn store_format(value: &OsStr) -> Result<crdt_sync::StoreFormat, String> {

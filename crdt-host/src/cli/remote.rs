@@ -157,8 +157,9 @@ fn token(settings: &Settings) -> Result<Option<String>, String> {
 
 /// Returns a text as one part of a path.
 pub(crate) fn encoded(text: &str) -> String {
-    let byte = |byte: u8| {
-        if byte.is_ascii_alphanumeric() { char::from(byte).to_string() } else { format!("%{byte:02X}") }
-    };
-    text.bytes().map(byte).collect()
+    text.bytes().map(encoded_byte).collect()
+}
+
+fn encoded_byte(byte: u8) -> String {
+    if byte.is_ascii_alphanumeric() { char::from(byte).to_string() } else { format!("%{byte:02X}") }
 }

@@ -285,11 +285,6 @@ impl Settings {
         const GROWTH: usize = 8;
         let default = Self::default().config;
         let config = &mut self.config;
-        let raise = |limit: &mut usize, default: usize, least: usize| {
-            if *limit == default {
-                *limit = least.max(default);
-            }
-        };
         let request = self.limits.request_bytes.saturating_mul(GROWTH).min(1 << 30);
         raise(&mut config.max_update_bytes, default.max_update_bytes, request);
         raise(&mut config.max_frame, default.max_frame, config.max_update_bytes.saturating_add(1 << 20));
@@ -361,7 +356,10 @@ impl Settings {
 
     /// Returns the check for signed tokens, if the host accepts them.
     pub(crate) fn jwt(&self) -> Result<Option<Verifier>, String> {
-        self.has_jwt().then(|| Verifier::load(&self.jwt)).transpose()
+        if !self.has_jwt() {
+            return Ok(None);
+        }
+        Verifier::load(&self.jwt).map(Some)
     }
 
     /// Returns the limits for each user, with the usage of the last run.
@@ -429,4 +427,11 @@ fn resolved(path: &Path) -> PathBuf {
         .ancestors()
         .find_map(|start| Some(start.canonicalize().ok()?.join(path.strip_prefix(start).ok()?)));
     found.unwrap_or(path)
+}
+
+/// Raises a limit to `least`, unless it differs from its default.
+fn raise(limit: &mut usize, default: usize, least: usize) {
+    if *limit == default {
+        *limit = least.max(default);
+    }
 }

@@ -108,8 +108,9 @@ impl Reading {
         material: DecodingKey,
     ) -> Result<Key, String> {
         let has_choice = matches!(usual.family(), AlgorithmFamily::Hmac | AlgorithmFamily::Rsa);
-        let fits =
-            |algorithm: &Algorithm| *algorithm == usual || has_choice && algorithm.family() == usual.family();
+        let fits = |algorithm: &Algorithm| {
+            *algorithm == usual || (has_choice && algorithm.family() == usual.family())
+        };
         let algorithm = named.or(self.algorithm.filter(fits)).unwrap_or(usual);
         if !fits(&algorithm) {
             return Err("`alg` does not fit the type of the key".to_owned());

@@ -56,7 +56,10 @@ impl Keys {
     /// Returns the reason why the host may refuse valid tokens.
     pub(super) fn error(&self) -> Option<String> {
         let has_none = self.set.is_some() && self.count() == 0;
-        self.error.clone().or_else(|| has_none.then(|| "the JWKS has no key".to_owned()))
+        if self.error.is_none() && has_none {
+            return Some("the JWKS has no key".to_owned());
+        }
+        self.error.clone()
     }
 
     /// `skipped` is the reason why the JWKS has more entries than `set`.

@@ -88,7 +88,10 @@ impl<'a> Matches<'a> {
 
     /// Returns the last keys of a full page.
     pub(super) fn end(&self) -> Option<&[u8]> {
-        self.page.keys().next_back().filter(|_| self.has_more).map(Vec::as_slice)
+        if !self.has_more {
+            return None;
+        }
+        self.page.keys().next_back().map(Vec::as_slice)
     }
 
     /// Writes the answer. `load` returns the JSON of a document.
@@ -114,8 +117,10 @@ impl<'a> Matches<'a> {
             json += &entry;
             last = Some((name, keys));
         }
-        let bookmark =
-            last.filter(|_| has_more).map(|(name, keys)| Bookmark::encode(name, keys, &query.order));
+        let bookmark = match last {
+            Some((name, keys)) if has_more => Some(Bookmark::encode(name, keys, &query.order)),
+            _ => None,
+        };
         json += &format!(r#"],"bookmark":{}"#, json!(bookmark));
         if query.has_count {
             json += &format!(r#","count":{}"#, self.count);
@@ -194,13 +199,19 @@ fn pick(json: &str, paths: &[&[String]]) -> Option<String> {
         }
         _ => return None,
     };
-    (!found.is_empty()).then(|| object(found.into_iter()))
+    if found.is_empty() {
+        return None;
+    }
+    Some(object(found.into_iter()))
 }
 
 /// An item without the fields becomes `{}`, so that the others keep their indexes.
 fn list(items: &[Option<String>]) -> Option<String> {
+    if !items.is_empty() && items.iter().all(Option::is_none) {
+        return None;
+    }
     let texts: Vec<_> = items.iter().map(|item| item.as_deref().unwrap_or("{}")).collect();
-    (items.is_empty() || items.iter().any(Option::is_some)).then(|| format!("[{}]", texts.join(",")))
+    Some(format!("[{}]", texts.join(",")))
 }
 
 fn object(entries: impl Iterator<Item = (String, String)>) -> String {

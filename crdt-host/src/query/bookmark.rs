@@ -20,15 +20,20 @@ pub(super) struct Bookmark {
 
 impl Bookmark {
     pub(super) fn parse(text: &str, order: &[Column]) -> Result<Self, String> {
-        let read = |bytes: Vec<u8>| {
-            let (check, content) = bytes.split_at_checked(CHECK_BYTES)?;
-            let (len, rest) = content.split_first_chunk()?;
-            let (name, keys) = rest.split_at_checked(u16::from_be_bytes(*len).into())?;
-            let name = String::from_utf8(name.to_vec()).ok()?;
-            (check == checksum(content, order)).then(|| Self { name, keys: keys.to_vec() })
-        };
-        let bookmark = BASE64.decode(text).ok().and_then(read);
+        let bookmark = BASE64.decode(text).ok().and_then(|bytes| Self::from_bytes(&bytes, order));
         bookmark.ok_or_else(|| "`bookmark` must be from an earlier answer with the same `sort`".to_owned())
+    }
+
+    /// Returns `None` if the bytes are damaged, or belong to another order.
+    fn from_bytes(bytes: &[u8], order: &[Column]) -> Option<Self> {
+        let (check, content) = bytes.split_at_checked(CHECK_BYTES)?;
+        let (len, rest) = content.split_first_chunk()?;
+        let (name, keys) = rest.split_at_checked(u16::from_be_bytes(*len).into())?;
+        let name = String::from_utf8(name.to_vec()).ok()?;
+        if check != checksum(content, order) {
+            return None;
+        }
+        Some(Self { name, keys: keys.to_vec() })
     }
 
     pub(super) fn encode(name: &str, keys: &[u8], order: &[Column]) -> String {

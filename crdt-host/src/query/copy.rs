@@ -78,12 +78,11 @@ impl CopyFile {
                 "BEGIN; CREATE TABLE stale (name TEXT PRIMARY KEY) WITHOUT ROWID; PRAGMA user_version = 2; COMMIT",
             )?;
         }
-        let read = || {
-            let sql = "SELECT position, (SELECT max(id) FROM documents) FROM feed, pragma_user_version \
+        let sql = "SELECT position, (SELECT max(id) FROM documents) FROM feed, pragma_user_version \
                        WHERE user_version = ?";
-            connection.query_row(sql, [FORMAT], |row| row.get::<_, Option<[u8; 32]>>(0))
-        };
-        let position = read().map_err(|error| QueryError::Damaged(format!("unknown format: {error}")))?;
+        let position = connection
+            .query_row(sql, [FORMAT], |row| row.get::<_, Option<[u8; 32]>>(0))
+            .map_err(|error| QueryError::Damaged(format!("unknown format: {error}")))?;
         Ok(Self { connection, position: position.map(FeedPosition::from_bytes) })
     }
 
@@ -154,7 +153,8 @@ impl CopyFile {
         let limited: Vec<_> = names.iter().filter(|name| name.starts_with(LIMITED)).collect();
         let oldest = match is_limited && limited.len() >= MAX_LIMITED {
             true => limited.first().copied(),
-            false => names.first().filter(|_| names.len() >= MAX_INDEXES),
+            false if names.len() >= MAX_INDEXES => names.first(),
+            false => None,
         };
         let is_in_use = oldest.and_then(|name| uses.get(name)).is_some_and(|used| used.elapsed() < GRACE);
         if is_in_use && priority != Priority::Urgent {
@@ -222,17 +222,19 @@ pub(super) fn index_name(connection: &Connection, index: &Index) -> Result<Optio
 
 /// Reads the columns `name`, `checksum` and `value`. After only a name, the JSON is empty.
 pub(super) fn document<'a>(row: &'a Row<'_>) -> Result<Document<'a>, QueryError> {
+    intact_document(row).ok_or_else(|| QueryError::Damaged("a row has a wrong checksum".to_owned()))
+}
+
+/// Returns `None` if the row is damaged. A row with only a name has no checksum.
+fn intact_document<'a>(row: &'a Row<'_>) -> Option<Document<'a>> {
     let text = |column: usize| std::str::from_utf8(row.get_ref(column).ok()?.as_blob().ok()?).ok();
-    let read = || {
-        let name = text(0)?;
-        if row.as_ref().column_count() == 1 {
-            return Some(Document { name, json: "" });
-        }
-        let json = text(2)?;
-        (row.get(1).ok() == Some(checksum(name.as_bytes(), json.as_bytes())))
-            .then_some(Document { name, json })
-    };
-    read().ok_or_else(|| QueryError::Damaged("a row has a wrong checksum".to_owned()))
+    let name = text(0)?;
+    if row.as_ref().column_count() == 1 {
+        return Some(Document { name, json: "" });
+    }
+    let json = text(2)?;
+    let is_intact = row.get(1).ok() == Some(checksum(name.as_bytes(), json.as_bytes()));
+    is_intact.then_some(Document { name, json })
 }
 
 /// SQLite does not notice damage within a value.

@@ -134,11 +134,16 @@ impl<'a> Search<'a> {
         let columns = if needs_values { "name, checksum, value" } else { "name" };
         let sql = format!("SELECT {columns} FROM documents WHERE name >= ? AND name < ? ORDER BY name");
         let mut select = self.connection.prepare(&sql)?;
-        let bookmark = query.bookmark.as_ref().filter(|_| query.is_by_name() && !query.has_totals());
-        let first = bookmark.map_or(&query.prefix, |bookmark| (&bookmark.name).max(&query.prefix));
+        let first = match &query.bookmark {
+            Some(bookmark) if query.is_by_name() && !query.has_totals() => {
+                (&bookmark.name).max(&query.prefix)
+            }
+            _ => &query.prefix,
+        };
         let found = select.query((first.as_bytes(), [query.prefix.as_bytes(), &[u8::MAX]].concat()))?;
         let mut pass = Pass { matches: Matches::new(query), rows_left: rows };
-        Ok(self.visit(found, &mut pass, query.is_by_name().then_some(0))?.then_some(pass.matches))
+        let is_complete = self.visit(found, &mut pass, query.is_by_name().then_some(0))?;
+        Ok(is_complete.then_some(pass.matches))
     }
 
     /// Adds the matches among some rows. If these are in the order of the query, `head_bytes` has the length of the keys
@@ -176,7 +181,9 @@ impl<'a> Search<'a> {
             if keys > self.after {
                 matches.offer(&keys, name);
             }
-            if let (Some(head), Some(end), false) = (head_bytes, matches.end(), query.has_totals())
+            if let Some(head) = head_bytes
+                && let Some(end) = matches.end()
+                && !query.has_totals()
                 && indexed(&keys, head) > indexed(end, head)
             {
                 break;

@@ -102,8 +102,10 @@ impl Test {
             ("$exists", _) => Err(wrong("true or false")),
             ("$beginsWith", _) => {
                 let key = key::of_json(operand);
-                let start = key.strip_suffix(&STRING_END).filter(|_| key[0] == STRING);
-                let start = start.ok_or_else(|| wrong("a string"))?;
+                let start = match key.strip_suffix(&STRING_END) {
+                    Some(start) if key[0] == STRING => start,
+                    _ => return Err(wrong("a string")),
+                };
                 Ok(Self::Between(Edge::Before(start.to_vec()), Edge::After(start.to_vec())))
             }
             _ => Err(format!(

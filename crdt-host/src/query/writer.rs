@@ -24,7 +24,8 @@ const PACE: Duration = Duration::from_millis(100);
 /// Deleted and replaced values stay in the write-ahead log for this time.
 const ERASE: Duration = Duration::from_secs(3);
 /// The shortest and the longest pause after a failure of the disk. Each attempt can fill the disk again.
-const PAUSE: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(60));
+const MIN_PAUSE: Duration = Duration::from_secs(2);
+const MAX_PAUSE: Duration = Duration::from_secs(60);
 /// A page of the feed ends when its values have this many bytes.
 const PAGE_BYTES: usize = 4 << 20;
 /// The largest value in the copy. SQLite refuses a row of 1 GB.
@@ -140,7 +141,7 @@ impl Writer {
             tracing::warn!(reason, file = %self.readers.file.display(), "cannot keep the copy for queries");
             // The log has the cause already.
             let _ = self.discard().await;
-            let pause = (10 * begun.elapsed()).clamp(PAUSE.0, PAUSE.1);
+            let pause = (10 * begun.elapsed()).clamp(MIN_PAUSE, MAX_PAUSE);
             self.failure = Some((error.clone(), Instant::now() + pause));
         }
         result
@@ -261,10 +262,12 @@ impl Writer {
         self.written.get_or_insert_with(Instant::now);
         let write = move |copy: &mut CopyFile| copy.write(&values, &skipped, end).map(|()| (values, skipped));
         let (values, skipped) = self.with_copy(write).await?;
-        values
-            .iter()
-            .for_each(|(name, json)| self.stale.note_copied(name, json.as_ref().map_or(0, Vec::len)));
-        skipped.iter().for_each(|name| self.stale.note_skipped(name, before));
+        for (name, json) in &values {
+            self.stale.note_copied(name, json.as_ref().map_or(0, Vec::len));
+        }
+        for name in &skipped {
+            self.stale.note_skipped(name, before);
+        }
         Ok(())
     }
 

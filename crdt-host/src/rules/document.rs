@@ -114,13 +114,18 @@ impl DocumentRules {
     }
 
     fn paths<'a>(&'a self, document: &'a str, user: &'a User) -> impl Iterator<Item = &'a PathPattern> {
-        let includes_user = move |writers: &Writers| match writers {
+        let own = self.write.iter().filter(move |(writers, _)| self.is_among(user, writers, document));
+        own.map(|(_, path)| path)
+    }
+
+    /// Returns whether a user is one of these writers of a document.
+    fn is_among(&self, user: &User, writers: &Writers, document: &str) -> bool {
+        match writers {
             Writers::Everyone => true,
             Writers::Owner => self.names.owner(document) == Some(&segment(&user.name)),
             Writers::Role(role) => user.has_role(role),
             Writers::User(name) => *name == *user.name,
-        };
-        self.write.iter().filter(move |(writers, _)| includes_user(writers)).map(|(_, path)| path)
+        }
     }
 
     /// Removals always fit, so a document that breaks a newer rule can shrink.
@@ -193,6 +198,9 @@ impl DocumentRules {
             }
             _ => {}
         }
-        place.schemas.iter().try_for_each(|schema| self.schema.validate(*schema, value))
+        for schema in &place.schemas {
+            self.schema.validate(*schema, value)?;
+        }
+        Ok(())
     }
 }

@@ -6,7 +6,8 @@ use crdt_core::json::{Content, Kind, Kinds, Step, Value, escape_key};
 use crdt_core::{Json, Offered};
 
 /// The longest key and the longest pointer in a reason, in characters.
-const SHOWN: (usize, usize) = (40, 160);
+const SHOWN_KEY: usize = 40;
+const SHOWN_POINTER: usize = 160;
 
 /// A change breaks a rule.
 #[derive(Debug)]
@@ -73,7 +74,7 @@ pub(super) fn place(steps: &[Step<'_>], doc: &Json) -> String {
     let mut json = Some(doc);
     for step in steps {
         let (text, below) = match *step {
-            Step::Key(key) => (escape_key(&short(key, SHOWN.0)), json.and_then(|json| json.get(key))),
+            Step::Key(key) => (escape_key(&short(key, SHOWN_KEY)), json.and_then(|json| json.get(key))),
             Step::Item(item) => match json.and_then(|json| json.index_of(item)) {
                 Some(index) => (index.to_string(), json.and_then(|json| json.item(index))),
                 None => ("-".to_owned(), None),
@@ -82,7 +83,7 @@ pub(super) fn place(steps: &[Step<'_>], doc: &Json) -> String {
         pointer = pointer + "/" + &text;
         json = below;
     }
-    format!("{:?}", short(&pointer, SHOWN.1))
+    format!("{:?}", short(&pointer, SHOWN_POINTER))
 }
 
 pub(super) fn short(text: &str, characters: usize) -> String {

@@ -15,7 +15,7 @@ use tokio_postgres_rustls::MakeRustlsConnect;
 use super::failure::Failure;
 use super::parameters::Parameters;
 use super::passfile;
-use super::session::{ANSWER, Session};
+use super::session::{FIRST_PATIENCE, Session};
 use super::tls::Tls;
 use crate::cli::settings::MirrorOptions;
 
@@ -56,7 +56,7 @@ impl<'a> Database<'a> {
         {
             tracing::warn!(warning, "setting ignored");
         }
-        Ok(Self { given, config, servers, tls, password_file, patience: Cell::new(ANSWER.0) })
+        Ok(Self { given, config, servers, tls, password_file, patience: Cell::new(FIRST_PATIENCE) })
     }
 
     /// Connects to the first server that accepts the mirror. Reads passwords and certificates again.
@@ -114,17 +114,18 @@ impl<'a> Database<'a> {
             let text = read_text(file).map_err(|error| format!("cannot read {}: {error}", file.display()))?;
             return Ok(Some(text.trim_end_matches(['\r', '\n']).to_owned()));
         }
-        let from_passfile = || {
-            let text = passfile::read(&self.given.file("passfile", ".pgpass")?).ok()?;
-            let account = std::env::var("USER").or_else(|_| std::env::var("LOGNAME")).unwrap_or_default();
-            let user = self.config.get_user().unwrap_or(&account);
-            let host = if server.host == default_host() { "localhost" } else { &server.host };
-            passfile::find(
-                &text,
-                [host, &server.port.to_string(), self.config.get_dbname().unwrap_or(user), user],
-            )
-        };
-        Ok(self.given.get("password").map(str::to_owned).or_else(from_passfile))
+        Ok(self.given.get("password").map(str::to_owned).or_else(|| self.password_in_passfile(server)))
+    }
+
+    fn password_in_passfile(&self, server: &Server) -> Option<String> {
+        let text = passfile::read(&self.given.file("passfile", ".pgpass")?).ok()?;
+        let account = std::env::var("USER").or_else(|_| std::env::var("LOGNAME")).unwrap_or_default();
+        let user = self.config.get_user().unwrap_or(&account);
+        let host = if server.host == default_host() { "localhost" } else { &server.host };
+        passfile::find(
+            &text,
+            [host, &server.port.to_string(), self.config.get_dbname().unwrap_or(user), user],
+        )
     }
 }
 
@@ -175,7 +176,8 @@ fn servers(given: &Parameters) -> Result<Vec<Server>, String> {
     let ports = list("port");
     let count = hosts.len().max(addresses.len()).max(1);
     let invalid = |key| format!("{} needs one valid value for each server", given.name(key));
-    let server = |place: usize| {
+    let mut servers = Vec::new();
+    for place in 0..count {
         let entry = |key, list: &[&str]| match list.len() {
             0 => Ok(None),
             1 if key == "port" => Ok(Some(list[0].to_owned())),
@@ -190,9 +192,9 @@ fn servers(given: &Parameters) -> Result<Vec<Server>, String> {
         }
         let address = address.map(|address| address.parse()).transpose().map_err(|_| invalid("hostaddr"))?;
         let port = entry("port", &ports)?.map_or(Ok(5432), |port| port.trim().parse());
-        Ok(Server { host, address, port: port.map_err(|_| invalid("port"))? })
-    };
-    (0..count).map(server).collect()
+        servers.push(Server { host, address, port: port.map_err(|_| invalid("port"))? });
+    }
+    Ok(servers)
 }
 
 /// Returns the folder of the socket in the usual builds of libpq.

@@ -33,7 +33,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use self::database::Database;
 use self::failure::Failure;
-use self::session::ANSWER;
+use self::session::FIRST_PATIENCE;
 use self::source::Source;
 use self::table::{Names, Table};
 use super::settings::Settings;
@@ -46,9 +46,11 @@ const WAIT: u64 = 1;
 /// The most documents in one statement. A timeout leaves a quarter, and each written page adds one.
 const MAX_PAGE: usize = 1000;
 /// The first and the longest pause after a failure.
-const RETRY: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
+const FIRST_RETRY: Duration = Duration::from_millis(100);
+const MAX_RETRY: Duration = Duration::from_secs(5);
 /// The first and the longest pause between two checks of leftovers.
-const SWEEP: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(30));
+const FIRST_SWEEP: Duration = Duration::from_secs(1);
+const MAX_SWEEP: Duration = Duration::from_secs(30);
 /// The interval in which the log repeats a failure.
 const REMINDER: Duration = Duration::from_secs(60);
 
@@ -85,7 +87,7 @@ struct Mirror<'a> {
 impl Mirror<'_> {
     /// Returns only for a wrong setting at the start. Later, a person can repair the other side while the mirror waits.
     async fn keep_trying(&mut self) -> String {
-        let mut pause = RETRY.0;
+        let mut pause = FIRST_RETRY;
         let mut logged = None::<(String, Instant)>;
         loop {
             let pages = self.pages;
@@ -98,7 +100,7 @@ impl Mirror<'_> {
                 text += &format!("; the page size is now {}", self.page_size);
             }
             if self.pages > pages {
-                pause = RETRY.0;
+                pause = FIRST_RETRY;
                 logged = None;
             }
             if logged.as_ref().is_none_or(|(last, at)| *last != text || at.elapsed() >= REMINDER) {
@@ -106,7 +108,7 @@ impl Mirror<'_> {
                 logged = Some((text, Instant::now()));
             }
             sleep(pause).await;
-            pause = RETRY.1.min(2 * pause);
+            pause = MAX_RETRY.min(2 * pause);
         }
     }
 
@@ -114,7 +116,7 @@ impl Mirror<'_> {
     async fn follow(&mut self) -> Result<Infallible, Failure> {
         let mut table = Table::open(self.database.connect().await?, &self.names, self.prefix).await?;
         let mut sweep_at = Instant::now();
-        let mut sweep_pause = SWEEP.0;
+        let mut sweep_pause = FIRST_SWEEP;
         let first_page = self.pages;
         let mut has_more = true;
         let mut has_caught_up = false;
@@ -134,7 +136,7 @@ impl Mirror<'_> {
                     table.begin_pass().await?;
                     has_more = true;
                     sweep_at = Instant::now();
-                    sweep_pause = SWEEP.0;
+                    sweep_pause = FIRST_SWEEP;
                     sleep_until(next).await;
                     continue;
                 }
@@ -160,11 +162,11 @@ impl Mirror<'_> {
                 has_caught_up = false;
                 sweep(&mut self.source, &mut table, size).await?;
                 sweep_at = Instant::now() + sweep_pause;
-                sweep_pause = SWEEP.1.min(2 * sweep_pause);
+                sweep_pause = MAX_SWEEP.min(2 * sweep_pause);
             }
             // The long statements are over.
             if !table.has_leftovers() {
-                self.database.patience.set(ANSWER.0);
+                self.database.patience.set(FIRST_PATIENCE);
             }
             sleep_until(next).await;
         }

@@ -185,8 +185,10 @@ fn list(pairs: &Pairs, key: &str) -> Option<String> {
     let values =
         |key: &str| pairs.iter().filter(|pair| pair.0 == key).map(|pair| &*pair.1).collect::<Vec<_>>();
     let servers = values("host").len().max(values("hostaddr").len());
-    (["host", "hostaddr", "port"].contains(&key) && values(key).len() == servers)
-        .then(|| values(key).join(","))
+    if !["host", "hostaddr", "port"].contains(&key) || values(key).len() != servers {
+        return None;
+    }
+    Some(values(key).join(","))
 }
 
 fn parse(text: &str) -> Option<Pairs> {

@@ -47,7 +47,7 @@ fn write(json: &str) -> Action {
     }
     match parse(json, 0) {
         Ok(mut value) => {
-            let problem = replace_nul(&mut value).then(|| REPLACED.to_owned());
+            let problem = if replace_nul(&mut value) { Some(REPLACED.to_owned()) } else { None };
             Action::Write { json: Some(value.to_string()), problem }
         }
         Err(error) => Action::Write { json: None, problem: Some(error.to_string()) },
@@ -84,11 +84,18 @@ fn replace_nul(value: &mut Value) -> bool {
     let mut is_changed = false;
     match value {
         Value::String(text) if text.contains('\0') => {
-            (*text, is_changed) = (text.replace('\0', "\u{fffd}"), true)
+            *text = text.replace('\0', "\u{fffd}");
+            is_changed = true;
         }
-        Value::Array(items) => items.iter_mut().for_each(|item| is_changed |= replace_nul(item)),
+        Value::Array(items) => {
+            for item in items {
+                is_changed |= replace_nul(item);
+            }
+        }
         Value::Object(members) => {
-            members.values_mut().for_each(|member| is_changed |= replace_nul(member));
+            for member in members.values_mut() {
+                is_changed |= replace_nul(member);
+            }
             let keys: Vec<String> = members.keys().filter(|key| key.contains('\0')).cloned().collect();
             for key in keys {
                 let mut free = key.replace('\0', "\u{fffd}");

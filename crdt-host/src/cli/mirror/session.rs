@@ -14,7 +14,8 @@ use tokio_postgres::{Client, Row};
 use super::failure::Failure;
 
 /// The first and the longest wait for an answer. Each timeout doubles the wait, because a statement can be that slow.
-pub(super) const ANSWER: (Duration, Duration) = (Duration::from_secs(30), Duration::from_secs(3600));
+pub(super) const FIRST_PATIENCE: Duration = Duration::from_secs(30);
+const MAX_PATIENCE: Duration = Duration::from_secs(3600);
 /// The server frees the locks of a mirror that hangs or has lost power after half a minute.
 const BEGIN: &str = "BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL client_min_messages = warning;
     SET LOCAL tcp_keepalives_idle = 10; SET LOCAL tcp_keepalives_interval = 5; SET LOCAL tcp_keepalives_count = 4;
@@ -73,7 +74,7 @@ impl Session<'_> {
         let Ok(answer) = timeout(patience, answer).await else {
             // The task would keep the socket until the answer comes.
             self.task.abort();
-            self.patience.set(ANSWER.1.min(2 * patience));
+            self.patience.set(MAX_PATIENCE.min(2 * patience));
             return Err(Failure::silence(patience));
         };
         Ok(answer?)

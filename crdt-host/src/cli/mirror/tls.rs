@@ -62,7 +62,9 @@ impl Tls {
                 ("require", false) if can_be_plain && !has_authorities => (SslMode::Require, false),
                 _ => (SslMode::Require, true),
             };
-        if let (true, Some(file)) = (is_checked, in_home(".postgresql/root.crl")) {
+        if let Some(file) = in_home(".postgresql/root.crl")
+            && is_checked
+        {
             let warning =
                 format!("the mirror does not support lists of revocations, such as {}", file.display());
             tracing::warn!(warning, "setting ignored");
@@ -78,10 +80,13 @@ impl Tls {
             Some((file, name)) if self.is_checked => certificates(file, name)?,
             _ => Vec::new(),
         };
-        let system = match (self.is_checked && self.trusts_system).then(system_roots) {
-            Some(Err(error)) if own.is_empty() => return Err(format!("{error}; use --database-ca")),
-            roots => roots.and_then(Result::ok),
-        };
+        let mut system = None;
+        if self.is_checked && self.trusts_system {
+            match system_roots() {
+                Err(error) if own.is_empty() => return Err(format!("{error}; use --database-ca")),
+                roots => system = roots.ok(),
+            }
+        }
         let verifier = Verifier {
             own,
             checks_name: given.get("sslmode") != Some("verify-ca"),

@@ -83,14 +83,11 @@ impl Verifier {
                 let key = &issuer.public_key().subject_public_key.data;
                 let content = last.tbs_certificate.as_ref();
                 let signature = &last.signature_value.data;
+                let mut algorithms = self.algorithms.all.iter();
                 issuer.subject().as_raw() == last.issuer().as_raw()
                     && check_dates(issuer, now).is_ok()
                     && allows(issuer, Some(depth))
-                    && self
-                        .algorithms
-                        .all
-                        .iter()
-                        .any(|it| it.verify_signature(key, content, signature).is_ok())
+                    && algorithms.any(|algorithm| algorithm.verify_signature(key, content, signature).is_ok())
             };
             if own.iter().any(|issuer| (issuer.is_ca() || issuer.version().0 == 0) && has_signed(issuer)) {
                 return true;
@@ -210,7 +207,8 @@ fn subject_matches(leaf: &X509Certificate<'_>, name: &ServerName<'_>) -> bool {
         });
     let common = leaf.subject().iter_common_name().next().and_then(|common| common.as_str().ok());
     let name = name.to_str();
-    let wildcard = name.split_once('.').filter(|_| !is_address).map(|(_, domain)| format!("*.{domain}"));
+    let wildcard =
+        if is_address { None } else { name.split_once('.').map(|(_, domain)| format!("*.{domain}")) };
     let is_equal = |name: &str| common.is_some_and(|common| common.eq_ignore_ascii_case(name));
     !has_kind && (is_equal(&name) || wildcard.is_some_and(|wildcard| is_equal(&wildcard)))
 }

@@ -289,7 +289,9 @@ impl Client {
                     let rest = indexes.iter().map(|index| items[*index].as_str()).collect();
                     let results = self.send_first(&url, rest).await?;
                     for (index, answer) in indexes.drain(..results.len()).zip(results) {
-                        if let Some(holder) = answer.holder("/batch").filter(|_| redirects < MAX_REDIRECTS) {
+                        if let Some(holder) = answer.holder("/batch")
+                            && redirects < MAX_REDIRECTS
+                        {
                             open.entry((redirects + 1, holder)).or_default().push(index);
                         } else if answer.is_temporary() {
                             failure = Some(answer);

@@ -155,8 +155,10 @@ impl Table {
         let value = raw(&fields);
         let former = if self.is_all_id {
             Some(raw(&BTreeMap::from([(self.keys.join(","), cells.join(","))])))
+        } else if marks.is_empty() {
+            None
         } else {
-            (!marks.is_empty()).then(|| raw(&fields.into_iter().chain(marks).collect::<BTreeMap<_, _>>()))
+            Some(raw(&fields.into_iter().chain(marks).collect::<BTreeMap<_, _>>()))
         };
         Ok(Some((value, former)))
     }
@@ -258,7 +260,12 @@ fn doubt_of_header(keys: &[String], is_escaped: bool) -> Result<Option<String>, 
         )));
     }
     let is_doubtful = keys.iter().any(is_value) || keys.last().is_some_and(String::is_empty);
-    Ok(is_doubtful.then(|| format!("this row is the header; if it is a record, add a header, and if it is a title, remove it: {row:.200}")))
+    if !is_doubtful {
+        return Ok(None);
+    }
+    Ok(Some(format!(
+        "this row is the header; if it is a record, add a header, and if it is a title, remove it: {row:.200}"
+    )))
 }
 
 fn decimal_mark(header: &Header, keys: &[String], numbers: &[String]) -> Option<char> {

@@ -38,7 +38,10 @@ impl Id {
                 self.parts.iter().map(column).collect::<Option<_>>()?
             }
         };
-        (!parts.is_empty()).then(|| Self { names: vec![parts.join(",")], parts, is_numbered: false })
+        if parts.is_empty() {
+            return None;
+        }
+        Some(Self { names: vec![parts.join(",")], parts, is_numbered: false })
     }
 
     /// Returns the name of a record, without `--prefix`.

@@ -272,9 +272,11 @@ impl Reader {
             let records = counted(count, "record");
             self.warn(line, &format!("rounded numbers such as {number:.40} to a double in {records}, from this line on; {advice}"));
         }
-        for pointer in self.declared.unused.iter().filter(|_| !self.seen.is_empty()) {
-            let warning = format!("warning: --kinds names {pointer:?}, but no record has that place");
-            self.batch.warnings.push((input.start, warning));
+        if !self.seen.is_empty() {
+            for pointer in &self.declared.unused {
+                let warning = format!("warning: --kinds names {pointer:?}, but no record has that place");
+                self.batch.warnings.push((input.start, warning));
+            }
         }
         Ok(())
     }

@@ -48,9 +48,10 @@ impl Declarations {
         if below.len() > 1 && below.windows(2).all(|pair| pair[0].1 == pair[1].1) {
             below = vec![("*", below.swap_remove(0).1)];
         }
-        let prefixed = |(step, kinds): (_, Kinds)| {
-            kinds.into_iter().map(move |(rest, kind)| (format!("/{step}{rest}"), kind))
-        };
-        below.into_iter().flat_map(prefixed).collect()
+        let mut prefixed = Kinds::new();
+        for (step, kinds) in below {
+            prefixed.extend(kinds.into_iter().map(|(rest, kind)| (format!("/{step}{rest}"), kind)));
+        }
+        prefixed
     }
 }

@@ -61,12 +61,16 @@ pub(super) fn fields(value: &RawValue) -> Result<Fields<'_>, String> {
 
 /// Returns the places that a pointer of `--kinds` names, each with its plain pointer.
 pub(super) fn places<'a>(value: &'a RawValue, pointer: &str) -> Vec<(String, &'a RawValue)> {
-    pointer.split('/').skip(1).fold(vec![(String::new(), value)], |places, step| {
-        let below = |(at, place): (String, _)| {
-            children(place, step).into_iter().map(move |(key, child)| (format!("{at}/{key}"), child))
-        };
-        places.into_iter().flat_map(below).collect()
-    })
+    let mut places = vec![(String::new(), value)];
+    for step in pointer.split('/').skip(1) {
+        let mut below = Vec::new();
+        for (at, place) in places {
+            below
+                .extend(children(place, step).into_iter().map(|(key, child)| (format!("{at}/{key}"), child)));
+        }
+        places = below;
+    }
+    places
 }
 
 /// Returns the children that one step of a pointer names.

@@ -154,11 +154,8 @@ async fn open(private: &Settings, file: &Path, patterns: &[String]) -> Result<(H
     let cluster =
         documents.iter().find_map(|document| document.cluster.clone()).unwrap_or_else(|| CLUSTER.to_owned());
     let identity = || Identity::from_secret(&cluster, "recovery", &Identity::new_secret()).map_err(text);
-    let matches = |pattern: &str, name: &str| match parse_pattern(pattern) {
-        (whole, true) => name == whole,
-        (start, false) => name.starts_with(start),
-    };
-    if let Some(pattern) = patterns.iter().find(|it| !documents.iter().any(|found| matches(it, &found.name)))
+    if let Some(pattern) =
+        patterns.iter().find(|pattern| !documents.iter().any(|found| matches(pattern, &found.name)))
     {
         return Err(format!("the backup has no document {pattern:?}; a prefix ends with `*`"));
     }
@@ -214,7 +211,9 @@ fn client_of(host: &Host, mut settings: Settings, keeps_removed: bool) -> Result
     if cfg!(feature = "yjs") {
         // Only the cluster knows which names are Yjs documents.
         settings.yjs = vec!["*".to_owned()];
-        settings.yjs_keep_removed.extend(keeps_removed.then(|| "*".to_owned()));
+        if keeps_removed {
+            settings.yjs_keep_removed.push("*".to_owned());
+        }
     }
     settings.limits.rate = u32::MAX;
     let mut options = Options::default();
@@ -272,7 +271,9 @@ impl Recovery<'_> {
                     continue;
                 };
                 // The old deadline could delete a document whose life was extended.
-                if let (Some(deadline), None) = (chosen.deadlines.get(name), &present) {
+                if present.is_none()
+                    && let Some(deadline) = chosen.deadlines.get(name)
+                {
                     record.expires = self.deadline_of_missing(name, *deadline).await?;
                 }
                 if record.expires.is_some_and(|deadline| deadline <= seconds(SystemTime::now())) {
@@ -428,5 +429,13 @@ impl Recovery<'_> {
         self.totals.failed += 1;
         eprintln!("{}", one_line(&format!("{}: {cause}", record.name)));
         Ok(())
+    }
+}
+
+/// Returns whether a pattern names a document, exactly or by a prefix.
+fn matches(pattern: &str, name: &str) -> bool {
+    match parse_pattern(pattern) {
+        (whole, true) => name == whole,
+        (start, false) => name.starts_with(start),
     }
 }

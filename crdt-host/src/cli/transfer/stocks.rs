@@ -59,7 +59,9 @@ impl<'a> Stocks<'a> {
             Value::List(items) => {
                 let field = self.id_field(at);
                 let mut partners = BTreeMap::new();
-                if let Some(present) = now.as_list().filter(|_| has_stock(self.present, &now_at)) {
+                if let Some(present) = now.as_list()
+                    && has_stock(self.present, &now_at)
+                {
                     let present = describe(present, &now_at, self.present, field);
                     match pair(&describe(items, at, self.old, field), &present) {
                         Some(pairs) => partners = pairs,
@@ -89,9 +91,8 @@ impl<'a> Stocks<'a> {
 
 /// Returns whether a pointer with steps such as `*` and `id=7` names a place.
 fn names(pointer: &str, at: &str, root: &Value) -> bool {
-    let (Some((before, step)), Some((parent, key))) = (pointer.rsplit_once('/'), at.rsplit_once('/')) else {
-        return pointer == at;
-    };
+    let Some((before, step)) = pointer.rsplit_once('/') else { return pointer == at };
+    let Some((parent, key)) = at.rsplit_once('/') else { return pointer == at };
     let is_selected = || step.contains('=') && root.pointer(&format!("{parent}/{step}")) == root.pointer(at);
     names(before, parent, root) && (step == "*" || step == key || is_selected())
 }
@@ -115,20 +116,22 @@ fn has_stock(kinds: &Kinds, at: &str) -> bool {
 }
 
 fn describe(items: &[Value], at: &str, kinds: &Kinds, field: &str) -> Vec<Item> {
-    let of_item = |(index, item): (usize, &Value)| {
-        let at = format!("{at}/{index}");
-        let [content, outline] = [false, true].map(|is_outline| without_stock(item, &at, kinds, is_outline));
-        Item {
-            id: item
-                .get(field)
-                .filter(|id| matches!(id, Value::String(_) | Value::Number(_)))
-                .map(Value::to_string),
-            content: content.unwrap_or_default().to_string(),
-            outline: outline.unwrap_or_default().to_string(),
-            has_stock: has_stock(kinds, &at),
-        }
-    };
-    items.iter().enumerate().map(of_item).collect()
+    items
+        .iter()
+        .enumerate()
+        .map(|(index, item)| describe_item(item, &format!("{at}/{index}"), kinds, field))
+        .collect()
+}
+
+fn describe_item(item: &Value, at: &str, kinds: &Kinds, field: &str) -> Item {
+    let [content, outline] = [false, true].map(|is_outline| without_stock(item, at, kinds, is_outline));
+    let id = item.get(field).filter(|id| matches!(id, Value::String(_) | Value::Number(_)));
+    Item {
+        id: id.map(Value::to_string),
+        content: content.unwrap_or_default().to_string(),
+        outline: outline.unwrap_or_default().to_string(),
+        has_stock: has_stock(kinds, at),
+    }
 }
 
 fn without_stock(value: &Value, at: &str, kinds: &Kinds, is_outline: bool) -> Option<Value> {

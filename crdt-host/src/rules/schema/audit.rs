@@ -45,7 +45,9 @@ impl Audit<'_> {
                 }
                 _ => continue,
             };
-            others.into_iter().try_for_each(|other| self.refuse_circle(other, way))?;
+            for other in others {
+                self.refuse_circle(other, way)?;
+            }
         }
         way.pop();
         Ok(())
@@ -80,14 +82,18 @@ impl Audit<'_> {
         schema.expand(id, kind, &mut all).map_err(unkept)?;
         let declared: BTreeSet<&str> = kinds.next_steps().filter(|step| *step != "*").collect();
         for node in all.iter().map(|id| &schema.nodes[*id]) {
-            if let (Kind::List, Some(items)) = (kind, node.items) {
+            if kind == Kind::List
+                && let Some(items) = node.items
+            {
                 self.place(items, &kinds.below(None))?;
             }
             if kind != Kind::Map {
                 continue;
             }
             for key in node.properties.keys().map(String::as_str).chain(declared.iter().copied()) {
-                node.of_key(key).into_iter().try_for_each(|id| self.place(id, &kinds.below(Some(key))))?;
+                for id in node.of_key(key) {
+                    self.place(id, &kinds.below(Some(key)))?;
+                }
             }
             for id in node.pattern_properties.iter().map(|(_, id)| *id).chain(node.additional_properties) {
                 self.place(id, &kinds.below(None))?;

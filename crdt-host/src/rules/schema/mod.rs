@@ -177,7 +177,9 @@ impl Schema {
                 Keyword::Required(_) => own != Type::Object,
                 Keyword::Not(other) => !self.admits(*other, own),
                 Keyword::AllOf(others) => {
-                    others.iter().try_for_each(|other| self.expand(*other, kind, all))?;
+                    for other in others {
+                        self.expand(*other, kind, all)?;
+                    }
                     true
                 }
                 // Entries that fit different branches would fit none together.

@@ -27,7 +27,9 @@ pub(super) fn is_multiple(number: Number, unit: Number) -> bool {
     if digits == 0 || power >= unit_power && rest == 0 {
         return true;
     }
-    if let (Some(number), Some(unit)) = (integer(number), integer(unit)) {
+    if let Some(number) = integer(number)
+        && let Some(unit) = integer(unit)
+    {
         return number % unit == 0;
     }
     // A sum such as 0.1 + 0.2 has a rounding error. For a huge quotient, this tolerance would accept every number.

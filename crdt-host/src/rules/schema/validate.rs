@@ -37,7 +37,8 @@ impl Validation<'_> {
         self.left = left;
         let node = &self.schema.nodes[id];
         for (name, keyword) in &node.keywords {
-            if let (Keyword::Required(keys), Value::Map(map)) = (keyword, value)
+            if let Keyword::Required(keys) = keyword
+                && let Value::Map(map) = value
                 && let Some(key) = keys.iter().find(|key| !map.contains_key(*key))
             {
                 return Err(Fault::new(name, keyword.demand()).below(key));
@@ -51,22 +52,26 @@ impl Validation<'_> {
 
     fn validate_parts(&mut self, node: &Node, value: &Value) -> Result<(), Fault> {
         match value {
-            Value::List(items) => items.iter().enumerate().try_for_each(|(index, item)| {
-                let Some(id) = node.prefix_items.get(index).copied().or(node.items) else { return Ok(()) };
-                self.validate(id, item).map_err(|fault| fault.below(index))
-            }),
-            Value::Map(map) => map.iter().try_for_each(|(key, value)| {
-                if let Some(names) = node.property_names {
-                    self.validate(names, &Value::from(key.as_str()))
-                        .map_err(|fault| fault.of_key().below(key))?;
+            Value::List(items) => {
+                for (index, item) in items.iter().enumerate() {
+                    let Some(id) = node.prefix_items.get(index).copied().or(node.items) else { continue };
+                    self.validate(id, item).map_err(|fault| fault.below(index))?;
                 }
-                node.of_key(key)
-                    .into_iter()
-                    .try_for_each(|id| self.validate(id, value))
-                    .map_err(|fault| fault.below(key))
-            }),
-            _ => Ok(()),
+            }
+            Value::Map(map) => {
+                for (key, value) in map {
+                    if let Some(names) = node.property_names {
+                        self.validate(names, &Value::from(key.as_str()))
+                            .map_err(|fault| fault.of_key().below(key))?;
+                    }
+                    for id in node.of_key(key) {
+                        self.validate(id, value).map_err(|fault| fault.below(key))?;
+                    }
+                }
+            }
+            _ => {}
         }
+        Ok(())
     }
 
     fn fits(&mut self, id: Id, value: &Value) -> bool {
@@ -99,7 +104,10 @@ impl Validation<'_> {
             }
             (Keyword::Contains(id), Value::List(items)) => items.iter().any(|item| self.fits(*id, item)),
             (Keyword::AllOf(all), _) => {
-                all.iter().try_for_each(|id| self.validate(*id, value)).map(|()| true)?
+                for id in all {
+                    self.validate(*id, value)?;
+                }
+                true
             }
             (Keyword::AnyOf(any) | Keyword::OneOf(any), _) => {
                 let open: Vec<Id> =
