@@ -122,7 +122,9 @@ impl<T: Wire> Client<T> {
         let (layout, stored) = Layout::load(store)?;
         let mut engine = Engine::recover(config(cluster), seed, now, &stored)?;
         engine.use_keys(outbox.terms().is_checked);
-        outbox.items().iter().try_for_each(|(name, item)| merge_item(&mut engine, (*name, item), now))?;
+        for (name, item) in outbox.items() {
+            merge_item(&mut engine, (*name, item), now)?;
+        }
         let mut offers = Offers::default();
         offers.restart(&outbox);
         Ok(Self {
@@ -224,7 +226,7 @@ impl<T: Wire> Client<T> {
     /// As [`update`](Client::update).
     pub fn initialize(&mut self, now: Now, content: crdt_core::Delta<T>) -> Result<(), UpdateError> {
         let now = self.time(now);
-        let bytes = (self.doc().is_new() && !content.is_empty()).then(|| content.encode());
+        let bytes = if self.doc().is_new() && !content.is_empty() { Some(content.encode()) } else { None };
         self.written = self.engine.initialize(now, content)?.token;
         if let Some(Ok(bytes)) = bytes {
             self.note_initial(bytes);
@@ -313,11 +315,15 @@ impl<T: Wire> Client<T> {
         }
         let batch = self.engine.poll_persist();
         let mut changes = self.replacement.clone();
-        let saving = (batch.is_some(), changes.len());
+        let has_batch = batch.is_some();
+        let replacement_len = changes.len();
         changes.extend(batch.into_iter().flat_map(|batch| self.layout.changes(batch)));
         self.outbox.save(&mut changes);
-        self.saving = (saving.0 || !changes.is_empty()).then_some(saving);
-        self.saving.map(|_| changes)
+        if !has_batch && changes.is_empty() {
+            return None;
+        }
+        self.saving = Some((has_batch, replacement_len));
+        Some(changes)
     }
 
     /// Reports whether the last changes are in the store. The changes of a failed transaction are repeated.

@@ -139,7 +139,10 @@ fn record(index: u64, value: &[u8]) -> Option<Record> {
     let (replica, rest) = value.split_first_chunk::<16>()?;
     let (seq, bytes) = rest.split_first_chunk::<8>()?;
     let number = Dot::new(ReplicaId::from_bytes(*replica), u64::from_le_bytes(*seq));
-    (1..=Dot::MAX_SEQ).contains(&number.seq).then(|| Record { index, number, bytes: bytes.into() })
+    if !(1..=Dot::MAX_SEQ).contains(&number.seq) {
+        return None;
+    }
+    Some(Record { index, number, bytes: bytes.into() })
 }
 
 /// The store of a browser has an entry that this program cannot have written. Nothing was changed.

@@ -68,15 +68,14 @@ impl<T: Wire> Page<T> {
 }
 
 fn entries(store: &Array) -> Result<Vec<Entry>, JsError> {
-    let entry = |pair: JsValue| {
-        let pair = Array::from(&pair);
-        let key = pair
-            .get(0)
-            .as_string()
-            .ok_or_else(|| JsError::new("a key of the local store is not a string"))?;
-        Ok((key, Uint8Array::new(&pair.get(1)).to_vec()))
-    };
-    store.iter().map(entry).collect()
+    store.iter().map(|pair| entry(&pair)).collect()
+}
+
+fn entry(pair: &JsValue) -> Result<Entry, JsError> {
+    let pair = Array::from(pair);
+    let key =
+        pair.get(0).as_string().ok_or_else(|| JsError::new("a key of the local store is not a string"))?;
+    Ok((key, Uint8Array::new(&pair.get(1)).to_vec()))
 }
 
 /// Exports a replica of a document type to JavaScript.

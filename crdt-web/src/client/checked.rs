@@ -196,7 +196,9 @@ impl<T: Wire> Client<T> {
         {
             self.outbox.remove(name);
         }
-        self.marker.take_if(|_| kept.is_none());
+        if kept.is_none() {
+            self.marker = None;
+        }
     }
 
     /// Gives the engine the changes for its next message.

@@ -26,7 +26,9 @@ impl Client<Json> {
                 item.note = CONVERSION.to_owned();
                 item.user.clone_from(&user);
                 // If the host refuses the text, the string must stay.
-                item.bases.extend((name != text).then_some(text));
+                if name != text {
+                    item.bases.push(text);
+                }
             });
         }
         Some(conversion)

@@ -115,8 +115,12 @@ impl Offers {
     pub(super) fn restart(&mut self, outbox: &Outbox) {
         let changes = outbox.items().iter().filter(|(_, item)| !item.is_update);
         *self = Self { waiting: self.waiting.take(), ..Self::default() };
-        changes.for_each(|(name, _)| _ = self.open.insert(*name, Open::New));
-        self.waiting.take_if(|_| self.open.is_empty());
+        for (name, _) in changes {
+            self.open.insert(*name, Open::New);
+        }
+        if self.open.is_empty() {
+            self.waiting = None;
+        }
         if self.ahead(outbox).any(|(_, item)| item.is_unanswered) {
             self.slow_start = Some(SMALL_GROUP_BYTES);
             if let Some((name, _)) = self.ahead(outbox).take_while(|(_, item)| item.is_taken).last() {
@@ -361,7 +365,9 @@ impl Offers {
             self.repeats = 0;
             self.next_pass = None;
             self.waiting = None;
-            self.slow_start.take_if(|_| self.open.is_empty());
+            if self.open.is_empty() {
+                self.slow_start = None;
+            }
             return self.advance(outbox);
         }
         if self.next_pass.is_none() {
@@ -381,7 +387,9 @@ impl Offers {
             _ if verdict == Answer::Taken => {
                 self.slow_start =
                     self.slow_start.map(|limit| limit.saturating_add(outbox.bytes_of(offer.names())));
-                offer.names().iter().for_each(|name| self.take(*name, number, outbox));
+                for name in offer.names() {
+                    self.take(*name, number, outbox);
+                }
                 self.pass.stride = self.pass.stride.map(|stride| stride.saturating_mul(2));
                 self.pass.failures = 0;
                 self.pass.last_taken = number;
@@ -396,7 +404,10 @@ impl Offers {
                 self.slow_start = None;
                 self.pass = Pass::default();
             }
-            Offer::Run(names) => (self.pass.at, self.pass.stride) = (names[0] - 1, Some(names.len() / 2)),
+            Offer::Run(names) => {
+                self.pass.at = names[0] - 1;
+                self.pass.stride = Some(names.len() / 2);
+            }
             Offer::Chain(mut chain, is_final) => {
                 self.pass.stride = Some(1);
                 self.pass.failures += 1;
@@ -494,11 +505,13 @@ impl Offers {
 
     /// Returns the dropped changes, each with its reason.
     pub(super) fn dropped(&self) -> Vec<(Name, Option<String>)> {
-        let dropped = |(name, open): (&Name, &Open)| match open {
-            Open::Dropped(reason) => Some((*name, reason.clone())),
-            _ => None,
-        };
-        self.open.iter().filter_map(dropped).collect()
+        let mut dropped = Vec::new();
+        for (name, open) in &self.open {
+            if let Open::Dropped(reason) = open {
+                dropped.push((*name, reason.clone()));
+            }
+        }
+        dropped
     }
 }
 

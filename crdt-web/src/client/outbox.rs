@@ -98,16 +98,10 @@ impl Outbox {
                 Terms { is_checked: *flag == 1, clock_lead_ms: i64::from_le_bytes(*lead), user: text(user)? };
             return Some(());
         }
-        let mut field = || {
-            let (len, after) = rest.split_first_chunk()?;
-            let field;
-            (field, rest) = after.split_at_checked(u32::from_le_bytes(*len) as usize)?;
-            Some(field)
-        };
-        let keys = field()?.as_chunks().0.iter().copied().map(GuestKey).collect();
-        let user = text(field()?)?;
-        let note = text(field()?)?;
-        let delta = field()?.to_vec();
+        let keys = take_field(&mut rest)?.as_chunks().0.iter().copied().map(GuestKey).collect();
+        let user = text(take_field(&mut rest)?)?;
+        let note = text(take_field(&mut rest)?)?;
+        let delta = take_field(&mut rest)?.to_vec();
         let name = Name::from_str_radix(name, 16).ok().filter(|name| *name != TERMS)?;
         let bases = rest.as_chunks().0.iter().copied().map(Name::from_le_bytes).collect();
         let is_update = flag & 1 != 0;
@@ -241,7 +235,11 @@ impl Outbox {
     }
 
     pub(super) fn saved(&mut self, is_stored: bool) {
-        for name in std::mem::take(&mut self.saving).into_iter().filter(|_| !is_stored) {
+        let names = std::mem::take(&mut self.saving);
+        if is_stored {
+            return;
+        }
+        for name in names {
             self.note_unsaved(name);
         }
     }
@@ -259,4 +257,12 @@ impl Item {
         bytes.extend(self.bases.iter().flat_map(|name| name.to_le_bytes()));
         bytes
     }
+}
+
+/// Takes a field from the start of `bytes`. Four bytes before it tell its length.
+fn take_field<'a>(bytes: &mut &'a [u8]) -> Option<&'a [u8]> {
+    let (len, after) = bytes.split_first_chunk()?;
+    let (field, rest) = after.split_at_checked(u32::from_le_bytes(*len) as usize)?;
+    *bytes = rest;
+    Some(field)
 }

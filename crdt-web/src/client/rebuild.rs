@@ -78,10 +78,9 @@ impl<T: Wire> Client<T> {
             return self.lag(link).is_some_and(|lag| lag > 0).then_some(Rebuild::Conversion);
         }
         // A change that builds on lost data gets its report from the same rebuild.
-        (self.is_spoiled && !self.offers.has_parts()
-            || self.offers.wants_rebuild()
-            || self.has_stray_parts(link))
-        .then_some(Rebuild::Repair)
+        let can_repair_spoiled = self.is_spoiled && !self.offers.has_parts();
+        let needs_repair = can_repair_spoiled || self.offers.wants_rebuild() || self.has_stray_parts(link);
+        needs_repair.then_some(Rebuild::Repair)
     }
 
     /// Returns whether an unfinished state transfer has left data that this host cannot complete.
@@ -147,7 +146,9 @@ impl<T: Wire> Client<T> {
             if start == Start::Fetching {
                 self.linked_mut().fetch_state(link, now);
             }
-            self.rebuilding.iter_mut().for_each(|rebuilding| rebuilding.start = start);
+            if let Some(rebuilding) = &mut self.rebuilding {
+                rebuilding.start = start;
+            }
         }
         let is_fetched = start == Start::Fetching && self.linked().status().counters.walks_in_complete > 0;
         if (start == Start::Empty || is_fetched) && self.is_current() {

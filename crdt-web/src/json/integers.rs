@@ -24,7 +24,10 @@ impl Large<'_> {
 /// items, then by their keys, and last in their order.
 pub(super) fn with_exact_integers(value: &Value, old: impl FnOnce() -> Option<Value>) -> Value {
     let mut value = value.clone();
-    let Some(mut old) = has_large(&value).then(old).flatten() else { return value };
+    if !has_large(&value) {
+        return value;
+    }
+    let Some(mut old) = old() else { return value };
     let mut written = Vec::new();
     let mut exact = Vec::new();
     collect(&mut value, 0, &mut written);
@@ -86,7 +89,9 @@ fn collect<'a>(value: &'a mut Value, keys: u64, all: &mut Vec<Large<'a>>) -> u64
                 let is_number = matches!(item, Value::Number(_));
                 let rounded = collect(item, keys, all);
                 if !is_number {
-                    all[first..].iter_mut().for_each(|large| large.item = large.item.or(Some(rounded)));
+                    for large in &mut all[first..] {
+                        large.item = large.item.or(Some(rounded));
+                    }
                 }
                 sum = hash(sum, &rounded.to_le_bytes());
             }

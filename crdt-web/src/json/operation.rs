@@ -110,7 +110,9 @@ pub(super) fn find(doc: JsonEditor<'_>, route: &Value) -> Value {
     let value = pointer.as_ref().and_then(|pointer| {
         let mut place = doc;
         let mut rest = pointer.as_str();
-        while let Some(steps) = rest.strip_prefix('/').filter(|_| place.kind() != Some(Kind::Value)) {
+        while let Some(steps) = rest.strip_prefix('/')
+            && place.kind() != Some(Kind::Value)
+        {
             let (step, below) = steps.split_at(steps.find('/').unwrap_or(steps.len()));
             if place.kind()? == Kind::List {
                 let index = place.index(step).ok()?;

@@ -104,9 +104,10 @@ impl JsonReplica {
         } else {
             log.redo_in(client, Client::doc, write)
         }?;
-        if is_done {
-            client.note_undo(log);
+        if !is_done {
+            return Ok(None);
         }
-        Ok(made.filter(|_| is_done).map(|change| Step { change, conversions: Vec::new() }))
+        client.note_undo(log);
+        Ok(made.map(|change| Step { change, conversions: Vec::new() }))
     }
 }
