@@ -22,8 +22,11 @@ impl Progress {
 
     pub(crate) fn show(&mut self, done: u64) {
         let pause = Duration::from_millis(if self.is_terminal { 100 } else { 2_000 });
-        if self.shown.is_some_and(|(at, shown)| shown == done || done != self.total && at.elapsed() < pause) {
-            return;
+        if let Some((at, shown)) = self.shown {
+            let is_too_early = done != self.total && at.elapsed() < pause;
+            if shown == done || is_too_early {
+                return;
+            }
         }
         self.shown = Some((Instant::now(), done));
         let (start, end) = if self.is_terminal { ("\r", "") } else { ("", "\n") };

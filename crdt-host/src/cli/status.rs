@@ -108,8 +108,10 @@ fn members(status: &Value) -> Vec<[String; 6]> {
 
 /// A configured peer has no name until it answers, but a member may have its address.
 fn is_same(member: &Value, peer: &Value) -> bool {
-    member["name"] == peer["name"]
-        || peer["name"].is_null() && list(&member["addresses"]).contains(&peer["configured"])
+    if member["name"] == peer["name"] {
+        return true;
+    }
+    peer["name"].is_null() && list(&member["addresses"]).contains(&peer["configured"])
 }
 
 fn row(name: &Value, state: &str, address: &Value, peer: &Value) -> [String; 6] {

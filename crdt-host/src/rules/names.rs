@@ -15,7 +15,8 @@ impl Names {
     pub(super) fn parse(text: &str) -> Result<Self, &'static str> {
         let exact = text.strip_prefix("exact:");
         let pattern = exact.unwrap_or_else(|| text.strip_suffix('*').unwrap_or(text));
-        if exact.is_none() && pattern.contains('*') || exact == Some("") {
+        let has_inner_star = exact.is_none() && pattern.contains('*');
+        if has_inner_star || exact == Some("") {
             return Err("a pattern for names is `START`, `START*` or `exact:NAME`, and has no other `*`");
         }
         let (start, rest) =

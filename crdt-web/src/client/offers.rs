@@ -247,6 +247,7 @@ impl Offers {
             let is_new = !chain.waits && chain.refusal.is_none();
             let only_removes = || outbox.footprint(item).gives.is_empty();
             let may_overtake = chain.waits && chain.refusal.is_none() && item.bases.is_empty();
+            let is_retry_due = len <= SHORT_CHAIN || len.is_power_of_two();
             // After many changes had to wait, only a removal is worth an offer: it may make room.
             if self.pass.waiting >= MAX_UNANSWERED && !only_removes() {
                 chain.waits = true;
@@ -255,7 +256,7 @@ impl Offers {
                 // The remedy for a waiting change must not wait with it.
                 self.pass.chains.push(chain);
                 return Some(Offer::Chain(Chains::default().take_with(name, outbox), false));
-            } else if is_new || (len <= SHORT_CHAIN || len.is_power_of_two()) && self.fits(&chain, outbox) {
+            } else if is_new || (is_retry_due && self.fits(&chain, outbox)) {
                 let is_final =
                     matches!(self.open.get(&name), Some(Open::Part(number)) if *number < self.agreed);
                 return Some(Offer::Chain(chain, is_final));

@@ -61,7 +61,8 @@ impl Splitter {
         let line = start.split(['\r', '\n']).next().unwrap_or_default();
         let has_breaks = match first {
             Some(Err(error)) => {
-                line.trim() == "{" || error.is_eof() && error.line() > 3 && head.len() >= HEAD
+                let continues_after_head = error.is_eof() && error.line() > 3 && head.len() >= HEAD;
+                line.trim() == "{" || continues_after_head
             }
             _ => values.byte_offset() > line.len(),
         };

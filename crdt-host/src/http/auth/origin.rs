@@ -72,8 +72,11 @@ pub(crate) async fn check(app: &App, request: Request, next: Next) -> Response {
 
 fn is_for_sockets(app: &App, path: &str) -> bool {
     let has_name = |start: &str| path.strip_prefix(start).is_some_and(|name| !name.is_empty());
-    has_name("/replicas/")
-        || (has_name("/yjs/") || path == "/hocuspocus") && !app.options.yjs.names.is_empty()
+    if has_name("/replicas/") {
+        return true;
+    }
+    let is_for_yjs = has_name("/yjs/") || path == "/hocuspocus";
+    is_for_yjs && !app.options.yjs.names.is_empty()
 }
 
 /// Answers a refused request. A page cannot read the answer to a refused WebSocket, so it gets the reason in a close frame.
@@ -132,8 +135,13 @@ fn allowed_origin(app: &App, parts: &Parts) -> Result<Option<HeaderValue>, &'sta
 /// Returns whether a host without tokens must assume that the request is from another machine. A foreign domain name
 /// can lead to this machine, too.
 pub(crate) fn is_unchecked_proxy(app: &App, parts: &Parts) -> bool {
-    matches!(app.users, Users::Local(_))
-        && (!is_local(host(parts)) || is_proxied(parts) && !app.options.trusts_proxy)
+    if !matches!(app.users, Users::Local(_)) {
+        return false;
+    }
+    if !is_local(host(parts)) {
+        return true;
+    }
+    is_proxied(parts) && !app.options.trusts_proxy
 }
 
 /// Returns whether a request shows signs of a proxy. By default, nginx adds no header but uses HTTP/1.0.

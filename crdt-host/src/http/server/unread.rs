@@ -47,7 +47,8 @@ pub(crate) fn answer(
         let mut response = response.await?;
         let Ok(rest) = returned.try_recv() else { return Ok(response) };
         let is_short = rest.size_hint().exact().is_some_and(|bytes| bytes <= KEPT_BYTES);
-        if is_http2 || is_short && !may_wait && !response.status().is_informational() {
+        let keeps_connection = is_short && !may_wait && !response.status().is_informational();
+        if is_http2 || keeps_connection {
             let parts = rest.into_data_stream().scan((), |(), part| ready(part.ok().map(|part| part.len())));
             tokio::spawn(discard(parts));
         } else {

@@ -97,7 +97,8 @@ fn check_yjs(
         Action::Operations(all) => all.is_empty() && parameters.expires.is_some(),
         _ => false,
     };
-    if keeps_parts && parameters.at.is_empty() || !app.options.yjs.names.has(name) {
+    let is_harmless = keeps_parts && parameters.at.is_empty();
+    if is_harmless || !app.options.yjs.names.has(name) {
         return Ok(());
     }
     let text = "nothing was written: this is a Yjs document; POST an update to /yjs/NAME, or delete all of it without crdt-seen";

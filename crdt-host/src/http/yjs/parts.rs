@@ -85,7 +85,8 @@ impl Parts {
             }
         });
         // Beside a member of 0.1.1, a deletion only empties the document.
-        if self.node.is_deleted() || had_parts && self.is_empty() && arrived.is_empty() {
+        let is_emptied = had_parts && self.is_empty() && arrived.is_empty();
+        if self.node.is_deleted() || is_emptied {
             return Err(deleted());
         }
         read?;

@@ -24,7 +24,8 @@ pub(super) fn is_multiple(number: Number, unit: Number) -> bool {
     let (digits, power) = decimal(number);
     let (unit_digits, unit_power) = decimal(unit);
     let rest = (unit_power..power).fold(digits % unit_digits, |rest, _| rest * 10 % unit_digits);
-    if digits == 0 || power >= unit_power && rest == 0 {
+    let divides_evenly = power >= unit_power && rest == 0;
+    if digits == 0 || divides_evenly {
         return true;
     }
     if let Some(number) = integer(number)
