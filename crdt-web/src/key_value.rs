@@ -48,7 +48,8 @@ impl Layout {
         let state = state
             .map(|(key, value)| number(key, std::str::from_utf8(value).unwrap_or_default()))
             .transpose()?;
-        let (mut layout, mut stored) = (Self { number: state.unwrap_or(0), pieces: 0 }, Stored::default());
+        let mut layout = Self { number: state.unwrap_or(0), pieces: 0 };
+        let mut stored = Stored::default();
         for (key, value) in entries {
             let mut parts = key.split('/');
             match (parts.next(), parts.next(), parts.next()) {
@@ -97,7 +98,8 @@ impl Layout {
 
     fn save(&mut self, snapshot: Snapshot, changes: &mut Vec<Change>) {
         if snapshot.first {
-            (self.number, self.pieces) = (self.number + 1, 0);
+            self.number += 1;
+            self.pieces = 0;
         }
         for piece in snapshot.pieces {
             changes.push(Change::Put(format!("{}{:010}", piece_keys(self.number), self.pieces), piece));
@@ -137,7 +139,10 @@ fn record(index: u64, value: &[u8]) -> Option<Record> {
     let (replica, rest) = value.split_first_chunk::<16>()?;
     let (seq, bytes) = rest.split_first_chunk::<8>()?;
     let number = Dot::new(ReplicaId::from_bytes(*replica), u64::from_le_bytes(*seq));
-    (1..=Dot::MAX_SEQ).contains(&number.seq).then(|| Record { index, number, bytes: bytes.into() })
+    if !(1..=Dot::MAX_SEQ).contains(&number.seq) {
+        return None;
+    }
+    Some(Record { index, number, bytes: bytes.into() })
 }
 
 /// The store of a browser has an entry that this program cannot have written. Nothing was changed.

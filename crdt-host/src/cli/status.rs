@@ -108,8 +108,10 @@ fn members(status: &Value) -> Vec<[String; 6]> {
 
 /// A configured peer has no name until it answers, but a member may have its address.
 fn is_same(member: &Value, peer: &Value) -> bool {
-    member["name"] == peer["name"]
-        || peer["name"].is_null() && list(&member["addresses"]).contains(&peer["configured"])
+    if member["name"] == peer["name"] {
+        return true;
+    }
+    peer["name"].is_null() && list(&member["addresses"]).contains(&peer["configured"])
 }
 
 fn row(name: &Value, state: &str, address: &Value, peer: &Value) -> [String; 6] {
@@ -133,10 +135,12 @@ fn cell(value: &Value) -> String {
 fn table<const N: usize>(rows: &[[String; N]]) -> String {
     let widths: [usize; N] =
         std::array::from_fn(|at| rows.iter().map(|row| row[at].chars().count()).max().unwrap_or(0));
-    let line = |row: &[String; N]| {
+    let mut text = String::new();
+    for row in rows {
         let cells: Vec<String> =
             row.iter().zip(widths).map(|(cell, width)| format!("{cell:width$}")).collect();
-        format!("{}\n", cells.join("  ").trim_end())
-    };
-    rows.iter().map(line).collect()
+        text += cells.join("  ").trim_end();
+        text.push('\n');
+    }
+    text
 }

@@ -24,7 +24,8 @@ const PACE: Duration = Duration::from_millis(100);
 /// Deleted and replaced values stay in the write-ahead log for this time.
 const ERASE: Duration = Duration::from_secs(3);
 /// The shortest and the longest pause after a failure of the disk. Each attempt can fill the disk again.
-const PAUSE: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(60));
+const MIN_PAUSE: Duration = Duration::from_secs(2);
+const MAX_PAUSE: Duration = Duration::from_secs(60);
 /// A page of the feed ends when its values have this many bytes.
 const PAGE_BYTES: usize = 4 << 20;
 /// The largest value in the copy. SQLite refuses a row of 1 GB.
@@ -109,7 +110,8 @@ impl Writer {
 
     /// Returns when the next round is due.
     fn pause(&self) -> impl Future<Output = ()> + use<> {
-        let (host, changes) = (self.host.clone(), self.changes.clone());
+        let host = self.host.clone();
+        let changes = self.changes.clone();
         let position = self.copy.as_ref().and_then(|copy| copy.position);
         async move {
             if changes.receiver_count() == 0 {
@@ -139,7 +141,7 @@ impl Writer {
             tracing::warn!(reason, file = %self.readers.file.display(), "cannot keep the copy for queries");
             // The log has the cause already.
             let _ = self.discard().await;
-            let pause = (10 * begun.elapsed()).clamp(PAUSE.0, PAUSE.1);
+            let pause = (10 * begun.elapsed()).clamp(MIN_PAUSE, MAX_PAUSE);
             self.failure = Some((error.clone(), Instant::now() + pause));
         }
         result
@@ -155,7 +157,8 @@ impl Writer {
                 Ok(())
             }
             Job::Index { index, priority, charge } => {
-                let (begun, uses) = (Instant::now(), lock(&self.readers.uses).clone());
+                let begun = Instant::now();
+                let uses = lock(&self.readers.uses).clone();
                 self.written.get_or_insert(begun);
                 let dropped = self.with_copy(move |copy| copy.add_index(&index, priority, &uses)).await?;
                 lock(&self.readers.uses).retain(|name, _| Some(name) != dropped.as_ref());
@@ -173,7 +176,8 @@ impl Writer {
                 self.copy = Some(self.readers.alone(|readers| CopyFile::open(&readers.file)).await?);
                 self.stale = Stale::new(self.with_copy(CopyFile::stale).await?);
                 // A crash can have left a write-ahead log.
-                (self.is_complete, self.written) = (false, Some(Instant::now()));
+                self.is_complete = false;
+                self.written = Some(Instant::now());
             }
             (_, Some(cause)) => return Err(QueryError::Damaged(cause)),
             _ if !self.readers.file.exists() => {
@@ -192,7 +196,9 @@ impl Writer {
     /// Copies one page of the feed. Returns whether more follow.
     async fn next_page(&mut self) -> Result<bool, QueryError> {
         let after = self.copy.as_ref().and_then(|copy| copy.position);
-        let (host, stale, skipped) = (&self.host, &self.stale, Mutex::new(BTreeSet::new()));
+        let host = &self.host;
+        let stale = &self.stale;
+        let skipped = Mutex::new(BTreeSet::new());
         let is_copied = |name: &str| {
             let can_wait = stale.may_skip(name) && host.contains(name);
             if can_wait {
@@ -256,10 +262,12 @@ impl Writer {
         self.written.get_or_insert_with(Instant::now);
         let write = move |copy: &mut CopyFile| copy.write(&values, &skipped, end).map(|()| (values, skipped));
         let (values, skipped) = self.with_copy(write).await?;
-        values
-            .iter()
-            .for_each(|(name, json)| self.stale.note_copied(name, json.as_ref().map_or(0, Vec::len)));
-        skipped.iter().for_each(|name| self.stale.note_skipped(name, before));
+        for (name, json) in &values {
+            self.stale.note_copied(name, json.as_ref().map_or(0, Vec::len));
+        }
+        for name in &skipped {
+            self.stale.note_skipped(name, before);
+        }
         Ok(())
     }
 

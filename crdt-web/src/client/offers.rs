@@ -115,12 +115,17 @@ impl Offers {
     pub(super) fn restart(&mut self, outbox: &Outbox) {
         let changes = outbox.items().iter().filter(|(_, item)| !item.is_update);
         *self = Self { waiting: self.waiting.take(), ..Self::default() };
-        changes.for_each(|(name, _)| _ = self.open.insert(*name, Open::New));
-        self.waiting.take_if(|_| self.open.is_empty());
+        for (name, _) in changes {
+            self.open.insert(*name, Open::New);
+        }
+        if self.open.is_empty() {
+            self.waiting = None;
+        }
         if self.ahead(outbox).any(|(_, item)| item.is_unanswered) {
             self.slow_start = Some(SMALL_GROUP_BYTES);
             if let Some((name, _)) = self.ahead(outbox).take_while(|(_, item)| item.is_taken).last() {
-                (self.pass.at, self.pass.has_skipped) = (name, true);
+                self.pass.at = name;
+                self.pass.has_skipped = true;
             }
         }
     }
@@ -129,7 +134,8 @@ impl Offers {
     pub(super) fn add(&mut self, name: Name, now: Duration) {
         self.open.insert(name, Open::New);
         if name < self.pass.at {
-            (self.pass.must_repeat, self.pass.end) = (true, Some(self.pass.at));
+            self.pass.must_repeat = true;
+            self.pass.end = Some(self.pass.at);
         }
         self.next_pass = self.next_pass.map(|at| at.min(now + FIRST_PAUSE));
     }
@@ -241,14 +247,16 @@ impl Offers {
             let is_new = !chain.waits && chain.refusal.is_none();
             let only_removes = || outbox.footprint(item).gives.is_empty();
             let may_overtake = chain.waits && chain.refusal.is_none() && item.bases.is_empty();
+            let is_retry_due = len <= SHORT_CHAIN || len.is_power_of_two();
             // After many changes had to wait, only a removal is worth an offer: it may make room.
             if self.pass.waiting >= MAX_UNANSWERED && !only_removes() {
-                (chain.waits, chain.judged_at) = (true, is_new.then_some(self.answered));
+                chain.waits = true;
+                chain.judged_at = is_new.then_some(self.answered);
             } else if may_overtake && (only_removes() || !self.fits(&chain, outbox)) {
                 // The remedy for a waiting change must not wait with it.
                 self.pass.chains.push(chain);
                 return Some(Offer::Chain(Chains::default().take_with(name, outbox), false));
-            } else if is_new || (len <= SHORT_CHAIN || len.is_power_of_two()) && self.fits(&chain, outbox) {
+            } else if is_new || (is_retry_due && self.fits(&chain, outbox)) {
                 let is_final =
                     matches!(self.open.get(&name), Some(Open::Part(number)) if *number < self.agreed);
                 return Some(Offer::Chain(chain, is_final));
@@ -329,8 +337,8 @@ impl Offers {
             let last_taken = self.pass.last_taken;
             let is_outdated =
                 |chain: &Chain| chain.judged_at.is_none_or(|at| !chain.waits && at < last_taken);
-            (self.pass.at, self.pass.retries) =
-                (end, Some(self.pass.chains.take_if(&is_outdated).into_iter()));
+            self.pass.at = end;
+            self.pass.retries = Some(self.pass.chains.take_if(&is_outdated).into_iter());
         }
         while let Some(chain) = self.pass.retries.as_mut().and_then(Iterator::next) {
             if self.fits(&chain, outbox) {
@@ -354,8 +362,13 @@ impl Offers {
         }
         self.has_dropped = self.open.values().any(|open| matches!(open, Open::Dropped(_)));
         if !self.has_dropped && (!self.pass.must_repeat || self.open.is_empty()) {
-            (self.pass, self.repeats, self.next_pass, self.waiting) = (Pass::default(), 0, None, None);
-            self.slow_start.take_if(|_| self.open.is_empty());
+            self.pass = Pass::default();
+            self.repeats = 0;
+            self.next_pass = None;
+            self.waiting = None;
+            if self.open.is_empty() {
+                self.slow_start = None;
+            }
             return self.advance(outbox);
         }
         if self.next_pass.is_none() {
@@ -375,9 +388,12 @@ impl Offers {
             _ if verdict == Answer::Taken => {
                 self.slow_start =
                     self.slow_start.map(|limit| limit.saturating_add(outbox.bytes_of(offer.names())));
-                offer.names().iter().for_each(|name| self.take(*name, number, outbox));
+                for name in offer.names() {
+                    self.take(*name, number, outbox);
+                }
                 self.pass.stride = self.pass.stride.map(|stride| stride.saturating_mul(2));
-                (self.pass.failures, self.pass.last_taken) = (0, number);
+                self.pass.failures = 0;
+                self.pass.last_taken = number;
             }
             // The verdict does not count, because this host may lack the skipped changes.
             _ if self.pass.has_skipped => {
@@ -389,9 +405,13 @@ impl Offers {
                 self.slow_start = None;
                 self.pass = Pass::default();
             }
-            Offer::Run(names) => (self.pass.at, self.pass.stride) = (names[0] - 1, Some(names.len() / 2)),
+            Offer::Run(names) => {
+                self.pass.at = names[0] - 1;
+                self.pass.stride = Some(names.len() / 2);
+            }
             Offer::Chain(mut chain, is_final) => {
-                (self.pass.stride, self.pass.failures) = (Some(1), self.pass.failures + 1);
+                self.pass.stride = Some(1);
+                self.pass.failures += 1;
                 chain.judged_at = Some(number);
                 self.fail(chain, verdict, is_final, outbox);
             }
@@ -415,7 +435,9 @@ impl Offers {
                 if self.pass.waiting == 0 {
                     self.waiting = Some(reason);
                 }
-                (self.pass.waiting, self.pass.must_repeat, chain.waits) = (self.pass.waiting + 1, true, true);
+                self.pass.waiting += 1;
+                self.pass.must_repeat = true;
+                chain.waits = true;
                 self.hold(chain, 0);
             }
             _ if is_final && earlier.all(|(_, open)| matches!(open, Open::Dropped(_))) => {
@@ -468,10 +490,12 @@ impl Offers {
         for (name, open) in &mut self.open {
             if chains.drags(*name, outbox) || matches!(open, Open::Waiting | Open::Part(_)) {
                 chains.add(*name, outbox);
-                (*open, has_dropped) = (Open::Dropped(None), true);
+                *open = Open::Dropped(None);
+                has_dropped = true;
             }
         }
-        (self.has_dropped, self.waiting) = (self.has_dropped || has_dropped, None);
+        self.has_dropped = self.has_dropped || has_dropped;
+        self.waiting = None;
         has_dropped
     }
 
@@ -482,11 +506,13 @@ impl Offers {
 
     /// Returns the dropped changes, each with its reason.
     pub(super) fn dropped(&self) -> Vec<(Name, Option<String>)> {
-        let dropped = |(name, open): (&Name, &Open)| match open {
-            Open::Dropped(reason) => Some((*name, reason.clone())),
-            _ => None,
-        };
-        self.open.iter().filter_map(dropped).collect()
+        let mut dropped = Vec::new();
+        for (name, open) in &self.open {
+            if let Open::Dropped(reason) = open {
+                dropped.push((*name, reason.clone()));
+            }
+        }
+        dropped
     }
 }
 

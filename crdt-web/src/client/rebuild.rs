@@ -78,10 +78,9 @@ impl<T: Wire> Client<T> {
             return self.lag(link).is_some_and(|lag| lag > 0).then_some(Rebuild::Conversion);
         }
         // A change that builds on lost data gets its report from the same rebuild.
-        (self.is_spoiled && !self.offers.has_parts()
-            || self.offers.wants_rebuild()
-            || self.has_stray_parts(link))
-        .then_some(Rebuild::Repair)
+        let can_repair_spoiled = self.is_spoiled && !self.offers.has_parts();
+        let needs_repair = can_repair_spoiled || self.offers.wants_rebuild() || self.has_stray_parts(link);
+        needs_repair.then_some(Rebuild::Repair)
     }
 
     /// Returns whether an unfinished state transfer has left data that this host cannot complete.
@@ -106,7 +105,8 @@ impl<T: Wire> Client<T> {
             open.union_with(&self.outbox.footprint(item).needs);
         }
         self.disconnected(now);
-        let (now, seed) = (self.time(now), self.engine.draw_seed());
+        let now = self.time(now);
+        let seed = self.engine.draw_seed();
         // The same settings have made the present engine.
         let Ok(mut engine) = Engine::recover(self.engine.config().clone(), seed, now, &Stored::default())
         else {
@@ -146,7 +146,9 @@ impl<T: Wire> Client<T> {
             if start == Start::Fetching {
                 self.linked_mut().fetch_state(link, now);
             }
-            self.rebuilding.iter_mut().for_each(|rebuilding| rebuilding.start = start);
+            if let Some(rebuilding) = &mut self.rebuilding {
+                rebuilding.start = start;
+            }
         }
         let is_fetched = start == Start::Fetching && self.linked().status().counters.walks_in_complete > 0;
         if (start == Start::Empty || is_fetched) && self.is_current() {
@@ -181,7 +183,8 @@ impl<T: Wire> Client<T> {
         let Some(rebuilding) = self.rebuilding.take() else { return };
         let Rebuilding { mut engine, dropped, .. } = *rebuilding;
         let leaving = self.leaving(&dropped);
-        let (refused, has_dropped) = (self.rebuilt.get_or_insert_default(), !dropped.is_empty());
+        let refused = self.rebuilt.get_or_insert_default();
+        let has_dropped = !dropped.is_empty();
         for (name, reason) in leaving {
             // The edit behind a conversion reports the refusal.
             let item = self.outbox.remove(name).filter(|item| !item.is_conversion());
@@ -202,7 +205,8 @@ impl<T: Wire> Client<T> {
         }
         self.set_checked(true);
         self.offers.restart(&self.outbox);
-        (self.written, self.is_spoiled) = (self.engine.token(), false);
+        self.written = self.engine.token();
+        self.is_spoiled = false;
         self.checkpoint = self.written.clone();
         self.replace_store(now);
     }
@@ -214,7 +218,8 @@ impl<T: Wire> Client<T> {
 
     /// Makes one change of the updates that the host lacks.
     fn convert(&mut self, unsent: Delta<T>, now: Now) {
-        let (dots, mut change) = (unsent.context(), Item::default());
+        let dots = unsent.context();
+        let mut change = Item::default();
         let mut texts = Vec::new();
         let mut conversions = Vec::new();
         for name in self.outbox.select(&|item| item.is_update) {

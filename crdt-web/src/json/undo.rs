@@ -97,15 +97,17 @@ impl JsonReplica {
             });
             step.inspect(|step| made = Some(step.clone()))
         };
-        let (log, client) = (&mut history.0, &mut self.page.0);
+        let log = &mut history.0;
+        let client = &mut self.page.0;
         let is_done = if is_undo {
             log.undo_in(client, Client::doc, write)
         } else {
             log.redo_in(client, Client::doc, write)
         }?;
-        if is_done {
-            client.note_undo(log);
+        if !is_done {
+            return Ok(None);
         }
-        Ok(made.filter(|_| is_done).map(|change| Step { change, conversions: Vec::new() }))
+        client.note_undo(log);
+        Ok(made.map(|change| Step { change, conversions: Vec::new() }))
     }
 }

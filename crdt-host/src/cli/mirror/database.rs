@@ -15,7 +15,7 @@ use tokio_postgres_rustls::MakeRustlsConnect;
 use super::failure::Failure;
 use super::parameters::Parameters;
 use super::passfile;
-use super::session::{ANSWER, Session};
+use super::session::{FIRST_PATIENCE, Session};
 use super::tls::Tls;
 use crate::cli::settings::MirrorOptions;
 
@@ -46,7 +46,8 @@ struct Server {
 impl<'a> Database<'a> {
     pub(super) fn new(text: &str, options: &'a MirrorOptions) -> Result<Self, String> {
         let given = Parameters::new(text)?;
-        let (config, servers) = (config(&given)?, servers(&given)?);
+        let config = config(&given)?;
+        let servers = servers(&given)?;
         let tls = Tls::new(&given, options.authorities.as_deref(), servers.iter().all(Server::is_local))?;
         let password_file = options.password_file.as_deref();
         if password_file.is_none()
@@ -55,7 +56,7 @@ impl<'a> Database<'a> {
         {
             tracing::warn!(warning, "setting ignored");
         }
-        Ok(Self { given, config, servers, tls, password_file, patience: Cell::new(ANSWER.0) })
+        Ok(Self { given, config, servers, tls, password_file, patience: Cell::new(FIRST_PATIENCE) })
     }
 
     /// Connects to the first server that accepts the mirror. Reads passwords and certificates again.
@@ -113,17 +114,18 @@ impl<'a> Database<'a> {
             let text = read_text(file).map_err(|error| format!("cannot read {}: {error}", file.display()))?;
             return Ok(Some(text.trim_end_matches(['\r', '\n']).to_owned()));
         }
-        let from_passfile = || {
-            let text = passfile::read(&self.given.file("passfile", ".pgpass")?).ok()?;
-            let account = std::env::var("USER").or_else(|_| std::env::var("LOGNAME")).unwrap_or_default();
-            let user = self.config.get_user().unwrap_or(&account);
-            let host = if server.host == default_host() { "localhost" } else { &server.host };
-            passfile::find(
-                &text,
-                [host, &server.port.to_string(), self.config.get_dbname().unwrap_or(user), user],
-            )
-        };
-        Ok(self.given.get("password").map(str::to_owned).or_else(from_passfile))
+        Ok(self.given.get("password").map(str::to_owned).or_else(|| self.password_in_passfile(server)))
+    }
+
+    fn password_in_passfile(&self, server: &Server) -> Option<String> {
+        let text = passfile::read(&self.given.file("passfile", ".pgpass")?).ok()?;
+        let account = std::env::var("USER").or_else(|_| std::env::var("LOGNAME")).unwrap_or_default();
+        let user = self.config.get_user().unwrap_or(&account);
+        let host = if server.host == default_host() { "localhost" } else { &server.host };
+        passfile::find(
+            &text,
+            [host, &server.port.to_string(), self.config.get_dbname().unwrap_or(user), user],
+        )
     }
 }
 
@@ -140,7 +142,8 @@ impl Server {
 }
 
 fn config(given: &Parameters) -> Result<Config, String> {
-    let (mut config, mut pairs) = (Config::new(), String::new());
+    let mut config = Config::new();
+    let mut pairs = String::new();
     for key in DELEGATED.split_whitespace() {
         let (known, value) = match (key, given.get(key)) {
             (_, None) => continue,
@@ -168,10 +171,13 @@ fn config(given: &Parameters) -> Result<Config, String> {
 
 fn servers(given: &Parameters) -> Result<Vec<Server>, String> {
     let list = |key| given.get(key).map_or_else(Vec::new, |list| list.split(',').collect::<Vec<_>>());
-    let (hosts, addresses, ports) = (list("host"), list("hostaddr"), list("port"));
+    let hosts = list("host");
+    let addresses = list("hostaddr");
+    let ports = list("port");
     let count = hosts.len().max(addresses.len()).max(1);
     let invalid = |key| format!("{} needs one valid value for each server", given.name(key));
-    let server = |place: usize| {
+    let mut servers = Vec::new();
+    for place in 0..count {
         let entry = |key, list: &[&str]| match list.len() {
             0 => Ok(None),
             1 if key == "port" => Ok(Some(list[0].to_owned())),
@@ -186,9 +192,9 @@ fn servers(given: &Parameters) -> Result<Vec<Server>, String> {
         }
         let address = address.map(|address| address.parse()).transpose().map_err(|_| invalid("hostaddr"))?;
         let port = entry("port", &ports)?.map_or(Ok(5432), |port| port.trim().parse());
-        Ok(Server { host, address, port: port.map_err(|_| invalid("port"))? })
-    };
-    (0..count).map(server).collect()
+        servers.push(Server { host, address, port: port.map_err(|_| invalid("port"))? });
+    }
+    Ok(servers)
 }
 
 /// Returns the folder of the socket in the usual builds of libpq.

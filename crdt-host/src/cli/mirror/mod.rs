@@ -33,7 +33,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use self::database::Database;
 use self::failure::Failure;
-use self::session::ANSWER;
+use self::session::FIRST_PATIENCE;
 use self::source::Source;
 use self::table::{Names, Table};
 use super::settings::Settings;
@@ -46,9 +46,11 @@ const WAIT: u64 = 1;
 /// The most documents in one statement. A timeout leaves a quarter, and each written page adds one.
 const MAX_PAGE: usize = 1000;
 /// The first and the longest pause after a failure.
-const RETRY: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
+const FIRST_RETRY: Duration = Duration::from_millis(100);
+const MAX_RETRY: Duration = Duration::from_secs(5);
 /// The first and the longest pause between two checks of leftovers.
-const SWEEP: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(30));
+const FIRST_SWEEP: Duration = Duration::from_secs(1);
+const MAX_SWEEP: Duration = Duration::from_secs(30);
 /// The interval in which the log repeats a failure.
 const REMINDER: Duration = Duration::from_secs(60);
 
@@ -85,7 +87,8 @@ struct Mirror<'a> {
 impl Mirror<'_> {
     /// Returns only for a wrong setting at the start. Later, a person can repair the other side while the mirror waits.
     async fn keep_trying(&mut self) -> String {
-        let (mut pause, mut logged) = (RETRY.0, None::<(String, Instant)>);
+        let mut pause = FIRST_RETRY;
+        let mut logged = None::<(String, Instant)>;
         loop {
             let pages = self.pages;
             let Err(Failure { mut text, is_lasting, is_slow, .. }) = self.follow().await;
@@ -97,22 +100,25 @@ impl Mirror<'_> {
                 text += &format!("; the page size is now {}", self.page_size);
             }
             if self.pages > pages {
-                (pause, logged) = (RETRY.0, None);
+                pause = FIRST_RETRY;
+                logged = None;
             }
             if logged.as_ref().is_none_or(|(last, at)| *last != text || at.elapsed() >= REMINDER) {
                 tracing::warn!(error = text, "mirror interrupted, retrying");
                 logged = Some((text, Instant::now()));
             }
             sleep(pause).await;
-            pause = RETRY.1.min(2 * pause);
+            pause = MAX_RETRY.min(2 * pause);
         }
     }
 
     /// Connects to both sides, and copies changes until one of them fails.
     async fn follow(&mut self) -> Result<Infallible, Failure> {
         let mut table = Table::open(self.database.connect().await?, &self.names, self.prefix).await?;
-        let (mut sweep_at, mut sweep_pause) = (Instant::now(), SWEEP.0);
-        let (first_page, mut has_more) = (self.pages, true);
+        let mut sweep_at = Instant::now();
+        let mut sweep_pause = FIRST_SWEEP;
+        let first_page = self.pages;
+        let mut has_more = true;
         let mut has_caught_up = false;
         loop {
             let next = Instant::now() + PACE;
@@ -128,7 +134,9 @@ impl Mirror<'_> {
                 Err(reason) => {
                     tracing::warn!(reason, "the host cannot continue, reading all documents again");
                     table.begin_pass().await?;
-                    (has_more, sweep_at, sweep_pause) = (true, Instant::now(), SWEEP.0);
+                    has_more = true;
+                    sweep_at = Instant::now();
+                    sweep_pause = FIRST_SWEEP;
                     sleep_until(next).await;
                     continue;
                 }
@@ -154,11 +162,11 @@ impl Mirror<'_> {
                 has_caught_up = false;
                 sweep(&mut self.source, &mut table, size).await?;
                 sweep_at = Instant::now() + sweep_pause;
-                sweep_pause = SWEEP.1.min(2 * sweep_pause);
+                sweep_pause = MAX_SWEEP.min(2 * sweep_pause);
             }
             // The long statements are over.
             if !table.has_leftovers() {
-                self.database.patience.set(ANSWER.0);
+                self.database.patience.set(FIRST_PATIENCE);
             }
             sleep_until(next).await;
         }
@@ -170,7 +178,9 @@ impl Mirror<'_> {
 /// A tombstone proves that. Without one, the host may only lack the document. Its word counts if it has the data of all
 /// members, and at least half of the table.
 async fn sweep(source: &mut Source<'_>, table: &mut Table<'_>, size: usize) -> Result<(), Failure> {
-    let (mut after, mut unknown, mut is_complete) = (String::new(), Vec::new(), true);
+    let mut after = String::new();
+    let mut unknown = Vec::new();
+    let mut is_complete = true;
     loop {
         let names = table.leftovers(&after).await?;
         let Some(last) = names.last() else { break };

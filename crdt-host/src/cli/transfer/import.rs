@@ -161,7 +161,8 @@ impl Totals {
         writes: Vec<(Write, Document)>,
     ) -> Result<Option<(u64, String)>, String> {
         let (writes, documents): (Vec<_>, Vec<_>) = writes.into_iter().unzip();
-        let (mut full, mut present) = (None, Vec::new());
+        let mut full = None;
+        let mut present = Vec::new();
         for (document, outcome) in documents.iter().zip(write::send(client, &writes).await?) {
             let Document { record, line, .. } = document;
             let name = &record.name;
@@ -271,9 +272,11 @@ impl Reader {
             let records = counted(count, "record");
             self.warn(line, &format!("rounded numbers such as {number:.40} to a double in {records}, from this line on; {advice}"));
         }
-        for pointer in self.declared.unused.iter().filter(|_| !self.seen.is_empty()) {
-            let warning = format!("warning: --kinds names {pointer:?}, but no record has that place");
-            self.batch.warnings.push((input.start, warning));
+        if !self.seen.is_empty() {
+            for pointer in &self.declared.unused {
+                let warning = format!("warning: --kinds names {pointer:?}, but no record has that place");
+                self.batch.warnings.push((input.start, warning));
+            }
         }
         Ok(())
     }

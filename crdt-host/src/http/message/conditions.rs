@@ -26,7 +26,8 @@ pub(crate) fn json_of(value: &impl serde::Serialize) -> Vec<u8> {
 pub(crate) fn json_at(doc: &Json, at: &str) -> Option<Vec<u8>> {
     match doc.pointer(at) {
         // An item without content shows as `null`.
-        Some(json) => (json.kind().is_some() || !at.is_empty()).then(|| json_of(json)),
+        Some(json) if json.kind().is_some() || !at.is_empty() => Some(json_of(json)),
+        Some(_) => None,
         None => doc.value_at(at).as_ref().map(json_of),
     }
 }
@@ -116,7 +117,8 @@ pub(crate) fn preference<'a>(headers: &'a HeaderMap, wanted: &str) -> Option<&'a
 fn tags(headers: &HeaderMap, name: &HeaderName) -> Result<Option<Vec<String>>, Problem> {
     let mut tags = Vec::new();
     for value in headers.get_all(name) {
-        let (line, mut is_quoted) = (String::from_utf8_lossy(value.as_bytes()), false);
+        let line = String::from_utf8_lossy(value.as_bytes());
+        let mut is_quoted = false;
         let items = line.split(|character| {
             is_quoted ^= character == '"';
             character == ',' && !is_quoted

@@ -193,7 +193,9 @@ pub(crate) async fn perform(
     let key = key.map(|key| heavy::run(is_large, || key.of_batch(&bytes)));
     let batch = Batch { app, caller, shared, headers, key, until, reuse };
     let mut changes = heavy::run(is_large, || batch.read(&bytes))?;
-    changes.iter().try_for_each(|entry| entry.call.check_preference())?;
+    for entry in &changes {
+        entry.call.check_preference()?;
+    }
     share.shrink_to(2 * bytes.len() + changes.len() * ENTRY_BYTES);
     let further = changes.len().saturating_sub(1) as f64;
     batch.app.charge_requests(&batch.caller.0, further * SHARE);
@@ -301,13 +303,15 @@ fn mistake(bytes: &[u8], error: &serde_json::Error) -> Problem {
         Ok(items) => items,
         Err(error) => return no_list(&error),
     };
-    let of_item = |(index, item): (usize, &&RawValue)| {
-        Some(at_index(index, &serde_json::from_str::<Item<'_>>(item.get()).err()?.to_string()))
-    };
-    check_count(items.len())
-        .err()
-        .or_else(|| items.iter().enumerate().find_map(of_item))
-        .unwrap_or_else(|| no_list(error))
+    if let Err(problem) = check_count(items.len()) {
+        return problem;
+    }
+    for (index, item) in items.iter().enumerate() {
+        if let Err(error) = serde_json::from_str::<Item<'_>>(item.get()) {
+            return at_index(index, &error.to_string());
+        }
+    }
+    no_list(error)
 }
 
 fn check_count(count: usize) -> Result<(), Problem> {
@@ -363,10 +367,7 @@ fn parse_header(name: &str, value: &str) -> Result<(HeaderName, HeaderValue), Pr
 
 /// Waits for all changes at once, so that their round trips to other hosts overlap. Most batches wait for nothing.
 async fn prepare_all(changes: &mut [Entry<'_>]) -> Vec<Result<(), Reply>> {
-    let is_ready = |Entry { call, .. }: &Entry<'_>| {
-        call.after.is_empty() && call.app.placement.is_none() && call.app.documents.knows(&call.name)
-    };
-    if changes.iter().all(is_ready) {
+    if changes.iter().all(|entry| is_ready(&entry.call)) {
         return changes.iter().map(|_| Ok(())).collect();
     }
     join_all(changes.iter_mut().map(prepare)).await
@@ -399,8 +400,11 @@ fn redirect(detour: Detour) -> Reply {
 /// Makes the changes in memory, and reads. A failed change ends the changes of its document, so that a second attempt keeps
 /// their order. Also returns the size of the values for the answer.
 async fn begin_all(changes: Vec<(Entry<'_>, Result<(), Reply>)>, share: &Share) -> (Vec<Begun>, usize) {
-    let (mut all, mut failed, start) = (Vec::with_capacity(changes.len()), BTreeMap::new(), Instant::now());
-    let (batch_bytes, mut value_bytes) = (share.bytes(), 0);
+    let mut all = Vec::with_capacity(changes.len());
+    let mut failed = BTreeMap::new();
+    let start = Instant::now();
+    let batch_bytes = share.bytes();
+    let mut value_bytes = 0;
     let mut changes = VecDeque::from(changes);
     let mut copies = Vec::new().into_iter();
     while let Some((mut change, prepared)) = changes.pop_front() {
@@ -430,7 +434,8 @@ async fn begin_all(changes: Vec<(Entry<'_>, Result<(), Reply>)>, share: &Share) 
         let (begun, bytes) = begun.unwrap_or_else(|refusal| (Begun::Answered(refusal), 0));
         value_bytes += bytes;
         share.shrink_to(batch_bytes + value_bytes);
-        if let Some(name) = name.filter(|_| !matches!(begun, Begun::Change(Pending { applied: Ok(_), .. }))) {
+        let is_applied = matches!(begun, Begun::Change(Pending { applied: Ok(_), .. }));
+        if !is_applied && let Some(name) = name {
             failed.entry(name).or_insert(index);
         }
         all.push(begun);
@@ -459,7 +464,8 @@ fn late(cause: &str) -> Problem {
 
 /// The first wait for the store starts a commit of all changes. Other hosts need a request for each document.
 async fn reply_to_all(changes: Vec<Begun>, copies: usize) -> Vec<Reply> {
-    let (mut replies, begun) = (Vec::with_capacity(changes.len()), Instant::now());
+    let mut replies = Vec::with_capacity(changes.len());
+    let begun = Instant::now();
     let waits = changes.into_iter().map(|change| reply(change, begun));
     if copies > 0 {
         return join_all(waits).await;
@@ -487,8 +493,9 @@ fn summarize(replies: &[Reply], reads: &[bool]) -> Response {
     });
     let error = refused.next().map(|(index, (reply, _))| {
         let body: serde_json::Value = serde_json::from_slice(&reply.body).unwrap_or_default();
-        let (count, all, reason) =
-            (1 + refused.count(), replies.len(), body["error"].as_str().unwrap_or_default());
+        let count = 1 + refused.count();
+        let all = replies.len();
+        let reason = body["error"].as_str().unwrap_or_default();
         let written = items().filter(|(reply, is_read)| !**is_read && reply.status.is_success()).count();
         let what = if reads.contains(&true) { "items" } else { "changes" };
         format!("{count} of {all} {what} failed, and {written} are written; index {index}: {reason}")
@@ -510,4 +517,9 @@ fn summarize(replies: &[Reply], reads: &[bool]) -> Response {
         body: serde_json::from_slice(body).unwrap_or(RawValue::NULL),
     });
     json_response(status, &Answer { error, results: results.collect() })
+}
+
+/// Returns whether a change can run at once: it waits for no session, no placement and no document.
+fn is_ready(call: &Call) -> bool {
+    call.after.is_empty() && call.app.placement.is_none() && call.app.documents.knows(&call.name)
 }

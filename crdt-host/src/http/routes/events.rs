@@ -151,18 +151,13 @@ impl Follower {
 
     /// Waits until this host has the awaited state, or all that the cluster still has. Returns `None` when the stream ends.
     async fn catch_up(&mut self) -> Option<()> {
-        let (app, name) = (&self.app, &self.name);
-        let reach = async |state: &After| {
-            while state.wait(app, name, Deadline::default()).await.is_err() {
-                sleep(RETRY).await;
-            }
-            poll(|| app.documents.knows(name).then_some(())).await;
-        };
+        let app = &self.app;
+        let name = &self.name;
         tokio::select! {
             biased;
             () = &mut self.end => return None,
-            () = reach(self.awaited.as_ref()?) => {}
-            () = reach(&After::All) => {}
+            () = wait_for_state(app, name, self.awaited.as_ref()?) => {}
+            () = wait_for_state(app, name, &After::All) => {}
         }
         self.document = app.documents.find(name).await.ok()?.map(|node| (node.subscribe(), node));
         self.awaited = None;
@@ -194,4 +189,12 @@ impl Follower {
         sleep(self.pause).await;
         Some(())
     }
+}
+
+/// Waits without a limit until the host has a state, and knows whether the document exists.
+async fn wait_for_state(app: &App, name: &str, state: &After) {
+    while state.wait(app, name, Deadline::default()).await.is_err() {
+        sleep(RETRY).await;
+    }
+    poll(|| app.documents.knows(name).then_some(())).await;
 }

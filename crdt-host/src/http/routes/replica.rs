@@ -107,7 +107,9 @@ async fn admit(
     // Only the host writes the parts of a Yjs document.
     let right =
         user.right(&name).min(if app.options.yjs.names.has(&name) { Right::Read } else { Right::Write });
-    if let Some(after) = after.filter(|_| right >= Right::Read) {
+    if right >= Right::Read
+        && let Some(after) = after
+    {
         let after = After::parse(after.as_bytes(), &name)
             .map_err(|_| Refusal::new(4400, "`after` is no session of this document"))?;
         after
@@ -122,7 +124,8 @@ async fn admit(
     if let Some(allowance) = &socket.allowance {
         allowance.lift();
     }
-    let (user_name, checks) = (user.name.to_string(), page_checks::of_page(&app, &user, &name));
+    let user_name = user.name.to_string();
+    let checks = page_checks::of_page(&app, &user, &name);
     let watched = node.clone();
     // The page connects again. It then sends a new token, and gets its new rights, a refusal, or another host.
     let until = async move {

@@ -47,7 +47,8 @@ pub(crate) fn answer(
         let mut response = response.await?;
         let Ok(rest) = returned.try_recv() else { return Ok(response) };
         let is_short = rest.size_hint().exact().is_some_and(|bytes| bytes <= KEPT_BYTES);
-        if is_http2 || is_short && !may_wait && !response.status().is_informational() {
+        let keeps_connection = is_short && !may_wait && !response.status().is_informational();
+        if is_http2 || keeps_connection {
             let parts = rest.into_data_stream().scan((), |(), part| ready(part.ok().map(|part| part.len())));
             tokio::spawn(discard(parts));
         } else {
@@ -70,7 +71,8 @@ pub(crate) async fn close(mut stream: TcpStream) {
 
 /// Takes parts of these sizes until they end or reach a limit.
 async fn discard(parts: impl Stream<Item = usize>) {
-    let (mut parts, mut sum) = (pin!(parts), 0);
+    let mut parts = pin!(parts);
+    let mut sum = 0;
     let mut pace = Pace::new(PAUSE);
     while sum < MOST_BYTES
         && let Ok(Some(bytes)) = pace.wait(parts.next()).await

@@ -6,7 +6,7 @@ use axum::http::StatusCode;
 use crdt_core::json::{Kind, Request};
 use crdt_core::{Delta, Doc, Json, JsonEditor, Observed, Offered, Replica, ReplicaId};
 use crdt_sync::proto::{AbsenceCheck, Engine, Need, Now, TryUpdateError};
-use crdt_sync::{Node, NodeError, TryError, Written};
+use crdt_sync::{Node, NodeError, Silent, TryError, Written};
 use serde_json::value::{RawValue, to_raw_value};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -17,6 +17,7 @@ use super::edit_error::{Cause, EditError, refusal};
 use super::idempotency::{as_answer, from_answer};
 use super::pointer::Resolved;
 use super::{deletion, expiry, pointer, unique};
+use crate::http::compatibility;
 use crate::http::limits::heavy;
 use crate::http::message::conditions::{self, Digest, digest};
 use crate::http::message::failure::{Failure, Reason};
@@ -26,8 +27,10 @@ use crate::http::request::seen::{self, Seen};
 use crate::http::request::wait::until_sure;
 use crate::rules::misfit;
 
-/// The time that a request waits for the rights to units of a stock, and the longest pause between two attempts.
-const RIGHTS: (Duration, Duration) = (Duration::from_secs(10), Duration::from_millis(100));
+/// The time that a request waits for the rights to units of a stock.
+const RIGHTS_WAIT: Duration = Duration::from_secs(10);
+/// The longest pause between two attempts during that wait.
+const RIGHTS_PAUSE: Duration = Duration::from_millis(100);
 /// The time in which a member that has just linked tells its features.
 const ANNOUNCEMENT: Duration = Duration::from_secs(2);
 /// The time that a request waits for a new or restored host to get the data of its cluster.
@@ -79,27 +82,18 @@ impl Change<'_> {
         let host = self.call.app.documents.host();
         let has_new_kinds = self.kinds.contains(Kind::Value) || self.kinds.contains(Kind::Stock);
         let end = Instant::now() + self.call.until.limit(ANNOUNCEMENT);
-        while (has_new_kinds || self.call.parameters.expires.is_some())
-            && !host.all_members_have_0_1_2()
-            && Instant::now() < end
-        {
+        while self.needs_missing_feature(has_new_kinds) && Instant::now() < end {
             sleep(ANNOUNCEMENT / 100).await;
         }
         expiry::check_expiry(&self.call)?;
-        if has_new_kinds && !host.all_members_have_0_1_2() {
+        if has_new_kinds && !compatibility::accepts_whole_and_stock(host) {
             let text = "nothing was written: the kinds `whole` and `stock` need version 0.1.2 on all members";
             return Err(Problem::new(StatusCode::CONFLICT, text).into());
         }
         if self.once.is_some() || self.call.parameters.expires.is_some() {
             // The host may lack the first run of this request, or a later deadline.
-            let problem = |silent| {
-                let text = format!(
-                    "nothing was written: this host may lack earlier changes, and {silent}; use another host"
-                );
-                Problem::new(StatusCode::SERVICE_UNAVAILABLE, text)
-            };
             let sure = until_sure(host, &self.call.name, self.call.until.limit(CERTAINTY)).await;
-            sure.map_err(|unmet| unmet.refusal(problem))?;
+            sure.map_err(|unmet| unmet.refusal(may_lack_changes))?;
         }
         self.call.wait_for_session().await?;
         if let Some(Seen::Read(read)) = &self.seen {
@@ -109,6 +103,14 @@ impl Change<'_> {
             unique::check_holder(&self.call, self.once.as_ref()).await?;
         }
         Ok(())
+    }
+
+    /// Returns whether the change needs a feature that some member has not announced.
+    fn needs_missing_feature(&self, has_new_kinds: bool) -> bool {
+        let host = self.call.app.documents.host();
+        let has_expiry = self.call.parameters.expires.is_some();
+        (has_new_kinds && !compatibility::accepts_whole_and_stock(host))
+            || (has_expiry && !compatibility::accepts_expiry(host))
     }
 
     /// Writes a value if the document never had one.
@@ -165,7 +167,8 @@ impl Change<'_> {
     /// Makes the change, when the host has the state that the client knows.
     async fn apply(&self) -> Result<Option<Applied>, Failure> {
         let Call { app, name, until, .. } = &self.call;
-        let (host, end) = (app.documents.host(), until.within(RIGHTS.0));
+        let host = app.documents.host();
+        let end = until.within(RIGHTS_WAIT);
         let mut absence = None;
         let is_new = !host.contains(name);
         let (node, Written { value: outcome, token, .. }) = loop {
@@ -194,7 +197,7 @@ impl Change<'_> {
                     if end.has_passed() {
                         return Err(error.problem.into());
                     }
-                    let _ = timeout(end.limit(RIGHTS.1), node.subscribe().changed()).await;
+                    let _ = timeout(end.limit(RIGHTS_PAUSE), node.subscribe().changed()).await;
                 }
                 Err(TryError::Closure(error)) => {
                     let isolated = error.cause == Cause::SoldOut && host.is_isolated(name);
@@ -253,7 +256,10 @@ impl Change<'_> {
             self.guard(json, View::Present, &|json, place| self.edit_present(json, place, &known))
         });
         let is_stale = matches!(&first, Err(TryError::Closure(error)) if error.cause == Cause::Stale);
-        let Some(observed) = known.observed.filter(|_| is_stale) else { return first };
+        if !is_stale {
+            return first;
+        }
+        let Some(observed) = known.observed else { return first };
         self.try_update(node, Some(&observed), |json| {
             self.guard(json, View::AsRead, &|json, place| self.edit_as_read(json, place, read))
         })
@@ -261,21 +267,12 @@ impl Change<'_> {
 
     /// Runs an edit, unless the request has run before or one of its conditions fails. A repeat gets the first answer.
     fn guard(&self, json: JsonEditor<'_>, view: View, edit: &Edit<'_>) -> Result<Outcome, EditError> {
-        let (at, mut tag) = (&self.call.parameters.at, None);
+        let mut tag = None;
         let mut run = || {
-            if self.call.parameters.unique {
-                unique::check_free(json.before())?;
-            }
-            let place = Resolved::new(json, at);
-            self.conditions.check(json.before(), if view == View::Present { place.text() } else { at })?;
-            edit(json, &place)?;
-            if view != View::AsRead && self.conditions.wants_etag() {
-                tag = pointer::value_at(json, place.after_edit(json))
-                    .map(|value| digest(&conditions::json_of(&value)));
-            }
+            tag = self.run_edit(json, view, edit)?;
             Ok::<_, EditError>(())
         };
-        if self.is_upgraded() {
+        if self.divides_deliveries() {
             json.use_rules_of_0_1_4();
         }
         if self.conditions.only_creates() && json.before().and_then(Json::kind).is_none() {
@@ -285,7 +282,9 @@ impl Change<'_> {
         match self.request() {
             None => run()?,
             Some(request) if json.run_once(&request, run)? => {
-                tag.into_iter().for_each(|tag| json.keep_answer(&request, as_answer(tag)));
+                if let Some(tag) = tag {
+                    json.keep_answer(&request, as_answer(tag));
+                }
             }
             Some(request) => {
                 is_repeated = true;
@@ -297,6 +296,27 @@ impl Change<'_> {
         let value = returned.and_then(|at| to_raw_value(&pointer::value_at(json, at)?).ok());
         self.reserve(value.as_deref())?;
         Ok(Outcome { is_repeated, digest: tag, value })
+    }
+
+    /// Checks the conditions of the request, and runs an edit. Returns the hash of the new value, if the answer has an `ETag`.
+    fn run_edit(
+        &self,
+        json: JsonEditor<'_>,
+        view: View,
+        edit: &Edit<'_>,
+    ) -> Result<Option<Digest>, EditError> {
+        let at = &self.call.parameters.at;
+        if self.call.parameters.unique {
+            unique::check_free(json.before())?;
+        }
+        let place = Resolved::new(json, at);
+        self.conditions.check(json.before(), if view == View::Present { place.text() } else { at })?;
+        edit(json, &place)?;
+        if view == View::AsRead || !self.conditions.wants_etag() {
+            return Ok(None);
+        }
+        let value = pointer::value_at(json, place.after_edit(json));
+        Ok(value.map(|value| digest(&conditions::json_of(&value))))
     }
 
     /// Reads the value that the parameter `return` names, in a step of its own.
@@ -313,9 +333,10 @@ impl Change<'_> {
         Ok(self.share.try_resize(self.share.bytes().saturating_add(value.get().len()))?)
     }
 
-    fn is_upgraded(&self) -> bool {
-        (self.once.is_some() || self.conditions.only_creates())
-            && self.call.app.documents.host().all_take_shares()
+    /// Returns whether the edit follows the rules of version 0.1.4. They matter only with a key, or for a creation.
+    fn divides_deliveries(&self) -> bool {
+        let may_run_twice = self.once.is_some() || self.conditions.only_creates();
+        may_run_twice && compatibility::divides_deliveries(self.call.app.documents.host())
     }
 
     fn request(&self) -> Option<Request> {
@@ -337,19 +358,16 @@ impl Change<'_> {
         if matches!(self.seen, Some(Seen::Read(_))) {
             return Err(seen::refusal());
         }
-        let failed = |error: String| {
-            Problem::new(StatusCode::INTERNAL_SERVER_ERROR, format!("nothing was written: {error}"))
-        };
         // The time only gives timestamps their usual size.
         let now = Now { mono: Duration::ZERO, wall_ms: 1 << 41 };
         let engine = Engine::<Json>::new(self.call.app.options.config.clone(), [0; 32], now);
-        let mut engine = engine.map_err(|error| failed(error.to_string()))?;
+        let mut engine = engine.map_err(|error| trial_failure(&error.to_string()))?;
         let edit = |json: JsonEditor<'_>| self.edit(json, &Resolved::new(json, &self.call.parameters.at));
         match engine.try_update_if(now, edit, |change, doc| self.check_rules(change, doc)) {
             Ok(written) => Ok(written.update.is_some()),
             Err(TryUpdateError::Closure(error)) => Err(self.locate(error, &Doc::new())),
             Err(TryUpdateError::Update(error)) => Err(NodeError::Update(error).into()),
-            Err(error) => Err(failed(format!("{error:?}"))),
+            Err(error) => Err(trial_failure(&format!("{error:?}"))),
         }
     }
 
@@ -402,4 +420,14 @@ impl Change<'_> {
         let violation = trial.ok().and_then(|((), change)| misfit(&kinds, &doc.offered(&change), doc));
         violation.map_or(problem, Problem::from)
     }
+}
+
+fn may_lack_changes(silent: Silent) -> Problem {
+    let text =
+        format!("nothing was written: this host may lack earlier changes, and {silent}; use another host");
+    Problem::new(StatusCode::SERVICE_UNAVAILABLE, text)
+}
+
+fn trial_failure(error: &str) -> Problem {
+    Problem::new(StatusCode::INTERNAL_SERVER_ERROR, format!("nothing was written: {error}"))
 }

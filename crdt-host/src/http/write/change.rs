@@ -97,7 +97,8 @@ fn check_yjs(
         Action::Operations(all) => all.is_empty() && parameters.expires.is_some(),
         _ => false,
     };
-    if keeps_parts && parameters.at.is_empty() || !app.options.yjs.names.has(name) {
+    let is_harmless = keeps_parts && parameters.at.is_empty();
+    if is_harmless || !app.options.yjs.names.has(name) {
         return Ok(());
     }
     let text = "nothing was written: this is a Yjs document; POST an update to /yjs/NAME, or delete all of it without crdt-seen";
@@ -178,7 +179,8 @@ impl Head {
             terms: Terms { form, conditions, seen, kinds, key, key_options },
             is_followed,
         } = self;
-        let (at, is_large) = (&call.parameters.at, body.len() > heavy::BYTES);
+        let at = &call.parameters.at;
+        let is_large = body.len() > heavy::BYTES;
         let text = heavy::run(is_large, || Measured::new(body));
         let needed = memory::of_change(&text, at.len());
         if needed > UNCOUNTED {

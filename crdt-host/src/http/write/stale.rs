@@ -7,7 +7,7 @@ use crdt_sync::{Node, NodeError, TryError};
 use super::change::Change;
 use super::edit_error::{Cause, EditError};
 use super::pointer::{self, Resolved};
-use super::reach::{Reach, Trail};
+use super::touched::{TouchedPlaces, Trail};
 use crate::http::request::seen::{self, Dependence, Read};
 
 /// The knowledge of a client about the present document.
@@ -27,15 +27,21 @@ struct Record<'a> {
 
 impl Change<'_> {
     pub(super) fn known<'a>(&self, node: &Node<Json>, read: &'a Read) -> Result<Known<'a>, NodeError> {
-        let (at, observed) = (&self.call.parameters.at, node.read(|doc| read.observed(doc))?);
+        let at = &self.call.parameters.at;
+        let observed = node.read(|doc| read.observed(doc))?;
         // Only an editor shows the observed state. Its failure writes nothing.
-        let copy = |json: JsonEditor<'_>| Err::<(), _>(Reach::in_maps(json, &self.action, at).copy(json));
-        let useful = observed.as_ref().filter(|_| self.action.dependence(at) == Dependence::Fields);
-        let fields = match useful.map(|observed| node.try_update_observed(observed, copy)) {
-            Some(Err(TryError::Closure(fields))) => Some(fields),
-            Some(Err(TryError::Node(error))) => return Err(error),
-            _ => None,
-        };
+        let copy =
+            |json: JsonEditor<'_>| Err::<(), _>(TouchedPlaces::in_maps(json, &self.action, at).copy(json));
+        let mut fields = None;
+        if let Some(observed) = &observed
+            && self.action.dependence(at) == Dependence::Fields
+        {
+            match node.try_update_observed(observed, copy) {
+                Err(TryError::Closure(copied)) => fields = Some(copied),
+                Err(TryError::Node(error)) => return Err(error),
+                _ => {}
+            }
+        }
         Ok(Known { read, observed, fields })
     }
 
@@ -46,7 +52,8 @@ impl Change<'_> {
         place: &Resolved<'_>,
         known: &Known<'_>,
     ) -> Result<(), EditError> {
-        let (at, read) = (&self.call.parameters.at, known.read);
+        let at = &self.call.parameters.at;
+        let read = known.read;
         let dependence = self.action.dependence(at);
         // This hashes all that was read, so it comes last if the changed places can decide.
         let is_current =
@@ -55,21 +62,29 @@ impl Change<'_> {
         if needs_all && is_current() {
             return self.edit(json, place);
         }
-        let reach = Reach::new(json, &self.action, place.text());
-        let (present, record) = (reach.copy(json), Record::new(json, place, read, at));
+        let touched = TouchedPlaces::new(json, &self.action, place.text());
+        let present = touched.copy(json);
+        let record = Record::new(json, place, read, at);
         self.edit(json, place).map_err(|error| match error.cause {
             Cause::Mismatch | Cause::SoldOut if needs_all => EditError::stale(),
             _ => error,
         })?;
-        let new = reach.copy(json);
-        let is_safe = present == new
-            || dependence == Dependence::Nothing && !seen::creates_object(Some(&present), &new)
-            || known.fields.as_ref().is_some_and(|fields| {
-                seen::changes_only_read_at(&self.action.dependent_places(at), fields, &present, &new)
-            })
-            || !needs_all && is_current();
+        let new = touched.copy(json);
+        if present == new {
+            return Ok(());
+        }
+        if dependence == Dependence::Nothing && !seen::creates_object(Some(&present), &new) {
+            return Ok(());
+        }
+        if let Some(fields) = &known.fields
+            && seen::changes_only_read_at(&self.action.dependent_places(at), fields, &present, &new)
+        {
+            return Ok(());
+        }
+        if !needs_all && is_current() {
+            return Ok(());
+        }
         match record.zip(known.observed.as_ref()) {
-            _ if is_safe => Ok(()),
             Some((record, observed)) => record.judge(json, read, observed, !needs_all),
             None => Err(EditError::stale()),
         }
@@ -86,15 +101,13 @@ impl Change<'_> {
         let trail = Trail::new(json, place.start(scope)).ok_or_else(EditError::stale)?;
         let before = trail.edited(json);
         let (_, inside) = pointer::split(scope, trail.depth());
-        if !before
-            .as_ref()
-            .and_then(|value| value.pointer(inside))
-            .is_some_and(|value| read.has_value(value) && read.has_items_of_editor(json, scope))
-        {
+        let value = before.as_ref().and_then(|value| value.pointer(inside)).ok_or_else(EditError::stale)?;
+        if !read.has_value(value) || !read.has_items_of_editor(json, scope) {
             return Err(EditError::stale());
         }
         self.edit(json, place)?;
-        let (present, new) = (trail.stored(json.before()), trail.edited(json));
+        let present = trail.stored(json.before());
+        let new = trail.edited(json);
         let is_safe = seen::keeps_additions(before.as_ref(), present.as_ref(), new.as_ref());
         if is_safe { Ok(()) } else { Err(EditError::stale()) }
     }

@@ -85,7 +85,8 @@ impl Parts {
             }
         });
         // Beside a member of 0.1.1, a deletion only empties the document.
-        if self.node.is_deleted() || had_parts && self.is_empty() && arrived.is_empty() {
+        let is_emptied = had_parts && self.is_empty() && arrived.is_empty();
+        if self.node.is_deleted() || is_emptied {
             return Err(deleted());
         }
         read?;
@@ -106,7 +107,9 @@ impl Parts {
                 let update = news.encode(self.removed);
                 tell(&update);
                 self.estimate += update.len();
-                self.add(news).inspect(|ready| tell(ready));
+                if let Some(ready) = self.add(news) {
+                    tell(&ready);
+                }
             }
         });
         Ok(has_arrived)

@@ -9,7 +9,7 @@ use crdt_web::server::Refusal;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use super::admission::{Admission, may_write};
+use super::admission::{RoomAccess, may_write};
 use super::audience::Seat;
 use super::handshake::Handshake;
 use super::messages::{self, Incoming};
@@ -47,8 +47,10 @@ pub(super) struct Session {
 }
 
 impl Session {
-    pub(super) fn new(admission: Admission, outbox: Outbox, download: Download) -> Result<Self, Refusal> {
-        let (room, user, may_write) = (admission.room.clone(), admission.user.clone(), admission.may_write);
+    pub(super) fn new(access: RoomAccess, outbox: Outbox, download: Download) -> Result<Self, Refusal> {
+        let room = access.room.clone();
+        let user = access.user.clone();
+        let may_write = access.may_write;
         let mut audience = room.audience();
         if audience.len() >= room.app.options.config.max_guests {
             return Err(Refusal::new(close_code::AGAIN, "the document has too many clients (--max-guests)"));
@@ -57,7 +59,7 @@ impl Session {
         drop(audience);
         room.figures.clients.increment(1);
         Ok(Self {
-            guard: guard(admission, outbox.clone()),
+            guard: guard(access, outbox.clone()),
             outbox,
             may_write,
             room,
@@ -69,9 +71,10 @@ impl Session {
     }
 
     /// Continues with a new token. The client keeps its seat, and so its caret.
-    pub(super) fn renew(&mut self, admission: Admission) {
-        (self.user, self.may_write) = (admission.user.clone(), admission.may_write);
-        self.guard = guard(admission, self.outbox.clone());
+    pub(super) fn renew(&mut self, access: RoomAccess) {
+        self.user = access.user.clone();
+        self.may_write = access.may_write;
+        self.guard = guard(access, self.outbox.clone());
     }
 
     /// Returns the memory of the answer. Keep it until the answer is sent. `further` has the updates that wait behind an update.
@@ -147,12 +150,7 @@ impl Session {
         share: &Share,
     ) -> Result<(), Problem> {
         let mut updates = vec![first];
-        let read = further.iter().try_for_each(|message| {
-            if let Incoming::Update(update, _) = Incoming::read(Reader(message))? {
-                updates.push(update);
-            }
-            Ok(())
-        });
+        let read = append_updates(further, &mut updates);
         if updates.len() == 1 || self.write(&updates, is_first, share).await.is_err() {
             for update in updates {
                 self.write(&[update], is_first, share).await?;
@@ -168,7 +166,7 @@ impl Session {
             first_ids.push(update.first_id());
         })
         .await?;
-        let held = self.handshake.take_if(|_| is_first).map_or(0, |handshake| handshake.held);
+        let held = if is_first { self.handshake.take().map_or(0, Handshake::finish) } else { 0 };
         if self.may_write {
             self.room.write(&self.user, &update, Some(self.seat)).await?;
             if let Some(handshake) = &mut self.handshake {
@@ -197,7 +195,17 @@ impl Drop for Session {
     }
 }
 
-fn guard(Admission { room, user, places, may_write }: Admission, outbox: Outbox) -> JoinSet<()> {
+/// Appends the updates in these messages, up to the first invalid message.
+fn append_updates<'a>(messages: &'a [Bytes], updates: &mut Vec<&'a [u8]>) -> Result<(), Problem> {
+    for message in messages {
+        if let Incoming::Update(update, _) = Incoming::read(Reader(message))? {
+            updates.push(update);
+        }
+    }
+    Ok(())
+}
+
+fn guard(RoomAccess { room, user, places, may_write }: RoomAccess, outbox: Outbox) -> JoinSet<()> {
     let mut guard = JoinSet::new();
     guard.spawn(async move {
         let _places = places;

@@ -13,7 +13,7 @@ use crdt_web::server::Refusal;
 use futures_util::{FutureExt, SinkExt};
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep, sleep_until, timeout};
 
-use super::admission::Admission;
+use super::admission::RoomAccess;
 use super::inbox::Inbox;
 use super::lobby::{Lobby, Verdict};
 use super::messages::{self, Incoming};
@@ -176,10 +176,10 @@ impl Socket {
                 Message::Close(_) => {}
                 _ => return Ok(()),
             }
-            let reads = self.is_admitted && self.inbox.has_room();
-            let Some(next) = reads.then(|| self.stream.recv().now_or_never()).flatten() else {
+            if !self.is_admitted || !self.inbox.has_room() {
                 return Ok(());
-            };
+            }
+            let Some(next) = self.stream.recv().now_or_never() else { return Ok(()) };
             message = next;
         }
     }
@@ -246,40 +246,46 @@ impl Socket {
 
     /// Without a token, that of the socket's address counts.
     fn begin_admission(&mut self, address: &[u8], name: &str, token: &str, first: Option<&[u8]>) {
-        let (rooms, places, is_further) = (self.rooms.clone(), self.places.clone(), self.is_admitted);
+        let rooms = self.rooms.clone();
+        let places = self.places.clone();
+        let is_further = self.is_admitted;
         let token = if token.is_empty() { &self.target.token } else { token };
-        let (name, token) = (name.to_owned(), token.to_owned());
+        let name = name.to_owned();
+        let token = token.to_owned();
         // After 4401, y-websocket would stay offline with a renewed token.
         let expired = if address.is_empty() { close_code::RESTART } else { 4401 };
         let check = async move {
             let user = sign_in(&rooms.app, &token, expired).await?;
-            Admission::check(&rooms, &places, &name, user, is_further).await
+            RoomAccess::check(&rooms, &places, &name, user, is_further).await
         };
         self.lobby.enter(address, first, check);
     }
 
-    fn end_admission(&mut self, Verdict { address, is_asked, admission }: Verdict) -> Result<(), End> {
-        let admission = match admission {
-            Ok(admission) => admission,
+    fn end_admission(&mut self, Verdict { address, is_asked, access }: Verdict) -> Result<(), End> {
+        let access = match access {
+            Ok(access) => access,
             Err(refusal) => return self.refuse(&address, refusal),
         };
-        let (outbox, may_write) = (self.outbox.to(&address), admission.may_write);
+        let outbox = self.outbox.to(&address);
+        let may_write = access.may_write;
         if is_asked {
             outbox.send(messages::admitted(may_write));
         }
         let has_more_rights = if let Some(Some(session)) = self.sessions.get_mut(&address) {
             let could_write = session.may_write;
-            session.renew(admission);
+            session.renew(access);
             may_write && !could_write
         } else {
-            let session = Session::new(admission, outbox, self.target.download)?;
+            let session = Session::new(access, outbox, self.target.download)?;
             self.sessions.insert(address.clone(), Some(session)).is_some()
         };
         if has_more_rights {
             self.expect_vector(&address);
         }
         self.is_admitted = true;
-        self.target.allowance.iter().for_each(Allowance::lift);
+        if let Some(allowance) = &self.target.allowance {
+            allowance.lift();
+        }
         Ok(())
     }
 

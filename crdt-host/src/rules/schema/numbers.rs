@@ -21,12 +21,16 @@ pub(super) fn compare(one: Number, other: Number) -> Ordering {
 
 /// Fractions count as their decimal text, so 19.99 is a multiple of 0.01. `unit` is above 0.
 pub(super) fn is_multiple(number: Number, unit: Number) -> bool {
-    let ((digits, power), (unit_digits, unit_power)) = (decimal(number), decimal(unit));
+    let (digits, power) = decimal(number);
+    let (unit_digits, unit_power) = decimal(unit);
     let rest = (unit_power..power).fold(digits % unit_digits, |rest, _| rest * 10 % unit_digits);
-    if digits == 0 || power >= unit_power && rest == 0 {
+    let divides_evenly = power >= unit_power && rest == 0;
+    if digits == 0 || divides_evenly {
         return true;
     }
-    if let (Some(number), Some(unit)) = (integer(number), integer(unit)) {
+    if let Some(number) = integer(number)
+        && let Some(unit) = integer(unit)
+    {
         return number % unit == 0;
     }
     // A sum such as 0.1 + 0.2 has a rounding error. For a huge quotient, this tolerance would accept every number.
