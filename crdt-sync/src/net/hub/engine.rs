@@ -1,17 +1,16 @@
 //! Calls the engine of a loaded document, and performs the actions that it requests.
 
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use parking_lot::RwLockWriteGuard;
 
 use super::Hub;
-use crate::net::document::loaded::{Loaded, PeerSink, Unlock, WriteLock};
+use crate::net::document::loaded::{Loaded, Unlock, WriteLock};
 use crate::net::status::notice::Notice;
 use crate::proto::machine::Machine;
 use crate::proto::multidoc::eviction::Reach;
-use crate::proto::{DeletionMark, Event, MemberState, Now, PeerError, PeerId, WalkRole};
+use crate::proto::{Event, MemberState, Now, PeerError, PeerId, WalkRole};
 
 /// Returns an engine without the type of its document.
 type Untyped<D> = fn(&mut Machine<D>) -> &mut Machine;
@@ -46,53 +45,6 @@ impl Loaded {
             hub.dirty.add(self, false);
             hub.offer(&self.name);
         }
-    }
-
-    /// Adds a peer, which `connect` connects to the engine. From now on, the engine wakes the outlet when it has data
-    /// for the peer. The caller takes this data with [`output`](Loaded::output) and passes received frames to
-    /// [`input`](Loaded::input).
-    pub(in crate::net) fn attach(
-        &self,
-        hub: &Hub,
-        peer: PeerId,
-        sink: Arc<dyn PeerSink>,
-        connect: impl FnOnce(&mut Machine, Now),
-    ) {
-        self.sinks().insert(peer, sink);
-        self.attached.fetch_add(1, Ordering::Relaxed);
-        let is_assumed = self.is_type_assumed.load(Ordering::Relaxed) && !self.has_handles();
-        self.input(hub, |engine, now| {
-            connect(engine, now);
-            if is_assumed {
-                engine.skip_type_check(peer);
-            }
-        });
-    }
-
-    /// Checks the copy of a peer that gets no tombstones. Call it under the lock of the engine, after each input of the peer,
-    /// until it gives an answer. Returns whether the copy is deleted, and then disconnects the peer.
-    pub(in crate::net) fn screen(
-        &self,
-        hub: &Hub,
-        (engine, now): (&mut Machine, Now),
-        (peer, mark): (PeerId, DeletionMark),
-    ) -> Option<bool> {
-        let (copy, key) = (engine.lineage_of(peer)?, hub.key_of(&self.name));
-        let tombstones = hub.tombstones.lock();
-        let is_suspect = tombstones.contains(&key) || tombstones.is_stale(mark, now.wall_ms);
-        let is_deleted =
-            is_suspect && tombstones.refuses(&key, (&copy, mark), &engine.lineage(), now.wall_ms);
-        drop(tombstones);
-        if is_deleted {
-            engine.disconnected(peer, now);
-        }
-        Some(is_deleted)
-    }
-
-    /// Disconnects a peer from the engine.
-    pub(in crate::net) fn detach(&self, hub: &Hub, peer: PeerId) {
-        self.sinks().remove(&peer);
-        self.input(hub, |engine, now| engine.disconnected(peer, now));
     }
 
     /// Passes an input of a task to the engine, and performs the actions that it requests.

@@ -4,6 +4,7 @@
 //! - `placement`: the consequences of the placement for the links
 //! - `backlogs`: the documents that each peer lacks
 //! - `engine`: calls an engine, and performs the actions that it requests
+//! - `peers`: connects peers to an engine, and disconnects them
 //! - `port`: one link as the policy sees it; opens and ends substreams
 //! - `site`: the whole host as the rule for keepers sees it
 //! - `store_task`: lets the last handle cancel the task of the store
@@ -11,6 +12,7 @@
 mod backlogs;
 mod catalog;
 mod engine;
+mod peers;
 mod placement;
 mod port;
 mod site;

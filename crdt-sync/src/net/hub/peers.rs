@@ -1,0 +1,58 @@
+//! Connects peers to the engine of a loaded document, and disconnects them.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use super::Hub;
+use crate::net::document::loaded::{Loaded, PeerSink};
+use crate::proto::machine::Machine;
+use crate::proto::{DeletionMark, Now, PeerId};
+
+impl Loaded {
+    /// Adds a peer, which `connect` connects to the engine. From now on, the engine wakes the outlet when it has data
+    /// for the peer. The caller takes this data with [`output`](Loaded::output) and passes received frames to
+    /// [`input`](Loaded::input).
+    pub(in crate::net) fn attach(
+        &self,
+        hub: &Hub,
+        peer: PeerId,
+        sink: Arc<dyn PeerSink>,
+        connect: impl FnOnce(&mut Machine, Now),
+    ) {
+        self.sinks().insert(peer, sink);
+        self.attached.fetch_add(1, Ordering::Relaxed);
+        let is_assumed = self.is_type_assumed.load(Ordering::Relaxed) && !self.has_handles();
+        self.input(hub, |engine, now| {
+            connect(engine, now);
+            if is_assumed {
+                engine.skip_type_check(peer);
+            }
+        });
+    }
+
+    /// Checks the copy of a peer that gets no tombstones. Call it under the lock of the engine, after each input of the peer,
+    /// until it gives an answer. Returns whether the copy is deleted, and then disconnects the peer.
+    pub(in crate::net) fn screen(
+        &self,
+        hub: &Hub,
+        (engine, now): (&mut Machine, Now),
+        (peer, mark): (PeerId, DeletionMark),
+    ) -> Option<bool> {
+        let (copy, key) = (engine.lineage_of(peer)?, hub.key_of(&self.name));
+        let tombstones = hub.tombstones.lock();
+        let is_suspect = tombstones.contains(&key) || tombstones.is_stale(mark, now.wall_ms);
+        let is_deleted =
+            is_suspect && tombstones.refuses(&key, (&copy, mark), &engine.lineage(), now.wall_ms);
+        drop(tombstones);
+        if is_deleted {
+            engine.disconnected(peer, now);
+        }
+        Some(is_deleted)
+    }
+
+    /// Disconnects a peer from the engine.
+    pub(in crate::net) fn detach(&self, hub: &Hub, peer: PeerId) {
+        self.sinks().remove(&peer);
+        self.input(hub, |engine, now| engine.disconnected(peer, now));
+    }
+}
