@@ -2,6 +2,7 @@
 //!
 //! - `subscription`: events of a node
 //! - `node`: `Node`, one document
+//! - `rules`: writes that a rule must accept
 //! - `watch`: the typed changes of a document
 //! - `host`: `Host`, many documents
 //! - `builder`: starts a node
@@ -26,6 +27,7 @@
 pub(super) mod builder;
 pub(super) mod host_builder;
 pub(super) mod node;
+pub(super) mod rules;
 pub(super) mod watch;
 
 pub(super) mod admin;

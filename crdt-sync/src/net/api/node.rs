@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use crdt_core::{Delta, Doc, Dot, Observed, Offered};
+use crdt_core::{Delta, Doc, Dot, Observed};
 use tokio::sync::watch;
 
 use super::subscription::Subscription;
@@ -557,70 +557,5 @@ impl<T: Replicated> Node<T> {
             true => shutdown::drain(self.hub()).await.is_complete,
             false => self.loaded().shutdown_document(self.hub()).await,
         }
-    }
-}
-
-/// # Checked writes
-/// Writes for users, with the same rule as for the changes of guests: see [`Offered`].
-impl<T: Replicated> Node<T> {
-    /// Edits the document like [`try_update`](Node::try_update), if a rule accepts the change.
-    ///
-    /// The rule gets the change and the document before it. No other change comes between the rule and the write. An edit that
-    /// fails or changes nothing does not reach the rule.
-    ///
-    /// ```
-    /// use crdt_core::{Doc, Offered, OrSet};
-    /// use crdt_sync::{Node, TryError, certs::Ca};
-    ///
-    /// # #[tokio::main]
-    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let identity = Ca::generate("shop")?.issue("tokyo")?;
-    /// let node = Node::<OrSet<u32>>::builder().listen("127.0.0.1:0".parse()?);
-    /// let node = node.identity(identity).start().await?;
-    /// let only_adds = |change: &Offered<'_, OrSet<u32>>, _: &Doc<OrSet<u32>>| {
-    ///     if change.removed().is_empty() { Ok(()) } else { Err("orders stay") }
-    /// };
-    /// assert!(node.try_update_if(|orders| Ok(orders.insert(7)), only_adds).is_ok());
-    /// let refused = node.try_update_if(|orders| Ok(orders.remove(&7)), only_adds);
-    /// assert_eq!(refused.unwrap_err(), TryError::Closure("orders stay"));
-    /// assert!(node.read(|orders| orders.contains(&7))?);
-    /// # Ok(())
-    /// # }
-    /// ```
-    ///
-    /// # Errors
-    /// The error of the closure or of the rule, or the node's as in [`update`](Node::update). Nothing was written.
-    pub fn try_update_if<R, E>(
-        &self,
-        edit: impl FnOnce(T::Editor<'_>) -> Result<R, E>,
-        rule: impl FnOnce(&Offered<'_, T>, &Doc<T>) -> Result<(), E>,
-    ) -> Result<Written<R>, TryError<E>> {
-        Ok(self.write(|engine, now| engine.try_update_if(now, None, edit, rule))??)
-    }
-
-    /// Edits the document like [`try_update_observed`](Node::try_update_observed), if a rule accepts the change. The rule gets
-    /// the present document.
-    ///
-    /// # Errors
-    /// As [`try_update_if`](Node::try_update_if).
-    pub fn try_update_observed_if<R, E>(
-        &self,
-        observed: &Observed,
-        edit: impl FnOnce(T::Editor<'_>) -> Result<R, E>,
-        rule: impl FnOnce(&Offered<'_, T>, &Doc<T>) -> Result<(), E>,
-    ) -> Result<Written<R>, TryError<E>> {
-        Ok(self.write(|engine, now| engine.try_update_if(now, Some(observed), edit, rule))??)
-    }
-
-    /// Writes initial content like [`initialize`](Node::initialize), if a rule accepts it.
-    ///
-    /// # Errors
-    /// As [`try_update_if`](Node::try_update_if).
-    pub fn initialize_if<E>(
-        &self,
-        content: Delta<T>,
-        rule: impl FnOnce(&Offered<'_, T>, &Doc<T>) -> Result<(), E>,
-    ) -> Result<Written<()>, TryError<E>> {
-        Ok(self.write(|engine, now| engine.initialize_if(now, content, rule))??)
     }
 }
