@@ -1,4 +1,12 @@
-//! The handle of a running node.
+//! The handle through which an application edits and reads one replicated document.
+//!
+//! The *engine* is the protocol's state machine, and owns the document. The application and the node's tasks share it behind one
+//! read-write lock. An edit goes through `Node::write`: it locks the engine, runs the user's closure, and wakes the tasks that send
+//! and store the update. A read goes through `Node::read_engine`. Both keep these rules:
+//!
+//! - No edit or read waits for a peer or the disk (I18). The async methods wait for them, and hold no lock meanwhile.
+//! - If an edit returns an error, nothing was written.
+//! - A call from within the node's own closure returns an error, and does not deadlock.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -52,63 +60,22 @@ use crate::proto::{Now, Token, Written};
 /// # }
 /// ```
 pub struct Node<T: Replicated> {
-    inner: Arc<Inner<T>>,
+    handle: Arc<Handle<T>>,
 }
 
-/// One use of a document.
-struct Inner<T: Replicated> {
+/// One use of a document, which all clones of a [`Node`] share.
+struct Handle<T: Replicated> {
     document: Arc<Document<T>>,
     /// Keeps the document in memory.
     in_use: DocumentGuard,
-    /// Closed with this use. Subscriptions then end.
-    dropped: OnceLock<watch::Sender<()>>,
+    /// Never sends a value. Its drop closes the channel, which ends the subscriptions of this handle.
+    subscriptions_end: OnceLock<watch::Sender<()>>,
+    /// Keeps the host running. The drop of the last one stops the host, and waits for the store.
     running: Arc<Running>,
-}
-
-impl<T: Replicated> Clone for Node<T> {
-    fn clone(&self) -> Self {
-        Self { inner: self.inner.clone() }
-    }
-}
-
-impl<T: Replicated> fmt::Debug for Node<T> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // The engine is not printed: the caller may be inside an `update`, which holds its lock.
-        let mut node = f.debug_struct("Node");
-        node.field("name", &self.name()).field("address", &self.local_addr()).finish_non_exhaustive()
-    }
-}
-
-impl<T: Replicated> Drop for Inner<T> {
-    fn drop(&mut self) {
-        self.in_use.dropped();
-    }
 }
 
 /// # Writing, reading and waiting
 impl<T: Replicated> Node<T> {
-    pub(in crate::net) fn new(
-        running: Arc<Running>,
-        in_use: DocumentGuard,
-        document: Arc<Document<T>>,
-    ) -> Self {
-        in_use.taken();
-        Self { inner: Arc::new(Inner { document, in_use, dropped: OnceLock::new(), running }) }
-    }
-
-    pub(in crate::net) fn hub(&self) -> &Arc<Hub> {
-        &self.inner.running.0
-    }
-
-    pub(super) fn running(&self) -> &Arc<Running> {
-        &self.inner.running
-    }
-
-    /// Returns the document in memory, without its type.
-    pub(in crate::net) fn loaded(&self) -> &Arc<Loaded> {
-        &self.inner.document.loaded
-    }
-
     /// Edits the document. Every node will receive the changes.
     ///
     /// All changes of one closure become visible together: here at once, and on other nodes when they arrive.
@@ -163,6 +130,23 @@ impl<T: Replicated> Node<T> {
         Ok(self.write(|engine, now| engine.try_update(now, None, edit))??)
     }
 
+    /// Reads the document. Keep the closure short, because writes wait for it.
+    ///
+    /// The node stays locked while the closure runs. If the closure calls another node of the same process,
+    /// and a second thread calls the two nodes in the opposite order, both threads can wait forever.
+    ///
+    /// # Errors
+    /// If the call comes from within the node's own `update` or `read`.
+    pub fn read<R>(&self, read: impl FnOnce(&Doc<T>) -> R) -> Result<R, NodeError> {
+        self.read_engine(|engine| read(engine.doc()))
+    }
+
+    /// Works like [`read`](Self::read), and also tells whether the document has a fragment of version 0.1.4 at that moment.
+    #[doc(hidden)]
+    pub fn read_with_partial<R>(&self, read: impl FnOnce(&Doc<T>, bool) -> R) -> Result<R, NodeError> {
+        self.read_engine(|engine| read(engine.doc(), engine.any().has_old_fragment()))
+    }
+
     /// Edits the document without the entries that were added after `observed` was taken. The closure neither sees nor
     /// removes them.
     ///
@@ -203,113 +187,6 @@ impl<T: Replicated> Node<T> {
         self.write(|engine, now| engine.initialize(now, content))?.map_err(NodeError::Update)
     }
 
-    /// Freezes the document until [`thaw`](Node::thaw), for example to copy, migrate or inspect it.
-    ///
-    /// Reads continue. Writes fail with [`UpdateError::Frozen`](crate::proto::UpdateError::Frozen). The node
-    /// defers the updates of its peers: it keeps, stores and forwards them, but does not show them.
-    /// [`replicated`](Node::replicated) and [`durable`](Node::durable) count deferred updates, but
-    /// [`wait_for`](Node::wait_for) waits until they are applied. [`status`](Node::status) shows their number
-    /// and size. Updates beyond [`Config::held_bytes`](crate::proto::Config::held_bytes) are not kept and
-    /// arrive again later. The freeze ends with a restart; see
-    /// [`Builder::frozen`](crate::Builder::frozen).
-    ///
-    /// A frozen node neither requests nor gives rights of a [`BoundedCounter`](crdt_core::BoundedCounter). If it
-    /// has no store, thaw it before [`shutdown`](Node::shutdown), or its rights are lost.
-    ///
-    /// ```
-    /// use crdt_core::OrSet;
-    /// use crdt_sync::{Node, certs::Ca};
-    ///
-    /// # #[tokio::main]
-    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// let node = Node::<OrSet<String>>::builder()
-    ///     .listen("127.0.0.1:0".parse()?)
-    ///     .identity(Ca::generate("shop")?.issue("tokyo")?);
-    /// let node = node.start().await?;
-    /// node.freeze()?;
-    /// assert!(node.status()?.engine.frozen);
-    /// assert!(node.update(|set| set.insert("apple".to_owned())).is_err());
-    /// node.thaw().await?;
-    /// assert!(node.update(|set| set.insert("apple".to_owned())).is_ok());
-    /// # Ok(())
-    /// # }
-    /// ```
-    ///
-    /// # Errors
-    /// If the node was shut down, or the call comes from within the node's own `update` or `read`.
-    #[doc(alias("pause", "read-only"))]
-    pub fn freeze(&self) -> Result<(), NodeError> {
-        self.act(|engine, now| engine.any_mut().freeze(now))?;
-        tracing::info!(node = %self.name(), "frozen");
-        Ok(())
-    }
-
-    /// Applies all deferred updates in the order of their arrival, and accepts writes again.
-    ///
-    /// Readers and other tasks can run in between. If the future is dropped early, the node stays frozen,
-    /// with fewer updates left to apply.
-    ///
-    /// # Errors
-    /// If the node was shut down, or the call comes from within the node's own `update` or `read`.
-    pub async fn thaw(&self) -> Result<(), NodeError> {
-        while self.act(|engine, now| engine.any_mut().thaw(now))? {
-            tokio::task::yield_now().await;
-        }
-        tracing::info!(node = %self.name(), "thawed");
-        Ok(())
-    }
-
-    /// Runs a write on the engine.
-    pub(in crate::net) fn write<R>(
-        &self,
-        write: impl FnOnce(&mut Machine<Typed<T>>, Now) -> R,
-    ) -> Result<R, NodeError> {
-        self.loaded().check_writable()?;
-        if self.hub().is_retired() {
-            return Err(NodeError::Retired);
-        }
-        self.act(write)
-    }
-
-    /// Does the same for an input that changes no data. It also works if this host may only read.
-    fn act<R>(&self, write: impl FnOnce(&mut Machine<Typed<T>>, Now) -> R) -> Result<R, NodeError> {
-        let (hub, loaded) = (self.hub(), self.loaded());
-        let _inside = Inside::enter(loaded)?;
-        hub.check_running()?;
-        loaded.check_open()?;
-        loaded.visited();
-        let engine = loaded.write_lock(&self.inner.document.engine);
-        loaded.check_present()?;
-        Ok(loaded.drive(hub, (engine, Machine::any_mut), Unlock::Fast, write))
-    }
-
-    pub(super) fn typed(&self) -> &Arc<Document<T>> {
-        &self.inner.document
-    }
-
-    pub(super) fn engine<R>(&self, read: impl FnOnce(&Machine<Typed<T>>) -> R) -> Result<R, NodeError> {
-        let _inside = Inside::enter(self.loaded())?;
-        self.loaded().visited();
-        Ok(read(&self.loaded().read_lock(&self.inner.document.engine)))
-    }
-
-    /// Reads the document. Keep the closure short, because writes wait for it.
-    ///
-    /// The node stays locked while the closure runs. If the closure calls another node of the same process,
-    /// and a second thread calls the two nodes in the opposite order, both threads can wait forever.
-    ///
-    /// # Errors
-    /// If the call comes from within the node's own `update` or `read`.
-    pub fn read<R>(&self, read: impl FnOnce(&Doc<T>) -> R) -> Result<R, NodeError> {
-        self.engine(|engine| read(engine.doc()))
-    }
-
-    /// Works like [`read`](Self::read), and also tells whether the document has a fragment of version 0.1.4 at that moment.
-    #[doc(hidden)]
-    pub fn read_with_partial<R>(&self, read: impl FnOnce(&Doc<T>, bool) -> R) -> Result<R, NodeError> {
-        self.engine(|engine| read(engine.doc(), engine.any().has_old_fragment()))
-    }
-
     /// Returns the changes of one update, for example after [`Event::Applied`](crate::proto::Event::Applied):
     /// its entries, each with its path, and the dots of the entries that it removed.
     ///
@@ -345,7 +222,7 @@ impl<T: Replicated> Node<T> {
     /// # Errors
     /// If the call comes from within the node's own `update` or `read`.
     pub fn delta_of(&self, update: Dot) -> Result<Option<Delta<T>>, NodeError> {
-        self.engine(|engine| engine.delta_of(update))
+        self.read_engine(|engine| engine.delta_of(update))
     }
 
     /// Returns the last conflicts that writes of peers caused on this node, oldest first. There are at most
@@ -386,7 +263,7 @@ impl<T: Replicated> Node<T> {
     #[doc(alias("audit", "history"))]
     #[must_use]
     pub fn conflicts(&self) -> Vec<ConflictRecord<T::Entry>> {
-        self.inner.document.journal.records()
+        self.handle.document.journal.records()
     }
 
     /// Returns a token for everything that this node has applied so far. Pass it to
@@ -481,6 +358,7 @@ impl<T: Replicated> Node<T> {
     /// If the node was shut down, or the call comes from within the node's own `update` or `read`.
     #[doc(alias("synced", "ready", "loaded"))]
     pub async fn asked(&self, limit: Duration) -> Result<bool, NodeError> {
+        // A named document may have no exchange with any peer yet, and then no answer would come.
         self.hub().offer_once(self.loaded());
         self.loaded().asked(self.hub(), limit).await
     }
@@ -493,12 +371,10 @@ impl<T: Replicated> Node<T> {
     /// which keys have changed, and [`delta_of`](Node::delta_of) to follow single updates.
     #[must_use]
     pub fn subscribe(&self) -> Subscription<T> {
+        // A subscriber wants the writes of peers at once, so a named document starts its exchange with all of them now.
         self.hub().offer_once(self.loaded());
-        Subscription::new(
-            self.hub(),
-            self.loaded(),
-            self.inner.dropped.get_or_init(watch::Sender::default).subscribe(),
-        )
+        let end = self.handle.subscriptions_end.get_or_init(watch::Sender::default);
+        Subscription::new(self.hub(), self.loaded(), end.subscribe())
     }
 
     /// Returns the name of the document. It is empty for a node from [`builder`](Node::builder).
@@ -523,6 +399,63 @@ impl<T: Replicated> Node<T> {
     #[must_use]
     pub fn local_addr(&self) -> SocketAddr {
         self.hub().address()
+    }
+
+    /// Freezes the document until [`thaw`](Node::thaw), for example to copy, migrate or inspect it.
+    ///
+    /// Reads continue. Writes fail with [`UpdateError::Frozen`](crate::proto::UpdateError::Frozen). The node
+    /// defers the updates of its peers: it keeps, stores and forwards them, but does not show them.
+    /// [`replicated`](Node::replicated) and [`durable`](Node::durable) count deferred updates, but
+    /// [`wait_for`](Node::wait_for) waits until they are applied. [`status`](Node::status) shows their number
+    /// and size. Updates beyond [`Config::held_bytes`](crate::proto::Config::held_bytes) are not kept and
+    /// arrive again later. The freeze ends with a restart; see
+    /// [`Builder::frozen`](crate::Builder::frozen).
+    ///
+    /// A frozen node neither requests nor gives rights of a [`BoundedCounter`](crdt_core::BoundedCounter). If it
+    /// has no store, thaw it before [`shutdown`](Node::shutdown), or its rights are lost.
+    ///
+    /// ```
+    /// use crdt_core::OrSet;
+    /// use crdt_sync::{Node, certs::Ca};
+    ///
+    /// # #[tokio::main]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// let node = Node::<OrSet<String>>::builder()
+    ///     .listen("127.0.0.1:0".parse()?)
+    ///     .identity(Ca::generate("shop")?.issue("tokyo")?);
+    /// let node = node.start().await?;
+    /// node.freeze()?;
+    /// assert!(node.status()?.engine.frozen);
+    /// assert!(node.update(|set| set.insert("apple".to_owned())).is_err());
+    /// node.thaw().await?;
+    /// assert!(node.update(|set| set.insert("apple".to_owned())).is_ok());
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// If the node was shut down, or the call comes from within the node's own `update` or `read`.
+    #[doc(alias("pause", "read-only"))]
+    pub fn freeze(&self) -> Result<(), NodeError> {
+        self.drive_engine(|engine, now| engine.any_mut().freeze(now))?;
+        tracing::info!(node = %self.name(), "frozen");
+        Ok(())
+    }
+
+    /// Applies all deferred updates in the order of their arrival, and accepts writes again.
+    ///
+    /// Readers and other tasks can run in between. If the future is dropped early, the node stays frozen,
+    /// with fewer updates left to apply.
+    ///
+    /// # Errors
+    /// If the node was shut down, or the call comes from within the node's own `update` or `read`.
+    pub async fn thaw(&self) -> Result<(), NodeError> {
+        // Each call applies a limited number of bytes, and returns whether more are left. The lock is free between the calls.
+        while self.drive_engine(|engine, now| engine.any_mut().thaw(now))? {
+            tokio::task::yield_now().await;
+        }
+        tracing::info!(node = %self.name(), "thawed");
+        Ok(())
     }
 
     /// Stops the node after all its data is on every linked peer and in its store, or after
@@ -553,9 +486,113 @@ impl<T: Replicated> Node<T> {
     /// handles refuse writes until it is opened again.
     #[doc(alias("stop", "close"))]
     pub async fn shutdown(&self) -> bool {
-        match self.loaded().is_root() {
-            true => shutdown::drain(self.hub()).await.is_complete,
-            false => self.loaded().shutdown_document(self.hub()).await,
+        // The root, the document without a name, stands for the whole node. A named one shares its host with others.
+        if self.loaded().is_root() {
+            shutdown::drain(self.hub()).await.is_complete
+        } else {
+            self.loaded().shutdown_document(self.hub()).await
         }
+    }
+}
+
+// The access to the engine, for all methods of the handle.
+impl<T: Replicated> Node<T> {
+    pub(in crate::net) fn new(
+        running: Arc<Running>,
+        in_use: DocumentGuard,
+        document: Arc<Document<T>>,
+    ) -> Self {
+        // The drop of `Handle` takes this count back.
+        in_use.taken();
+        let handle = Handle { document, in_use, subscriptions_end: OnceLock::new(), running };
+        Self { handle: Arc::new(handle) }
+    }
+
+    /// Runs an edit on the engine, if this node may write.
+    ///
+    /// The outer error means that the engine was not called. `R` is the engine's own result, so callers unwrap two results.
+    pub(in crate::net) fn write<R>(
+        &self,
+        edit: impl FnOnce(&mut Machine<Typed<T>>, Now) -> R,
+    ) -> Result<R, NodeError> {
+        // The peers take no update from a node that may only read, or that the cluster has retired. The write would seem to
+        // succeed, and stay on this node.
+        self.loaded().check_writable()?;
+        if self.hub().is_retired() {
+            return Err(NodeError::Retired);
+        }
+        self.drive_engine(edit)
+    }
+
+    /// Passes an input to the locked engine, and performs the actions that it requests. It needs no permission to write, so edits
+    /// must go through [`write`](Self::write).
+    fn drive_engine<R>(&self, input: impl FnOnce(&mut Machine<Typed<T>>, Now) -> R) -> Result<R, NodeError> {
+        let hub = self.hub();
+        let loaded = self.loaded();
+        // The lock is not reentrant. A call from within the user's closure must fail here, or it would wait for itself. The guard
+        // marks this thread until the function returns.
+        let _inside = Inside::enter(loaded)?;
+        // A shutdown hands over the data that exists at its start, so a later write could be lost.
+        hub.check_running()?;
+        loaded.check_open()?;
+
+        // A used document stays in memory for longer, and its links leave gaps for the application's calls.
+        loaded.visited();
+        let engine = loaded.write_lock(&self.handle.document.engine);
+        // A deletion is marked under the same lock. With a check before the lock, a write could succeed after the deletion.
+        loaded.check_present()?;
+        // A fair unlock would make a loop of writes wait for the links after each one.
+        Ok(loaded.drive(hub, engine, Machine::any_mut, Unlock::Fast, input))
+    }
+
+    /// Reads the engine under its shared lock. That also works after a shutdown.
+    pub(super) fn read_engine<R>(&self, read: impl FnOnce(&Machine<Typed<T>>) -> R) -> Result<R, NodeError> {
+        let loaded = self.loaded();
+        // Even a read within a read could deadlock, because a waiting writer blocks new readers.
+        let _inside = Inside::enter(loaded)?;
+        loaded.visited();
+        let engine = loaded.read_lock(&self.handle.document.engine);
+        Ok(read(&engine))
+    }
+
+    /// Returns the state that all documents and tasks of the host share.
+    pub(in crate::net) fn hub(&self) -> &Arc<Hub> {
+        &self.handle.running.0
+    }
+
+    pub(super) fn running(&self) -> &Arc<Running> {
+        &self.handle.running
+    }
+
+    /// Returns the document in memory, without its type.
+    pub(in crate::net) fn loaded(&self) -> &Arc<Loaded> {
+        &self.handle.document.loaded
+    }
+
+    /// Returns the same document with its type.
+    pub(super) fn typed(&self) -> &Arc<Document<T>> {
+        &self.handle.document
+    }
+}
+
+impl<T: Replicated> Clone for Node<T> {
+    fn clone(&self) -> Self {
+        Self { handle: self.handle.clone() }
+    }
+}
+
+impl<T: Replicated> fmt::Debug for Node<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        // The engine is not printed: the caller may be inside an `update`, which holds its lock.
+        f.debug_struct("Node")
+            .field("name", &self.name())
+            .field("address", &self.local_addr())
+            .finish_non_exhaustive()
+    }
+}
+
+impl<T: Replicated> Drop for Handle<T> {
+    fn drop(&mut self) {
+        self.in_use.dropped();
     }
 }

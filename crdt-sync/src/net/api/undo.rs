@@ -66,7 +66,7 @@ impl<T: Replicated> Node<T> {
     /// # Errors
     /// As [`read`](Node::read).
     pub fn would_undo(&self, log: &UndoLog<T>) -> Result<bool, NodeError> {
-        self.engine(|engine| log.would_undo(engine.doc(), engine.undo_writer()))
+        self.read_engine(|engine| log.would_undo(engine.doc(), engine.undo_writer()))
     }
 
     /// Returns whether [`redo`](Node::redo) would change the document now: see [`UndoLog::would_redo`].
@@ -74,6 +74,6 @@ impl<T: Replicated> Node<T> {
     /// # Errors
     /// As [`read`](Node::read).
     pub fn would_redo(&self, log: &UndoLog<T>) -> Result<bool, NodeError> {
-        self.engine(|engine| log.would_redo(engine.doc(), engine.undo_writer()))
+        self.read_engine(|engine| log.would_redo(engine.doc(), engine.undo_writer()))
     }
 }

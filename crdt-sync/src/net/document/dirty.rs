@@ -16,6 +16,21 @@ const DOCUMENTS: usize = 4_096;
 /// The longest time for which changes gather while a reader of the feed waits.
 const HURRIED: Duration = Duration::from_millis(50);
 
+/// How soon the store must get the changes of a document.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(in crate::net) enum Urgency {
+    /// Further changes may gather, so that they share one commit.
+    MayGather,
+    /// A caller, a peer or a task waits for the commit.
+    Urgent,
+}
+
+impl Urgency {
+    pub(in crate::net) fn urgent_if(is_urgent: bool) -> Self {
+        if is_urgent { Self::Urgent } else { Self::MayGather }
+    }
+}
+
 /// The names of documents with something to write.
 #[derive(Default)]
 pub(in crate::net) struct DirtySet {
@@ -39,7 +54,8 @@ impl DirtySet {
         self.names.lock()
     }
 
-    pub(in crate::net) fn add(&self, document: &Loaded, is_urgent: bool) {
+    pub(in crate::net) fn add(&self, document: &Loaded, urgency: Urgency) {
+        let is_urgent = urgency == Urgency::Urgent;
         if document.is_dirty.swap(true, Ordering::AcqRel) && !is_urgent {
             return;
         }

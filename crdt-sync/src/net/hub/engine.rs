@@ -1,4 +1,19 @@
 //! Calls the engine of a loaded document, and performs the actions that it requests.
+//!
+//! The engine is the protocol of one document, as a state machine without I/O. After each input, such as a write, a frame or a
+//! timeout, the driver must ask it for the consequences. [`Loaded::drive`] does that in three steps:
+//!
+//! 1. Under the engine's lock, it reads the clock and passes the input. So the engine's time never goes back.
+//! 2. Still under the lock, it publishes the events and collects the [`Effects`]. So subscribers get the events in the engine's
+//!    order.
+//! 3. It releases the lock, and only then performs the effects. They need the table of links and call engines again, so they
+//!    would deadlock under the lock.
+//!
+//! The effects of two inputs can therefore be performed in either order. None may cancel another one: a timer only moves to an
+//! earlier time, and a needless wake-up does no harm.
+//!
+//! The *root* is the document without a name. Its engine has the member list, and each link is one of its peers. A named document
+//! reaches a peer only while it has a *substream* on the link to that peer.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -6,51 +21,40 @@ use std::time::Duration;
 use parking_lot::RwLockWriteGuard;
 
 use super::Hub;
+use crate::net::document::dirty::Urgency;
 use crate::net::document::loaded::{Loaded, Unlock, WriteLock};
 use crate::net::status::notice::Notice;
 use crate::proto::machine::Machine;
 use crate::proto::multidoc::eviction::Reach;
 use crate::proto::{Event, MemberState, Now, PeerError, PeerId, WalkRole};
 
-/// Returns an engine without the type of its document.
-type Untyped<D> = fn(&mut Machine<D>) -> &mut Machine;
+/// Returns an engine without the type of its document, so that the code for its effects is compiled only once.
+type EraseType<D> = fn(&mut Machine<D>) -> &mut Machine;
 
-/// The actions that an engine requests.
+/// The actions that an engine requests after one input.
 struct Effects {
-    refused: Vec<(PeerId, PeerError)>,
-    ready: Vec<PeerId>,
-    due: Option<Duration>,
-    /// Whether an update was applied.
+    /// The peers that the driver must disconnect, each with the reason.
+    refused_peers: Vec<(PeerId, PeerError)>,
+    /// The peers for which the engine may have a frame or a datagram.
+    ready_peers: Vec<PeerId>,
+    /// The engine's next timeout, as the time since the start of the host.
+    timeout: Option<Duration>,
+    /// Whether an update or a state transfer was applied.
     is_changed: bool,
-    /// Members without a substream that the others wait for.
-    missing: Vec<String>,
-    /// Whether there is something for the store, and whether it is urgent.
-    store: Option<bool>,
-    /// Whether a write lacked more rights than the peers of the engine could give.
+    /// The members that are no peers of the engine, although it waits for an agreement of all members (I35).
+    missing_members: Vec<String>,
+    /// Set if a named document has data that its store lacks.
+    store_request: Option<Urgency>,
+    /// Whether a write to a named document lacked more rights of a bounded counter than the engine's peers could give.
     lacks_peers: bool,
 }
 
 impl Loaded {
-    /// Accepts writes again.
-    pub(in crate::net) fn reopen(&self, hub: &Hub) {
-        if self.is_closed.swap(false, Ordering::AcqRel) {
-            self.is_shut_down.send_replace(false);
-            self.input(hub, |engine, now| engine.stay(now));
-        }
-    }
-
-    /// Makes a draft an ordinary document, which the store and the peers get.
-    pub(in crate::net) fn keep(&self, hub: &Hub) {
-        if self.is_draft.load(Ordering::Acquire) && hub.documents.keep(&hub.key_of(&self.name), self) {
-            hub.dirty.add(self, false);
-            hub.offer(&self.name);
-        }
-    }
-
     /// Passes an input of a task to the engine, and performs the actions that it requests.
     pub(in crate::net) fn input<R>(&self, hub: &Hub, input: impl FnOnce(&mut Machine, Now) -> R) -> R {
         let engine = self.engine.try_write().unwrap_or_else(|| {
-            let _waits = hub.inbound.wait();
+            // The status counts the inputs that wait for a lock. The usual input does not pay for this count.
+            let _waiting = hub.inbound.wait();
             self.write_lock(&self.engine)
         });
         self.input_locked(hub, engine, input)
@@ -63,86 +67,35 @@ impl Loaded {
         engine: WriteLock<'_>,
         input: impl FnOnce(&mut Machine, Now) -> R,
     ) -> R {
-        self.drive(hub, (engine, |engine| engine), Unlock::Fair, |engine, now| input(engine, now))
+        // A waiting thread gets the lock next. Otherwise a busy link could starve the application.
+        self.drive(hub, engine, |engine| engine, Unlock::Fair, |engine, now| input(engine, now))
     }
 
     /// Passes an input to the locked engine, releases the lock, and performs the actions that the engine requests.
-    /// `untyped` drops the type of the document.
     pub(in crate::net) fn drive<D: ?Sized, R>(
         &self,
         hub: &Hub,
-        (mut engine, untyped): (RwLockWriteGuard<'_, Machine<D>>, Untyped<D>),
+        mut engine: RwLockWriteGuard<'_, Machine<D>>,
+        erase_type: EraseType<D>,
         unlock: Unlock,
         input: impl FnOnce(&mut Machine<D>, Now) -> R,
     ) -> R {
+        // Periodic tasks skip an idle document until its alarm rings.
         self.alarm.ring();
+        // A time from before the wait for the lock could be earlier than that of the previous input.
         let now = hub.now();
         let result = input(&mut engine, now);
-        let effects = self.effects(hub, untyped(&mut engine), now);
+        let effects = self.collect_effects(hub, erase_type(&mut engine), now);
+
         match unlock {
             Unlock::Fair => RwLockWriteGuard::unlock_fair(engine),
             Unlock::Fast => drop(engine),
         }
-        self.apply(hub, &effects);
+        self.perform(hub, &effects);
         result
     }
 
-    /// Returns the actions that the engine requests after an input at this time. Publishes its events under
-    /// the lock, so that subscribers see them in the right order.
-    fn effects(&self, hub: &Hub, engine: &mut Machine, now: Now) -> Effects {
-        let is_changed = self.publish(hub, engine);
-        let missing = engine.take_missing();
-        let refused = std::iter::from_fn(|| engine.poll_refused()).collect();
-        let store = if self.is_root() { None } else { engine.wants_store() };
-        let lacks_peers = engine.take_lack_of_peers() && !self.is_root();
-        Effects {
-            refused,
-            ready: engine.ready(now),
-            due: engine.poll_timeout(),
-            is_changed,
-            missing,
-            store,
-            lacks_peers,
-        }
-    }
-
-    /// Performs the requested actions after the lock is released.
-    fn apply(&self, hub: &Hub, effects: &Effects) {
-        for (peer, error) in &effects.refused {
-            let sink = self.sinks().get(peer).cloned();
-            if let Some(sink) = sink {
-                hub.refuse(self, &*sink, error);
-            }
-        }
-        self.set_timer(hub, effects.due);
-        if effects.is_changed {
-            hub.documents.check_value(|| hub.key_of(&self.name));
-            self.keep(hub);
-        }
-        if let Some(is_urgent) = effects.store.filter(|_| !self.is_draft.load(Ordering::Acquire)) {
-            hub.dirty.add(self, is_urgent);
-        }
-        let lacks_members = !effects.missing.is_empty() && !self.is_root();
-        let seeks_members = lacks_members && hub.are_linked(&effects.missing);
-        // Visits are of no use while a member is away, and each deputy would make them.
-        let is_away = || hub.read(Machine::away).iter().any(|name| effects.missing.contains(name));
-        if lacks_members && !seeks_members && hub.few_links && !is_away() {
-            hub.input(|engine, now| engine.seek_members(&effects.missing, now));
-        }
-        let is_news = effects.is_changed && self.is_quiet.swap(false, Ordering::SeqCst);
-        match Reach::of(is_news, seeks_members, effects.lacks_peers) {
-            Reach::Nobody => {}
-            Reach::Holders => hub.changed(&self.name),
-            Reach::Everybody => hub.offer(&self.name),
-        }
-        if !effects.ready.is_empty() {
-            let sinks = self.sinks();
-            effects.ready.iter().filter_map(|peer| sinks.get(peer)).for_each(|sink| sink.wake());
-        }
-        self.progressed();
-    }
-
-    /// Takes an output from the engine. A waiting thread gets the lock next.
+    /// Takes an output from the engine, such as frames for a peer. A waiting thread gets the lock next.
     pub(in crate::net) fn output<R>(&self, hub: &Hub, output: impl FnOnce(&mut Machine, Now) -> R) -> R {
         self.output_locked(hub, self.write_lock(&self.engine), output)
     }
@@ -157,66 +110,179 @@ impl Loaded {
         self.alarm.ring();
         let engine: &mut Machine = &mut *guard;
         let result = output(engine, hub.now());
-        self.publish(hub, engine);
-        let due = engine.poll_timeout();
+
+        // An output can cause events and start timers too, for example if it sends the end of a state transfer.
+        self.publish_events(hub, engine);
+        let timeout = engine.poll_timeout();
         RwLockWriteGuard::unlock_fair(guard);
-        self.set_timer(hub, due);
+        self.set_timer(hub, timeout);
         result
     }
 
-    /// Sets the time of the next call of the engine. An earlier time stays: an early call does no harm, and
-    /// setting a timer costs time.
-    fn set_timer(&self, hub: &Hub, due: Option<Duration>) {
-        // A time beyond the range of the clock never comes.
-        let Some(due) = due.and_then(|due| hub.started.checked_add(due)) else { return };
-        self.timer.send_if_modified(|timer| {
-            let earlier = timer.is_none_or(|timer| due < timer);
-            if earlier {
-                *timer = Some(due);
-            }
-            earlier
-        });
-    }
-
-    /// Calls the engine when its timer is due. The engine then sets the timer again.
+    /// Calls the engine when its timer is due.
     pub(in crate::net) fn timeout(&self, hub: &Hub) {
+        // Clear the timer first. `set_timer` keeps an earlier time, so the expired one would hide the next timeout.
         self.timer.send_replace(None);
         self.input(hub, |engine, now| engine.handle_timeout(now));
     }
 
-    /// Passes on the events of the engine. Returns whether the document has changed.
-    fn publish(&self, hub: &Hub, engine: &mut Machine) -> bool {
+    /// Accepts writes again, if the document was shut down.
+    pub(in crate::net) fn reopen(&self, hub: &Hub) {
+        let was_closed = self.is_closed.swap(false, Ordering::AcqRel);
+        if was_closed {
+            self.is_shut_down.send_replace(false);
+            self.input(hub, |engine, now| engine.stay(now));
+        }
+    }
+
+    /// Makes a *draft* an ordinary document. A draft is an empty document that neither the store nor the peers know of.
+    pub(in crate::net) fn keep(&self, hub: &Hub) {
+        if !self.is_draft.load(Ordering::Acquire) {
+            return;
+        }
+        // The table decides under its lock, because another thread may keep or delete the draft at the same time.
+        if hub.documents.keep(&hub.key_of(&self.name), self) {
+            hub.dirty.add(self, Urgency::MayGather);
+            hub.offer(&self.name);
+        }
+    }
+
+    /// Publishes the events of an input, and returns the actions that the engine requests. The engine is still locked.
+    fn collect_effects(&self, hub: &Hub, engine: &mut Machine, now: Now) -> Effects {
+        let is_changed = self.publish_events(hub, engine);
+        let missing_members = engine.take_missing();
+        let refused_peers = std::iter::from_fn(|| engine.poll_refused()).collect();
+        // The root needs no request, because its own task for the store watches all its inputs.
+        let store_request = if self.is_root() { None } else { engine.wants_store().map(Urgency::urgent_if) };
+        // Each link is a peer of the root already, so the host has no further ones for it.
+        let lacks_peers = engine.take_lack_of_peers() && !self.is_root();
+        let ready_peers = engine.ready(now);
+        let timeout = engine.poll_timeout();
+        Effects {
+            refused_peers,
+            ready_peers,
+            timeout,
+            is_changed,
+            missing_members,
+            store_request,
+            lacks_peers,
+        }
+    }
+
+    /// Performs the requested actions. The engine's lock must be released.
+    fn perform(&self, hub: &Hub, effects: &Effects) {
+        for (peer, error) in &effects.refused_peers {
+            // The table of sinks must be unlocked for the refusal, which can call this engine again.
+            let sink = self.sinks().get(peer).cloned();
+            if let Some(sink) = sink {
+                hub.refuse(self, &*sink, error);
+            }
+        }
+        self.set_timer(hub, effects.timeout);
+
+        if effects.is_changed {
+            // A host can list only the documents that have a value, and the change may have added or removed it.
+            hub.documents.check_value(|| hub.key_of(&self.name));
+            self.keep(hub);
+        }
+        // A draft stays out of the store. Its first change has ended that state just above, and so is stored.
+        if let Some(urgency) = effects.store_request
+            && !self.is_draft.load(Ordering::Acquire)
+        {
+            hub.dirty.add(self, urgency);
+        }
+
+        self.open_substreams(hub, effects);
+        self.wake_senders(&effects.ready_peers);
+        // Any input can be the one that a caller of `wait_for`, `durable` or `replicated` waits for.
+        self.progressed();
+    }
+
+    /// Opens substreams, if the engine needs peers that it does not have.
+    fn open_substreams(&self, hub: &Hub, effects: &Effects) {
+        // An agreement needs all members, so substreams help only if each missing member has a link.
+        let lacks_members = !effects.missing_members.is_empty() && !self.is_root();
+        let can_reach_members = lacks_members && hub.are_linked(&effects.missing_members);
+        if lacks_members && !can_reach_members && hub.few_links {
+            request_links(hub, &effects.missing_members);
+        }
+
+        // The document is *quiet* while a peer that has it may have no substream. Only the first change opens these. The next
+        // changes use them, until the end of a substream sets the flag again.
+        let ends_quiet = effects.is_changed && self.is_quiet.swap(false, Ordering::SeqCst);
+        match Reach::of(ends_quiet, can_reach_members, effects.lacks_peers) {
+            Reach::Nobody => {}
+            Reach::Holders => hub.changed(&self.name),
+            Reach::Everybody => hub.offer(&self.name),
+        }
+    }
+
+    /// Wakes the tasks that send to these peers. Each one takes its data with [`output`](Loaded::output).
+    fn wake_senders(&self, ready_peers: &[PeerId]) {
+        if ready_peers.is_empty() {
+            return;
+        }
+        let sinks = self.sinks();
+        for peer in ready_peers {
+            // The peer may have been detached since the engine named it.
+            if let Some(sink) = sinks.get(peer) {
+                sink.wake();
+            }
+        }
+    }
+
+    /// Makes sure that the engine is called at `timeout` or before.
+    fn set_timer(&self, hub: &Hub, timeout: Option<Duration>) {
+        let Some(timeout) = timeout else { return };
+        // A time beyond the range of the clock never comes.
+        let Some(deadline) = hub.started.checked_add(timeout) else { return };
+        self.timer.send_if_modified(|timer| {
+            // An earlier time stays, because it may come from a newer input on another thread. An early call does no harm, and
+            // each change of the timer wakes its task.
+            let is_earlier = timer.is_none_or(|current| deadline < current);
+            if is_earlier {
+                *timer = Some(deadline);
+            }
+            is_earlier
+        });
+    }
+
+    /// Passes all events of the locked engine to the subscribers. Returns whether the document has changed.
+    fn publish_events(&self, hub: &Hub, engine: &mut Machine) -> bool {
         let mut is_changed = false;
         while let Some(event) = engine.poll_event() {
             is_changed |= matches!(event, Event::Applied { .. } | Event::WalkMerged { .. });
             if matches!(event, Event::PeerUp { .. }) {
+                // A caller of `replicated` watches this count, because a new peer does not know of its wait.
                 self.greeted.fetch_add(1, Ordering::Relaxed);
             }
-            self.note(hub, &event);
+            self.record_event(hub, &event);
             self.notify(Notice::Event(event));
         }
         if is_changed {
+            // A subscriber may ask for the delta of each event that it has yet to read, so the log must keep these updates.
             engine.keep_deltas(self.unread_notices());
         }
         is_changed
     }
 
-    /// Logs the events that matter to operators.
-    fn note(&self, hub: &Hub, event: &Event) {
+    /// Logs an event, and passes it to the parts of the host that depend on it.
+    fn record_event(&self, hub: &Hub, event: &Event) {
         let document = (!self.name.is_empty()).then_some(self.name.as_str());
         match event {
-            // Substreams about named documents begin and end all the time, while their link stays.
+            // Substreams begin and end all the time, while their link stays. They would flood the log.
             Event::PeerUp { peer, name } | Event::PeerDown { peer, name } if document.is_some() => {
                 tracing::trace!(document, peer = %name, link = peer.0, "conversation changed");
             }
             Event::PeerUp { peer, name } => tracing::info!(peer = %name, link = peer.0, "peer up"),
             Event::PeerDown { peer, name } => tracing::info!(peer = %name, link = peer.0, "peer down"),
-            // The dialling tasks now read the member list.
             Event::Member(member) => {
+                // Named documents have no member list, and learn of a retirement from the hub.
                 if self.is_root() && member.state == MemberState::Retired {
                     hub.retired().push(member.name.clone());
                     tracing::info!(node = %hub.name, member = member.name, "member retired");
                 }
+                // The dialling tasks read the member list again, because they may have a new member to dial.
                 hub.links_changed();
             }
             Event::Diverged { peer, ours, theirs } => {
@@ -260,6 +326,7 @@ impl Loaded {
                 tracing::info!(document, link = peer.0, ?role, "state transfer started");
             }
             Event::WalkFinished { peer, role, outcome } => {
+                // A state transfer reports no single conflicts, so the receiver searches the document for them.
                 if *role == WalkRole::Receiver {
                     self.conflicts.search();
                 }
@@ -267,5 +334,14 @@ impl Loaded {
             }
             _ => tracing::trace!(document, ?event, "event"),
         }
+    }
+}
+
+/// Makes a host that links only to its neighbours link to these members for a while.
+fn request_links(hub: &Hub, missing_members: &[String]) {
+    // The agreement cannot end while one of them is away. Each host that waits for it would dial the others in vain.
+    let is_any_away = hub.read(Machine::away).iter().any(|name| missing_members.contains(name));
+    if !is_any_away {
+        hub.input(|root, now| root.seek_members(missing_members, now));
     }
 }

@@ -9,6 +9,7 @@ use tokio::time::sleep;
 
 use super::persist::deletions;
 use super::timers;
+use crate::net::document::dirty::Urgency;
 use crate::net::document::registry::DocumentGuard;
 use crate::net::document::typed::{AnyDocument, Entry, Make};
 use crate::net::env;
@@ -80,7 +81,7 @@ async fn unload_untyped(hub: &Hub, name: &str) -> Result<(), OpenError> {
         let state = document.read(Machine::state_hash);
         hub.each_link(|link| hub.release(link, name, CloseReason::Idle(state)));
         document.input(hub, |engine, now| engine.flush_store(&engine.token(), now));
-        hub.dirty.add(&document, true);
+        hub.dirty.add(&document, Urgency::Urgent);
         hub.track(&document);
         drop(document);
         if hub.documents.evict(&key) {
@@ -171,7 +172,7 @@ async fn load(
     let document = DocumentGuard::new(entry.loaded.clone());
     hub.documents.insert(key, entry);
     if document.read(Machine::is_converting) {
-        hub.dirty.add(&document, true);
+        hub.dirty.add(&document, Urgency::Urgent);
     }
     if hub.reclaims_rights.load(Ordering::SeqCst) {
         document.input(hub, Machine::reclaim_rights);

@@ -8,6 +8,7 @@ use tokio::time::sleep;
 
 use super::effects::Driver;
 use crate::net::document::activity::Dormant;
+use crate::net::document::dirty::Urgency;
 use crate::net::document::registry::DocumentGuard;
 use crate::net::document::store::is_volatile;
 use crate::net::env::{self, Boxed};
@@ -110,7 +111,7 @@ fn displace(hub: &mut Driver, key: &Key) -> bool {
         engine.ask_to_save(&engine.token(), now);
     });
     if !document.is_draft.load(Ordering::Acquire) && document.is_dirty.load(Ordering::Acquire) {
-        hub.dirty.add(&document, true);
+        hub.dirty.add(&document, Urgency::Urgent);
     }
     !hub.store_handle.is_volatile
 }

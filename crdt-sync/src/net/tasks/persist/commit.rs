@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::net::document::dirty::Urgency;
 use crate::net::document::loaded::{Loaded, WriteLock};
 use crate::net::document::registry::DocumentGuard;
 use crate::net::document::store::{is_volatile, panicked};
@@ -100,7 +101,7 @@ pub(super) async fn commit(
         let result = write(store);
         for document in documents {
             if report(&here, &document, result.is_ok()).is_err() {
-                here.dirty.add(&document, true);
+                here.dirty.add(&document, Urgency::Urgent);
             }
         }
         result
