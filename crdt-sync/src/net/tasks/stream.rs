@@ -1,4 +1,14 @@
 //! Moves frames and datagrams between the engine and one connection.
+//!
+//! A *link* is the one QUIC connection to a peer. This file serves the document without a name. Its frames travel in order on one
+//! stream, and its digests for anti-entropy in datagrams, which may be lost. The engine decides what to send. This file decides
+//! when, and keeps these rules:
+//!
+//! - The engine counts a frame as sent when it returns it. So each frame that is taken goes to the stream, or the link ends.
+//! - The next batch is taken only after the stream has accepted the previous one. A slow peer therefore costs a position in the
+//!   engine's log, and no queue.
+//! - The application shares the engine's lock with all links. A link holds it only for a moment, and never across an await.
+//! - The engine gets no further frame from the stream after it has refused one. The link is closed instead.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -20,201 +30,264 @@ use crate::proto::Now;
 use crate::proto::machine::Machine;
 use crate::proto::multidoc::output::FRAME;
 
-/// A link with large batches is sending a backlog if the application makes fewer calls than this between
-/// them. The link then pauses after each batch, so that the application gets the lock. It does not pause if
-/// there were no calls. If there are more calls, the application writes the data itself, and the link must
-/// keep up.
-const FEW: u64 = 32;
-/// The link pauses only if a batch has locked the engine for this long. Batches of few large entries take less, and
-/// pauses would make their transfer ten times slower.
-const LONG_LOCK_TIME: Duration = Duration::from_micros(150);
-/// After this many small batches within [`COALESCE_WINDOW`], the node gathers the next ones for as long. A busy link
-/// cannot afford a packet, two wake-ups and a lock for each update.
-const SMALL_BATCHES: u32 = 4;
-/// How long small batches are gathered. A link that sends a backlog pauses for the same time.
-const COALESCE_WINDOW: Duration = Duration::from_millis(1);
 /// How long one link may keep the engine locked while it builds frames, plus one frame. Waiting tasks then
 /// get the lock. With a shorter time, a busy link would spend its time on handing over the lock.
 const MAX_LOCK_TIME: Duration = Duration::from_micros(25);
+/// The length of a sender's pause, and of the window in which it counts small batches.
+const COALESCE_WINDOW: Duration = Duration::from_millis(1);
+/// The number of small batches in one window that a link sends without a pause.
+const SMALL_BATCHES: u32 = 4;
+/// A batch of at least this many bytes is large: it would gain little from waiting for more updates.
+const LARGE_BATCH: usize = BATCH / 2;
+/// A large batch is followed by a pause only if it has locked the engine for this long. Batches of few large entries take less,
+/// and pauses would make their transfer ten times slower.
+const LONG_LOCK_TIME: Duration = Duration::from_micros(150);
+/// With fewer calls than this between two large batches, the application is not the source of their data.
+const FEW_CALLS: u64 = 32;
 
-/// Moves bytes until the connection ends. Reading and writing are separate tasks, so a peer that sends
-/// without pause cannot keep this node from answering.
+/// Serves a link until it ends, and reports the reason.
 pub(in crate::net) async fn run(hub: &Arc<Hub>, link: &Arc<Link>, send: SendStream, receive: RecvStream) {
     let span = tracing::info_span!("link", node = %hub.name, peer = %link.name);
     let mut tasks = JoinSet::new();
-    tasks.spawn(write(hub.clone(), link.clone(), send).instrument(span.clone()));
-    tasks.spawn(read_frames(hub.clone(), link.clone(), receive).instrument(span.clone()));
-    tasks.spawn(read_datagrams(hub.clone(), link.clone()).instrument(span.clone()));
+    // Sending and receiving are separate tasks, so a peer that sends without pause cannot keep this node from answering.
+    tasks.spawn(send_batches(hub.clone(), link.clone(), send).instrument(span.clone()));
+    tasks.spawn(receive_frames(hub.clone(), link.clone(), receive).instrument(span.clone()));
+    tasks.spawn(receive_datagrams(hub.clone(), link.clone()).instrument(span.clone()));
     tasks.spawn(presence::exchange(hub.clone(), link.clone()).instrument(span.clone()));
     tasks.spawn(named_stream::exchange(hub.clone(), link.clone()).instrument(span));
+    // This task ends if the peer is silent for too long.
     tasks.spawn(link.clone().listen(hub.started, hub.net.idle_timeout));
+
+    // The link needs all its tasks, so it ends with the first one. The drop of the set aborts the others.
     tasks.join_next().await;
+    report_close(hub, link);
+}
+
+/// Records why a connection was closed, for the status and the log.
+fn report_close(hub: &Hub, link: &Link) {
+    // The connection can still be open, for example if its peer is only silent.
     let Some(reason) = link.connection.close_reason() else { return };
     let error = match Close::of(&reason) {
+        // The peer has sent this code, so "own" means the store of the peer.
         Some(Close::OwnStoreOutdated) => Some(LinkError::OutdatedStore { name: link.name.clone() }),
         _ => Close::explain(&reason, &hub.name),
     };
-    if error == Some(LinkError::Stopped) {
+    let Some(error) = error else { return };
+    if error == LinkError::Stopped {
+        // The member list tells an orderly stop from a failure.
         hub.input(|engine, now| engine.peer_stopped(link.peer, now));
     }
-    if let Some(error) = error {
-        hub.report(&link.name, link.address(), error);
-    }
+    hub.report(&link.name, link.address(), error);
 }
 
-/// Sends the engine's frames whenever the stream accepts them. An idle link sends at once, and a busy
+/// Sends the engine's frames whenever the stream accepts them, until the stream fails. An idle link sends at once, and a busy
 /// link sends batches.
-async fn write(hub: Arc<Hub>, link: Arc<Link>, send: SendStream) {
-    let mut send = Sender::new(&link.connection, send, Encoding::of(&link.connection));
+async fn send_batches(hub: Arc<Hub>, link: Arc<Link>, stream: SendStream) {
+    let mut sender = Sender::new(&link.connection, stream, Encoding::of(&link.connection));
     let mut pace = Pace::new();
     loop {
-        let mut batch = Batch::default();
-        let (datagram, locked) = fill(&hub, &link, send.batch, &mut batch);
+        let Outgoing { batch, datagram, lock_time } = take_outgoing(&hub, &link, sender.batch);
         if let Some(datagram) = datagram {
-            // Digests may be lost, so it is fine if a full buffer drops one.
+            // A failure needs no handling, because anti-entropy sends another digest later.
             let _ = link.connection.send_datagram(datagram.into());
         }
-        let bytes = batch.bytes();
-        if bytes == 0 {
+
+        let batch_bytes = batch.bytes();
+        if batch_bytes == 0 {
+            // `Notify` keeps a wake-up that came after the engine was polled, so no frame is left waiting.
             link.wake.notified().await;
             continue;
         }
-        if send.write_all(batch, &link.waiting, hub.counter(&link.activity.sent)).await.is_err() {
+        let count_sent = hub.counter(&link.activity.sent);
+        if sender.write_all(batch, &link.waiting, count_sent).await.is_err() {
+            // The frames count as sent, so the link must end. The hellos of the next link show which updates the peer lacks.
             return;
-        } else if pace.is_too_fast(bytes, locked, hub.root.visits()) {
+        }
+        if pace.should_pause(batch_bytes, lock_time, hub.root.visits()) {
             sleep(COALESCE_WINDOW).await;
         }
     }
 }
 
-/// Takes frames for the peer from the engine, up to one batch. Waiting tasks can lock the engine in
-/// between. Returns the next datagram, and how long the engine was locked.
-fn fill(hub: &Hub, link: &Link, size: usize, batch: &mut Batch) -> (Option<Vec<u8>>, Duration) {
-    let mut locked = Duration::ZERO;
-    let mut datagram = None;
-    while hub.root.output(hub, |engine, now| {
-        datagram = datagram.take().or_else(|| engine.poll_datagram(link.peer, now));
-        let begun = env::instant();
-        let has_more = poll(engine, link, (now, begun), size, batch);
-        locked += begun.elapsed();
-        has_more
-    }) {}
-    (datagram, locked)
+/// The data for one write to a peer.
+#[derive(Default)]
+struct Outgoing {
+    batch: Batch,
+    datagram: Option<Vec<u8>>,
+    /// The total time for which building the frames has locked the engine.
+    lock_time: Duration,
 }
 
-async fn read_frames(hub: Arc<Hub>, link: Arc<Link>, receive: RecvStream) {
-    if let Err(error) = handle_frames(&hub, &link, receive).await {
+/// Takes at most one datagram from the engine, and frames until it has no more or they reach `batch_limit` bytes.
+fn take_outgoing(hub: &Hub, link: &Link, batch_limit: usize) -> Outgoing {
+    debug_assert!(batch_limit > 0, "a batch has room for a frame, so an empty one means an idle engine");
+    let mut outgoing = Outgoing::default();
+    // Each round locks the engine again, so that waiting threads get their turn within a batch.
+    loop {
+        let progress = hub.root.output(hub, |engine, now| {
+            // A second datagram would replace the first one, which the engine counts as sent.
+            if outgoing.datagram.is_none() {
+                outgoing.datagram = engine.poll_datagram(link.peer, now);
+            }
+            let locked_at = env::instant();
+            let progress = take_frames(engine, link, &mut outgoing.batch, batch_limit, now, locked_at);
+            outgoing.lock_time += locked_at.elapsed();
+            progress
+        });
+        if progress == BatchProgress::Complete {
+            return outgoing;
+        }
+    }
+}
+
+/// The state of a batch when its link releases the engine's lock.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum BatchProgress {
+    /// The batch is full, or the engine has no further frame.
+    Complete,
+    /// The batch has room, but the link has held the lock for [`MAX_LOCK_TIME`].
+    Interrupted,
+}
+
+/// Adds frames to a batch during one hold of the engine's lock. The last frame may exceed `batch_limit`.
+fn take_frames(
+    engine: &mut Machine,
+    link: &Link,
+    batch: &mut Batch,
+    batch_limit: usize,
+    now: Now,
+    locked_at: Instant,
+) -> BatchProgress {
+    // A slow link has small batches, and a larger frame would delay the urgent ones behind it.
+    let frame_budget = FRAME.min(batch_limit);
+    while batch.bytes() < batch_limit {
+        let Some(frame) = engine.poll_transmit(link.peer, frame_budget, now) else { break };
+        batch.push(frame);
+        link.frames_sent.fetch_add(1, Ordering::Relaxed);
+        // The time is checked after the frame, so that each hold of the lock makes progress.
+        if locked_at.elapsed() > MAX_LOCK_TIME && batch.bytes() < batch_limit {
+            return BatchProgress::Interrupted;
+        }
+    }
+    BatchProgress::Complete
+}
+
+/// Passes the peer's frames to the engine. After an error, it closes the link and tells the peer the reason.
+async fn receive_frames(hub: Arc<Hub>, link: Arc<Link>, stream: RecvStream) {
+    if let Err(error) = handle_frames(&hub, &link, stream).await {
         hub.refuse_link(&link, error);
     }
 }
 
-/// Reads frames until one is refused or the stream ends. The error is sent to the peer.
-async fn handle_frames(hub: &Hub, link: &Link, mut receive: RecvStream) -> Result<(), LinkError> {
+/// Reads and handles frames in their order, until one is refused or the stream ends.
+async fn handle_frames(hub: &Hub, link: &Link, mut stream: RecvStream) -> Result<(), LinkError> {
     let encoding = Encoding::of(&link.connection);
     let mut frame = Vec::new();
     loop {
-        let count = hub.counter(&link.activity.received);
-        encoding.next_frame(&mut receive, hub.max_frame, &mut frame, count).await?;
+        // Each received piece counts as progress. Otherwise a long frame on a slow link would look like silence.
+        let count_received = hub.counter(&link.activity.received);
+        encoding.next_frame(&mut stream, hub.max_frame, &mut frame, count_received).await?;
         link.frames_received.fetch_add(1, Ordering::Relaxed);
-        let (taken, pause) = hub.input(|engine, now| {
-            let taken = engine.handle_frame(link.peer, &frame, now);
-            (taken, engine.pause(link.peer, now))
+
+        let (handled, pause) = hub.input(|engine, now| {
+            let handled = engine.handle_frame(link.peer, &frame, now);
+            (handled, engine.pause(link.peer, now))
         });
-        taken.map_err(LinkError::Protocol)?;
+        handled.map_err(LinkError::Protocol)?;
+        // The peer exceeds its rate limit. Its frames wait in the stream, and QUIC's flow control slows it down.
         if let Some(pause) = pause {
             sleep(pause).await;
         }
+        // A read of buffered data does not yield, so a fast peer could keep other tasks from this thread.
         tokio::task::coop::consume_budget().await;
     }
 }
 
-async fn read_datagrams(hub: Arc<Hub>, link: Arc<Link>) {
+/// Passes the peer's datagrams to the engine, until one is refused or the connection ends.
+async fn receive_datagrams(hub: Arc<Hub>, link: Arc<Link>) {
     while let Ok(datagram) = link.connection.read_datagram().await {
-        if datagram.is_empty() || link.handle_datagram(&datagram) {
-            // Only a few arrive while two connections are settled. The transport may drop faster ones.
+        // The link itself handles the probes that test whether an old connection still answers.
+        let bypasses_engine = datagram.is_empty() || link.handle_datagram(&datagram);
+        if bypasses_engine {
+            // The engine's rate limit does not see these, so this pause limits them. A correct peer sends only a few.
             sleep(COALESCE_WINDOW).await;
             continue;
         }
-        let (taken, pause) = hub.input(|engine, now| {
-            let taken = engine.handle_datagram(link.peer, &datagram, now);
-            (taken, engine.pause(link.peer, now))
+
+        let (handled, pause) = hub.input(|engine, now| {
+            let handled = engine.handle_datagram(link.peer, &datagram, now);
+            (handled, engine.pause(link.peer, now))
         });
-        if let Err(error) = taken {
+        if let Err(error) = handled {
             hub.refuse_link(&link, LinkError::Protocol(error));
             return;
         }
+        // The peer exceeds its rate limit. The transport may drop its datagrams meanwhile.
         if let Some(pause) = pause {
             sleep(pause).await;
         }
     }
 }
 
-/// Takes frames for up to [`MAX_LOCK_TIME`]. Returns whether the batch has room and the engine may have more frames.
-fn poll(
-    engine: &mut Machine,
-    link: &Link,
-    (now, begun): (Now, Instant),
-    size: usize,
-    batch: &mut Batch,
-) -> bool {
-    while batch.bytes() < size {
-        let Some(frame) = engine.poll_transmit(link.peer, FRAME.min(size), now) else { return false };
-        batch.push(frame);
-        link.frames_sent.fetch_add(1, Ordering::Relaxed);
-        if begun.elapsed() > MAX_LOCK_TIME {
-            return batch.bytes() < size;
-        }
-    }
-    false
-}
-
-/// Measures how fast batches follow each other.
+/// Decides whether a sender pauses after a batch: to gather small updates, or to leave the engine's lock to the application.
 struct Pace {
-    since: Instant,
-    small: u32,
-    visits: u64,
+    /// The start of the current [`COALESCE_WINDOW`].
+    window_start: Instant,
+    /// The number of small batches in that window.
+    small_batches: u32,
+    /// The application's total of reads and writes at the previous batch.
+    previous_calls: u64,
 }
 
 impl Pace {
     fn new() -> Self {
-        Self { since: env::instant(), small: 0, visits: 0 }
+        Self { window_start: env::instant(), small_batches: 0, previous_calls: 0 }
     }
 
-    /// Counts a batch of this size, its time under the lock, and the application's calls so far. Returns whether the
-    /// link should pause before the next batch.
-    fn is_too_fast(&mut self, bytes: usize, locked: Duration, visits: u64) -> bool {
-        let came = visits.wrapping_sub(std::mem::replace(&mut self.visits, visits));
-        if bytes >= BATCH / 2 {
-            return locked >= LONG_LOCK_TIME && (1..FEW).contains(&came);
+    /// Counts a sent batch, and returns whether the link should pause before the next one. `total_calls` is the number of the
+    /// application's reads and writes so far.
+    fn should_pause(&mut self, batch_bytes: usize, lock_time: Duration, total_calls: u64) -> bool {
+        let new_calls = total_calls.wrapping_sub(self.previous_calls);
+        self.previous_calls = total_calls;
+
+        if batch_bytes >= LARGE_BATCH {
+            // With few calls, the link sends a backlog, and the pause lets the application get the lock. Without calls, the pause
+            // would help nobody. With many calls, the application writes this data itself, and the link must keep up.
+            let has_occasional_calls = (1..FEW_CALLS).contains(&new_calls);
+            return lock_time >= LONG_LOCK_TIME && has_occasional_calls;
         }
-        if self.since.elapsed() > COALESCE_WINDOW {
-            (self.since, self.small) = (env::instant(), 0);
+
+        // The first small batches of a window go at once, so a single write has no delay. Later ones gather, because a busy link
+        // cannot afford a packet, two wake-ups and a lock for each update.
+        if self.window_start.elapsed() > COALESCE_WINDOW {
+            self.window_start = env::instant();
+            self.small_batches = 0;
         }
-        self.small += 1;
-        self.small > SMALL_BATCHES
+        self.small_batches += 1;
+        self.small_batches > SMALL_BATCHES
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{BATCH, FEW, LONG_LOCK_TIME, MAX_LOCK_TIME, Pace, SMALL_BATCHES};
+    use super::{BATCH, FEW_CALLS, LONG_LOCK_TIME, MAX_LOCK_TIME, Pace, SMALL_BATCHES};
 
     #[test]
     fn a_link_with_a_backlog_pauses_for_an_occasional_user() {
         let mut pace = Pace::new();
-        assert!(!pace.is_too_fast(BATCH, LONG_LOCK_TIME, 0), "nobody came");
-        assert!(pace.is_too_fast(BATCH, LONG_LOCK_TIME, 1), "somebody did");
-        assert!(!pace.is_too_fast(BATCH, LONG_LOCK_TIME, 1), "nobody since");
-        assert!(pace.is_too_fast(BATCH, LONG_LOCK_TIME, FEW), "not often enough to fill a batch");
-        assert!(!pace.is_too_fast(BATCH, LONG_LOCK_TIME, 2 * FEW), "these want the link to follow");
-        assert!(!pace.is_too_fast(BATCH, MAX_LOCK_TIME, 2 * FEW + 1), "a short lock delays nobody");
+        assert!(!pace.should_pause(BATCH, LONG_LOCK_TIME, 0), "nobody came");
+        assert!(pace.should_pause(BATCH, LONG_LOCK_TIME, 1), "somebody did");
+        assert!(!pace.should_pause(BATCH, LONG_LOCK_TIME, 1), "nobody since");
+        assert!(pace.should_pause(BATCH, LONG_LOCK_TIME, FEW_CALLS), "not often enough to fill a batch");
+        assert!(!pace.should_pause(BATCH, LONG_LOCK_TIME, 2 * FEW_CALLS), "these want the link to follow");
+        assert!(!pace.should_pause(BATCH, MAX_LOCK_TIME, 2 * FEW_CALLS + 1), "a short lock delays nobody");
     }
 
     #[test]
     fn small_batches_are_gathered_once_they_follow_each_other() {
         let mut pace = Pace::new();
         let waits: Vec<bool> =
-            (0..=SMALL_BATCHES).map(|visits| pace.is_too_fast(100, MAX_LOCK_TIME, visits.into())).collect();
+            (0..=SMALL_BATCHES).map(|visits| pace.should_pause(100, MAX_LOCK_TIME, visits.into())).collect();
         let at_last: Vec<bool> = (0..=SMALL_BATCHES).map(|batch| batch == SMALL_BATCHES).collect();
         assert_eq!(waits, at_last);
     }
