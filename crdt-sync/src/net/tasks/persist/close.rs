@@ -13,7 +13,18 @@ use crate::proto::machine::Machine;
 use crate::store::{DocumentInfo, NamedBatch, Store, StoreError, inherit};
 
 /// Calls [`close`] if the last handle or the runtime cancels the task of the store.
-pub(super) struct CloseGuard(pub(super) Option<Arc<Hub>>);
+pub(super) struct CloseGuard(Option<Arc<Hub>>);
+
+impl CloseGuard {
+    pub(super) fn new(hub: Arc<Hub>) -> Self {
+        Self(Some(hub))
+    }
+
+    /// Makes the drop do nothing.
+    pub(super) fn disarm(&mut self) {
+        self.0 = None;
+    }
+}
 
 impl Drop for CloseGuard {
     fn drop(&mut self) {

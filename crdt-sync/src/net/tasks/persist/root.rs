@@ -1,7 +1,16 @@
-//! Passes the data of the engine to the store, on threads that may block.
+//! Loads the root from the store at the start, and writes it until the node ends.
 //!
-//! The store writes one batch at a time. All updates that the node applies during a write go into the next
-//! batch.
+//! The *root* is the document without a name. Its engine also has the *roster*, the list of all members that were ever linked. A
+//! host with only named documents stores nothing of the root except the roster.
+//!
+//! The engine decides the content of each batch. This file decides when a batch is written, and keeps these rules:
+//!
+//! - The store writes one batch at a time, on a thread that may block. No edit waits for it (I18). The updates that the node
+//!   applies meanwhile go into the next batch.
+//! - Updates gather for a while, so that they share a commit. They stop gathering if a caller waits for them.
+//! - A failed batch is written again, after a pause that grows (I20).
+//! - The store gets the remaining updates and is closed, even if the task is cancelled. But a disk that does not respond delays
+//!   the end of the node only for a limited time.
 
 use std::panic::resume_unwind;
 use std::sync::Arc;
@@ -24,144 +33,192 @@ use crate::proto::Now;
 use crate::proto::machine::Machine;
 use crate::store::{Store, StoreError, inherit};
 
-/// The longest time for which updates gather. It limits the value that the store returns.
-const LONGEST: Duration = Duration::from_secs(3600);
-
-/// After this many inputs of the engine, the store's task sleeps before it looks again.
-const LOOKS: u32 = 64;
+/// The upper limit for [`Store::longest_wait`]. A store may return any duration, which could overflow the clock.
+const MAX_GATHER_TIME: Duration = Duration::from_secs(3600);
+/// The number of inputs after which the task checks again whether the gathered updates fill a batch. That check reads all of them.
+const INPUTS_PER_SIZE_CHECK: u32 = 64;
+/// The pause after that many inputs. Without it, each input of a busy node would wake the task.
 const BUSY_PAUSE: Duration = Duration::from_millis(5);
 
-/// Loads the content of the store into a new engine. Returns the store. Without a document of the empty name, only the
-/// list of members is loaded.
-pub(in crate::net) async fn recover(
-    engine: Arc<SharedMachine>,
-    mut store: Box<dyn Store>,
-    has_root: bool,
-) -> Result<Box<dyn Store>, StartError> {
-    let now = Now { wall_ms: env::wall_ms(), ..Now::default() };
-    let recover = move || {
-        let engine: &mut Machine = &mut *engine.write();
-        let recovered = match has_root {
-            true => engine.recover_from(now, store.load().map_err(StartError::Store)?),
-            false => Ok(()),
-        };
-        let members = store.members().map_err(StartError::Store)?;
-        let recovered = recovered.and_then(|()| engine.recall_roster(&members));
-        recovered.map_err(|error| StartError::Recover { place: store.place(), error })?;
-        if !has_root {
-            return Ok(store);
-        }
-        if store.is_volatile() {
-            engine.assume_volatile();
-        }
-        if let Err(error) = inherit(engine, &mut *store, ("", false), now) {
-            tracing::warn!(%error, "replica id not stored, rights of earlier starts not taken over");
-        }
-        Ok(store)
-    };
-    spawn_blocking(recover).await.unwrap_or_else(|error| match error.try_into_panic() {
-        Ok(panic) => resume_unwind(panic),
-        Err(_) => Err(StartError::NoRuntime),
-    })
-}
-
-/// Writes new data until the node ends, then closes the store.
+/// Writes new data of all documents until the node ends, and then closes the store.
 ///
 /// A disk that does not respond does not delay the shutdown. Its store is closed when the disk responds.
 pub(in crate::net) fn keep(hub: Arc<Hub>) -> impl Future<Output = ()> {
-    // The task can be cancelled before the first poll.
-    let mut guard = CloseGuard(Some(hub.clone()));
+    // The drop of this guard makes the last commits if the task is cancelled. The guard is made outside the future, because
+    // that can happen before the first poll.
+    let mut close_guard = CloseGuard::new(hub.clone());
     hub.store_task.clone().run(Box::pin(async move {
-        let is_cancelled = tokio::select! {
-            closed = write_until_end(&hub) => closed.is_err_and(|error| error.is_cancelled()),
-            () = overdue(&hub) => {
+        let must_still_close = tokio::select! {
+            // A runtime that ends cancels the blocking task that should close the store.
+            closed = write_and_close(&hub) => closed.is_err_and(|error| error.is_cancelled()),
+            () = shutdown_deadline(&hub) => {
                 tracing::warn!("store does not respond, not closed");
+                // The guard would only wait for the same disk again.
                 false
             }
         };
-        if !is_cancelled {
-            guard.0 = None;
+        if !must_still_close {
+            close_guard.disarm();
         }
-        drop(guard);
+        // A shutdown returns when the store is reported as closed, so the guard must do its work before that.
+        drop(close_guard);
         hub.store_health.opened(false);
     }))
 }
 
-async fn write_until_end(hub: &Arc<Hub>) -> Result<(), JoinError> {
-    let root = async {
+/// Writes the root and the named documents until the node ends. Then it makes the last commits, and closes the store.
+async fn write_and_close(hub: &Arc<Hub>) -> Result<(), JoinError> {
+    let root_writer = async {
+        // If the program has set no store, a store in memory takes the evicted named documents. The root is never evicted.
         if hub.store_handle.is_given {
             write_root(hub).await;
         }
     };
-    tokio::join!(root, named::keep(hub));
+    tokio::join!(root_writer, named::keep(hub));
+
+    // These steps need the open store.
     count_conflicts::save_all(hub).await;
     deletions::shrink(hub).await;
+
     let hub = hub.clone();
     spawn_blocking(move || close(&hub)).await
 }
 
-/// Returns when a node that stops has no time left for its store.
-async fn overdue(hub: &Hub) {
-    let (mut changes, mut ended) = (hub.link_changes(), hub.ended());
-    while !hub.is_stopping() && changes.changed().await.is_ok() {}
-    sleep(hub.net.drain_timeout).await;
-    let _ = ended.wait_for(|ended| *ended).await;
-    if hub.store_health.blocked().is_none() {
-        sleep(BLOCKED).await;
-    }
-}
-
-/// Writes the document of the empty name and the list of members until the node ends.
+/// Writes the updates and the roster of the root until the node ends. [`close`] writes the rest.
 async fn write_root(hub: &Arc<Hub>) {
-    let (mut progress, mut ended) = (hub.root.progress(), hub.ended());
-    let (mut pause, mut due) = (PAUSES, env::instant());
+    let mut inputs = hub.root.progress();
+    let mut ended = hub.ended();
+    let mut backoff = PAUSES;
+    let mut gather_until = env::instant();
     while !*ended.borrow() {
-        gather(hub, due).await;
-        progress.mark_unchanged();
-        let next = env::instant() + hub.store_handle.wait.min(LONGEST);
-        let written = write(hub).await;
-        let failed = written.is_err();
-        if written != Ok(0) {
-            due = next;
+        gather(hub, gather_until).await;
+
+        // The inputs count as seen before the write, and not after it. Otherwise an update that arrives during the write could
+        // stay unwritten until the next input.
+        inputs.mark_unchanged();
+        let next_deadline = env::instant() + hub.store_handle.wait.min(MAX_GATHER_TIME);
+        let written = write_batches(hub).await;
+        let has_failed = written.is_err();
+        // Many inputs bring nothing to write, and these start no new wait. So the first update after a quiet time is written at once.
+        let was_idle = written == Ok(0);
+        if !was_idle {
+            gather_until = next_deadline;
         }
+
         tokio::select! {
-            () = sleep(spread_below(pause.failed())), if failed => {}
-            changed = progress.changed(), if !failed => {
-                pause.reset();
-                if changed.is_err() { break }
+            // After a failure, only the pause counts. The failure is itself an input, and must not cause a retry at once.
+            () = sleep(spread_below(backoff.failed())), if has_failed => {}
+            input = inputs.changed(), if !has_failed => {
+                // The store works, so its next failure starts with the shortest pause.
+                backoff.reset();
+                if input.is_err() {
+                    break;
+                }
             }
             _ = ended.wait_for(|ended| *ended) => {}
         }
     }
 }
 
-/// Lets updates gather until this time, until their batch is full, or until a caller waits for them.
-async fn gather(hub: &Hub, until: Instant) {
-    let mut progress = hub.root.progress();
+/// Lets updates gather until the deadline. Returns earlier if they fill a batch, if a caller waits for them, or if the node stops.
+async fn gather(hub: &Hub, deadline: Instant) {
+    let mut inputs = hub.root.progress();
     while !hub.is_stopping() && hub.read(Machine::may_gather) {
-        for _ in 0..LOOKS {
-            if timeout_at(until, progress.changed()).await.is_err() {
+        for _ in 0..INPUTS_PER_SIZE_CHECK {
+            let is_due = timeout_at(deadline, inputs.changed()).await.is_err();
+            if is_due {
                 return;
             }
+            // A waiting caller or a shutdown must not wait for the next check of the size.
             if hub.is_stopping() || hub.read(Machine::must_flush) {
                 return;
             }
         }
-        // Do not check after each input of a busy node.
         sleep(BUSY_PAUSE).await;
     }
 }
 
-/// Writes batch after batch until nothing is left, or only updates that may gather. Without this second end,
-/// a slow disk would write all the time. Returns the number of batches.
-async fn write(hub: &Arc<Hub>) -> Result<usize, StoreError> {
+/// Writes batches until nothing is left, or only updates that may gather. Returns the number of batches.
+async fn write_batches(hub: &Arc<Hub>) -> Result<usize, StoreError> {
     let mut batches = 0;
-    while let Ok(Some((batch, _))) = next_batch(hub, &hub.root).await {
-        commit(hub, vec![DocumentGuard::new(hub.root.clone())], move |store| store.commit(&batch)).await?;
+    // `next_batch` fails only for a busy named document, and only such a document is stored with its hash.
+    while let Ok(Some((batch, _state_hash))) = next_batch(hub, &hub.root).await {
+        // `commit` tells the engine the result. After a failure, the engine returns the same data again.
+        let documents = vec![DocumentGuard::new(hub.root.clone())];
+        commit(hub, documents, move |store| store.commit(&batch)).await?;
         batches += 1;
+        // A busy node has new updates after each commit. Without this exit, they would never gather, and the disk would write all
+        // the time.
         if hub.read(Machine::may_gather) {
             break;
         }
     }
     Ok(batches)
+}
+
+/// Returns when a node that stops has no time left for its store. It never returns while the node runs.
+async fn shutdown_deadline(hub: &Hub) {
+    // The start of a shutdown is signalled as a change of the links. Subscribe before the check, so that it cannot be missed.
+    let mut link_changes = hub.link_changes();
+    let mut ended = hub.ended();
+    while !hub.is_stopping() && link_changes.changed().await.is_ok() {}
+
+    // The store has the whole time of the drain, and at least the time until the node has ended.
+    sleep(hub.net.drain_timeout).await;
+    let _ = ended.wait_for(|ended| *ended).await;
+    // The last commits begin only at that end. A store that is not blocked already gets time for them.
+    if hub.store_health.blocked().is_none() {
+        sleep(BLOCKED).await;
+    }
+}
+
+/// Loads the content of the store into a new engine, and returns the store. Without `has_root`, it loads only the roster.
+pub(in crate::net) async fn recover(
+    engine: Arc<SharedMachine>,
+    mut store: Box<dyn Store>,
+    has_root: bool,
+) -> Result<Box<dyn Store>, StartError> {
+    // The monotonic time of a node starts at zero, after its recovery.
+    let now = Now { wall_ms: env::wall_ms(), ..Now::default() };
+    let loading = spawn_blocking(move || {
+        load(&mut *engine.write(), &mut *store, has_root, now)?;
+        Ok(store)
+    });
+    loading.await.unwrap_or_else(|error| match error.try_into_panic() {
+        // The store and the document's type can be the application's code, so the caller gets their panic.
+        Ok(panic) => resume_unwind(panic),
+        // Only a runtime that ends cancels a blocking task.
+        Err(_) => Err(StartError::NoRuntime),
+    })
+}
+
+/// Does the work of [`recover`]. It blocks.
+fn load(engine: &mut Machine, store: &mut dyn Store, has_root: bool, now: Now) -> Result<(), StartError> {
+    let document_result = if has_root {
+        let stored = store.load().map_err(StartError::Store)?;
+        engine.recover_from(now, stored)
+    } else {
+        Ok(())
+    };
+    let roster = store.members().map_err(StartError::Store)?;
+    // Invalid data ends the start here, before the node writes anything to this store (I23).
+    document_result
+        .and_then(|()| engine.recall_roster(&roster))
+        .map_err(|error| StartError::Recover { place: store.place(), error })?;
+    if !has_root {
+        return Ok(());
+    }
+
+    // Updates must not count as durable in a store that ends with the process.
+    if store.is_volatile() {
+        engine.assume_volatile();
+    }
+    // Each start writes under a new replica id (I7), so it must take over the rights that earlier starts had in bounded counters.
+    // The node also works without these rights, so a failure does not end the start.
+    let root_name = "";
+    let is_struct = false;
+    if let Err(error) = inherit(engine, store, (root_name, is_struct), now) {
+        tracing::warn!(%error, "replica id not stored, rights of earlier starts not taken over");
+    }
+    Ok(())
 }
