@@ -52,7 +52,7 @@ use super::status::notice::Notice;
 use super::status::store_health::{BLOCKED, StoreHealth};
 use super::tls::validity::Validity;
 use super::transport::admission::HandshakeLimits;
-use super::transport::allowlist::{Admission, Network};
+use super::transport::allowlist::{HandshakeGate, Network};
 use super::transport::link_error::{Close, LinkError};
 use super::transport::trust::Trust;
 use crate::proto::PeerError;
@@ -79,7 +79,7 @@ pub(super) struct Hub {
     pub(super) trust: Trust,
     pub(super) runtime: Handle,
     pub(super) max_frame: usize,
-    pub(super) admission: Admission,
+    pub(super) handshake_gate: HandshakeGate,
     pub(super) store_health: StoreHealth,
     pub(super) clock: ClockWatch,
     pub(super) inbound: Inbound,
@@ -164,7 +164,7 @@ impl Hub {
             name,
             cluster: config.cluster,
             incarnation: env::random(),
-            admission: Admission::new(allowed, HandshakeLimits::new(net.handshakes_per_ip)),
+            handshake_gate: HandshakeGate::new(allowed, HandshakeLimits::new(net.handshakes_per_ip)),
             store_health: StoreHealth::default(),
             store_task: StoreTask::new(net.drain_timeout.saturating_add(BLOCKED)),
             clock: ClockWatch::new(begin, config.max_drift),

@@ -16,7 +16,7 @@ use crate::net::transport::socket::canonical;
 pub(in crate::net) async fn accept(hub: Arc<Hub>) {
     while let Some(incoming) = hub.endpoint.accept().await {
         let (address, validated) = (incoming.remote_address().ip(), incoming.remote_address_validated());
-        let answer = hub.admission.ask(address, validated);
+        let answer = hub.handshake_gate.ask(address, validated);
         hub.links().counts.count_answer(&answer);
         match answer {
             Answer::Shake(shaking) => spawn(&hub, handle_incoming(hub.clone(), incoming, shaking)),

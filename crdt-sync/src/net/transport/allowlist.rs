@@ -51,22 +51,22 @@ fn number(address: IpAddr) -> u128 {
 }
 
 /// Decides which connections may begin a handshake: first by address, then by number.
-pub(in crate::net) struct Admission {
+pub(in crate::net) struct HandshakeGate {
     /// Without networks, all addresses are allowed.
     allowed: Vec<Network>,
-    admission: HandshakeLimits,
+    limits: HandshakeLimits,
 }
 
-impl Admission {
-    pub(in crate::net) fn new(allowed: Vec<Network>, admission: HandshakeLimits) -> Self {
-        Self { allowed, admission }
+impl HandshakeGate {
+    pub(in crate::net) fn new(allowed: Vec<Network>, limits: HandshakeLimits) -> Self {
+        Self { allowed, limits }
     }
 
     /// An address that is not allowed gets no answer, as if no program used the port.
     pub(in crate::net) fn ask(&self, address: IpAddr, validated: bool) -> Answer {
         let is_allowed =
             self.allowed.is_empty() || self.allowed.iter().any(|network| network.contains(address));
-        if is_allowed { self.admission.ask(address, validated) } else { Answer::Ignore }
+        if is_allowed { self.limits.ask(address, validated) } else { Answer::Ignore }
     }
 }
 
