@@ -39,7 +39,8 @@ impl<T: Replicated> Node<T> {
     /// # Errors
     /// If the call comes from within the node's own `update` or `read`.
     pub fn status(&self) -> Result<NodeStatus, NodeError> {
-        let (hub, loaded) = (self.hub(), self.loaded());
+        let hub = self.hub();
+        let loaded = self.loaded();
         let engine = loaded.ask(|engine| engine.status_at(hub.now().mono))?;
         let status = collect_status::collect_status(hub, engine, loaded.conflicts.counts());
         Ok(collect_status::with_refusals(status, loaded))

@@ -155,8 +155,8 @@ async fn begin(hub: &Hub) -> Result<Option<Backup>, StoreError> {
 #[cfg(feature = "redb")]
 async fn stream(hub: &Hub) -> Result<Backup, StoreError> {
     begin(hub).await?.ok_or_else(|| {
-        let (kind, reason) =
-            (std::io::ErrorKind::Unsupported, "this store cannot stream a backup".to_owned());
+        let kind = std::io::ErrorKind::Unsupported;
+        let reason = "this store cannot stream a backup".to_owned();
         StoreError::new(&hub.store_handle.place, StoreFault::Disk { kind, reason })
     })
 }

@@ -142,7 +142,9 @@ impl<'a> Feed<'a> {
     ) -> Result<FeedPage<R>, FeedError> {
         let hub = self.host.hub();
         let (rows, mut position, mut has_more) = self.rows().await?;
-        let (mut entries, mut unstored, mut copies) = (Vec::new(), Vec::new(), BTreeMap::new());
+        let mut entries = Vec::new();
+        let mut unstored = Vec::new();
+        let mut copies = BTreeMap::new();
         for (place, (number, name, kind)) in rows.iter().cloned().enumerate() {
             let mut value = None;
             if kind == ChangeKind::Changed {
@@ -161,7 +163,8 @@ impl<'a> Feed<'a> {
             let is_last = matches!(value, Some(ControlFlow::Break(_)));
             entries.push(Some(FeedEntry { name, kind, value: value.map(either) }));
             if is_last {
-                (position.after, has_more) = (number, true);
+                position.after = number;
+                has_more = true;
                 break;
             }
             tokio::task::coop::consume_budget().await;

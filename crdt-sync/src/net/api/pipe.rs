@@ -185,7 +185,8 @@ impl Pipe {
     #[must_use]
     pub fn resume(&self, last: DeletionMark) -> Option<DeletionMark> {
         self.end.lock().mark = Some(last);
-        let (key, now_ms) = (self.hub.key_of(&self.document.name), env::wall_ms());
+        let key = self.hub.key_of(&self.document.name);
+        let now_ms = env::wall_ms();
         let tombstones = self.hub.tombstones.lock();
         tombstones.compare(&key, last, now_ms).is_ge().then(|| tombstones.mark(&key, now_ms))
     }
@@ -195,7 +196,8 @@ impl Pipe {
     /// # Errors
     /// If the link is refused or the node has stopped.
     pub async fn next(&self) -> Result<Vec<u8>, PipeError> {
-        let (mut ended, mut deleted) = (self.hub.ended(), self.document.deleted());
+        let mut ended = self.hub.ended();
+        let mut deleted = self.document.deleted();
         loop {
             let pause = self.end.lock().pause();
             if let Some(pause) = pause {
@@ -314,7 +316,8 @@ impl State {
 
     fn count(&mut self, bytes: usize) {
         if self.since.elapsed() >= COALESCE_WINDOW {
-            (self.since, self.small) = (env::instant(), 0);
+            self.since = env::instant();
+            self.small = 0;
         }
         self.small += u32::from(bytes < MESSAGE / 2);
     }

@@ -40,7 +40,8 @@ impl Host {
     /// # Errors
     /// As [`Node::durable`](crate::Node::durable). Volatile documents and stores are no error.
     pub async fn durable_below(&self, prefix: &str, limit: Duration) -> Result<(), WaitError> {
-        let (hub, begun) = (self.hub(), env::instant());
+        let hub = self.hub();
+        let begun = env::instant();
         let left = || limit.saturating_sub(begun.elapsed());
         let mut unstored = Vec::new();
         for document in hub.documents.loaded().into_iter().filter(|it| it.name.starts_with(prefix)) {

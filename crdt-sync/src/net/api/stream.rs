@@ -83,7 +83,8 @@ impl Pipe {
         while !self.fill(&mut from).await?.is_empty() {
             let head = self.read_exact(&mut from, 4).await?;
             let head = u32::from_le_bytes([head[0], head[1], head[2], head[3]]);
-            let (len, allowed) = ((head & !LAST) as usize, self.max_message_bytes());
+            let len = (head & !LAST) as usize;
+            let allowed = self.max_message_bytes();
             if len > allowed {
                 let text =
                     format!("a message of the peer has {len} bytes, but `max_frame` allows only {allowed}");

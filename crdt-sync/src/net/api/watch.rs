@@ -65,7 +65,8 @@ impl<T: Replicated> Node<T> {
     #[doc(alias("observe", "on_change", "diff"))]
     #[must_use]
     pub fn watch(&self) -> Watch<T> {
-        let (document, subscription) = (Arc::downgrade(self.typed()), self.subscribe());
+        let document = Arc::downgrade(self.typed());
+        let subscription = self.subscribe();
         let is_shut_down = self.loaded().is_shut_down.subscribe();
         Watch { document, subscription, is_shut_down, watcher: Watcher::default(), has_reported: false }
     }

@@ -74,7 +74,8 @@ impl Activity {
     pub(super) fn remove(&mut self, key: &Key) -> bool {
         let Some(bucket) = self.dormant.get_mut(&key[0]) else { return self.active.remove(key) };
         let Some(dormant) = bucket.documents.remove(key) else { return self.active.remove(key) };
-        (bucket.sum, self.sum) = (None, None);
+        bucket.sum = None;
+        self.sum = None;
         if let Some(until) = dormant.until {
             self.deadlines.remove(&(until, *key));
         }
@@ -89,7 +90,8 @@ impl Activity {
         }
         self.deadlines.extend(dormant.until.map(|until| (until, *key)));
         let bucket = self.dormant.entry(key[0]).or_default();
-        (bucket.sum, self.sum) = (None, None);
+        bucket.sum = None;
+        self.sum = None;
         bucket.documents.insert(*key, dormant);
     }
 

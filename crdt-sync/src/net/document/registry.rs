@@ -346,7 +346,8 @@ impl Documents {
 
     /// Returns the time since the last use, the key and the size of each document that may make room for others.
     pub(in crate::net) fn displaceable(&self) -> Vec<(Duration, Key, usize)> {
-        let (table, now) = (self.table(), env::instant());
+        let table = self.table();
+        let now = env::instant();
         let free = table.loaded.iter().filter(|(_, entry)| !entry.loaded.has_handles());
         free.filter_map(|(key, Entry { loaded, .. })| {
             Some((loaded.weight.idle(now)?, *key, loaded.weight.bytes()))
@@ -636,7 +637,8 @@ impl Documents {
 
     fn remove_from(mut table: MutexGuard<'_, Table>, key: &Key) -> bool {
         table.unlist(key);
-        let (loaded, evicted) = (table.loaded.remove(key), table.evicted.remove(key));
+        let loaded = table.loaded.remove(key);
+        let evicted = table.evicted.remove(key);
         table.set_counted(*key, 0);
         let was_held = !table.drafts.remove(key) && (loaded.is_some() || evicted.is_some());
         table.foreign.remove(key);
@@ -658,7 +660,8 @@ impl Documents {
         let Some((state, parked)) = entry.loaded.evict() else { return false };
         let info = DocumentInfo::new(state, entry.loaded.is_struct);
         let Some((name, _)) = table.names.get_key_value(entry.loaded.name.as_str()) else { return false };
-        let (name, make) = (name.clone(), Some(entry.make));
+        let name = name.clone();
+        let make = Some(entry.make);
         let is_typed = !entry.is_untyped;
         if !is_typed && table.counts_conflicts {
             table.uncounted.insert(*key);

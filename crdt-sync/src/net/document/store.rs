@@ -42,15 +42,19 @@ impl StoreHandle {
     ) -> Result<(Arc<Self>, BTreeMap<String, DocumentInfo>), StoreError> {
         let is_given = store.is_some();
         let store = store.unwrap_or_else(|| Box::new(MemoryStore::default()));
-        let (place, wait, is_volatile) = (store.place(), store.longest_wait(), store.is_volatile());
+        let place = store.place();
+        let wait = store.longest_wait();
+        let is_volatile = store.is_volatile();
         let list = move || {
             let mut store = store;
             (store.documents(), store)
         };
         let (documents, store) = spawn_blocking(list).await.map_err(|_| panicked(&place))?;
-        let (documents, store) = (documents?, Mutex::new(Some(store)));
+        let documents = documents?;
+        let store = Mutex::new(Some(store));
         let has_names = documents.is_some();
-        let (start, last_change) = (u64::from_le_bytes(env::random()), watch::Sender::new(0));
+        let start = u64::from_le_bytes(env::random());
+        let last_change = watch::Sender::new(0);
         let store_handle = Self { store, place, wait, is_volatile, is_given, has_names, start, last_change };
         Ok((Arc::new(store_handle), documents.unwrap_or_default()))
     }
@@ -58,7 +62,8 @@ impl StoreHandle {
     /// Returns a store in memory for the volatile documents.
     pub(in crate::net) fn in_memory() -> Arc<Self> {
         let store = MemoryStore::default();
-        let (place, wait) = (store.place(), Duration::ZERO);
+        let place = store.place();
+        let wait = Duration::ZERO;
         let store = Mutex::new(Some(Box::new(store) as _));
         let last_change = watch::Sender::new(0);
         Arc::new(Self {
@@ -82,7 +87,8 @@ impl StoreHandle {
         let work = move || {
             let mut store = this.store.lock().ok()?;
             let store = store.as_mut()?;
-            let (result, last) = (work(&mut **store), store.last_change());
+            let result = work(&mut **store);
+            let last = store.last_change();
             this.last_change.send_if_modified(|known| std::mem::replace(known, last) != last);
             Some(result)
         };
@@ -100,6 +106,7 @@ impl StoreHandle {
 
 /// Returns the error of a store that can no longer be used.
 pub(in crate::net) fn panicked(place: &str) -> StoreError {
-    let (kind, reason) = (ErrorKind::Other, "the store panicked".to_owned());
+    let kind = ErrorKind::Other;
+    let reason = "the store panicked".to_owned();
     StoreError::new(place, StoreFault::Disk { kind, reason })
 }

@@ -40,7 +40,8 @@ impl Weight {
     /// Measures the document again after many updates or a large one, because that reads the whole document.
     pub(super) fn measure(&self, engine: &Machine) {
         let Some(total) = self.total.get() else { return };
-        let (updates, rough) = (engine.vector().len(), engine.rough_memory());
+        let updates = engine.vector().len();
+        let rough = engine.rough_memory();
         let last = *self.last.lock();
         if updates > last.updates + last.updates / 8 + 16 || rough.abs_diff(last.rough) >= last.bytes / 64 {
             let bytes = engine.memory();

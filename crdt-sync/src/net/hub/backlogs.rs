@@ -30,7 +30,8 @@ impl Hub {
     /// Like `track`. No other thread tracks the document while the result exists.
     fn track_locked<'a>(&self, document: &'a Loaded) -> MutexGuard<'a, u64> {
         let mut tracked = document.tracked.lock();
-        let (name, now) = (document.name.as_str(), self.started.elapsed());
+        let name = document.name.as_str();
+        let now = self.started.elapsed();
         let updates = document.read(|engine| engine.vector().len());
         let news = updates.saturating_sub(std::mem::replace(&mut *tracked, updates));
         self.each_link(|link| {
@@ -75,7 +76,8 @@ impl Hub {
 
     /// Ends the exchange of a document that this host no longer has.
     pub(in crate::net) fn forgotten(&self, name: &str) {
-        let (key, now) = (self.key_of(name), self.started.elapsed());
+        let key = self.key_of(name);
+        let now = self.started.elapsed();
         self.each_link(|link| {
             link.substreams.close(name, CloseReason::Absent);
             link.substreams.backlog.lock().forget(&key, now);
@@ -113,7 +115,8 @@ impl Hub {
         if self.few_links {
             return;
         }
-        let (stored, now_ms) = (self.read(Machine::stored_lags), env::wall_ms());
+        let stored = self.read(Machine::stored_lags);
+        let now_ms = env::wall_ms();
         let backlogs = stored.into_iter().take(MAX_ABSENT).map(|(name, lag)| {
             let documents = usize::try_from(lag.documents).unwrap_or(usize::MAX);
             let age = (documents > 0).then(|| Duration::from_millis(now_ms.saturating_sub(lag.since_ms)));
@@ -150,7 +153,8 @@ impl Hub {
 
     /// Returns the lag of each peer in named documents, by name.
     pub(in crate::net) fn lags(&self) -> BTreeMap<String, TotalLag> {
-        let (now, retired) = (self.started.elapsed(), self.retired().clone());
+        let now = self.started.elapsed();
+        let retired = self.retired().clone();
         let mut absent = self.absent.lock();
         absent.retain(|name, _| !retired.contains(name));
         let mut lags: BTreeMap<_, _> =

@@ -26,14 +26,16 @@ impl Hub {
     }
 
     pub(in crate::net) fn is_expired(&self, key: &Key) -> bool {
-        let (now, known) = (self.now(), self.tombstones.lock());
+        let now = self.now();
+        let known = self.tombstones.lock();
         known.is_due(key, known.early(now))
     }
 
     /// Tells the table of documents which deadlines have passed. Returns the changes that the feed lacks.
     pub(in crate::net) fn update_expired(&self) -> MutexGuard<'_, BTreeSet<Key>> {
         let mut unreported = self.documents.expiry_changes.lock();
-        let (now, mut known) = (self.now(), self.tombstones.lock());
+        let now = self.now();
+        let mut known = self.tombstones.lock();
         let time_ms = known.early(now);
         let changes = known.take_expired(time_ms);
         drop(known);

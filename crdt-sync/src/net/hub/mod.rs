@@ -153,7 +153,10 @@ impl Hub {
     pub(super) fn new(parts: Parts) -> Self {
         let Parts { name, engine, has_root, net, allowed, endpoint, trust, .. } = parts;
         let Parts { store_handle, tombstones, keeps_all, access, .. } = parts;
-        let (config, retired) = (Machine::config(&*engine.read()).clone(), Machine::retired(&*engine.read()));
+        let root_engine = engine.read();
+        let config = Machine::config(&*root_engine).clone();
+        let retired = Machine::retired(&*root_engine);
+        drop(root_engine);
         let root = Arc::new(Loaded::new("", false, engine));
         root.blocks_in_place.store(net.block_in_place, Ordering::Relaxed);
         let few_links = config.few_links;

@@ -38,7 +38,8 @@ impl Loaded {
         (engine, now): (&mut Machine, Now),
         (peer, mark): (PeerId, DeletionMark),
     ) -> Option<bool> {
-        let (copy, key) = (engine.lineage_of(peer)?, hub.key_of(&self.name));
+        let copy = engine.lineage_of(peer)?;
+        let key = hub.key_of(&self.name);
         let tombstones = hub.tombstones.lock();
         let is_suspect = tombstones.contains(&key) || tombstones.is_stale(mark, now.wall_ms);
         let is_deleted =

@@ -164,7 +164,8 @@ impl PeerTable {
     /// An address that stays keeps its target. A new address takes over the target of one that is gone.
     pub(in crate::net) fn locate(&mut self, target: u64, found: &[SocketAddr]) -> Vec<u64> {
         let Some(configured) = self.targets.get(&target).cloned() else { return Vec::new() };
-        let (mut free, mut known) = (Vec::new(), Vec::new());
+        let mut free = Vec::new();
+        let mut known = Vec::new();
         for (number, other) in &self.targets {
             if *number == target || other.further == Some(target) {
                 match other.address.filter(|address| found.contains(address)) {
@@ -186,21 +187,16 @@ impl PeerTable {
             false
         });
         for address in fresh {
-            let (name, phase, failure) = (configured.expected.clone(), Phase::Idle, None);
-            let (further, moved) = (Some(target), Arc::default());
-            let address = Some(address);
-            let (doubtful, is_visited) = (false, false);
-            let configured = configured.clone();
             let new = DialTarget {
-                address,
-                name,
-                phase,
-                failure,
-                further,
-                moved,
-                doubtful,
-                is_visited,
-                ..configured
+                address: Some(address),
+                name: configured.expected.clone(),
+                phase: Phase::Idle,
+                failure: None,
+                further: Some(target),
+                moved: Arc::default(),
+                doubtful: false,
+                is_visited: false,
+                ..configured.clone()
             };
             begun.push(self.insert(new));
         }
@@ -223,8 +219,9 @@ impl PeerTable {
         {
             another.moved.notify_one();
             target.moved.notify_one();
-            (target.address, target.name, target.doubtful) =
-                (another.address, another.name, another.doubtful);
+            target.address = another.address;
+            target.name = another.name;
+            target.doubtful = another.doubtful;
         }
     }
 
@@ -325,7 +322,8 @@ impl PeerTable {
         let is_new = self.targets.get(&target).is_some_and(|target| target.name.as_deref() != Some(name));
         for (at, other) in &mut self.targets {
             if *at == target {
-                (other.name, other.doubtful) = (Some(name.to_owned()), false);
+                other.name = Some(name.to_owned());
+                other.doubtful = false;
             } else if other.name.as_deref() == Some(name) {
                 other.doubtful |= is_new && other.expected.is_none();
             }

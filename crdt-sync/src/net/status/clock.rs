@@ -34,7 +34,8 @@ impl ClockWatch {
 
     /// Compares the two clocks. Slow corrections pass; a step is noted and returned, in milliseconds.
     pub(in crate::net) fn compare(&self, now: Now) -> Option<i64> {
-        let (new, old) = (offset(now), self.offset.load(Ordering::Relaxed));
+        let new = offset(now);
+        let old = self.offset.load(Ordering::Relaxed);
         // Rounding changes the offset twice in each millisecond, and all threads read it.
         if new.abs_diff(old) <= 1 {
             return None;

@@ -217,7 +217,8 @@ impl ConflictLog {
 
     /// Notes which conflicts are settled, given whether a write still takes part in one.
     fn resolve_duplicates(&self, counts: &mut ConflictCounts, is_open: impl Fn(Dot) -> bool) {
-        (counts.open, counts.most_siblings) = (0, 0);
+        counts.open = 0;
+        counts.most_siblings = 0;
         for entry in self.entries().iter_mut().filter(|entry| entry.record.settled_after.is_none()) {
             if is_open(entry.record.dot) {
                 counts.open += 1;

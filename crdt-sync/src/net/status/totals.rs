@@ -48,8 +48,11 @@ impl Totals {
 
     /// Writes the sums into a status. `unstored` is the number of updates that the store lacks.
     pub(in crate::net) fn fill(self, status: &mut Status, unstored: u64) {
-        (status.counters, status.updates, status.unreadable) = (self.counters, self.updates, self.unreadable);
-        (status.limits, status.store_cloned) = (self.limits, self.store_cloned);
+        status.counters = self.counters;
+        status.updates = self.updates;
+        status.unreadable = self.unreadable;
+        status.limits = self.limits;
+        status.store_cloned = self.store_cloned;
         status.stranded_rights = u64::try_from(self.stranded_rights).unwrap_or(u64::MAX);
         status.durable = status.durable.map(|_| self.updates.saturating_sub(unstored));
     }

@@ -15,7 +15,8 @@ use crate::net::transport::socket::canonical;
 /// Accepts connections from members of the cluster.
 pub(in crate::net) async fn accept(hub: Arc<Hub>) {
     while let Some(incoming) = hub.endpoint.accept().await {
-        let (address, validated) = (incoming.remote_address().ip(), incoming.remote_address_validated());
+        let address = incoming.remote_address().ip();
+        let validated = incoming.remote_address_validated();
         let answer = hub.handshake_gate.ask(address, validated);
         hub.links().counts.count_answer(&answer);
         match answer {

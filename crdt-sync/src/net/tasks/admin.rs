@@ -70,7 +70,8 @@ pub(in crate::net) fn reload(hub: &Hub, identity: &Identity) -> Result<(), Reloa
     let names = [("cluster", hub.cluster.as_str(), identity.cluster()), ("name", &hub.name, identity.name())];
     for (field, current, offered) in names {
         if current != offered {
-            let (current, offered) = (current.to_owned(), offered.to_owned());
+            let current = current.to_owned();
+            let offered = offered.to_owned();
             return Err(ReloadError::OtherNode { field, current, offered });
         }
     }

@@ -21,8 +21,10 @@ const LOCK_WAIT: Duration = Duration::from_millis(10);
 
 /// Returns the status of the node, with the given status of a document.
 pub(in crate::net) fn collect_status(hub: &Hub, engine: Status, conflicts: ConflictCounts) -> NodeStatus {
-    let (revoked, members) = (hub.trust.revoked(), hub.read(Machine::members));
-    let (lags, documents) = (hub.lags(), count_documents(hub));
+    let revoked = hub.trust.revoked();
+    let members = hub.read(Machine::members);
+    let lags = hub.lags();
+    let documents = count_documents(hub);
     let state = hub.keeps_all.then(|| hub.placed.completeness.read().bootstrap.state());
     let links = hub.links();
     let mut peers = links.peers(&revoked, &engine);
@@ -61,7 +63,8 @@ pub(in crate::net) fn with_refusals(mut status: NodeStatus, document: &Loaded) -
         if let Some((error, at)) = peer.name.as_ref().and_then(|name| refusals.get(name))
             && peer.since_error.is_none_or(|since| at.elapsed() <= since)
         {
-            (peer.last_error, peer.since_error) = (Some(error.clone()), Some(at.elapsed()));
+            peer.last_error = Some(error.clone());
+            peer.since_error = Some(at.elapsed());
         }
     }
     status
@@ -205,7 +208,9 @@ pub(super) fn add_named(hub: &Hub, sum: &mut Status) -> (ConflictCounts, Duratio
     totals.add(&Totals::of(sum, hub.root.conflicts.counts()));
     let unstored_of =
         |status: &Status| status.durable.map_or(0, |durable| status.updates.saturating_sub(durable));
-    let (mut unstored, mut blocked, now) = (unstored_of(sum), Duration::ZERO, hub.started.elapsed());
+    let mut unstored = unstored_of(sum);
+    let mut blocked = Duration::ZERO;
+    let now = hub.started.elapsed();
     for document in loaded {
         let (own, status) = document.survey(LOCK_WAIT, now);
         totals.add(&own);
@@ -224,7 +229,9 @@ pub(super) fn add_named(hub: &Hub, sum: &mut Status) -> (ConflictCounts, Duratio
 }
 
 fn count_documents(hub: &Hub) -> DocumentCounts {
-    let (total, evicted, mut most) = (hub.documents.len(), hub.documents.evicted(), (0, 0));
+    let total = hub.documents.len();
+    let evicted = hub.documents.evicted();
+    let mut most = (0, 0);
     hub.each_link(|link| {
         let backlog = link.substreams.backlog.lock();
         if backlog.missing() > most.0 {

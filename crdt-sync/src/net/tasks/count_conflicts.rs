@@ -85,7 +85,8 @@ pub(in crate::net) async fn count_conflicts(hub: Arc<Hub>, make: Make) {
 }
 
 async fn count(hub: &Arc<Hub>, name: String, is_struct: bool, make: Make) -> Option<Count> {
-    let (config, now) = (hub.read(|engine| named_config(engine.config())), hub.now());
+    let config = hub.read(|engine| named_config(engine.config()));
+    let now = hub.now();
     let copy = make(&name, config, now).ok().filter(|copy| copy.loaded.is_struct == is_struct)?;
     let stored = hub.store_of(&name).with(move |store| store.load_document(&name)).await?.ok()?;
     let hub = hub.clone();

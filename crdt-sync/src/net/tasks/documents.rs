@@ -76,7 +76,8 @@ async fn unload_untyped(hub: &Hub, name: &str) -> Result<(), OpenError> {
     if !hub.documents.is_untyped(&hub.key_of(name)) {
         return Ok(());
     }
-    let (key, begun) = (hub.key_of(name), env::instant());
+    let key = hub.key_of(name);
+    let begun = env::instant();
     while let Some(document) = hub.find(name) {
         let state = document.read(Machine::state_hash);
         hub.each_link(|link| hub.release(link, name, CloseReason::Idle(state)));
@@ -202,7 +203,8 @@ pub(in crate::net) fn forget<'a>(hub: &'a Arc<Hub>, name: &'a str) -> Boxed<'a, 
     hub.boxed(async move {
         hub.check_running()?;
         give_up_rights(hub, name).await?;
-        let (key, _loading) = (hub.key_of(name), hub.documents.loading.lock().await);
+        let key = hub.key_of(name);
+        let _loading = hub.documents.loading.lock().await;
         let was_held = hub.documents.remove(&key).ok_or(OpenError::InUse { name: name.to_owned() })?;
         hub.documents.has_forgotten.store(true, Ordering::SeqCst);
         hub.forgotten(name);
@@ -261,11 +263,13 @@ fn recover(
     store: &mut dyn Store,
     parked: Option<ParkedWriter>,
 ) -> Result<(), OpenError> {
-    let (name, is_struct, is_untyped) =
-        (entry.loaded.name.as_str(), entry.loaded.is_struct, entry.is_untyped);
+    let name = entry.loaded.name.as_str();
+    let is_struct = entry.loaded.is_struct;
+    let is_untyped = entry.is_untyped;
     deletions::remove_predecessor(hub, store, name).map_err(OpenError::Store)?;
     let engine: &mut Machine = &mut *entry.loaded.engine.write();
-    let (stored, now) = (store.load_document(name).map_err(OpenError::Store)?, hub.now());
+    let stored = store.load_document(name).map_err(OpenError::Store)?;
+    let now = hub.now();
     let members = store.document_members(name).map_err(OpenError::Store)?;
     let recovered = engine.recover_from(now, stored);
     let recovered = recovered.and_then(|()| engine.keep_roster(&hub.name, &members, is_untyped, now));

@@ -31,7 +31,8 @@ const ROOM_PAUSES_MS: [u64; 8] = [1, 2, 4, 8, 16, 32, 64, 128];
 /// Ends substreams in which both sides are silent, and moves unused documents out of memory.
 pub(in crate::net) async fn sweep(hub: Arc<Hub>) {
     let rest_after = hub.net.rest_after;
-    let (mut hub, mut known) = (Driver(hub), None);
+    let mut hub = Driver(hub);
+    let mut known = None;
     loop {
         if hub.documents.loaded_len() == 0 {
             hub.documents_changed.notified().await;
@@ -135,7 +136,8 @@ fn evict_if_idle(hub: &mut Driver, document: DocumentGuard, rest_after: Duration
     if let Some(state) = compared {
         document.compared(state);
     }
-    let (key, is_draft) = (hub.key_of(name), document.is_draft.load(Ordering::Acquire));
+    let key = hub.key_of(name);
+    let is_draft = document.is_draft.load(Ordering::Acquire);
     if !is_draft
         && !usage.evicts()
         && let Some(dormant) = as_dormant(hub, &document, &usage)

@@ -38,8 +38,9 @@ impl Shrinking {
 
 /// Polls the [`ExpiryTask`] until the host ends.
 pub(in crate::net) async fn run(hub: Arc<Hub>) {
-    let (mut host, mut task, mut shrinking) =
-        (Driver(hub.clone()), ExpiryTask::default(), Shrinking::default());
+    let mut host = Driver(hub.clone());
+    let mut task = ExpiryTask::default();
+    let mut shrinking = Shrinking::default();
     let mut pause = Duration::from_secs(1);
     loop {
         sleep(pause.min(env::until_tick(hub.started))).await;
@@ -59,7 +60,9 @@ pub(in crate::net) fn clear<'a>(hub: &'a Arc<Hub>, name: &'a str) -> Boxed<'a, R
             return Ok(());
         }
         hub.check_running()?;
-        let (mut host, mut wait, begun) = (Driver(hub.clone()), ExpiredNameWait::new(), env::instant());
+        let mut host = Driver(hub.clone());
+        let mut wait = ExpiredNameWait::new();
+        let begun = env::instant();
         while let Some(silent) = wait.poll(&mut host, name).await? {
             hub.check_running()?;
             if begun.elapsed() >= ANSWERS {

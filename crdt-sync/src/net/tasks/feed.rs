@@ -93,8 +93,10 @@ pub(in crate::net) fn rows<'a>(
     (limit, wait): (usize, Duration),
 ) -> Boxed<'a, Result<Rows, FeedError>> {
     hub.boxed(async move {
-        let (begun, mut rows) = (env::instant(), Vec::new());
-        let (mut commits, mut ended) = (hub.store_handle.last_change.subscribe(), hub.ended());
+        let begun = env::instant();
+        let mut rows = Vec::new();
+        let mut commits = hub.store_handle.last_change.subscribe();
+        let mut ended = hub.ended();
         let _hurry = (!wait.is_zero()).then(|| hub.dirty.hurry());
         let (position, has_more) = loop {
             hub.check_running()?;
@@ -187,7 +189,8 @@ pub(in crate::net) async fn await_store(
     hub: &Hub,
     states: Vec<(usize, u64, DocumentGuard, Token)>,
 ) -> Vec<(usize, u64)> {
-    let (begun, mut lacking) = (env::instant(), Vec::new());
+    let begun = env::instant();
+    let mut lacking = Vec::new();
     for (place, number, document, token) in states {
         let is_stored = |engine: &Machine| engine.durable().is_none() || engine.covers_durably(&token);
         if document.wait(hub, COMMIT.saturating_sub(begun.elapsed()), is_stored).await != Ok(true) {
@@ -215,7 +218,8 @@ pub(in crate::net) fn copies(
     make: Make,
 ) -> Boxed<'_, Result<BTreeMap<u64, StoredCopy>, FeedError>> {
     hub.boxed(async move {
-        let (config, now) = (hub.read(|engine| named_config(engine.config())), hub.now());
+        let config = hub.read(|engine| named_config(engine.config()));
+        let now = hub.now();
         let start = hub.store_handle.start;
         let contents = hub.store_handle.with(move |store| load(store, start, rows)).await;
         let contents = contents.ok_or(NodeError::Stopped)??;
@@ -238,7 +242,8 @@ pub(in crate::net) fn copies(
 type Content = (u64, String, Result<Stored, StoredCopy>);
 
 fn load(store: &mut dyn Store, start: u64, rows: Vec<(u64, String)>) -> Result<Vec<Content>, StoreError> {
-    let (mut contents, mut bytes) = (Vec::new(), 0);
+    let mut contents = Vec::new();
+    let mut bytes = 0;
     for (number, name) in rows {
         let content = match store.load_document(&name) {
             Err(StoreError { fault: StoreFault::Damaged { .. }, .. }) => Err(StoredCopy::Unreadable),

@@ -17,7 +17,9 @@ const LONG_PAUSE: Duration = Duration::from_secs(5);
 
 /// Polls the [`MoveTask`] until the host ends. `stored` is the history in the store.
 pub(in crate::net) async fn run(hub: Arc<Hub>, stored: Vec<u8>) {
-    let (mut host, mut task, mut pause) = (Driver(hub), MoveTask::new(stored), SHORT_PAUSE);
+    let mut host = Driver(hub);
+    let mut task = MoveTask::new(stored);
+    let mut pause = SHORT_PAUSE;
     loop {
         let next = task.poll(&mut host).await;
         if next == NextPoll::Soon {

@@ -204,7 +204,8 @@ pub(in crate::net) async fn resolve_duplicates(
     hub: &Arc<Hub>,
     greeted: Greeted,
 ) -> Result<(Kept, SendStream, RecvStream), Close> {
-    let (name, connection) = (greeted.name.clone(), greeted.connection.clone());
+    let name = greeted.name.clone();
+    let connection = greeted.connection.clone();
     // Each side may probe an older connection.
     let limit = hub.net.handshake_timeout + PROBE + 6 * connection.rtt();
     let decided = timeout(limit, decide(hub, greeted)).await;

@@ -16,9 +16,11 @@ use crate::proto::keepers::barrier::POLL;
 
 /// Reviews the links until the host ends: often after news while it is in doubt, and otherwise once a second.
 pub(in crate::net) async fn run(hub: Arc<Hub>) {
-    let (mut host, mut task) = (Driver(hub.clone()), ReviewTask::default());
+    let mut host = Driver(hub.clone());
+    let mut task = ReviewTask::default();
     task.is_confirmed = hub.placed.completeness.read().is_sure();
-    let (mut pause, mut was_in_doubt) = (POLL, true);
+    let mut pause = POLL;
+    let mut was_in_doubt = true;
     let mut was_joining = hub.has_root;
     loop {
         task.poll(&mut host).await;

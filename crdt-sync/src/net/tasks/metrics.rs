@@ -35,7 +35,8 @@ static GIVEN: Mutex<BTreeMap<(usize, String), Sums>> = Mutex::new(BTreeMap::new(
 
 /// Exports the metrics each second until the node ends, and once more after that.
 pub(in crate::net) fn spawn(hub: &Arc<Hub>) {
-    let (hub, mut ended) = (hub.clone(), hub.ended());
+    let hub = hub.clone();
+    let mut ended = hub.ended();
     hub.runtime.clone().spawn(async move {
         let mut counters = Counters::default();
         loop {
@@ -89,7 +90,9 @@ impl Counters {
 /// Returns the name, help text and value of each counter since the start of the node.
 #[rustfmt::skip]
 fn counted(status: &NodeStatus) -> impl IntoIterator<Item = (&'static str, &'static str, u64)> {
-    let (sums, links, traffic) = (&status.engine.counters, &status.connections, &status.traffic);
+    let sums = &status.engine.counters;
+    let links = &status.connections;
+    let traffic = &status.traffic;
     let conflicts = &status.conflicts;
     let micros = |time: Duration| u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
     [

@@ -37,7 +37,8 @@ impl Drop for Lifeline {
 /// Checks the node regularly until the node or its runtime ends.
 pub(in crate::net) fn spawn(hub: &Arc<Hub>) {
     let lifeline = Lifeline(Arc::downgrade(hub));
-    let (watched, mut ended) = (hub.clone(), hub.ended());
+    let watched = hub.clone();
+    let mut ended = hub.ended();
     hub.runtime.spawn(async move {
         let _lifeline = lifeline;
         tokio::select! {
@@ -73,7 +74,8 @@ struct Told {
 
 impl Told {
     fn tell(&mut self, hub: &Hub, readiness: &Readiness) {
-        let (now, _in_span) = (env::instant(), hub.span().entered());
+        let now = env::instant();
+        let _in_span = hub.span().entered();
         self.reasons.retain(|name, (_, told)| {
             let stays = readiness.reasons.iter().any(|reason| reason.name() == *name);
             if !stays && told.is_some() {

@@ -107,7 +107,8 @@ async fn perform(hub: &Arc<Hub>, link: &Arc<Link>, action: Action<'_, Arc<Substr
                 take_part(hub, link, &name, theirs).await;
             } else {
                 // The peer waits for this document. Others need not.
-                let (here, link) = (hub.clone(), link.clone());
+                let here = hub.clone();
+                let link = link.clone();
                 spawn(hub, async move { take_part(&here, &link, &name, theirs).await });
             }
         }
@@ -126,7 +127,8 @@ async fn perform(hub: &Arc<Hub>, link: &Arc<Link>, action: Action<'_, Arc<Substr
                 let error = LinkError::RefusedByPeer { reason: readable(text.as_bytes()) };
                 hub.fault(&document, (link.name.clone(), link.address()), error);
             }
-            let (here, link) = (Arc::downgrade(hub), Arc::downgrade(link));
+            let here = Arc::downgrade(hub);
+            let link = Arc::downgrade(link);
             spawn(hub, async move {
                 sleep(RETRY_AFTER).await;
                 if let (Some(hub), Some(link)) = (here.upgrade(), link.upgrade()) {
@@ -140,7 +142,8 @@ async fn perform(hub: &Arc<Hub>, link: &Arc<Link>, action: Action<'_, Arc<Substr
 
 /// Passes data of the peer to an engine. Returns how long not to read from the peer.
 fn deliver(hub: &Hub, link: &Link, substream: &Substream, payload: &Payload<'_>) -> Option<Duration> {
-    let (document, peer) = (&substream.document, substream.peer);
+    let document = &substream.document;
+    let peer = substream.peer;
     let (taken, is_deleted, pause) = document.input(hub, |engine, now| {
         let taken = payload.deliver(engine, peer, now);
         let mut is_deleted = false;
@@ -207,7 +210,8 @@ fn begin(hub: &Hub, link: &Arc<Link>, document: DocumentGuard, theirs: Terms) {
     document.granted(&link.name, !theirs.is_read_only);
     let is_restricted = ours.is_read_only || theirs.is_read_only;
     let access = if ours.is_read_only { Access::Read } else { Access::Write };
-    let (peer, owner) = (hub.next_peer(), Arc::downgrade(&link.substreams));
+    let peer = hub.next_peer();
+    let owner = Arc::downgrade(&link.substreams);
     let is_screened = link.substreams.mux().shares_deletions();
     // A deletion since the check of the terms has changed the hash.
     let expected = if is_screened { theirs.deletions } else { ours.deletions };

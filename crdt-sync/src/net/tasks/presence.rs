@@ -67,7 +67,8 @@ async fn write(hub: &Hub, link: &Link) -> Option<()> {
     let stream = link.connection.open_uni().await.ok()?;
     stream.set_priority(1).ok()?;
     let mut stream = Sender::new(&link.connection, stream, Encoding::Plain);
-    let (mut position, mut told) = (0, Vec::new());
+    let mut position = 0;
+    let mut told = Vec::new();
     loop {
         let mut batch = Batch::default();
         let peers: Vec<String> = hub.links().live.keys().take(MAX_PEERS).cloned().collect();
@@ -129,7 +130,9 @@ fn decode(fields: &[u8]) -> Option<Record> {
     let (id, rest) = fields.split_first_chunk()?;
     let (version, rest) = rest.split_first_chunk()?;
     let mut texts = texts(rest)?.into_iter();
-    let (document, user, value) = (texts.next()?, texts.next()?, texts.next());
+    let document = texts.next()?;
+    let user = texts.next()?;
+    let value = texts.next();
     Some(Record { document, id: u64::from_le_bytes(*id), version: u64::from_le_bytes(*version), user, value })
 }
 

@@ -206,7 +206,8 @@ fn document_problems(status: &Status) -> Vec<Reason> {
         reasons.push(Reason::RightsStranded { rights: status.stranded_rights });
     }
     for line in status.limits.iter().filter(|line| line.used > 0 && line.share() >= 0.8) {
-        let (used, allowed) = (line.used as u64, line.allowed as u64);
+        let used = line.used as u64;
+        let allowed = line.allowed as u64;
         reasons.push(Reason::LimitNear { limit: line.limit, used, allowed });
     }
     for peer in &status.peers {

@@ -33,7 +33,9 @@ const MAX_DEPARTURE_TIME: Duration = Duration::from_secs(1);
 pub(in crate::net) fn drain(hub: &Arc<Hub>) -> Boxed<'_, DrainReport> {
     hub.boxed(async move {
         hub.stop();
-        let (host, begun, limit) = (&mut Driver(hub.clone()), env::instant(), hub.net.drain_timeout);
+        let host = &mut Driver(hub.clone());
+        let begun = env::instant();
+        let limit = hub.net.drain_timeout;
         let mut drain = Drain::begin(host, limit);
         if hub.is_orphaned() {
             // No task is left that could send or store anything. The caller may have no timer.
@@ -97,7 +99,8 @@ async fn depart(hub: &Hub) {
 async fn name_silent(hub: &Arc<Hub>) {
     let mut limit = MIN_SHUTDOWN_TIME;
     hub.each_link(|link| limit = limit.max(MIN_SHUTDOWN_TIME + link.activity.allowance().min(PROBE)));
-    let (mut members, silent) = (hub.read(Machine::others), Driver(hub.clone()).silent_peers(limit).await);
+    let mut members = hub.read(Machine::others);
+    let silent = Driver(hub.clone()).silent_peers(limit).await;
     members.retain(|name| silent.contains(name) || !hub.links().live.contains_key(name));
     if !members.is_empty() {
         tracing::warn!(node = %hub.name, ?members, "members did not answer during the stop");
@@ -143,7 +146,8 @@ fn report(hub: &Arc<Hub>, drain: &mut Drain<Driver>, flushed: bool, has_tombston
 }
 
 fn standing(hub: &Hub, key: &Key, has_tombstones: bool) -> Option<CopyStatus> {
-    let (name, is_lasting) = (hub.documents.name_of(key), !hub.store_handle.is_volatile);
+    let name = hub.documents.name_of(key);
+    let is_lasting = !hub.store_handle.is_volatile;
     if name.as_deref().is_some_and(is_volatile) {
         return None;
     }

@@ -19,7 +19,8 @@ const WATCH: Duration = Duration::from_millis(500);
 
 /// Polls the [`StockReview`] until the host ends.
 pub(in crate::net) async fn review(hub: Arc<Hub>) {
-    let (mut host, mut review) = (Driver(hub), StockReview::default());
+    let mut host = Driver(hub);
+    let mut review = StockReview::default();
     loop {
         sleep(if review.poll(&mut host).await { WATCH } else { POLL }).await;
     }
@@ -41,7 +42,8 @@ pub(in crate::net) fn reclaim(
             }
         })
         .await;
-        let (documents, unfinished) = (reclaim.units.len(), reclaim.unfinished());
+        let documents = reclaim.units.len();
+        let unfinished = reclaim.unfinished();
         let units = reclaim.units.into_iter().fold(0, u64::saturating_add);
         let silent = Vec::from_iter(reclaim.awaited.into_values().flatten().collect::<BTreeSet<_>>());
         tracing::info!(node = %hub.name, units, documents, unfinished, ?silent, "stranded units reclaimed");

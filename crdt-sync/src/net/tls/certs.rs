@@ -113,7 +113,8 @@ impl Ca {
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::DigitalSignature];
         params.subject_alt_names = vec![uri(&format!("crdt://{cluster}"))?];
         let cert = params.self_signed(&key).map_err(|error| signing(&error))?;
-        let (cert_pem, cert) = (cert.pem(), cert.der().clone());
+        let cert_pem = cert.pem();
+        let cert = cert.der().clone();
         Ok(Self { cluster: cluster.to_owned(), cert, cert_pem, issuer: Issuer::new(params, key) })
     }
 
@@ -206,13 +207,15 @@ impl Identity {
     /// # Errors
     /// If the texts are not certificates and a key, or the certificate names no node.
     pub fn from_pem(ca_pem: &str, cert_pem: &str, key_pem: &str) -> Result<Self, CertError> {
-        let (authorities, chain) = (read_certs(ca_pem)?, read_certs(cert_pem)?);
+        let authorities = read_certs(ca_pem)?;
+        let chain = read_certs(cert_pem)?;
         let key = PrivateKeyDer::from_pem_slice(key_pem.as_bytes());
         let Ok(PrivateKeyDer::Pkcs8(key)) = key else {
             return Err(CertError::Pem { expected: "a private key in PKCS #8" });
         };
         let (cluster, name) = node_of(&chain[0]).ok_or(CertError::NoName)?;
-        let (cert_pem, key_pem) = (cert_pem.to_owned(), key_pem.to_owned());
+        let cert_pem = cert_pem.to_owned();
+        let key_pem = key_pem.to_owned();
         Ok(Self { cluster, name, chain, key, authorities, cert_pem, key_pem })
     }
 

@@ -32,7 +32,8 @@ impl Ca {
     /// certificate and its key.
     pub fn open(dir: impl AsRef<Path>, cluster: &str) -> Result<Self, CertError> {
         let dir = dir.as_ref();
-        let (cert_path, key_path) = (dir.join("ca.pem"), dir.join("ca.key"));
+        let cert_path = dir.join("ca.pem");
+        let key_path = dir.join("ca.key");
         fs::create_dir_all(dir).map_err(|error| failed("create", dir, &error))?;
         let mut options = only_for_owner();
         let opened = options.read(true).append(true).create(!cert_path.exists()).open(&key_path);
@@ -61,7 +62,8 @@ impl Identity {
     pub fn load(dir: impl AsRef<Path>, name: &str) -> Result<Self, CertError> {
         let dir = dir.as_ref();
         let cert_path = dir.join(format!("{name}.pem"));
-        let (ca, cert) = (read(&dir.join("ca.pem"))?, read(&cert_path)?);
+        let ca = read(&dir.join("ca.pem"))?;
+        let cert = read(&cert_path)?;
         let identity = Self::from_pem(&ca, &cert, &read(&dir.join(format!("{name}.key")))?)?;
         if identity.name() == name {
             return Ok(identity);

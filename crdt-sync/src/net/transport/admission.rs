@@ -71,7 +71,8 @@ impl HandshakeLimits {
     pub(in crate::net) fn ask(&self, address: IpAddr, validated: bool) -> Answer {
         let address = network(address);
         let mut counts = self.counts.lock();
-        let (all, here) = (counts.all, counts.by_address.get(&address).copied().unwrap_or_default());
+        let all = counts.all;
+        let here = counts.by_address.get(&address).copied().unwrap_or_default();
         if here.all >= self.per_address && here.failed > 0 {
             return Answer::Ignore;
         }

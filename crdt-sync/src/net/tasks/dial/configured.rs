@@ -22,7 +22,8 @@ const HEAD_START: Duration = Duration::from_secs(1);
 
 /// Keeps a link to this target until it is removed. Either side may have dialled the link.
 pub(in crate::net) async fn dial(hub: Arc<Hub>, target: u64) {
-    let (mut changes, mut retries) = (hub.link_changes(), hub.retries());
+    let mut changes = hub.link_changes();
+    let mut retries = hub.retries();
     let mut backoff = Backoff::new(hub.net.dial_backoff_min, hub.net.dial_backoff_max);
     if hub.few_links && hub.links().peers.is_further(target) {
         // Usually the first address of a host name is enough.

@@ -20,7 +20,8 @@ use crate::proto::backoff::Backoff;
 ///
 /// If a lookup fails, the node continues to dial the known addresses.
 pub(in crate::net) async fn follow(hub: Arc<Hub>, target: u64, host: String) {
-    let (mut changes, mut retries) = (hub.link_changes(), hub.retries());
+    let mut changes = hub.link_changes();
+    let mut retries = hub.retries();
     let mut backoff = Backoff::new(hub.net.dial_backoff_min, hub.net.dial_backoff_max);
     while hub.links().peers.target(target).is_some() && !hub.is_stopping() {
         changes.mark_unchanged();

@@ -46,7 +46,8 @@ impl Lan {
 
     /// Dials each node of the cluster that appears, until the host ends.
     pub(in crate::net) async fn search(self, hub: Arc<Hub>) {
-        let (mut hints, mut has_warned) = (JoinSet::new(), false);
+        let mut hints = JoinSet::new();
+        let mut has_warned = false;
         loop {
             tokio::select! {
                 event = self.events.recv_async() => match event {
@@ -87,7 +88,9 @@ fn join(
 ) -> mdns_sd::Result<(ServiceInfo, Receiver<ServiceEvent>)> {
     let name = format!("{:016x}", u64::from_le_bytes(env::random()));
     let hash: String = Sha256::digest(cluster)[..8].iter().map(|byte| format!("{byte:02x}")).collect();
-    let (ip, host, properties) = (address.ip(), format!("{name}.local."), [(CLUSTER, hash)]);
+    let ip = address.ip();
+    let host = format!("{name}.local.");
+    let properties = [(CLUSTER, hash)];
     let own = if ip.is_unspecified() {
         if ip.is_ipv4() {
             daemon.disable_interface(IfKind::IPv6)?;

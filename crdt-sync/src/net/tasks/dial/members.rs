@@ -33,7 +33,8 @@ const NEXT_ADDRESS: Duration = Duration::from_millis(250);
 
 /// Tells the engine the addresses of the nodes, and dials members until all are linked.
 pub(in crate::net) async fn link_members(hub: Arc<Hub>) {
-    let (mut changes, mut retries) = (hub.link_changes(), hub.retries());
+    let mut changes = hub.link_changes();
+    let mut retries = hub.retries();
     let handshakes = Arc::new(Semaphore::new(HANDSHAKES));
     let mut places = Places::default();
     let mut upkeep = hub.few_links.then(Upkeep::new);
@@ -149,7 +150,8 @@ async fn dial_all(hub: &Arc<Hub>, member: &Member) -> Result<Greeted, HandshakeE
     found.retain(|address| *address != own);
     let mut attempts = JoinSet::new();
     for (address, place) in found.into_iter().zip(0..) {
-        let (hub, name) = (hub.clone(), member.name.clone());
+        let hub = hub.clone();
+        let name = member.name.clone();
         let attempt = async move {
             sleep(NEXT_ADDRESS * place).await;
             reach(&hub, address, ExpectedPeer::Member(&name)).await

@@ -22,7 +22,8 @@ use crate::net::link::peer_table::DialTarget;
 
 /// Starts to dial this peer. Returns false if the node dials it already.
 pub(in crate::net) fn dial_too(hub: &Arc<Hub>, target: DialTarget) -> bool {
-    let (host, is_literal) = (target.host.clone(), target.address.is_some());
+    let host = target.host.clone();
+    let is_literal = target.address.is_some();
     let Some(target) = hub.links().peers.add(target) else { return false };
     if is_literal {
         spawn(hub, dial(hub.clone(), target));

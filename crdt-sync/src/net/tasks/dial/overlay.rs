@@ -45,7 +45,10 @@ impl Upkeep {
     }
 
     fn end_spare(&mut self, hub: &Hub) -> Option<Duration> {
-        let (least, now) = (hub.links().demand(), hub.now().mono);
+        let links = hub.links();
+        let least = links.demand();
+        let now = hub.now().mono;
+        drop(links);
         let spare = hub.read(|engine| engine.spare_links(least));
         self.spare.retain(|peer, _| spare.contains(peer));
         let live: Vec<Arc<Link>> = hub.links().live.values().cloned().collect();

@@ -65,7 +65,8 @@ pub(super) async fn next_batch(hub: &Arc<Hub>, document: &Arc<Loaded>) -> Result
 
 /// Lists this start in the store, for a document that has got its first rights.
 async fn list_start(hub: &Arc<Hub>, document: &Arc<Loaded>) -> Result<(), Busy> {
-    let (here, loaded) = (hub.clone(), document.clone());
+    let here = hub.clone();
+    let loaded = document.clone();
     let list = move |store: &mut dyn Store| {
         let list = |engine: &mut Machine, now| inherit(engine, store, (&loaded.name, loaded.is_struct), now);
         Ok(loaded.input_locked(&here, lock(&here, &loaded)?, list))
@@ -93,8 +94,9 @@ pub(super) async fn commit(
     write: impl FnOnce(&mut dyn Store) -> Result<(), StoreError> + Send + 'static,
 ) -> Result<(), StoreError> {
     let Some(first) = documents.first() else { return Ok(()) };
-    let (store, is_lasting, is_root) =
-        (hub.store_of(&first.name), !is_volatile(&first.name), first.is_root());
+    let store = hub.store_of(&first.name);
+    let is_lasting = !is_volatile(&first.name);
+    let is_root = first.is_root();
     let here = hub.clone();
     // The thread of the store tells the engines itself. So a waiting caller needs one wake-up less.
     let write = move |store: &mut dyn Store| {

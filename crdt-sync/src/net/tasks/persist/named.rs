@@ -36,7 +36,8 @@ pub(in crate::net) async fn keep(hub: &Arc<Hub>) {
 
 /// Asks the store for checkpoints while it commits. It never ends.
 async fn checkpoint(hub: &Hub, commits: &Notify) {
-    let (mut continues, mut has_failed) = (false, false);
+    let mut continues = false;
+    let mut has_failed = false;
     loop {
         if !continues {
             commits.notified().await;
@@ -51,7 +52,8 @@ async fn checkpoint(hub: &Hub, commits: &Notify) {
 }
 
 async fn write_until_end(hub: &Arc<Hub>, commits: &Notify) {
-    let (mut ended, mut pause) = (hub.ended(), PAUSES);
+    let mut ended = hub.ended();
+    let mut pause = PAUSES;
     loop {
         tokio::select! {
             () = hub.dirty.due(hub.store_handle.wait) => {}
@@ -76,7 +78,9 @@ async fn write_until_end(hub: &Arc<Hub>, commits: &Notify) {
 /// Writes the waiting documents.
 async fn write(hub: &Arc<Hub>, commits: &Notify) -> Result<(), StoreError> {
     loop {
-        let (mut durable, mut volatile, mut bytes) = (Vec::new(), Vec::new(), 0);
+        let mut durable = Vec::new();
+        let mut volatile = Vec::new();
+        let mut bytes = 0;
         let mut has_rest = false;
         let names = hub.dirty.take();
         let deleted = deletions::write(hub).await;
