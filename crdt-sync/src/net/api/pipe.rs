@@ -188,7 +188,10 @@ impl Pipe {
         let key = self.hub.key_of(&self.document.name);
         let now_ms = env::wall_ms();
         let tombstones = self.hub.tombstones.lock();
-        tombstones.compare(&key, last, now_ms).is_ge().then(|| tombstones.mark(&key, now_ms))
+        if tombstones.compare(&key, last, now_ms).is_lt() {
+            return None;
+        }
+        Some(tombstones.mark(&key, now_ms))
     }
 
     /// Waits for the next message to the replica. If the future is dropped early, no message is lost.
@@ -206,7 +209,7 @@ impl Pipe {
             self.check()?;
             let message = self.document.output(&self.hub, |engine, now| {
                 let may_send = self.end.lock().may_send();
-                may_send.then(|| engine.poll_message(self.peer, MESSAGE, now)).flatten()
+                if may_send { engine.poll_message(self.peer, MESSAGE, now) } else { None }
             });
             if let Some(message) = message {
                 self.end.lock().count(message.len());
@@ -227,12 +230,13 @@ impl Pipe {
     /// If the message is refused, or the link was refused before, or the node has stopped.
     pub async fn take(&self, message: &[u8]) -> Result<(), PipeError> {
         self.check()?;
-        let is_sure = self
-            .is_checked
-            .then(|| self.hub.check_sure_of(&self.document.name))
-            .filter(|_| !self.document.is_root());
+        let is_sure = self.is_checked.then(|| self.hub.check_sure_of(&self.document.name));
         let (taken, pause) = self.document.input(&self.hub, |engine, now| {
-            is_sure.into_iter().for_each(|is_sure| engine.set_sure(is_sure));
+            if let Some(is_sure) = is_sure
+                && !self.document.is_root()
+            {
+                engine.set_sure(is_sure);
+            }
             let taken = engine.handle_message(self.peer, message, now);
             self.screen(engine, now);
             (taken, engine.pause(self.peer, now))

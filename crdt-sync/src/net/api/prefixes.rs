@@ -45,25 +45,22 @@ impl Host {
         let left = || limit.saturating_sub(begun.elapsed());
         let mut unstored = Vec::new();
         for document in hub.documents.loaded().into_iter().filter(|it| it.name.starts_with(prefix)) {
-            if let Some(token) = document.read(|engine| (!Machine::is_stored(engine)).then(|| engine.token()))
-            {
+            let token =
+                document.read(|engine| if Machine::is_stored(engine) { None } else { Some(engine.token()) });
+            if let Some(token) = token {
                 // All documents share the next commit.
                 document.input(hub, |engine, now| engine.flush_store(&token, now));
                 unstored.push((document, token));
             }
             tokio::task::coop::consume_budget().await;
         }
-        let needed = |result| match result {
-            Err(WaitError::Volatile) => Ok(()),
-            result => result,
-        };
         for (document, token) in unstored {
             match document.durable(hub, &token, left()).await {
                 Err(_) if document.is_deleted() => {}
-                result => needed(result)?,
+                result => ignore_volatile(result)?,
             }
         }
-        needed(self.deletions_durable(left()).await)
+        ignore_volatile(self.deletions_durable(left()).await)
     }
 }
 
@@ -84,4 +81,12 @@ fn hear_links<'a>(hub: &'a Hub, prefix: &'a str, limit: Duration) -> Boxed<'a, R
         }
         Ok(answers.silent_below(prefix))
     }))
+}
+
+/// Counts a wait as successful if no lasting store exists for its data.
+fn ignore_volatile(result: Result<(), WaitError>) -> Result<(), WaitError> {
+    match result {
+        Err(WaitError::Volatile) => Ok(()),
+        result => result,
+    }
 }

@@ -107,7 +107,10 @@ impl Presence {
         let mut changed = self.changed.clone();
         loop {
             let changes = self.take_changes();
-            let Some(changed) = changed.as_mut().filter(|_| changes.is_empty()) else { return changes };
+            if !changes.is_empty() {
+                return changes;
+            }
+            let Some(changed) = changed.as_mut() else { return changes };
             // The room stays as long as it has a receiver.
             let _ = changed.changed().await;
         }

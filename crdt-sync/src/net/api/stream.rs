@@ -98,8 +98,8 @@ impl Pipe {
                 );
                 return Err(io::Error::new(ErrorKind::ConnectionAborted, text));
             }
-            if message.is_empty() { self.check() } else { self.take(&message).await }
-                .map_err(io::Error::other)?;
+            let handled = if message.is_empty() { self.check() } else { self.take(&message).await };
+            handled.map_err(io::Error::other)?;
         }
         Ok(())
     }

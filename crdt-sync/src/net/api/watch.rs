@@ -88,7 +88,11 @@ impl<T: Replicated> Watch<T> {
             }
             tokio::select! {
                 biased;
-                is_running = self.subscription.changed() => is_running.then_some(())?,
+                is_running = self.subscription.changed() => {
+                    if !is_running {
+                        return None;
+                    }
+                }
                 ended = self.is_shut_down.wait_for(|is_shut_down| *is_shut_down) => drop(ended.ok()?),
             }
         }

@@ -78,12 +78,16 @@ impl DirtySet {
             self.news.notified().await;
         }
         let begun = env::instant();
-        let until =
-            || begun + if self.readers.load(Ordering::Relaxed) > 0 { wait.min(HURRIED) } else { wait };
-        while !self.names().1
-            && env::instant() < until()
-            && timeout_at(until(), self.news.notified()).await.is_ok()
-        {}
+        while !self.names().1 && env::instant() < begun + self.gather_time(wait) {
+            if timeout_at(begun + self.gather_time(wait), self.news.notified()).await.is_err() {
+                break;
+            }
+        }
+    }
+
+    /// Returns for how long changes may gather, if the store allows `wait`.
+    fn gather_time(&self, wait: Duration) -> Duration {
+        if self.readers.load(Ordering::Relaxed) > 0 { wait.min(HURRIED) } else { wait }
     }
 
     pub(in crate::net) fn hurry(&self) -> Hurry<'_> {

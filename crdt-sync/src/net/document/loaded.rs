@@ -278,8 +278,10 @@ impl Loaded {
         let mut engine = self.engine.try_write()?;
         let engine: &mut Machine = &mut *engine;
         let is_tracked = self.tracked.try_lock().is_some_and(|tracked| *tracked == engine.vector().len());
-        (is_tracked && !self.conflicts.is_behind() && engine.can_evict())
-            .then(|| (engine.state_hash(), engine.park_writer()))
+        if !is_tracked || self.conflicts.is_behind() || !engine.can_evict() {
+            return None;
+        }
+        Some((engine.state_hash(), engine.park_writer()))
     }
 
     /// Refuses writes from now on.
@@ -358,10 +360,9 @@ impl Loaded {
         if !self.blocks_in_place.load(Ordering::Relaxed) {
             return wait();
         }
-        let has_threads = |runtime: Handle| runtime.runtime_flavor() == RuntimeFlavor::MultiThread;
         match for_a_moment() {
             Some(guard) => guard,
-            None if Handle::try_current().is_ok_and(has_threads) => tokio::task::block_in_place(wait),
+            None if is_on_multi_thread_runtime() => tokio::task::block_in_place(wait),
             None => wait(),
         }
     }
@@ -445,4 +446,8 @@ impl Drop for Loaded {
     fn drop(&mut self) {
         self.conflicts.wake();
     }
+}
+
+fn is_on_multi_thread_runtime() -> bool {
+    Handle::try_current().is_ok_and(|runtime| runtime.runtime_flavor() == RuntimeFlavor::MultiThread)
 }

@@ -88,10 +88,10 @@ impl Table {
     pub(in crate::net) fn insert(&mut self, record: Record, reached: Option<Reached>, now: Instant) -> bool {
         let old = self.rooms.get(&record.document).and_then(|room| room.entries.get(&record.id));
         let bytes = self.bytes + record.bytes() - old.map_or(0, |old| old.record.bytes());
+        let is_outdated = old.is_some_and(|old| old.record.version >= record.version);
         // A peer cannot replace the record of a guest of this host.
-        let stays =
-            |old: &Entry| old.record.version >= record.version || old.reached.is_none() && reached.is_some();
-        if bytes > MAX_BYTES || old.is_some_and(stays) {
+        let replaces_own_guest = reached.is_some() && old.is_some_and(|old| old.reached.is_none());
+        if bytes > MAX_BYTES || is_outdated || replaces_own_guest {
             return false;
         }
         self.bytes = bytes;

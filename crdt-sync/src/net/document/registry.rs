@@ -284,7 +284,9 @@ impl Documents {
         if table.evicted.get(&key).is_some_and(|evicted| evicted.info == info && !evicted.is_typed) {
             table.set_counted(key, count.open_conflicts);
             table.set_valued(key, count.has_value);
-            table.partial.extend(count.is_partial.then_some(key));
+            if count.is_partial {
+                table.partial.insert(key);
+            }
         }
     }
 
@@ -464,7 +466,10 @@ impl Documents {
         let is_struct = evicted.map_or(is_struct, |evicted| evicted.info.is_struct);
         let assumed = table.kept_type.filter(|kept| kept.1 == is_struct).map(|kept| kept.0);
         let typed = evicted.and_then(|evicted| evicted.make).or(assumed);
-        typed.filter(|_| !table.foreign.contains(key)).unwrap_or(make_untyped(is_struct))
+        match typed {
+            Some(make) if !table.foreign.contains(key) => make,
+            _ => make_untyped(is_struct),
+        }
     }
 
     /// Returns a loaded document.
@@ -631,8 +636,9 @@ impl Documents {
     /// Removes a loaded document if nothing uses it and the check holds. No use can begin in between.
     pub(in crate::net) fn remove_unused(&self, key: &Key, check: impl FnOnce(&Loaded) -> bool) -> bool {
         let table = self.table();
-        table.loaded.get(key).is_some_and(|entry| !entry.loaded.is_used() && check(&entry.loaded))
-            && Self::remove_from(table, key)
+        let may_remove =
+            table.loaded.get(key).is_some_and(|entry| !entry.loaded.is_used() && check(&entry.loaded));
+        may_remove && Self::remove_from(table, key)
     }
 
     fn remove_from(mut table: MutexGuard<'_, Table>, key: &Key) -> bool {

@@ -41,15 +41,12 @@ impl StoreHandle {
         store: Option<Box<dyn Store>>,
     ) -> Result<(Arc<Self>, BTreeMap<String, DocumentInfo>), StoreError> {
         let is_given = store.is_some();
-        let store = store.unwrap_or_else(|| Box::new(MemoryStore::default()));
+        let mut store = store.unwrap_or_else(|| Box::new(MemoryStore::default()));
         let place = store.place();
         let wait = store.longest_wait();
         let is_volatile = store.is_volatile();
-        let list = move || {
-            let mut store = store;
-            (store.documents(), store)
-        };
-        let (documents, store) = spawn_blocking(list).await.map_err(|_| panicked(&place))?;
+        let listing = spawn_blocking(move || (store.documents(), store));
+        let (documents, store) = listing.await.map_err(|_| panicked(&place))?;
         let documents = documents?;
         let store = Mutex::new(Some(store));
         let has_names = documents.is_some();
@@ -84,15 +81,15 @@ impl StoreHandle {
         work: impl FnOnce(&mut dyn Store) -> R + Send + 'static,
     ) -> Option<R> {
         let this = self.clone();
-        let work = move || {
+        let task = spawn_blocking(move || {
             let mut store = this.store.lock().ok()?;
             let store = store.as_mut()?;
             let result = work(&mut **store);
             let last = store.last_change();
             this.last_change.send_if_modified(|known| std::mem::replace(known, last) != last);
             Some(result)
-        };
-        spawn_blocking(work).await.ok().flatten()
+        });
+        task.await.ok().flatten()
     }
 
     /// Uses the store for the last time, and closes it. A concurrent call blocks until then.

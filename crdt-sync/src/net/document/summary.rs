@@ -10,7 +10,6 @@ use super::typed::{AnyDocument, Document, Make, ValueCheck, make};
 use crate::net::replicated::Replicated;
 use crate::net::status::conflicts::count_open;
 use crate::proto::digest::{Key, key_of};
-use crate::proto::machine::Machine;
 
 /// The facts about one state of a document that only its type can tell.
 #[derive(Clone, Copy)]
@@ -48,17 +47,13 @@ impl Summaries {
 
     /// Notes the summary of a document in memory, if it has the type and does not change meanwhile.
     pub(in crate::net) fn note(&self, loaded: &Loaded, typed: &dyn AnyDocument, check: Option<&ValueCheck>) {
-        let hash = || {
-            let hash = |engine: &Machine| (!engine.has_old_fragment()).then(|| engine.state_hash());
-            loaded.try_read(std::time::Duration::ZERO, hash).flatten()
-        };
-        let Some(state) = hash() else { return };
+        let Some(state) = try_state_hash(loaded) else { return };
         let Some(open) = (self.count)(typed) else { return };
         let mut flags = 0;
         if let Some(check) = check {
             check(typed, &mut |has_value| flags = if has_value { HAS_VALUE } else { HAS_NO_VALUE });
         }
-        if hash() == Some(state) && !is_volatile(&loaded.name) {
+        if try_state_hash(loaded) == Some(state) && !is_volatile(&loaded.name) {
             let row =
                 [&self.reader[..], &state.to_le_bytes(), &(open as u64).to_le_bytes(), &[flags]].concat();
             self.unsaved.lock().insert(loaded.name.clone(), row);
@@ -88,4 +83,11 @@ const HAS_NO_VALUE: u8 = 2;
 fn count<T: Replicated>(document: &dyn AnyDocument) -> Option<usize> {
     let document = (document as &dyn std::any::Any).downcast_ref::<Document<T>>()?;
     Some(count_open(document.loaded.read_lock(&document.engine).doc()))
+}
+
+/// Returns the state hash of a document, unless its engine is locked or has a fragment.
+fn try_state_hash(loaded: &Loaded) -> Option<u64> {
+    loaded.try_read(std::time::Duration::ZERO, |engine| {
+        if engine.has_old_fragment() { None } else { Some(engine.state_hash()) }
+    })?
 }

@@ -52,9 +52,12 @@ impl Hub {
 
     /// Notes whether the store of a peer has a document. A host that stops needs no copy of later changes.
     pub(super) fn track_store(&self, link: &Link, document: &Loaded, peer: PeerId) {
-        let is_stored = document.read(|engine| match self.is_stopped() {
-            true => engine.has_stored(peer, document.at_stop.get_or_init(|| engine.token()).updates()),
-            false => engine.has_stored(peer, engine.vector()),
+        let is_stored = document.read(|engine| {
+            if self.is_stopped() {
+                engine.has_stored(peer, document.at_stop.get_or_init(|| engine.token()).updates())
+            } else {
+                engine.has_stored(peer, engine.vector())
+            }
         });
         if let Some(is_stored) = is_stored {
             link.substreams.backlog.lock().stored(self.key_of(&document.name), is_stored);
@@ -82,7 +85,9 @@ impl Hub {
             link.substreams.close(name, CloseReason::Absent);
             link.substreams.backlog.lock().forget(&key, now);
         });
-        self.absent.lock().values_mut().for_each(|backlog| backlog.forget(&key, now));
+        for backlog in self.absent.lock().values_mut() {
+            backlog.forget(&key, now);
+        }
     }
 
     /// Gives a new link the backlog of its peer.

@@ -74,7 +74,10 @@ impl Hub {
     /// Like `terms`, for a peer with these rights.
     pub(in crate::net) fn terms_with(&self, access: Access, name: &str) -> Option<Terms> {
         let key = self.key_of(name);
-        let terms = self.documents.terms(&key).filter(|_| access != Access::None)?;
+        let terms = self.documents.terms(&key)?;
+        if access == Access::None {
+            return None;
+        }
         Some(Terms { is_read_only: access == Access::Read, deletions: self.tombstones.hash(&key), ..terms })
     }
 

@@ -403,14 +403,18 @@ impl Hub {
     }
 
     /// Calls `each` with every link, without the lock on their table.
-    pub(super) fn each_link(&self, each: impl FnMut(&Arc<Link>)) {
+    pub(super) fn each_link(&self, mut each: impl FnMut(&Arc<Link>)) {
         let links: Vec<_> = self.links().live.values().cloned().collect();
-        links.iter().for_each(each);
+        for link in &links {
+            each(link);
+        }
     }
 
     /// Sends a notice to the subscribers of all documents.
     pub(super) fn notify(&self, notice: &Notice) {
-        self.loaded().iter().for_each(|document| document.notify(notice.clone()));
+        for document in &self.loaded() {
+            document.notify(notice.clone());
+        }
     }
 
     /// Returns how many notices a subscriber can be behind.
@@ -469,7 +473,9 @@ impl Hub {
         }
         self.orphaned.store(true, Ordering::Release);
         tracing::error!(node = %self.name, "the runtime of the node is gone");
-        self.loaded().iter().for_each(|document| document.progressed());
+        for document in &self.loaded() {
+            document.progressed();
+        }
     }
 
     pub(super) fn validity(&self) -> Option<Validity> {
@@ -484,8 +490,12 @@ impl Hub {
     /// Refuses writes and new links from now on. Existing links stay.
     pub(super) fn stop(&self) {
         self.stopping.store(true, Ordering::Release);
-        self.links().live.values().for_each(|link| link.wake.notify_one());
-        self.loaded().iter().for_each(|document| document.progressed());
+        for link in self.links().live.values() {
+            link.wake.notify_one();
+        }
+        for document in &self.loaded() {
+            document.progressed();
+        }
         self.links_changed();
     }
 
@@ -514,8 +524,10 @@ impl Hub {
     /// Returns whether there is a link to this name, or to this address.
     pub(super) fn is_linked(&self, name: Option<&str>, address: Option<SocketAddr>) -> bool {
         let links = self.links();
-        let there = |link: &Arc<Link>| Some(link.connection.remote_address()) == address;
-        name.is_some_and(|name| links.live.contains_key(name)) || links.live.values().any(there)
+        if name.is_some_and(|name| links.live.contains_key(name)) {
+            return true;
+        }
+        links.live.values().any(|link| Some(link.connection.remote_address()) == address)
     }
 }
 

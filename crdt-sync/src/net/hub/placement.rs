@@ -6,7 +6,6 @@ use super::Hub;
 use crate::net::link::connection::Link;
 use crate::net::transport::link_error::Close;
 use crate::proto::Placement;
-use crate::proto::multidoc::backlog::Backlog;
 
 impl Hub {
     /// Returns whether this host holds a name.
@@ -31,7 +30,9 @@ impl Hub {
                 link.close(Close::Redundant, "the placement has changed");
                 link.substreams.backlog.lock().restart();
             });
-            self.absent.lock().values_mut().for_each(Backlog::restart);
+            for backlog in self.absent.lock().values_mut() {
+                backlog.restart();
+            }
             self.placed.changed.notify_one();
             self.placed.needs_review.notify_one();
             self.retry_now();

@@ -128,13 +128,12 @@ impl DialTarget {
 
     /// Returns whether the host is an IP address with a port, or a name with a port.
     pub(in crate::net) fn is_address(&self) -> bool {
-        let is_name = |(host, port): (&str, &str)| {
-            !host.is_empty()
-                && !host.contains([':', '[', ']'])
-                && port.parse::<u16>().is_ok_and(|port| port > 0)
-        };
-        let address = self.host.parse::<SocketAddr>();
-        address.map_or_else(|_| self.host.rsplit_once(':').is_some_and(is_name), |at| at.port() > 0)
+        if let Ok(address) = self.host.parse::<SocketAddr>() {
+            return address.port() > 0;
+        }
+        let Some((name, port)) = self.host.rsplit_once(':') else { return false };
+        let is_name = !name.is_empty() && !name.contains([':', '[', ']']);
+        is_name && port.parse::<u16>().is_ok_and(|port| port > 0)
     }
 }
 
@@ -213,7 +212,8 @@ impl PeerTable {
             }
         }
         let another = self.targets.iter().find(|(_, target)| target.further == Some(configured));
-        if let Some(another) = another.map(|(number, _)| *number).filter(|_| free.contains(&configured))
+        if let Some(another) = another.map(|(number, _)| *number)
+            && free.contains(&configured)
             && let Some(another) = self.targets.remove(&another)
             && let Some(target) = self.targets.get_mut(&configured)
         {
@@ -255,29 +255,31 @@ impl PeerTable {
     /// Returns the targets to report: one for each peer that was found at a configured host, or the host if
     /// no peer was found.
     pub(in crate::net) fn targets(&self) -> impl Iterator<Item = &DialTarget> {
-        let host = |number: u64, target: &DialTarget| target.further.unwrap_or(number);
-        let is_reported = move |number: u64, target: &DialTarget| {
-            let mut others = self.targets.iter().filter(|(other, line)| {
-                **other != number && host(**other, line) == host(number, target) && line.name.is_some()
-            });
-            match &target.name {
-                Some(_) => !others.any(|(other, line)| *other < number && line.name == target.name),
-                None => target.further.is_none() && others.next().is_none(),
-            }
-        };
         self.targets
             .iter()
-            .filter(move |(number, target)| is_reported(**number, target))
+            .filter(|(number, target)| self.is_reported(**number, target))
             .map(|(_, target)| target)
+    }
+
+    /// Returns whether [`targets`](Self::targets) lists this target.
+    fn is_reported(&self, number: u64, target: &DialTarget) -> bool {
+        let host = target.further.unwrap_or(number);
+        let mut named_siblings = self.targets.iter().filter(|(sibling_number, sibling)| {
+            let has_same_host = sibling.further.unwrap_or(**sibling_number) == host;
+            **sibling_number != number && has_same_host && sibling.name.is_some()
+        });
+        match &target.name {
+            Some(_) => !named_siblings
+                .any(|(sibling_number, sibling)| *sibling_number < number && sibling.name == target.name),
+            None => target.further.is_none() && named_siblings.next().is_none(),
+        }
     }
 
     /// Returns the targets at the addresses of a configured host.
     pub(in crate::net) fn places(&self, configured: u64) -> impl Iterator<Item = &DialTarget> {
-        let is_there =
-            move |number, target: &DialTarget| number == configured || target.further == Some(configured);
         self.targets
             .iter()
-            .filter(move |(number, target)| is_there(**number, target))
+            .filter(move |(number, target)| **number == configured || target.further == Some(configured))
             .map(|(_, target)| target)
     }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::connection::Link;
-use super::peer_table::{DialTarget, PeerTable, Phase};
+use super::peer_table::{DialTarget, Failure, PeerTable, Phase};
 use crate::net::env;
 use crate::net::status::report::{Connections, Traffic};
 use crate::net::transport::link_error::LinkError;
@@ -80,8 +80,7 @@ impl Links {
 
     /// Returns whether this target has a link.
     pub(in crate::net) fn reach(&self, target: &DialTarget) -> bool {
-        let name = target.name.as_ref().filter(|_| !target.doubtful);
-        if name.is_some_and(|name| self.live.contains_key(name)) {
+        if !target.doubtful && target.name.as_ref().is_some_and(|name| self.live.contains_key(name)) {
             return true;
         }
         // An expected peer can be linked from another address. Any other peer at this address does not count.
@@ -90,12 +89,9 @@ impl Links {
 
     /// Returns whether the last error of a configured peer shows that it runs, and that one side rejects the other.
     pub(in crate::net) fn is_rejected(&self) -> bool {
-        let is_rejection = |failure: &Option<super::peer_table::Failure>| {
-            failure.as_ref().is_some_and(|it| it.error.is_rejection())
-        };
         self.peers.targets().filter(|target| target.phase != Phase::Own).any(|target| {
             let met = target.name.as_ref().and_then(|name| self.peers.met().get(name));
-            is_rejection(&target.failure) || met.is_some_and(|met| is_rejection(&met.failure))
+            is_rejection(target.failure.as_ref()) || met.is_some_and(|met| is_rejection(met.failure.as_ref()))
         })
     }
 
@@ -117,3 +113,7 @@ impl Links {
 
 /// After a link that lasted at least this long, dialling starts again with the shortest pause.
 pub(in crate::net) const GOOD_LINK: Duration = Duration::from_secs(5);
+
+fn is_rejection(failure: Option<&Failure>) -> bool {
+    failure.is_some_and(|failure| failure.error.is_rejection())
+}

@@ -172,19 +172,17 @@ impl ConflictLog {
 
     /// Returns the last conflicts, the oldest first. `E` is the entry of the document's type.
     pub(in crate::net) fn records<E: Clone + 'static>(&self) -> Vec<ConflictRecord<E>> {
-        let typed = |entry: &Record| {
-            let ConflictRecord { at, update, dot, kind, settled_after, .. } = entry.record;
-            let writes = entry.writes.as_ref().and_then(|writes| writes.downcast_ref()).cloned();
-            ConflictRecord { at, update, dot, kind, writes, settled_after }
-        };
-        self.entries().iter().map(typed).collect()
+        self.entries().iter().map(Record::typed).collect()
     }
 
     /// Returns the records for the time in which the document is evicted, and about their size in bytes.
     pub(in crate::net) fn park(&self) -> Option<(Box<dyn Any + Send>, usize)> {
         let records = std::mem::take(&mut *self.entries());
         let bytes = records.iter().map(|record| size_of_val(record) + record.bytes).sum();
-        (!records.is_empty()).then(|| (Box::new((self.document_type, records)) as _, bytes))
+        if records.is_empty() {
+            return None;
+        }
+        Some((Box::new((self.document_type, records)), bytes))
     }
 
     /// Continues with the records from [`park`](Self::park), if they are of this type.
@@ -355,6 +353,13 @@ impl Record {
         let settled_after = (kind == ConflictKind::Unseen).then_some(Duration::ZERO);
         let record = ConflictRecord { at: env::wall(), update, dot, kind, writes: None, settled_after };
         Self { record, writes: None, siblings: 2, since: env::instant(), bytes: 0 }
+    }
+
+    /// Returns the record with its writes, if their entries have this type.
+    fn typed<E: Clone + 'static>(&self) -> ConflictRecord<E> {
+        let ConflictRecord { at, update, dot, kind, settled_after, .. } = self.record;
+        let writes = self.writes.as_ref().and_then(|writes| writes.downcast_ref()).cloned();
+        ConflictRecord { at, update, dot, kind, writes, settled_after }
     }
 }
 

@@ -103,8 +103,8 @@ impl NodeStatus {
     #[doc(alias("online", "presence"))]
     #[must_use]
     pub fn is_here(&self, name: &str) -> bool {
-        let is_here = |member: &Member| member.name == name && member.state == MemberState::Here;
-        self.name == name || self.members.iter().any(is_here)
+        self.name == name
+            || self.members.iter().any(|member| member.name == name && member.state == MemberState::Here)
     }
 }
 

@@ -39,12 +39,14 @@ pub(in crate::net) fn cut(hub: &Hub, peer: Option<&str>) {
         }
         None => links.all_cut = true,
     }
-    let is_cut = |name: &str| peer.is_none_or(|peer| peer == name);
-    let gone: Vec<_> = links.live.values().filter(|link| is_cut(&link.name)).cloned().collect();
+    let gone: Vec<_> =
+        links.live.values().filter(|link| peer.is_none_or(|peer| peer == link.name)).cloned().collect();
     let places = gone.iter().map(|link| (link.name.clone(), link.connection.remote_address()));
     links.cut_off.extend(places);
     drop(links);
-    gone.iter().for_each(|link| link.close(Close::Cut, "links cut for a test"));
+    for link in &gone {
+        link.close(Close::Cut, "links cut for a test");
+    }
     tracing::info!(peer, "links cut for a test");
     hub.links_changed();
 }

@@ -35,7 +35,9 @@ pub(in crate::net) fn collect_status(hub: &Hub, engine: Status, conflicts: Confl
         peer.lag_documents = peer.name.as_ref().and_then(|name| lags.get(name)).map(|lag| lag.documents);
     }
     let mut traffic = links.past;
-    links.live.values().for_each(|link| traffic += link.traffic());
+    for link in links.live.values() {
+        traffic += link.traffic();
+    }
     traffic.bytes_sent = links.socket.bytes_sent.load(Ordering::Relaxed);
     NodeStatus {
         name: hub.name.clone(),
@@ -81,16 +83,21 @@ impl Links {
         let others = self.peers.met().iter().filter(|(name, _)| !named.contains(name.as_str()));
         let others = others.map(|(name, met)| self.known(None, Some((name, met)), engine));
         let mut peers: Vec<KnownPeer> = targets.chain(others).collect();
-        let is_revoked =
-            |peer: &&mut KnownPeer| peer.name.as_ref().is_some_and(|name| revoked.contains(name));
-        peers.iter_mut().filter(is_revoked).for_each(|peer| peer.state = LinkState::Revoked);
+        for peer in &mut peers {
+            if peer.name.as_ref().is_some_and(|name| revoked.contains(name)) {
+                peer.state = LinkState::Revoked;
+            }
+        }
         peers
     }
 
     /// Returns the name of the peer at a target. If that peer has dialled first, only its link has the name.
     fn name_at<'a>(&'a self, target: &'a DialTarget) -> Option<&'a str> {
-        let linked = || self.live.values().find(|link| Some(link.address()) == target.address);
-        target.name.as_deref().or_else(|| linked().map(|link| link.name.as_str()))
+        if let Some(name) = &target.name {
+            return Some(name);
+        }
+        let link = self.live.values().find(|link| Some(link.address()) == target.address)?;
+        Some(&link.name)
     }
 
     /// Adds a member from the store that was not linked since the start. A target with its address gets its name.
@@ -99,11 +106,11 @@ impl Links {
         if peers.iter().any(|peer| peer.name.as_deref() == name) {
             return;
         }
-        let has_address = |peer: &KnownPeer| {
+        let nameless_at_address = peers.iter().position(|peer| {
             peer.name.is_none()
                 && peer.configured.as_ref().is_some_and(|host| member.addresses.contains(host))
-        };
-        let at = peers.iter().position(has_address).unwrap_or_else(|| {
+        });
+        let at = nameless_at_address.unwrap_or_else(|| {
             peers.push(KnownPeer {
                 state: self.state(name, None, Phase::Idle),
                 ..self.known(None, None, engine)
@@ -206,9 +213,7 @@ pub(super) fn add_named(hub: &Hub, sum: &mut Status) -> (ConflictCounts, Duratio
     others.add_to(sum);
     let mut totals = others.totals;
     totals.add(&Totals::of(sum, hub.root.conflicts.counts()));
-    let unstored_of =
-        |status: &Status| status.durable.map_or(0, |durable| status.updates.saturating_sub(durable));
-    let mut unstored = unstored_of(sum);
+    let mut unstored = unstored_updates(sum);
     let mut blocked = Duration::ZERO;
     let now = hub.started.elapsed();
     for document in loaded {
@@ -216,7 +221,7 @@ pub(super) fn add_named(hub: &Hub, sum: &mut Status) -> (ConflictCounts, Duratio
         totals.add(&own);
         blocked = blocked.max(document.blocked_for());
         if let Some(status) = status {
-            unstored += unstored_of(&status);
+            unstored += unstored_updates(&status);
             add_loaded(sum, status);
         }
     }
@@ -228,15 +233,21 @@ pub(super) fn add_named(hub: &Hub, sum: &mut Status) -> (ConflictCounts, Duratio
     (conflicts, blocked)
 }
 
+fn unstored_updates(status: &Status) -> u64 {
+    status.durable.map_or(0, |durable| status.updates.saturating_sub(durable))
+}
+
 fn count_documents(hub: &Hub) -> DocumentCounts {
     let total = hub.documents.len();
     let evicted = hub.documents.evicted();
-    let mut most = (0, 0);
+    let mut missing = 0;
+    let mut expected = 0;
     hub.each_link(|link| {
         let backlog = link.substreams.backlog.lock();
-        if backlog.missing() > most.0 {
-            most = (backlog.missing(), backlog.expected());
+        if backlog.missing() > missing {
+            missing = backlog.missing();
+            expected = backlog.expected();
         }
     });
-    DocumentCounts { total, loaded: total.saturating_sub(evicted), missing: most.0, expected: most.1 }
+    DocumentCounts { total, loaded: total.saturating_sub(evicted), missing, expected }
 }

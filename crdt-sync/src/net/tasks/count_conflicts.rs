@@ -10,11 +10,12 @@ use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
 use crate::net::document::summary::Count;
-use crate::net::document::typed::Make;
+use crate::net::document::typed::{Entry, Make};
 use crate::net::env;
 use crate::net::hub::Hub;
 use crate::proto::machine::Machine;
 use crate::proto::multidoc::eviction::named_config;
+use crate::proto::{Now, Stored};
 use crate::store::Store;
 
 /// The pause after a document, as a multiple of the time for its count.
@@ -45,16 +46,18 @@ pub(super) async fn save_all(hub: &Arc<Hub>) {
 
 async fn save(hub: &Arc<Hub>) {
     let here = hub.clone();
-    let write = move |store: &mut dyn Store| {
-        let Some(summaries) = here.documents.summaries.get() else { return };
-        let mut rows = std::mem::take(&mut *summaries.unsaved.lock());
-        rows.retain(|name, _| here.documents.contains(&here.key_of(name)));
-        if !rows.is_empty() {
-            // After an error, the next start counts these documents again.
-            let _ = store.commit_summaries(&rows);
-        }
-    };
-    hub.store_handle.with(write).await;
+    hub.store_handle.with(move |store| commit_summaries(&here, store)).await;
+}
+
+/// Writes the unsaved summaries of the documents that still exist. It blocks.
+fn commit_summaries(hub: &Hub, store: &mut dyn Store) {
+    let Some(summaries) = hub.documents.summaries.get() else { return };
+    let mut rows = std::mem::take(&mut *summaries.unsaved.lock());
+    rows.retain(|name, _| hub.documents.contains(&hub.key_of(name)));
+    if !rows.is_empty() {
+        // After an error, the next start counts these documents again.
+        let _ = store.commit_summaries(&rows);
+    }
 }
 
 /// Counts each document that has no summary at the start, or that has left memory without its type.
@@ -90,17 +93,19 @@ async fn count(hub: &Arc<Hub>, name: String, is_struct: bool, make: Make) -> Opt
     let copy = make(&name, config, now).ok().filter(|copy| copy.loaded.is_struct == is_struct)?;
     let stored = hub.store_of(&name).with(move |store| store.load_document(&name)).await?.ok()?;
     let hub = hub.clone();
-    let search = move || {
-        Machine::recover_from(&mut *copy.loaded.engine.write(), now, stored).ok()?;
-        copy.loaded.conflicts.search();
-        copy.typed.examine_conflicts();
-        let mut has_value = true;
-        if let Some(check) = hub.documents.value_check.get() {
-            check(&*copy.typed, &mut |found| has_value = found);
-        }
-        hub.documents.summaries.get()?.note(&copy.loaded, &*copy.typed, hub.documents.value_check.get());
-        let is_partial = copy.loaded.read(Machine::has_old_fragment);
-        Some(Count { open_conflicts: copy.loaded.conflicts.counts().open, has_value, is_partial })
-    };
-    spawn_blocking(search).await.ok()?
+    spawn_blocking(move || count_in_copy(&hub, &copy, stored, now)).await.ok()?
+}
+
+/// Loads the stored document into an empty copy, and counts its conflicts. It blocks.
+fn count_in_copy(hub: &Hub, copy: &Entry, stored: Stored, now: Now) -> Option<Count> {
+    Machine::recover_from(&mut *copy.loaded.engine.write(), now, stored).ok()?;
+    copy.loaded.conflicts.search();
+    copy.typed.examine_conflicts();
+    let mut has_value = true;
+    if let Some(check) = hub.documents.value_check.get() {
+        check(&*copy.typed, &mut |found| has_value = found);
+    }
+    hub.documents.summaries.get()?.note(&copy.loaded, &*copy.typed, hub.documents.value_check.get());
+    let is_partial = copy.loaded.read(Machine::has_old_fragment);
+    Some(Count { open_conflicts: copy.loaded.conflicts.counts().open, has_value, is_partial })
 }

@@ -17,7 +17,7 @@ use crate::net::error::NodeError;
 use crate::net::hub::Hub;
 use crate::proto::machine::Machine;
 use crate::proto::multidoc::eviction::named_config;
-use crate::proto::{Stored, Token};
+use crate::proto::{Config, Now, Stored, Token};
 use crate::store::{ChangeKind, Store, StoreError, StoreFault, StoredChanges};
 
 /// The number of rows of one read. Commits wait meanwhile.
@@ -116,8 +116,9 @@ pub(in crate::net) fn rows<'a>(
             }
             let now = FeedPosition { start: hub.store_handle.start, after, since, seen: list.last };
             position = Some(now);
-            if rows.len() == limit || after >= list.last && !rows.is_empty() {
-                break (now, after < list.last);
+            let is_at_end = after >= list.last;
+            if rows.len() == limit || is_at_end && !rows.is_empty() {
+                break (now, !is_at_end);
             }
             let news = async {
                 tokio::select! {
@@ -126,7 +127,7 @@ pub(in crate::net) fn rows<'a>(
                 }
             };
             let left = wait.saturating_sub(begun.elapsed());
-            if after >= list.last && (left.is_zero() || within(left, news).await.is_none()) {
+            if is_at_end && (left.is_zero() || within(left, news).await.is_none()) {
                 break (now, false);
             }
         };
@@ -223,19 +224,23 @@ pub(in crate::net) fn copies(
         let start = hub.store_handle.start;
         let contents = hub.store_handle.with(move |store| load(store, start, rows)).await;
         let contents = contents.ok_or(NodeError::Stopped)??;
-        let recover = move |name: &str, stored| {
-            let Ok(copy) = make(name, config.clone(), now) else { return StoredCopy::Unreadable };
-            let is_read = Machine::recover_from(&mut *copy.loaded.engine.write(), now, stored).is_ok();
-            if is_read { StoredCopy::Read(copy.typed) } else { StoredCopy::Unreadable }
-        };
-        let recover_all = move || {
-            let copy = |(number, name, content): Content| {
-                (number, content.map_or_else(|copy| copy, |stored| recover(&name, stored)))
-            };
-            contents.into_iter().map(copy).collect()
-        };
-        Ok(spawn_blocking(recover_all).await.map_err(|_| panicked(&hub.store_handle.place))?)
+        let recovering = spawn_blocking(move || {
+            contents.into_iter().map(|content| recover_copy(content, make, &config, now)).collect()
+        });
+        Ok(recovering.await.map_err(|_| panicked(&hub.store_handle.place))?)
     })
+}
+
+/// Decodes the stored content of one row. Returns the number of the row, and the copy.
+fn recover_copy(content: Content, make: Make, config: &Config, now: Now) -> (u64, StoredCopy) {
+    let (number, name, stored) = content;
+    let stored = match stored {
+        Ok(stored) => stored,
+        Err(copy) => return (number, copy),
+    };
+    let Ok(copy) = make(&name, config.clone(), now) else { return (number, StoredCopy::Unreadable) };
+    let is_read = Machine::recover_from(&mut *copy.loaded.engine.write(), now, stored).is_ok();
+    (number, if is_read { StoredCopy::Read(copy.typed) } else { StoredCopy::Unreadable })
 }
 
 /// The number and the name of a row, and the bytes of its document or the reason why there are none.

@@ -53,8 +53,8 @@ async fn greet(
     incarnation: [u8; 16],
     expected_peer: ExpectedPeer<'_>,
 ) -> Result<Greeted, HandshakeError> {
-    let nameless = || LinkError::handshake(&"the certificate of the peer names no node");
-    let name = peer_name(&connection).ok_or_else(nameless)?;
+    let name = peer_name(&connection)
+        .ok_or_else(|| LinkError::handshake(&"the certificate of the peer names no node"))?;
     match expected_peer {
         ExpectedPeer::Configured(expected) if expected != name => {
             return Err(wrong_name(&connection, name, expected, Close::WrongName));

@@ -28,12 +28,15 @@ pub(super) fn dials(hub: &Hub) -> Option<Dials> {
 impl Links {
     /// Looks at each address of each configured host, because one name can lead to old and new nodes.
     fn untried(&self) -> Untried {
-        let state = |target: &DialTarget| match target.phase {
+        self.peers.numbered().map(|(_, target)| self.untried_state(target)).max().unwrap_or_default()
+    }
+
+    fn untried_state(&self, target: &DialTarget) -> Untried {
+        match target.phase {
             _ if target.failure.is_some() || self.reach(target) => Untried::None,
             Phase::Own => Untried::None,
             Phase::Idle => Untried::Postponed,
             Phase::Dialling | Phase::Pausing => Untried::Dialling,
-        };
-        self.peers.numbered().map(|(_, target)| state(target)).max().unwrap_or_default()
+        }
     }
 }

@@ -83,13 +83,11 @@ impl Told {
             }
             stays
         });
-        // Events report each limit separately.
-        let is_event =
-            |reason: &&Reason| matches!(reason, Reason::LimitNear { .. } | Reason::TooLargeForPeer { .. });
-        // An orderly stop needs no attention.
-        let others =
-            readiness.reasons.iter().filter(|reason| !is_event(reason) && **reason != Reason::Stopped);
-        for reason in others {
+        for reason in &readiness.reasons {
+            // Events report each limit separately, and an orderly stop needs no attention.
+            if matches!(reason, Reason::LimitNear { .. } | Reason::TooLargeForPeer { .. } | Reason::Stopped) {
+                continue;
+            }
             let (since, told) = self.reasons.entry(reason.name()).or_insert((now, None));
             let lasted = !reason.may_pass() || now - *since >= PATIENCE;
             if lasted && told.is_none_or(|told| now - told >= AGAIN) {
@@ -115,12 +113,13 @@ pub(in crate::net) async fn expire(hub: Arc<Hub>) {
 
 /// Replaces the socket each time the operating system has closed it.
 pub(in crate::net) async fn guard(hub: Arc<Hub>, socket: Replacement) {
-    let is_without = |is_without: bool| {
-        hub.socket_lost.store(is_without, Ordering::Relaxed);
-        if !is_without {
-            // Dial unreachable peers at once.
-            hub.retry_now();
-        }
-    };
-    socket.run(&hub.endpoint, is_without).await;
+    socket.run(&hub.endpoint, |is_lost| set_socket_lost(&hub, is_lost)).await;
+}
+
+fn set_socket_lost(hub: &Hub, is_lost: bool) {
+    hub.socket_lost.store(is_lost, Ordering::Relaxed);
+    if !is_lost {
+        // Dial unreachable peers at once.
+        hub.retry_now();
+    }
 }

@@ -188,9 +188,10 @@ async fn take_part(hub: &Arc<Hub>, link: &Arc<Link>, name: &str, theirs: Terms) 
         // The settings differ. The readiness must not wait for this document.
         link.substreams.backlog.lock().forget(&hub.key_of(name), hub.started.elapsed());
     }
-    let document = match may_see {
-        false => Err(CloseReason::Absent),
-        true => documents::find_or_load(hub, name, theirs, agrees).await,
+    let document = if may_see {
+        documents::find_or_load(hub, name, theirs, agrees).await
+    } else {
+        Err(CloseReason::Absent)
     };
     match document {
         _ if may_see && !agrees() => deletion::decline(&mut hub.port(link), name),

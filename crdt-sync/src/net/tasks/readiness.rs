@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use tokio::time::Instant;
 
@@ -41,8 +41,12 @@ pub(in crate::net) fn readiness(hub: &Hub) -> Readiness {
         return Readiness::new(vec![Reason::NoRuntime]);
     }
     let mut reasons = connectivity(hub);
-    reasons.extend(hub.is_stop_announced.load(Ordering::Relaxed).then_some(Reason::Stopping));
-    reasons.extend(hub.is_retired().then_some(Reason::Retired));
+    if hub.is_stop_announced.load(Ordering::Relaxed) {
+        reasons.push(Reason::Stopping);
+    }
+    if hub.is_retired() {
+        reasons.push(Reason::Retired);
+    }
     reasons.extend(certificate(hub));
     reasons.extend(store(hub));
     reasons.extend(clocks(hub));
@@ -54,7 +58,9 @@ pub(in crate::net) fn readiness(hub: &Hub) -> Readiness {
         reasons.push(Reason::Frozen { held: status.held });
     }
     let (_, blocked) = add_named(hub, &mut status);
-    reasons.extend((blocked >= NAMED_BUSY).then_some(Reason::Busy));
+    if blocked >= NAMED_BUSY {
+        reasons.push(Reason::Busy);
+    }
     let review = hub.review();
     let is_joining = is_joining || hub.has_root && hub.placed.completeness.read().awaits_cluster();
     reasons.extend(keepers(hub, &review));
@@ -66,9 +72,13 @@ pub(in crate::net) fn readiness(hub: &Hub) -> Readiness {
         HostState::CatchingUp => Some(Reason::CatchingUp),
         _ => (review.missing > 0).then_some(Reason::CatchingUp),
     };
-    reasons.extend(
-        is_joining.then_some(Reason::Joining).or(named).or(status.partial.then_some(Reason::CatchingUp)),
-    );
+    if is_joining {
+        reasons.push(Reason::Joining);
+    } else if let Some(reason) = named {
+        reasons.push(reason);
+    } else if status.partial {
+        reasons.push(Reason::CatchingUp);
+    }
     reasons.extend(document_problems(&status));
     reasons.extend(fragments(hub, is_partial));
     reasons.extend(not_received(hub));
@@ -124,13 +134,12 @@ fn is_endpoint_dead(hub: &Hub) -> bool {
 fn certificate(hub: &Hub) -> Option<Reason> {
     let validity = hub.validity()?;
     let now = env::wall();
-    let until = |time: SystemTime| time.duration_since(now);
-    if let Ok(begins_in) = until(validity.from)
+    if let Ok(begins_in) = validity.from.duration_since(now)
         && !begins_in.is_zero()
     {
         return Some(Reason::CertificateNotYetValid { begins_in });
     }
-    match until(validity.until) {
+    match validity.until.duration_since(now) {
         Ok(ends_in) if ends_in <= ENDS_SOON => Some(Reason::CertificateEnds { ends_in }),
         Ok(_) => None,
         Err(ended) => Some(Reason::CertificateEnded { since: ended.duration() }),
@@ -153,18 +162,23 @@ fn clocks(hub: &Hub) -> Vec<Reason> {
         ago: at.elapsed(),
     });
     let ahead = noticed.ahead.map(|(ahead, at)| Reason::StampAhead { ahead, ago: at.elapsed() });
-    let is_recent = |reason: &Reason| match reason {
+    step.into_iter().chain(ahead).filter(is_recent).collect()
+}
+
+/// Returns whether a problem with a clock is recent enough to be reported.
+fn is_recent(reason: &Reason) -> bool {
+    match reason {
         Reason::ClockStepped { ago, .. } | Reason::StampAhead { ago, .. } => *ago < REMEMBERED,
         _ => true,
-    };
-    step.into_iter().chain(ahead).filter(is_recent).collect()
+    }
 }
 
 fn keepers(hub: &Hub, review: &Review) -> Vec<Reason> {
     let mut reasons = Vec::new();
     let is_sure = hub.placed.completeness.read().is_sure();
-    reasons
-        .extend((hub.had_checked_guests.load(Ordering::Relaxed) && !is_sure).then_some(Reason::GuestsWait));
+    if hub.had_checked_guests.load(Ordering::Relaxed) && !is_sure {
+        reasons.push(Reason::GuestsWait);
+    }
     if review.state == HostState::Refused {
         reasons.push(Reason::StoreRefused);
     } else if hub.keeps_all && !review.unsure.is_empty() && !review.silent.names.is_empty() {
@@ -184,7 +198,9 @@ fn keepers(hub: &Hub, review: &Review) -> Vec<Reason> {
 
 fn fragments(hub: &Hub, is_root_partial: bool) -> Option<Reason> {
     let mut documents = hub.documents.partial();
-    documents.extend(is_root_partial.then(String::new));
+    if is_root_partial {
+        documents.push(String::new());
+    }
     documents.sort_unstable();
     (!documents.is_empty()).then_some(Reason::Partial { documents })
 }

@@ -26,18 +26,20 @@ pub(in crate::net) struct Content {
 #[inline(never)]
 pub(in crate::net) fn contents(hub: &Hub, names: Vec<String>) -> Boxed<'_, Vec<Option<Content>>> {
     hub.boxed(async move {
-        let describe = |name: String| {
-            let info = hub.documents.at_rest(&hub.key_of(&name))?;
-            // The other store has the volatile documents.
-            (!is_volatile(&name)).then_some((name, info))
-        };
-        let resting: Vec<_> = names.into_iter().map(describe).collect();
+        let resting: Vec<_> = names.into_iter().map(|name| find_in_store(hub, name)).collect();
         let nothing: Vec<_> = resting.iter().map(|_| None).collect();
         if resting.iter().all(Option::is_none) {
             return nothing;
         }
         hub.store_handle.with(move |store| load(store, resting)).await.unwrap_or(nothing)
     })
+}
+
+/// Returns the name and the description of a document, if it rests in the host's store.
+fn find_in_store(hub: &Hub, name: String) -> Option<(String, DocumentInfo)> {
+    let info = hub.documents.at_rest(&hub.key_of(&name))?;
+    // The other store has the volatile documents.
+    (!is_volatile(&name)).then_some((name, info))
 }
 
 fn load(store: &mut dyn Store, resting: Vec<Option<(String, DocumentInfo)>>) -> Vec<Option<Content>> {

@@ -109,8 +109,11 @@ async fn name_silent(hub: &Arc<Hub>) {
 
 async fn roster_stored(hub: &Hub) {
     let mut progress = hub.root.progress();
-    let is_waiting = || hub.store_handle.is_given && !hub.read(Machine::is_roster_stored);
-    while is_waiting() && progress.changed().await.is_ok() {}
+    while hub.store_handle.is_given && !hub.read(Machine::is_roster_stored) {
+        if progress.changed().await.is_err() {
+            break;
+        }
+    }
 }
 
 /// Counts the documents that depend on this host. `has_tombstones` tells that the store has written all tombstones.

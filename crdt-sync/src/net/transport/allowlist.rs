@@ -23,10 +23,13 @@ impl FromStr for Network {
         let address: IpAddr = address.parse().map_err(|_| fmt::Error)?;
         let unused = if address.is_ipv4() { 96 } else { 0 };
         let most = u128::BITS - unused;
-        let digits = |bits: &&str| !bits.is_empty() && bits.bytes().all(|digit| digit.is_ascii_digit());
         let bits = match bits {
             None => most,
-            Some(bits) => Some(bits).filter(digits).and_then(|bits| bits.parse().ok()).ok_or(fmt::Error)?,
+            // `parse` alone would accept a sign.
+            Some(bits) if bits.bytes().all(|digit| digit.is_ascii_digit()) => {
+                bits.parse().map_err(|_| fmt::Error)?
+            }
+            Some(_) => return Err(fmt::Error),
         };
         if bits > most {
             return Err(fmt::Error);

@@ -60,9 +60,11 @@ pub(in crate::net) fn is_out_of_reach(own: SocketAddr, peer: SocketAddr) -> bool
     let peer = canonical(peer).ip();
     let takes_both = own.is_ipv6() && own.is_unspecified();
     let is_other_family = own.is_ipv4() != peer.is_ipv4() && !takes_both;
+    if is_other_family {
+        return true;
+    }
     // A socket on loopback reaches each address of its own machine, and only those can be bound.
-    is_other_family
-        || own.is_loopback() && !peer.is_loopback() && std::net::UdpSocket::bind((peer, 0)).is_err()
+    own.is_loopback() && !peer.is_loopback() && std::net::UdpSocket::bind((peer, 0)).is_err()
 }
 
 fn with(

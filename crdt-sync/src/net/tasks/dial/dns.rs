@@ -32,7 +32,9 @@ pub(in crate::net) async fn follow(hub: Arc<Hub>, target: u64, host: String) {
             unresolved(&hub, target);
         } else {
             let begun = hub.links().peers.locate(target, &found);
-            begun.into_iter().for_each(|target| spawn(&hub, dial(hub.clone(), target)));
+            for new_target in begun {
+                spawn(&hub, dial(hub.clone(), new_target));
+            }
         }
         let was_complete = hub.links().reach_all(target);
         let pause = if was_complete { hub.net.dial_backoff_max } else { backoff.failed() };
@@ -70,17 +72,15 @@ pub(in crate::net) async fn look_up(hub: &Hub, host: &str) -> io::Result<Vec<Soc
 /// so that the attempt to dial reports the cause.
 pub(in crate::net) fn usable(found: &[SocketAddr], own: SocketAddr) -> Vec<SocketAddr> {
     let own = canonical(own);
-    let is_usable = |address: &SocketAddr| {
-        let takes_both = own.is_ipv6() && own.ip().is_unspecified();
-        takes_both || own.is_ipv4() == address.is_ipv4()
-    };
+    let takes_both = own.is_ipv6() && own.ip().is_unspecified();
     let mut all: Vec<SocketAddr> = Vec::new();
     for address in found.iter().copied().map(canonical) {
         if !all.contains(&address) {
             all.push(address);
         }
     }
-    let (usable, others): (Vec<_>, Vec<_>) = all.into_iter().partition(is_usable);
+    let (usable, others): (Vec<_>, Vec<_>) =
+        all.into_iter().partition(|address| takes_both || own.is_ipv4() == address.is_ipv4());
     if usable.is_empty() { others } else { usable }
 }
 

@@ -40,7 +40,10 @@ impl Lan {
     /// Announces a node on the interfaces of its address. Its name and that of its cluster stay private.
     pub(in crate::net) fn start(cluster: &str, address: SocketAddr) -> io::Result<Self> {
         let daemon = ServiceDaemon::new().map_err(failed)?;
-        let joined = join(&daemon, cluster, address).inspect_err(|_| drop(daemon.shutdown()));
+        let joined = join(&daemon, cluster, address);
+        if joined.is_err() {
+            drop(daemon.shutdown());
+        }
         joined.map(|(own, events)| Self { daemon, events, own }).map_err(failed)
     }
 
@@ -110,17 +113,21 @@ fn failed(error: mdns_sd::Error) -> io::Error {
 }
 
 fn addresses(found: &ResolvedService) -> Vec<SocketAddr> {
-    let address = |ip: &ScopedIp| match ip {
-        ScopedIp::V6(ip) if ip.addr().is_unicast_link_local() => {
-            SocketAddrV6::new(*ip.addr(), found.port, 0, ip.scope_id().index).into()
-        }
-        ip => SocketAddr::new(ip.to_ip_addr(), found.port),
-    };
-    let mut all: Vec<SocketAddr> = found.addresses.iter().map(address).collect();
+    let mut all: Vec<SocketAddr> = found.addresses.iter().map(|ip| socket_address(ip, found.port)).collect();
     // Other members learn the address of a link, and only this machine can use one of loopback.
     all.sort_unstable_by_key(|address| (address.ip().is_loopback(), *address));
     all.truncate(MAX_ADDRESSES);
     all
+}
+
+/// Returns the address for a dial. A link-local address needs its interface.
+fn socket_address(ip: &ScopedIp, port: u16) -> SocketAddr {
+    match ip {
+        ScopedIp::V6(ip) if ip.addr().is_unicast_link_local() => {
+            SocketAddrV6::new(*ip.addr(), port, 0, ip.scope_id().index).into()
+        }
+        ip => SocketAddr::new(ip.to_ip_addr(), port),
+    }
 }
 
 /// Dials the addresses of one node until it answers. Returns the last failure.

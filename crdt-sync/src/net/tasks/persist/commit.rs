@@ -44,17 +44,15 @@ pub(super) async fn next_batch(hub: &Arc<Hub>, document: &Arc<Loaded>) -> Result
         list_start(hub, document).await?;
     }
     let is_roster_only = document.is_root() && !hub.has_root;
-    let hash =
-        |engine: &mut Machine| if document.is_root() { 0 } else { engine.hash_in_flight().unwrap_or(0) };
     let first = document.output_locked(hub, lock(hub, document)?, |engine, _| {
         let batch = if is_roster_only { engine.poll_roster() } else { engine.poll_persist() };
-        Some((batch?, hash(engine)))
+        Some((batch?, hash_to_store(document, engine)))
     });
     let Some((mut batch, mut state)) = first else { return Ok(None) };
     // If a long change begins, the next batch gets the remaining pieces.
     let mut extend = |engine: &mut Machine, _| {
         let more = engine.extend_persist(&mut batch);
-        state = hash(engine);
+        state = hash_to_store(document, engine);
         more
     };
     while lock(hub, document).is_ok_and(|engine| document.output_locked(hub, engine, &mut extend)) {
@@ -63,13 +61,20 @@ pub(super) async fn next_batch(hub: &Arc<Hub>, document: &Arc<Loaded>) -> Result
     Ok(Some((batch, state)))
 }
 
+/// Returns the state hash that is stored with the current batch, or 0. The root has none.
+fn hash_to_store(document: &Loaded, engine: &mut Machine) -> u64 {
+    if document.is_root() { 0 } else { engine.hash_in_flight().unwrap_or(0) }
+}
+
 /// Lists this start in the store, for a document that has got its first rights.
 async fn list_start(hub: &Arc<Hub>, document: &Arc<Loaded>) -> Result<(), Busy> {
     let here = hub.clone();
     let loaded = document.clone();
     let list = move |store: &mut dyn Store| {
-        let list = |engine: &mut Machine, now| inherit(engine, store, (&loaded.name, loaded.is_struct), now);
-        Ok(loaded.input_locked(&here, lock(&here, &loaded)?, list))
+        let engine = lock(&here, &loaded)?;
+        Ok(loaded.input_locked(&here, engine, |engine, now| {
+            inherit(engine, store, (&loaded.name, loaded.is_struct), now)
+        }))
     };
     if let Some(Err(error)) = hub.store_of(&document.name).with(list).await.transpose()? {
         tracing::warn!(document = document.name, %error, "replica id not stored, rights of earlier starts not taken over");
@@ -79,10 +84,12 @@ async fn list_start(hub: &Arc<Hub>, document: &Arc<Loaded>) -> Result<(), Busy> 
 
 /// Tells an engine the result of its commit. A busy engine gets it before its next batch.
 fn report(hub: &Hub, document: &Loaded, is_written: bool) -> Result<(), Busy> {
-    let engine = lock(hub, document).inspect_err(|Busy| *document.late_result.lock() = Some(is_written))?;
-    document.input_locked(hub, engine, |engine, now| match is_written {
-        true => engine.persisted(now),
-        false => engine.persist_failed(now),
+    let Ok(engine) = lock(hub, document) else {
+        *document.late_result.lock() = Some(is_written);
+        return Err(Busy);
+    };
+    document.input_locked(hub, engine, |engine, now| {
+        if is_written { engine.persisted(now) } else { engine.persist_failed(now) }
     });
     Ok(())
 }
@@ -131,9 +138,10 @@ pub(super) fn note(hub: &Hub, failure: Option<StoreError>) {
     } else {
         owed.retain(|(name, token)| {
             let lacks = |engine: &Machine| engine.durable().is_some() && !engine.covers_durably(token);
-            match name.is_empty() {
-                true => hub.read(|engine| lacks(engine) || !engine.is_roster_stored()),
-                false => hub.find(name).is_some_and(|document| document.read(lacks)),
+            if name.is_empty() {
+                hub.read(|engine| lacks(engine) || !engine.is_roster_stored())
+            } else {
+                hub.find(name).is_some_and(|document| document.read(lacks))
             }
         });
     }

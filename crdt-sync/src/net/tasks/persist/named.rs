@@ -117,14 +117,23 @@ async fn write(hub: &Arc<Hub>, commits: &Notify) -> Result<(), StoreError> {
 async fn commit_all(hub: &Arc<Hub>, batches: Vec<(NamedBatch, DocumentGuard)>) -> Result<(), StoreError> {
     let documents = batches.iter().map(|(_, document)| document.clone()).collect();
     let here = hub.clone();
-    let write = move |store: &mut dyn Store| {
+    commit(hub, documents, move |store| commit_current(&here, store, batches)).await
+}
+
+/// Commits the batches of the documents that are still loaded. It blocks.
+fn commit_current(
+    hub: &Hub,
+    store: &mut dyn Store,
+    batches: Vec<(NamedBatch, DocumentGuard)>,
+) -> Result<(), StoreError> {
+    let mut current = Vec::new();
+    for (batch, document) in batches {
         // A document that was forgotten meanwhile must not return to the store.
-        let is_current =
-            |document: &DocumentGuard| here.find(&document.name).is_some_and(|now| now.is(document));
-        let current = batches.into_iter().filter(|(_, document)| is_current(document));
-        store.commit_documents(&current.map(|(batch, _)| batch).collect::<Vec<_>>())
-    };
-    commit(hub, documents, write).await
+        if hub.find(&document.name).is_some_and(|loaded| loaded.is(&document)) {
+            current.push(batch);
+        }
+    }
+    store.commit_documents(&current)
 }
 
 fn size(batch: &Batch) -> usize {
