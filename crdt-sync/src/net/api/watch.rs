@@ -65,7 +65,8 @@ impl<T: Replicated> Node<T> {
     #[doc(alias("observe", "on_change", "diff"))]
     #[must_use]
     pub fn watch(&self) -> Watch<T> {
-        let (document, subscription) = (Arc::downgrade(self.typed()), self.subscribe());
+        let document = Arc::downgrade(self.typed());
+        let subscription = self.subscribe();
         let is_shut_down = self.loaded().is_shut_down.subscribe();
         Watch { document, subscription, is_shut_down, watcher: Watcher::default(), has_reported: false }
     }
@@ -87,7 +88,11 @@ impl<T: Replicated> Watch<T> {
             }
             tokio::select! {
                 biased;
-                is_running = self.subscription.changed() => is_running.then_some(())?,
+                is_running = self.subscription.changed() => {
+                    if !is_running {
+                        return None;
+                    }
+                }
                 ended = self.is_shut_down.wait_for(|is_shut_down| *is_shut_down) => drop(ended.ok()?),
             }
         }

@@ -284,7 +284,9 @@ impl Documents {
         if table.evicted.get(&key).is_some_and(|evicted| evicted.info == info && !evicted.is_typed) {
             table.set_counted(key, count.open_conflicts);
             table.set_valued(key, count.has_value);
-            table.partial.extend(count.is_partial.then_some(key));
+            if count.is_partial {
+                table.partial.insert(key);
+            }
         }
     }
 
@@ -346,7 +348,8 @@ impl Documents {
 
     /// Returns the time since the last use, the key and the size of each document that may make room for others.
     pub(in crate::net) fn displaceable(&self) -> Vec<(Duration, Key, usize)> {
-        let (table, now) = (self.table(), env::instant());
+        let table = self.table();
+        let now = env::instant();
         let free = table.loaded.iter().filter(|(_, entry)| !entry.loaded.has_handles());
         free.filter_map(|(key, Entry { loaded, .. })| {
             Some((loaded.weight.idle(now)?, *key, loaded.weight.bytes()))
@@ -463,7 +466,10 @@ impl Documents {
         let is_struct = evicted.map_or(is_struct, |evicted| evicted.info.is_struct);
         let assumed = table.kept_type.filter(|kept| kept.1 == is_struct).map(|kept| kept.0);
         let typed = evicted.and_then(|evicted| evicted.make).or(assumed);
-        typed.filter(|_| !table.foreign.contains(key)).unwrap_or(make_untyped(is_struct))
+        match typed {
+            Some(make) if !table.foreign.contains(key) => make,
+            _ => make_untyped(is_struct),
+        }
     }
 
     /// Returns a loaded document.
@@ -630,13 +636,15 @@ impl Documents {
     /// Removes a loaded document if nothing uses it and the check holds. No use can begin in between.
     pub(in crate::net) fn remove_unused(&self, key: &Key, check: impl FnOnce(&Loaded) -> bool) -> bool {
         let table = self.table();
-        table.loaded.get(key).is_some_and(|entry| !entry.loaded.is_used() && check(&entry.loaded))
-            && Self::remove_from(table, key)
+        let may_remove =
+            table.loaded.get(key).is_some_and(|entry| !entry.loaded.is_used() && check(&entry.loaded));
+        may_remove && Self::remove_from(table, key)
     }
 
     fn remove_from(mut table: MutexGuard<'_, Table>, key: &Key) -> bool {
         table.unlist(key);
-        let (loaded, evicted) = (table.loaded.remove(key), table.evicted.remove(key));
+        let loaded = table.loaded.remove(key);
+        let evicted = table.evicted.remove(key);
         table.set_counted(*key, 0);
         let was_held = !table.drafts.remove(key) && (loaded.is_some() || evicted.is_some());
         table.foreign.remove(key);
@@ -658,7 +666,8 @@ impl Documents {
         let Some((state, parked)) = entry.loaded.evict() else { return false };
         let info = DocumentInfo::new(state, entry.loaded.is_struct);
         let Some((name, _)) = table.names.get_key_value(entry.loaded.name.as_str()) else { return false };
-        let (name, make) = (name.clone(), Some(entry.make));
+        let name = name.clone();
+        let make = Some(entry.make);
         let is_typed = !entry.is_untyped;
         if !is_typed && table.counts_conflicts {
             table.uncounted.insert(*key);

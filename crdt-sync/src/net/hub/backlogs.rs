@@ -30,7 +30,8 @@ impl Hub {
     /// Like `track`. No other thread tracks the document while the result exists.
     fn track_locked<'a>(&self, document: &'a Loaded) -> MutexGuard<'a, u64> {
         let mut tracked = document.tracked.lock();
-        let (name, now) = (document.name.as_str(), self.started.elapsed());
+        let name = document.name.as_str();
+        let now = self.started.elapsed();
         let updates = document.read(|engine| engine.vector().len());
         let news = updates.saturating_sub(std::mem::replace(&mut *tracked, updates));
         self.each_link(|link| {
@@ -51,9 +52,12 @@ impl Hub {
 
     /// Notes whether the store of a peer has a document. A host that stops needs no copy of later changes.
     pub(super) fn track_store(&self, link: &Link, document: &Loaded, peer: PeerId) {
-        let is_stored = document.read(|engine| match self.is_stopped() {
-            true => engine.has_stored(peer, document.at_stop.get_or_init(|| engine.token()).updates()),
-            false => engine.has_stored(peer, engine.vector()),
+        let is_stored = document.read(|engine| {
+            if self.is_stopped() {
+                engine.has_stored(peer, document.at_stop.get_or_init(|| engine.token()).updates())
+            } else {
+                engine.has_stored(peer, engine.vector())
+            }
         });
         if let Some(is_stored) = is_stored {
             link.substreams.backlog.lock().stored(self.key_of(&document.name), is_stored);
@@ -75,12 +79,15 @@ impl Hub {
 
     /// Ends the exchange of a document that this host no longer has.
     pub(in crate::net) fn forgotten(&self, name: &str) {
-        let (key, now) = (self.key_of(name), self.started.elapsed());
+        let key = self.key_of(name);
+        let now = self.started.elapsed();
         self.each_link(|link| {
             link.substreams.close(name, CloseReason::Absent);
             link.substreams.backlog.lock().forget(&key, now);
         });
-        self.absent.lock().values_mut().for_each(|backlog| backlog.forget(&key, now));
+        for backlog in self.absent.lock().values_mut() {
+            backlog.forget(&key, now);
+        }
     }
 
     /// Gives a new link the backlog of its peer.
@@ -113,7 +120,8 @@ impl Hub {
         if self.few_links {
             return;
         }
-        let (stored, now_ms) = (self.read(Machine::stored_lags), env::wall_ms());
+        let stored = self.read(Machine::stored_lags);
+        let now_ms = env::wall_ms();
         let backlogs = stored.into_iter().take(MAX_ABSENT).map(|(name, lag)| {
             let documents = usize::try_from(lag.documents).unwrap_or(usize::MAX);
             let age = (documents > 0).then(|| Duration::from_millis(now_ms.saturating_sub(lag.since_ms)));
@@ -150,7 +158,8 @@ impl Hub {
 
     /// Returns the lag of each peer in named documents, by name.
     pub(in crate::net) fn lags(&self) -> BTreeMap<String, TotalLag> {
-        let (now, retired) = (self.started.elapsed(), self.retired().clone());
+        let now = self.started.elapsed();
+        let retired = self.retired().clone();
         let mut absent = self.absent.lock();
         absent.retain(|name, _| !retired.contains(name));
         let mut lags: BTreeMap<_, _> =

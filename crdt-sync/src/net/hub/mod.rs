@@ -4,6 +4,7 @@
 //! - `placement`: the consequences of the placement for the links
 //! - `backlogs`: the documents that each peer lacks
 //! - `engine`: calls an engine, and performs the actions that it requests
+//! - `peers`: connects peers to an engine, and disconnects them
 //! - `port`: one link as the policy sees it; opens and ends substreams
 //! - `site`: the whole host as the rule for keepers sees it
 //! - `store_task`: lets the last handle cancel the task of the store
@@ -11,6 +12,7 @@
 mod backlogs;
 mod catalog;
 mod engine;
+mod peers;
 mod placement;
 mod port;
 mod site;
@@ -50,7 +52,7 @@ use super::status::notice::Notice;
 use super::status::store_health::{BLOCKED, StoreHealth};
 use super::tls::validity::Validity;
 use super::transport::admission::HandshakeLimits;
-use super::transport::allowlist::{Admission, Network};
+use super::transport::allowlist::{HandshakeGate, Network};
 use super::transport::link_error::{Close, LinkError};
 use super::transport::trust::Trust;
 use crate::proto::PeerError;
@@ -77,7 +79,7 @@ pub(super) struct Hub {
     pub(super) trust: Trust,
     pub(super) runtime: Handle,
     pub(super) max_frame: usize,
-    pub(super) admission: Admission,
+    pub(super) handshake_gate: HandshakeGate,
     pub(super) store_health: StoreHealth,
     pub(super) clock: ClockWatch,
     pub(super) inbound: Inbound,
@@ -151,7 +153,10 @@ impl Hub {
     pub(super) fn new(parts: Parts) -> Self {
         let Parts { name, engine, has_root, net, allowed, endpoint, trust, .. } = parts;
         let Parts { store_handle, tombstones, keeps_all, access, .. } = parts;
-        let (config, retired) = (Machine::config(&*engine.read()).clone(), Machine::retired(&*engine.read()));
+        let root_engine = engine.read();
+        let config = Machine::config(&*root_engine).clone();
+        let retired = Machine::retired(&*root_engine);
+        drop(root_engine);
         let root = Arc::new(Loaded::new("", false, engine));
         root.blocks_in_place.store(net.block_in_place, Ordering::Relaxed);
         let few_links = config.few_links;
@@ -162,7 +167,7 @@ impl Hub {
             name,
             cluster: config.cluster,
             incarnation: env::random(),
-            admission: Admission::new(allowed, HandshakeLimits::new(net.handshakes_per_ip)),
+            handshake_gate: HandshakeGate::new(allowed, HandshakeLimits::new(net.handshakes_per_ip)),
             store_health: StoreHealth::default(),
             store_task: StoreTask::new(net.drain_timeout.saturating_add(BLOCKED)),
             clock: ClockWatch::new(begin, config.max_drift),
@@ -398,14 +403,18 @@ impl Hub {
     }
 
     /// Calls `each` with every link, without the lock on their table.
-    pub(super) fn each_link(&self, each: impl FnMut(&Arc<Link>)) {
+    pub(super) fn each_link(&self, mut each: impl FnMut(&Arc<Link>)) {
         let links: Vec<_> = self.links().live.values().cloned().collect();
-        links.iter().for_each(each);
+        for link in &links {
+            each(link);
+        }
     }
 
     /// Sends a notice to the subscribers of all documents.
     pub(super) fn notify(&self, notice: &Notice) {
-        self.loaded().iter().for_each(|document| document.notify(notice.clone()));
+        for document in &self.loaded() {
+            document.notify(notice.clone());
+        }
     }
 
     /// Returns how many notices a subscriber can be behind.
@@ -464,7 +473,9 @@ impl Hub {
         }
         self.orphaned.store(true, Ordering::Release);
         tracing::error!(node = %self.name, "the runtime of the node is gone");
-        self.loaded().iter().for_each(|document| document.progressed());
+        for document in &self.loaded() {
+            document.progressed();
+        }
     }
 
     pub(super) fn validity(&self) -> Option<Validity> {
@@ -479,8 +490,12 @@ impl Hub {
     /// Refuses writes and new links from now on. Existing links stay.
     pub(super) fn stop(&self) {
         self.stopping.store(true, Ordering::Release);
-        self.links().live.values().for_each(|link| link.wake.notify_one());
-        self.loaded().iter().for_each(|document| document.progressed());
+        for link in self.links().live.values() {
+            link.wake.notify_one();
+        }
+        for document in &self.loaded() {
+            document.progressed();
+        }
         self.links_changed();
     }
 
@@ -509,8 +524,10 @@ impl Hub {
     /// Returns whether there is a link to this name, or to this address.
     pub(super) fn is_linked(&self, name: Option<&str>, address: Option<SocketAddr>) -> bool {
         let links = self.links();
-        let there = |link: &Arc<Link>| Some(link.connection.remote_address()) == address;
-        name.is_some_and(|name| links.live.contains_key(name)) || links.live.values().any(there)
+        if name.is_some_and(|name| links.live.contains_key(name)) {
+            return true;
+        }
+        links.live.values().any(|link| Some(link.connection.remote_address()) == address)
     }
 }
 

@@ -128,13 +128,12 @@ impl DialTarget {
 
     /// Returns whether the host is an IP address with a port, or a name with a port.
     pub(in crate::net) fn is_address(&self) -> bool {
-        let is_name = |(host, port): (&str, &str)| {
-            !host.is_empty()
-                && !host.contains([':', '[', ']'])
-                && port.parse::<u16>().is_ok_and(|port| port > 0)
-        };
-        let address = self.host.parse::<SocketAddr>();
-        address.map_or_else(|_| self.host.rsplit_once(':').is_some_and(is_name), |at| at.port() > 0)
+        if let Ok(address) = self.host.parse::<SocketAddr>() {
+            return address.port() > 0;
+        }
+        let Some((name, port)) = self.host.rsplit_once(':') else { return false };
+        let is_name = !name.is_empty() && !name.contains([':', '[', ']']);
+        is_name && port.parse::<u16>().is_ok_and(|port| port > 0)
     }
 }
 
@@ -164,7 +163,8 @@ impl PeerTable {
     /// An address that stays keeps its target. A new address takes over the target of one that is gone.
     pub(in crate::net) fn locate(&mut self, target: u64, found: &[SocketAddr]) -> Vec<u64> {
         let Some(configured) = self.targets.get(&target).cloned() else { return Vec::new() };
-        let (mut free, mut known) = (Vec::new(), Vec::new());
+        let mut free = Vec::new();
+        let mut known = Vec::new();
         for (number, other) in &self.targets {
             if *number == target || other.further == Some(target) {
                 match other.address.filter(|address| found.contains(address)) {
@@ -186,21 +186,16 @@ impl PeerTable {
             false
         });
         for address in fresh {
-            let (name, phase, failure) = (configured.expected.clone(), Phase::Idle, None);
-            let (further, moved) = (Some(target), Arc::default());
-            let address = Some(address);
-            let (doubtful, is_visited) = (false, false);
-            let configured = configured.clone();
             let new = DialTarget {
-                address,
-                name,
-                phase,
-                failure,
-                further,
-                moved,
-                doubtful,
-                is_visited,
-                ..configured
+                address: Some(address),
+                name: configured.expected.clone(),
+                phase: Phase::Idle,
+                failure: None,
+                further: Some(target),
+                moved: Arc::default(),
+                doubtful: false,
+                is_visited: false,
+                ..configured.clone()
             };
             begun.push(self.insert(new));
         }
@@ -217,14 +212,16 @@ impl PeerTable {
             }
         }
         let another = self.targets.iter().find(|(_, target)| target.further == Some(configured));
-        if let Some(another) = another.map(|(number, _)| *number).filter(|_| free.contains(&configured))
+        if let Some(another) = another.map(|(number, _)| *number)
+            && free.contains(&configured)
             && let Some(another) = self.targets.remove(&another)
             && let Some(target) = self.targets.get_mut(&configured)
         {
             another.moved.notify_one();
             target.moved.notify_one();
-            (target.address, target.name, target.doubtful) =
-                (another.address, another.name, another.doubtful);
+            target.address = another.address;
+            target.name = another.name;
+            target.doubtful = another.doubtful;
         }
     }
 
@@ -258,29 +255,31 @@ impl PeerTable {
     /// Returns the targets to report: one for each peer that was found at a configured host, or the host if
     /// no peer was found.
     pub(in crate::net) fn targets(&self) -> impl Iterator<Item = &DialTarget> {
-        let host = |number: u64, target: &DialTarget| target.further.unwrap_or(number);
-        let is_reported = move |number: u64, target: &DialTarget| {
-            let mut others = self.targets.iter().filter(|(other, line)| {
-                **other != number && host(**other, line) == host(number, target) && line.name.is_some()
-            });
-            match &target.name {
-                Some(_) => !others.any(|(other, line)| *other < number && line.name == target.name),
-                None => target.further.is_none() && others.next().is_none(),
-            }
-        };
         self.targets
             .iter()
-            .filter(move |(number, target)| is_reported(**number, target))
+            .filter(|(number, target)| self.is_reported(**number, target))
             .map(|(_, target)| target)
+    }
+
+    /// Returns whether [`targets`](Self::targets) lists this target.
+    fn is_reported(&self, number: u64, target: &DialTarget) -> bool {
+        let host = target.further.unwrap_or(number);
+        let mut named_siblings = self.targets.iter().filter(|(sibling_number, sibling)| {
+            let has_same_host = sibling.further.unwrap_or(**sibling_number) == host;
+            **sibling_number != number && has_same_host && sibling.name.is_some()
+        });
+        match &target.name {
+            Some(_) => !named_siblings
+                .any(|(sibling_number, sibling)| *sibling_number < number && sibling.name == target.name),
+            None => target.further.is_none() && named_siblings.next().is_none(),
+        }
     }
 
     /// Returns the targets at the addresses of a configured host.
     pub(in crate::net) fn places(&self, configured: u64) -> impl Iterator<Item = &DialTarget> {
-        let is_there =
-            move |number, target: &DialTarget| number == configured || target.further == Some(configured);
         self.targets
             .iter()
-            .filter(move |(number, target)| is_there(**number, target))
+            .filter(move |(number, target)| **number == configured || target.further == Some(configured))
             .map(|(_, target)| target)
     }
 
@@ -325,7 +324,8 @@ impl PeerTable {
         let is_new = self.targets.get(&target).is_some_and(|target| target.name.as_deref() != Some(name));
         for (at, other) in &mut self.targets {
             if *at == target {
-                (other.name, other.doubtful) = (Some(name.to_owned()), false);
+                other.name = Some(name.to_owned());
+                other.doubtful = false;
             } else if other.name.as_deref() == Some(name) {
                 other.doubtful |= is_new && other.expected.is_none();
             }

@@ -15,8 +15,9 @@ use crate::net::transport::socket::canonical;
 /// Accepts connections from members of the cluster.
 pub(in crate::net) async fn accept(hub: Arc<Hub>) {
     while let Some(incoming) = hub.endpoint.accept().await {
-        let (address, validated) = (incoming.remote_address().ip(), incoming.remote_address_validated());
-        let answer = hub.admission.ask(address, validated);
+        let address = incoming.remote_address().ip();
+        let validated = incoming.remote_address_validated();
+        let answer = hub.handshake_gate.ask(address, validated);
         hub.links().counts.count_answer(&answer);
         match answer {
             Answer::Shake(shaking) => spawn(&hub, handle_incoming(hub.clone(), incoming, shaking)),

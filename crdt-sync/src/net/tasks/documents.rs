@@ -9,6 +9,7 @@ use tokio::time::sleep;
 
 use super::persist::deletions;
 use super::timers;
+use crate::net::document::dirty::Urgency;
 use crate::net::document::registry::DocumentGuard;
 use crate::net::document::typed::{AnyDocument, Entry, Make};
 use crate::net::env;
@@ -75,12 +76,13 @@ async fn unload_untyped(hub: &Hub, name: &str) -> Result<(), OpenError> {
     if !hub.documents.is_untyped(&hub.key_of(name)) {
         return Ok(());
     }
-    let (key, begun) = (hub.key_of(name), env::instant());
+    let key = hub.key_of(name);
+    let begun = env::instant();
     while let Some(document) = hub.find(name) {
         let state = document.read(Machine::state_hash);
         hub.each_link(|link| hub.release(link, name, CloseReason::Idle(state)));
         document.input(hub, |engine, now| engine.flush_store(&engine.token(), now));
-        hub.dirty.add(&document, true);
+        hub.dirty.add(&document, Urgency::Urgent);
         hub.track(&document);
         drop(document);
         if hub.documents.evict(&key) {
@@ -171,7 +173,7 @@ async fn load(
     let document = DocumentGuard::new(entry.loaded.clone());
     hub.documents.insert(key, entry);
     if document.read(Machine::is_converting) {
-        hub.dirty.add(&document, true);
+        hub.dirty.add(&document, Urgency::Urgent);
     }
     if hub.reclaims_rights.load(Ordering::SeqCst) {
         document.input(hub, Machine::reclaim_rights);
@@ -201,7 +203,8 @@ pub(in crate::net) fn forget<'a>(hub: &'a Arc<Hub>, name: &'a str) -> Boxed<'a, 
     hub.boxed(async move {
         hub.check_running()?;
         give_up_rights(hub, name).await?;
-        let (key, _loading) = (hub.key_of(name), hub.documents.loading.lock().await);
+        let key = hub.key_of(name);
+        let _loading = hub.documents.loading.lock().await;
         let was_held = hub.documents.remove(&key).ok_or(OpenError::InUse { name: name.to_owned() })?;
         hub.documents.has_forgotten.store(true, Ordering::SeqCst);
         hub.forgotten(name);
@@ -260,11 +263,13 @@ fn recover(
     store: &mut dyn Store,
     parked: Option<ParkedWriter>,
 ) -> Result<(), OpenError> {
-    let (name, is_struct, is_untyped) =
-        (entry.loaded.name.as_str(), entry.loaded.is_struct, entry.is_untyped);
+    let name = entry.loaded.name.as_str();
+    let is_struct = entry.loaded.is_struct;
+    let is_untyped = entry.is_untyped;
     deletions::remove_predecessor(hub, store, name).map_err(OpenError::Store)?;
     let engine: &mut Machine = &mut *entry.loaded.engine.write();
-    let (stored, now) = (store.load_document(name).map_err(OpenError::Store)?, hub.now());
+    let stored = store.load_document(name).map_err(OpenError::Store)?;
+    let now = hub.now();
     let members = store.document_members(name).map_err(OpenError::Store)?;
     let recovered = engine.recover_from(now, stored);
     let recovered = recovered.and_then(|()| engine.keep_roster(&hub.name, &members, is_untyped, now));

@@ -53,8 +53,8 @@ async fn greet(
     incarnation: [u8; 16],
     expected_peer: ExpectedPeer<'_>,
 ) -> Result<Greeted, HandshakeError> {
-    let nameless = || LinkError::handshake(&"the certificate of the peer names no node");
-    let name = peer_name(&connection).ok_or_else(nameless)?;
+    let name = peer_name(&connection)
+        .ok_or_else(|| LinkError::handshake(&"the certificate of the peer names no node"))?;
     match expected_peer {
         ExpectedPeer::Configured(expected) if expected != name => {
             return Err(wrong_name(&connection, name, expected, Close::WrongName));
@@ -204,7 +204,8 @@ pub(in crate::net) async fn resolve_duplicates(
     hub: &Arc<Hub>,
     greeted: Greeted,
 ) -> Result<(Kept, SendStream, RecvStream), Close> {
-    let (name, connection) = (greeted.name.clone(), greeted.connection.clone());
+    let name = greeted.name.clone();
+    let connection = greeted.connection.clone();
     // Each side may probe an older connection.
     let limit = hub.net.handshake_timeout + PROBE + 6 * connection.rtt();
     let decided = timeout(limit, decide(hub, greeted)).await;

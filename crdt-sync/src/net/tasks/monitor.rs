@@ -37,7 +37,8 @@ impl Drop for Lifeline {
 /// Checks the node regularly until the node or its runtime ends.
 pub(in crate::net) fn spawn(hub: &Arc<Hub>) {
     let lifeline = Lifeline(Arc::downgrade(hub));
-    let (watched, mut ended) = (hub.clone(), hub.ended());
+    let watched = hub.clone();
+    let mut ended = hub.ended();
     hub.runtime.spawn(async move {
         let _lifeline = lifeline;
         tokio::select! {
@@ -73,7 +74,8 @@ struct Told {
 
 impl Told {
     fn tell(&mut self, hub: &Hub, readiness: &Readiness) {
-        let (now, _in_span) = (env::instant(), hub.span().entered());
+        let now = env::instant();
+        let _in_span = hub.span().entered();
         self.reasons.retain(|name, (_, told)| {
             let stays = readiness.reasons.iter().any(|reason| reason.name() == *name);
             if !stays && told.is_some() {
@@ -81,13 +83,11 @@ impl Told {
             }
             stays
         });
-        // Events report each limit separately.
-        let is_event =
-            |reason: &&Reason| matches!(reason, Reason::LimitNear { .. } | Reason::TooLargeForPeer { .. });
-        // An orderly stop needs no attention.
-        let others =
-            readiness.reasons.iter().filter(|reason| !is_event(reason) && **reason != Reason::Stopped);
-        for reason in others {
+        for reason in &readiness.reasons {
+            // Events report each limit separately, and an orderly stop needs no attention.
+            if matches!(reason, Reason::LimitNear { .. } | Reason::TooLargeForPeer { .. } | Reason::Stopped) {
+                continue;
+            }
             let (since, told) = self.reasons.entry(reason.name()).or_insert((now, None));
             let lasted = !reason.may_pass() || now - *since >= PATIENCE;
             if lasted && told.is_none_or(|told| now - told >= AGAIN) {
@@ -113,12 +113,13 @@ pub(in crate::net) async fn expire(hub: Arc<Hub>) {
 
 /// Replaces the socket each time the operating system has closed it.
 pub(in crate::net) async fn guard(hub: Arc<Hub>, socket: Replacement) {
-    let is_without = |is_without: bool| {
-        hub.socket_lost.store(is_without, Ordering::Relaxed);
-        if !is_without {
-            // Dial unreachable peers at once.
-            hub.retry_now();
-        }
-    };
-    socket.run(&hub.endpoint, is_without).await;
+    socket.run(&hub.endpoint, |is_lost| set_socket_lost(&hub, is_lost)).await;
+}
+
+fn set_socket_lost(hub: &Hub, is_lost: bool) {
+    hub.socket_lost.store(is_lost, Ordering::Relaxed);
+    if !is_lost {
+        // Dial unreachable peers at once.
+        hub.retry_now();
+    }
 }

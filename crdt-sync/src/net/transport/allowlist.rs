@@ -23,10 +23,13 @@ impl FromStr for Network {
         let address: IpAddr = address.parse().map_err(|_| fmt::Error)?;
         let unused = if address.is_ipv4() { 96 } else { 0 };
         let most = u128::BITS - unused;
-        let digits = |bits: &&str| !bits.is_empty() && bits.bytes().all(|digit| digit.is_ascii_digit());
         let bits = match bits {
             None => most,
-            Some(bits) => Some(bits).filter(digits).and_then(|bits| bits.parse().ok()).ok_or(fmt::Error)?,
+            // `parse` alone would accept a sign.
+            Some(bits) if bits.bytes().all(|digit| digit.is_ascii_digit()) => {
+                bits.parse().map_err(|_| fmt::Error)?
+            }
+            Some(_) => return Err(fmt::Error),
         };
         if bits > most {
             return Err(fmt::Error);
@@ -51,22 +54,22 @@ fn number(address: IpAddr) -> u128 {
 }
 
 /// Decides which connections may begin a handshake: first by address, then by number.
-pub(in crate::net) struct Admission {
+pub(in crate::net) struct HandshakeGate {
     /// Without networks, all addresses are allowed.
     allowed: Vec<Network>,
-    admission: HandshakeLimits,
+    limits: HandshakeLimits,
 }
 
-impl Admission {
-    pub(in crate::net) fn new(allowed: Vec<Network>, admission: HandshakeLimits) -> Self {
-        Self { allowed, admission }
+impl HandshakeGate {
+    pub(in crate::net) fn new(allowed: Vec<Network>, limits: HandshakeLimits) -> Self {
+        Self { allowed, limits }
     }
 
     /// An address that is not allowed gets no answer, as if no program used the port.
     pub(in crate::net) fn ask(&self, address: IpAddr, validated: bool) -> Answer {
         let is_allowed =
             self.allowed.is_empty() || self.allowed.iter().any(|network| network.contains(address));
-        if is_allowed { self.admission.ask(address, validated) } else { Answer::Ignore }
+        if is_allowed { self.limits.ask(address, validated) } else { Answer::Ignore }
     }
 }
 

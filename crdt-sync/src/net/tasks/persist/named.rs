@@ -37,7 +37,8 @@ pub(in crate::net) async fn keep(hub: &Arc<Hub>) {
 
 /// Asks the store for checkpoints while it commits. It never ends.
 async fn checkpoint(hub: &Hub, commits: &Notify) {
-    let (mut continues, mut has_failed) = (false, false);
+    let mut continues = false;
+    let mut has_failed = false;
     loop {
         if !continues {
             commits.notified().await;
@@ -52,7 +53,8 @@ async fn checkpoint(hub: &Hub, commits: &Notify) {
 }
 
 async fn write_until_end(hub: &Arc<Hub>, commits: &Notify) {
-    let (mut ended, mut pause) = (hub.ended(), PAUSES);
+    let mut ended = hub.ended();
+    let mut pause = PAUSES;
     loop {
         tokio::select! {
             () = hub.dirty.due(hub.store_handle.wait) => {}
@@ -77,7 +79,9 @@ async fn write_until_end(hub: &Arc<Hub>, commits: &Notify) {
 /// Writes the waiting documents.
 async fn write(hub: &Arc<Hub>, commits: &Notify) -> Result<(), StoreError> {
     loop {
-        let (mut durable, mut volatile, mut bytes) = (Vec::new(), Vec::new(), 0);
+        let mut durable = Vec::new();
+        let mut volatile = Vec::new();
+        let mut bytes = 0;
         let mut has_rest = false;
         let names = hub.dirty.take();
         let deleted = deletions::write(hub).await;
@@ -114,14 +118,23 @@ async fn write(hub: &Arc<Hub>, commits: &Notify) -> Result<(), StoreError> {
 async fn commit_all(hub: &Arc<Hub>, batches: Vec<(NamedBatch, DocumentGuard)>) -> Result<(), StoreError> {
     let documents = batches.iter().map(|(_, document)| document.clone()).collect();
     let here = hub.clone();
-    let write = move |store: &mut dyn Store| {
+    commit(hub, documents, move |store| commit_current(&here, store, batches)).await
+}
+
+/// Commits the batches of the documents that are still loaded. It blocks.
+fn commit_current(
+    hub: &Hub,
+    store: &mut dyn Store,
+    batches: Vec<(NamedBatch, DocumentGuard)>,
+) -> Result<(), StoreError> {
+    let mut current = Vec::new();
+    for (batch, document) in batches {
         // A document that was forgotten meanwhile must not return to the store.
-        let is_current =
-            |document: &DocumentGuard| here.find(&document.name).is_some_and(|now| now.is(document));
-        let current = batches.into_iter().filter(|(_, document)| is_current(document));
-        store.commit_documents(&current.map(|(batch, _)| batch).collect::<Vec<_>>())
-    };
-    commit(hub, documents, write).await
+        if hub.find(&document.name).is_some_and(|loaded| loaded.is(&document)) {
+            current.push(batch);
+        }
+    }
+    store.commit_documents(&current)
 }
 
 fn size(batch: &Batch) -> usize {
