@@ -5,10 +5,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use crdt_core::OrSet;
-use crdt_sync::Node;
 use crdt_sync::certs::Ca;
 use crdt_sync::proto::{Batch, Stored};
 use crdt_sync::store::{RedbStore, Store, StoreError};
+use crdt_sync::{Host, Node};
 
 use crate::net::support::{LIMIT, eager};
 use crate::store::file::path;
@@ -90,4 +90,19 @@ async fn small_updates_share_a_commit_unless_somebody_waits() {
     node.durable(&node.token().unwrap(), LIMIT).await.expect("it does not wait for an hour");
     node.update(|set| set.insert(100)).expect("a small write");
     assert!(node.shutdown().await, "it does not wait either");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_store_may_let_named_documents_gather_without_a_limit() {
+    let store = RedbStore::options().longest_wait(Duration::MAX).open(path("endless.redb")).unwrap();
+    let identity = Ca::generate("shop").unwrap().issue("a").unwrap();
+    let builder = Host::builder().listen(([127, 0, 0, 1], 0).into()).identity(identity);
+    let host = builder.store(store).start().await.unwrap();
+    let set = host.open::<OrSet<u64>>("numbers").await.unwrap();
+    for element in 0..2 {
+        let written = set.update(|set| set.insert(element)).unwrap();
+        // The task of the store begins to gather.
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        set.durable(&written.token, LIMIT).await.expect("the task of the store still runs");
+    }
 }

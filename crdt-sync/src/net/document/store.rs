@@ -11,6 +11,9 @@ use tokio::task::spawn_blocking;
 use crate::net::env;
 use crate::store::{DocumentInfo, MemoryStore, Store, StoreError, StoreFault};
 
+/// The upper limit for [`Store::longest_wait`]. A store may return any duration, which could overflow the clock.
+const MAX_GATHER_TIME: Duration = Duration::from_secs(3600);
+
 /// Returns whether no host writes this document to its store. The name decides, so all hosts agree without a setting.
 pub(in crate::net) fn is_volatile(document: &str) -> bool {
     document.starts_with("volatile/")
@@ -43,7 +46,7 @@ impl StoreHandle {
         let is_given = store.is_some();
         let mut store = store.unwrap_or_else(|| Box::new(MemoryStore::default()));
         let place = store.place();
-        let wait = store.longest_wait();
+        let wait = store.longest_wait().min(MAX_GATHER_TIME);
         let is_volatile = store.is_volatile();
         let listing = spawn_blocking(move || (store.documents(), store));
         let (documents, store) = listing.await.map_err(|_| panicked(&place))?;

@@ -33,8 +33,6 @@ use crate::proto::Now;
 use crate::proto::machine::Machine;
 use crate::store::{Store, StoreError, inherit};
 
-/// The upper limit for [`Store::longest_wait`]. A store may return any duration, which could overflow the clock.
-const MAX_GATHER_TIME: Duration = Duration::from_secs(3600);
 /// The number of inputs after which the task checks again whether the gathered updates fill a batch. That check reads all of them.
 const INPUTS_PER_SIZE_CHECK: u32 = 64;
 /// The pause after that many inputs. Without it, each input of a busy node would wake the task.
@@ -96,7 +94,7 @@ async fn write_root(hub: &Arc<Hub>) {
         // The inputs count as seen before the write, and not after it. Otherwise an update that arrives during the write could
         // stay unwritten until the next input.
         inputs.mark_unchanged();
-        let next_deadline = env::instant() + hub.store_handle.wait.min(MAX_GATHER_TIME);
+        let next_deadline = env::instant() + hub.store_handle.wait;
         let written = write_batches(hub).await;
         let has_failed = written.is_err();
         // Many inputs bring nothing to write, and these start no new wait. So the first update after a quiet time is written at once.
