@@ -418,9 +418,10 @@ async fn recover_completeness(hub: &Hub, start: Start<'_>, history: &[u8]) {
         !start.origin.is_empty && hub.store_handle.with(|store| store.is_confirmed()).await == Some(true);
     let (is_enabled, was_sure, is_joining) = hub.edit_tombstones(|known| {
         if is_confirmed {
-            known.note_sure();
+            known.host_record_mut().note_sure();
         }
-        (known.is_enabled(), known.was_sure(), known.is_joining())
+        let record = known.host_record();
+        (known.is_enabled(), record.was_sure(), record.is_joining())
     });
     *hub.placed.completeness.write() = Completeness::new(Start {
         name: &hub.name,

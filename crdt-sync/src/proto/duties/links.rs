@@ -10,7 +10,7 @@ use crate::proto::keepers::context::HostContext;
 use crate::proto::keepers::review::{Review, note_horizon, review};
 use crate::proto::machine::Machine;
 use crate::proto::multidoc::policy::News;
-use crate::proto::tombstones::Tombstones;
+use crate::proto::tombstones::HostRecord;
 
 /// The longest pause between two reviews.
 pub(crate) const TICK: Duration = Duration::from_secs(1);
@@ -37,12 +37,12 @@ impl ReviewTask {
         record_end_of_join(host).await;
         if !self.is_confirmed && host.completeness(|ours| ours.is_sure()) && confirm(host).await {
             self.is_confirmed = true;
-            host.tombstones(Tombstones::note_sure);
+            host.record(HostRecord::note_sure);
         }
         let admitted = host.completeness(|ours| ours.admitted());
-        if admitted != host.tombstones(|known| known.admitted()) && are_documents_stored(host).await {
+        if admitted != host.record(|record| record.admitted()) && are_documents_stored(host).await {
             let admitted = host.completeness(|ours| ours.admitted()).filter(|epoch| Some(*epoch) == admitted);
-            host.tombstones(|known| known.set_admitted(admitted));
+            host.record(|record| record.set_admitted(admitted));
         }
         review
     }
@@ -51,8 +51,8 @@ impl ReviewTask {
 /// Removes the record of an unfinished join, when the store has all its documents.
 pub(crate) async fn record_end_of_join(host: &mut impl HostEffects) {
     let has_joined = host.completeness(|ours| ours.bootstrap.certainty() >= Certainty::Joined);
-    if has_joined && host.tombstones(|known| known.is_joining()) && are_documents_stored(host).await {
-        host.tombstones(Tombstones::end_join);
+    if has_joined && host.record(|record| record.is_joining()) && are_documents_stored(host).await {
+        host.record(HostRecord::end_join);
     }
 }
 
@@ -64,7 +64,7 @@ pub(crate) async fn learn<H: HostEffects>(
 ) -> Result<(), PeerError> {
     match news {
         News::Horizon(theirs) => note_horizon(host, &host.peer(link).clone(), *theirs)?,
-        News::Members(entries) => host.tombstones(|known| known.add_members(entries.clone())),
+        News::Members(entries) => host.record(|record| record.add_members(entries.clone())),
         News::Tombstone(theirs) => deletions::merge(host, link, theirs).await,
         News::Note(times) if host.tombstones(|known| known.has_times(*times)) => {}
         News::Note(times) => {
@@ -81,7 +81,7 @@ pub(super) fn publish_members(host: &mut impl HostContext) {
     let has_documents = host.completeness(|ours| ours.keeps_all)
         || host.document_count() > 0
         || host.tombstones(|known| known.len() > 0);
-    if has_documents && let Some(entries) = host.tombstones(Tombstones::take_new_members) {
+    if has_documents && let Some(entries) = host.record(HostRecord::take_new_members) {
         host.each_link(|link| link.mux.tell_members(entries.clone()));
     }
 }

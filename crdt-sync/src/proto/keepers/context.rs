@@ -8,7 +8,7 @@ use crate::proto::machine::Machine;
 use crate::proto::multidoc::backlog::Backlog;
 use crate::proto::multidoc::mux::Mux;
 use crate::proto::time::Now;
-use crate::proto::tombstones::Tombstones;
+use crate::proto::tombstones::{HostRecord, Tombstones};
 
 /// One host. No closure that is passed to these methods calls another one of them.
 pub(crate) trait HostContext {
@@ -19,6 +19,10 @@ pub(crate) trait HostContext {
     fn completeness<R>(&mut self, change: impl FnOnce(&mut Completeness) -> R) -> R;
     /// Afterwards, the host lets its store write the head if [`Tombstones::take_head_change`] says so.
     fn tombstones<R>(&mut self, change: impl FnOnce(&mut Tombstones) -> R) -> R;
+    /// The record is in the head of the tombstones, so this call takes their lock and can also cause that write.
+    fn record<R>(&mut self, change: impl FnOnce(&mut HostRecord) -> R) -> R {
+        self.tombstones(|tombstones| change(tombstones.host_record_mut()))
+    }
     /// Reads the engine that keeps the roster of the host.
     fn root<R>(&self, read: impl FnOnce(&Machine) -> R) -> R;
     fn root_input(&mut self, input: impl FnOnce(&mut Machine, Now));

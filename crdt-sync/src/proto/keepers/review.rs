@@ -12,7 +12,7 @@ use crate::proto::error::PeerError;
 use crate::proto::machine::{Donor, Machine};
 use crate::proto::multidoc::mux::notes::{Standing, line_hash};
 use crate::proto::time::Now;
-use crate::proto::tombstones::{Horizon, MemberFlags, Times, Tombstones};
+use crate::proto::tombstones::{Horizon, HostRecord, MemberFlags, Times};
 
 /// The result of a [`review`].
 #[derive(Debug)]
@@ -64,7 +64,7 @@ pub(crate) fn review(host: &mut impl HostContext) -> Review {
         host.root_input(|engine, _| engine.set_sure(true));
     }
     if host.completeness(|ours| ours.bootstrap.is_half_joined()) {
-        host.tombstones(Tombstones::begin_join);
+        host.record(HostRecord::begin_join);
     }
     shares::review(host, &review.view, &donors, review.is_complete());
     exchange_standings(host, &review.view, links.is_empty, now);
@@ -85,7 +85,7 @@ fn exchange_standings(host: &mut impl HostContext, view: &ClusterView, is_empty:
     let ours = standing(host, view, Times::default());
     let has_deadlines = host.tombstones(|known| {
         for (name, link) in view.links() {
-            link.traits().into_iter().for_each(|traits| known.add_member(name, traits));
+            link.traits().into_iter().for_each(|traits| known.host_record_mut().add_member(name, traits));
         }
         let clocks = view.links().filter_map(|(name, link)| Some((name, link.standing.as_ref()?.1)));
         known.note_clocks(clocks, |name| view.members.contains_key(name), view.keeps_all, now);

@@ -16,18 +16,18 @@ pub(super) fn review(site: &mut impl HostContext, view: &ClusterView, donors: &[
     let (epoch, retired) = epoch(site, view);
     let hosts = || view.members.iter().filter(|(_, member)| !member.is_device());
     let former = site.root(Machine::retired);
-    let (stored, knows_all) = site.tombstones(|known| {
+    let (stored, knows_all) = site.record(|record| {
         // A host that is cut off would miss the change of the rules, and a repeat would count twice.
         let may_switch = view.few_links || hosts().all(|(_, member)| member.takes_shares());
         for (name, link) in view.links().filter(|(_, link)| link.takes_shares()) {
             if may_switch || link.keeps_all == Some(false) {
-                known.add_member(name, MemberFlags::SHARES);
+                record.add_member(name, MemberFlags::SHARES);
             }
         }
         // A peer names its members before the comparison. Its roster can take longer.
         let is_known =
             |name: &String| *name == view.own || view.members.contains_key(name) || former.contains(name);
-        (known.admitted(), known.member_names().all(is_known))
+        (record.admitted(), record.member_names().all(is_known))
     });
     let has_delivered = |(name, member): (&String, &Member)| {
         let (Some(link), Some(donor)) = (&member.link, donors.iter().find(|donor| donor.name == *name))
@@ -52,7 +52,7 @@ pub(super) fn review(site: &mut impl HostContext, view: &ClusterView, donors: &[
         admission.epoch
     });
     if stored.is_some() && stored != admitted {
-        site.tombstones(|known| known.set_admitted(None));
+        site.record(|record| record.set_admitted(None));
     }
 }
 
@@ -72,7 +72,7 @@ pub(crate) fn take(site: &mut impl HostContext, name: &str) {
 /// Returns a hash of the present epoch, and one of the retired hosts.
 fn epoch(site: &mut impl HostContext, view: &ClusterView) -> (u64, u32) {
     let mut retired = site.root(Machine::retired);
-    site.tombstones(|known| retired.retain(|name| !known.traits(name).is_device()));
+    site.record(|record| retired.retain(|name| !record.traits(name).is_device()));
     let retired = retired.iter().map(|name| hash(name) as u32).fold(0, u32::wrapping_add);
     (hash(&format!("{retired} {} {}", view.own, view.placement)), retired)
 }

@@ -134,8 +134,8 @@ impl ClusterView {
             survey.is_in_doubt |= linked.trust().is_some_and(|theirs| theirs.is_in_doubt);
             survey.members.entry(link.name.to_owned()).or_default().link = Some(linked);
         });
-        site.tombstones(|known| {
-            survey.members.iter_mut().for_each(|(name, member)| member.traits = known.traits(name));
+        site.record(|record| {
+            survey.members.iter_mut().for_each(|(name, member)| member.traits = record.traits(name));
         });
         let upgraded = MemberFlags::SHARES.with(MemberFlags::KEEPS_ALL);
         if survey.members.values().any(|member| member.traits.has(upgraded)) {

@@ -466,7 +466,7 @@ fn greet(port: &mut impl LinkContext) {
 /// Tells a peer that keeps tombstones about the members that do. A host that keeps only some documents adds its tombstones
 /// to the digests that it has sent.
 fn greet_deleter(port: &mut impl LinkContext) {
-    let members = port.tombstones(Tombstones::members);
+    let members = port.tombstones(|tombstones| tombstones.host_record().members());
     port.mux(|mux| mux.tell_members(members));
     if !port.mux(|mux| mux.keeps_all()) {
         let digests = port.tombstones(|tombstones| tombstones.digests(Range::ALL.keys()));

@@ -98,9 +98,7 @@ pub(crate) struct Tombstones {
     /// The time of the last [`take_expired`](Self::take_expired), and the documents whose deadline has crossed it since.
     reported_ms: Option<u64>,
     unreported: BTreeSet<Key>,
-    members: BTreeMap<String, MemberFlags>,
-    /// Whether the peers lack news of `members`.
-    has_new_members: bool,
+
     clocks: Clocks,
     /// Whether the clocks of others can outvote the own one for a new deadline. After a sleep of the machine, the known
     /// clocks are behind.
@@ -108,15 +106,144 @@ pub(crate) struct Tombstones {
     times: Times,
     /// Whether the store had no covered time at the start. It then takes the earliest one of its sources.
     inherits: bool,
+    /// It shares the row [`HEAD`] with `times`, so one lock guards both.
+    host_record: HostRecord,
+    /// Whether the store has a head.
+    has_head: bool,
+    /// Whether the stored head lacks a change of `times`.
+    are_times_changed: bool,
+}
+
+/// The facts about a host and its cluster that must outlast a restart, and that belong to no document.
+///
+/// The store keeps them as a list of strings in the head of the tombstones.
+#[derive(Debug, Default)]
+pub(crate) struct HostRecord {
+    members: BTreeMap<String, MemberFlags>,
+    /// Whether the peers lack news of `members`.
+    has_new_members: bool,
     /// Whether the host was ever sure with this store, or with its original.
     was_sure: bool,
     /// Whether the store was never sure, and has only a part of the documents of a join.
     is_joining: bool,
     /// The epoch in which the data of the store lets its host take shares of deliveries.
     admitted: Option<u64>,
-    /// Whether the store has a head, and whether it lacks a change of it.
-    has_head: bool,
-    is_head_changed: bool,
+    /// Whether the store lacks a change of this record.
+    is_changed: bool,
+}
+
+impl HostRecord {
+    /// Continues from the [entries in a store](Self::stored_entries). It skips marks that it does not know.
+    pub(super) fn restore(&mut self, entries: Vec<String>) {
+        self.was_sure = !entries.iter().any(|entry| entry == NEVER_SURE);
+        self.is_joining = entries.iter().any(|entry| entry == JOINING);
+        self.admitted = entries.iter().find_map(|entry| entry.strip_prefix(ADMITTED)?.parse().ok());
+        self.add_members(entries);
+        self.has_new_members = false;
+    }
+
+    /// Reads the entries of a peer's [list of members](Self::members).
+    pub(crate) fn add_members(&mut self, entries: impl IntoIterator<Item = String>) {
+        for entry in entries {
+            match entry.strip_prefix(TRAITS).and_then(|rest| rest.split_at_checked(1)) {
+                // In the next list, such a name would be a mark.
+                Some((_, name)) if name.starts_with('\0') => {}
+                Some((traits, name)) => self.add_member(name, MemberFlags(traits.as_bytes()[0] & 63)),
+                None if entry.starts_with('\0') => {}
+                None => self.add_member(&entry, MemberFlags::DELETES),
+            }
+        }
+    }
+
+    pub(crate) fn add_member(&mut self, name: &str, traits: MemberFlags) {
+        let known = self.traits(name);
+        if !known.has(traits) && (self.members.len() < MAX_MEMBERS || self.members.contains_key(name)) {
+            self.members.insert(name.to_owned(), known.with(traits));
+            self.has_new_members = true;
+        }
+    }
+
+    /// Returns the list of members if the peers lack news of it. The store then gets it too.
+    pub(crate) fn take_new_members(&mut self) -> Option<Vec<String>> {
+        self.is_changed |= self.has_new_members;
+        std::mem::take(&mut self.has_new_members).then(|| self.members())
+    }
+
+    /// Notes that the store has all data that made the host sure.
+    pub(crate) fn note_sure(&mut self) {
+        self.is_changed |= !std::mem::replace(&mut self.was_sure, true);
+    }
+
+    pub(crate) fn begin_join(&mut self) {
+        if !self.was_sure {
+            self.is_changed |= !std::mem::replace(&mut self.is_joining, true);
+        }
+    }
+
+    pub(crate) fn end_join(&mut self) {
+        self.is_changed |= std::mem::take(&mut self.is_joining);
+    }
+
+    pub(crate) fn set_admitted(&mut self, epoch: Option<u64>) {
+        self.is_changed |= std::mem::replace(&mut self.admitted, epoch) != epoch;
+    }
+
+    /// Notes that the next batch for the store has this record.
+    pub(super) fn note_saved(&mut self) {
+        self.is_changed = false;
+    }
+
+    pub(super) fn is_changed(&self) -> bool {
+        self.is_changed
+    }
+
+    pub(crate) fn was_sure(&self) -> bool {
+        self.was_sure
+    }
+
+    pub(crate) fn is_joining(&self) -> bool {
+        self.is_joining
+    }
+
+    pub(crate) fn admitted(&self) -> Option<u64> {
+        self.admitted
+    }
+
+    pub(crate) fn member_names(&self) -> impl Iterator<Item = &String> {
+        self.members.keys()
+    }
+
+    /// Returns the names of the members that can delete, and then an entry for the other traits of each member.
+    pub(crate) fn members(&self) -> Vec<String> {
+        let names = self
+            .members
+            .iter()
+            .filter(|(_, traits)| traits.has(MemberFlags::DELETES))
+            .map(|(name, _)| name.clone());
+        let others = self.members.iter().filter(|(_, traits)| **traits != MemberFlags::DELETES);
+        let others = others.map(|(name, traits)| format!("{TRAITS}{}{name}", char::from(traits.0 | 64)));
+        names.chain(others.filter(|entry| entry.len() <= usize::from(u8::MAX))).take(MAX_MEMBERS).collect()
+    }
+
+    pub(crate) fn traits(&self, name: &str) -> MemberFlags {
+        self.members.get(name).copied().unwrap_or_default()
+    }
+
+    /// Returns the entries for the store. The members come last, because a list that is too long loses its end.
+    pub(super) fn stored_entries(&self) -> Vec<String> {
+        let mut entries = Vec::new();
+        if !self.was_sure {
+            entries.push(NEVER_SURE.to_owned());
+        }
+        if self.is_joining {
+            entries.push(JOINING.to_owned());
+        }
+        if let Some(epoch) = self.admitted {
+            entries.push(format!("{ADMITTED}{epoch}"));
+        }
+        entries.extend(self.members());
+        entries
+    }
 }
 
 /// The facts about a member that count while it is away. They only add up.
@@ -232,47 +359,26 @@ impl Tombstones {
         Some(Change { record, has_deletion, known })
     }
 
-    /// Reads the entries of a peer's [list of members](Self::members).
-    pub(crate) fn add_members(&mut self, entries: impl IntoIterator<Item = String>) {
-        for entry in entries {
-            match entry.strip_prefix(TRAITS).and_then(|rest| rest.split_at_checked(1)) {
-                // In the next list, such a name would be a mark.
-                Some((_, name)) if name.starts_with('\0') => {}
-                Some((traits, name)) => self.add_member(name, MemberFlags(traits.as_bytes()[0] & 63)),
-                None if entry.starts_with('\0') => {}
-                None => self.add_member(&entry, MemberFlags::DELETES),
-            }
-        }
-    }
-
-    pub(crate) fn add_member(&mut self, name: &str, traits: MemberFlags) {
-        let known = self.traits(name);
-        if !known.has(traits) && (self.members.len() < MAX_MEMBERS || self.members.contains_key(name)) {
-            self.members.insert(name.to_owned(), known.with(traits));
-            self.has_new_members = true;
-        }
-    }
-
-    /// Returns the list of members if the peers lack news of it. The store then gets it too.
-    pub(crate) fn take_new_members(&mut self) -> Option<Vec<String>> {
-        self.is_head_changed |= self.has_new_members;
-        std::mem::take(&mut self.has_new_members).then(|| self.members())
-    }
-
     /// Returns whether the store must write the [head](HEAD). A host that has never had named documents leaves its store alone.
     pub(crate) fn take_head_change(&mut self, has_documents: bool) -> bool {
-        let is_due =
-            self.is_enabled && self.is_head_changed && (self.has_head || self.len() > 0 || has_documents);
+        let is_changed = self.are_times_changed || self.host_record.is_changed();
+        let is_due = self.is_enabled && is_changed && (self.has_head || self.len() > 0 || has_documents);
         if is_due {
-            (self.has_head, self.is_head_changed) = (true, false);
+            self.has_head = true;
+            self.are_times_changed = false;
+            self.host_record.note_saved();
         }
         is_due
+    }
+
+    pub(crate) fn host_record_mut(&mut self) -> &mut HostRecord {
+        &mut self.host_record
     }
 
     /// Checks and notes the horizon of a peer. Returns that of this host if its store has taken the age of the peer's.
     pub(crate) fn note_horizon(&mut self, peer: &str, theirs: Horizon) -> Result<Option<Horizon>, PeerError> {
         self.horizon().check(theirs)?;
-        self.add_member(peer, MemberFlags::DELETES);
+        self.host_record.add_member(peer, MemberFlags::DELETES);
         let mut times = self.times;
         if self.inherits && theirs.covered_ms > 0 {
             // The documents of this peer can arrive, so this store is as old as that one.
@@ -298,25 +404,6 @@ impl Tombstones {
     /// Takes the store for one that has all deletions so far.
     pub(crate) fn note_contact(&mut self, now: Now) {
         self.adopt(Times { covered_ms: self.early(now), ..Times::default() });
-    }
-
-    /// Notes that the store has all data that made the host sure.
-    pub(crate) fn note_sure(&mut self) {
-        self.is_head_changed |= !std::mem::replace(&mut self.was_sure, true);
-    }
-
-    pub(crate) fn begin_join(&mut self) {
-        if !self.was_sure {
-            self.is_head_changed |= !std::mem::replace(&mut self.is_joining, true);
-        }
-    }
-
-    pub(crate) fn end_join(&mut self) {
-        self.is_head_changed |= std::mem::take(&mut self.is_joining);
-    }
-
-    pub(crate) fn set_admitted(&mut self, epoch: Option<u64>) {
-        self.is_head_changed |= std::mem::replace(&mut self.admitted, epoch) != epoch;
     }
 
     /// Notes the present clocks of linked members. `is_member` tells which of the others still count.
@@ -437,20 +524,8 @@ impl Tombstones {
         theirs.agreed_ms <= agreed_ms && theirs.covered_ms <= covered_ms && theirs.purged_ms <= purged_ms
     }
 
-    pub(crate) fn was_sure(&self) -> bool {
-        self.was_sure
-    }
-
-    pub(crate) fn is_joining(&self) -> bool {
-        self.is_joining
-    }
-
-    pub(crate) fn admitted(&self) -> Option<u64> {
-        self.admitted
-    }
-
-    pub(crate) fn member_names(&self) -> impl Iterator<Item = &String> {
-        self.members.keys()
+    pub(crate) fn host_record(&self) -> &HostRecord {
+        &self.host_record
     }
 
     pub(crate) fn keep(&self) -> Duration {
@@ -488,29 +563,10 @@ impl Tombstones {
         to.number(self.times.purged_ms);
         to.number(self.times.covered_ms);
         let mut entries = vec![format!("{AGREED}{}", self.times.agreed_ms)];
-        entries.extend((!self.was_sure).then(|| NEVER_SURE.to_owned()));
-        entries.extend(self.is_joining.then(|| JOINING.to_owned()));
-        entries.extend(self.admitted.map(|epoch| format!("{ADMITTED}{epoch}")));
-        entries.extend(self.members());
+        entries.extend(self.host_record.stored_entries());
         entries.truncate(MAX_MEMBERS);
         write_members(&entries, &mut to);
         Some(to.finish())
-    }
-
-    /// Returns the names of the members that can delete, and then an entry for the other traits of each member.
-    pub(crate) fn members(&self) -> Vec<String> {
-        let names = self
-            .members
-            .iter()
-            .filter(|(_, traits)| traits.has(MemberFlags::DELETES))
-            .map(|(name, _)| name.clone());
-        let others = self.members.iter().filter(|(_, traits)| **traits != MemberFlags::DELETES);
-        let others = others.map(|(name, traits)| format!("{TRAITS}{}{name}", char::from(traits.0 | 64)));
-        names.chain(others.filter(|entry| entry.len() <= usize::from(u8::MAX))).take(MAX_MEMBERS).collect()
-    }
-
-    pub(crate) fn traits(&self, name: &str) -> MemberFlags {
-        self.members.get(name).copied().unwrap_or_default()
     }
 
     /// Returns the digests of the tombstones in a range of a comparison, sorted.
@@ -582,7 +638,7 @@ impl Tombstones {
     }
 
     fn set_times(&mut self, times: Times) {
-        self.is_head_changed |= std::mem::replace(&mut self.times, times) != times;
+        self.are_times_changed |= std::mem::replace(&mut self.times, times) != times;
     }
 
     fn read_head(&mut self, bytes: &[u8]) -> Result<(), FrameError> {
@@ -591,11 +647,8 @@ impl Tombstones {
         let entries = read_members(&mut from)?;
         let agreed = entries.iter().filter_map(|entry| entry.strip_prefix(AGREED)?.parse().ok());
         self.times.agreed_ms = agreed.max().unwrap_or(0);
-        self.was_sure = !entries.iter().any(|entry| entry == NEVER_SURE);
-        self.is_joining = entries.iter().any(|entry| entry == JOINING);
-        self.admitted = entries.iter().find_map(|entry| entry.strip_prefix(ADMITTED)?.parse().ok());
-        self.add_members(entries);
-        (self.has_head, self.has_new_members) = (true, false);
+        self.host_record.restore(entries);
+        self.has_head = true;
         Ok(())
     }
 
@@ -655,8 +708,8 @@ mod tests {
     #[test]
     fn a_member_with_a_mark_as_its_name_cannot_set_the_agreed_time() {
         let mut table = Tombstones::default();
-        table.add_members([format!("{TRAITS}A{AGREED}99"), format!("{TRAITS}Aoslo")]);
+        table.host_record.add_members([format!("{TRAITS}A{AGREED}99"), format!("{TRAITS}Aoslo")]);
         let again = Tombstones::recover(vec![(HEAD, table.row(&HEAD).unwrap())], Duration::ZERO).unwrap();
-        assert_eq!((again.times.agreed_ms, again.members()), (0, vec!["oslo".to_owned()]));
+        assert_eq!((again.times.agreed_ms, again.host_record.members()), (0, vec!["oslo".to_owned()]));
     }
 }

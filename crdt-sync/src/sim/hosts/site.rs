@@ -28,7 +28,7 @@ impl<T: Wire> Host<T> {
         self.tombstones = Tombstones::recover(rows, self.settings.keep_tombstones).expect(FAULTLESS);
         let is_confirmed = self.disk.is_confirmed && !self.keys.is_empty();
         if is_confirmed {
-            self.tombstones.note_sure();
+            self.tombstones.host_record_mut().note_sure();
         }
         self.completeness = Completeness::new(Start {
             name: &self.name,
@@ -38,8 +38,8 @@ impl<T: Wire> Host<T> {
             origin: Origin {
                 is_empty: self.keys.is_empty(),
                 is_confirmed,
-                was_sure: self.tombstones.was_sure(),
-                is_joining: self.tombstones.is_joining(),
+                was_sure: self.tombstones.host_record().was_sure(),
+                is_joining: self.tombstones.host_record().is_joining(),
                 must_join: self.settings.is_replaced,
             },
             ..Start::default()
