@@ -1,0 +1,198 @@
+//! The versions of the members, the progress of a join, and the admission to stock, as a host stores them.
+
+use std::collections::BTreeMap;
+
+use crate::proto::error::FrameError;
+use crate::proto::wire::{Reader, Writer};
+
+/// The largest number of members that a host lists.
+pub(super) const MAX_MEMBERS: usize = 4_096;
+
+/// The list of members also has entries that begin with one of these marks. Version 0.1.2 takes them for names. Only the
+/// first kind leaves the store.
+pub(super) const TRAITS: &str = "\0m";
+pub(super) const AGREED: &str = "\0t";
+const ADMITTED: &str = "\0s";
+const NEVER_SURE: &str = "\0n";
+const JOINING: &str = "\0j";
+
+/// The facts about a host and its cluster that must outlast a restart, and that belong to no document.
+///
+/// The store keeps them as a list of strings in the head of the tombstones.
+#[derive(Debug, Default)]
+pub(crate) struct HostRecord {
+    members: BTreeMap<String, MemberFlags>,
+    /// Whether the peers lack news of `members`.
+    has_new_members: bool,
+    /// Whether the host was ever sure with this store, or with its original.
+    was_sure: bool,
+    /// Whether the store was never sure, and has only a part of the documents of a join.
+    is_joining: bool,
+    /// The epoch in which the data of the store lets its host take shares of deliveries.
+    admitted: Option<u64>,
+    /// Whether the store lacks a change of this record.
+    is_changed: bool,
+}
+
+impl HostRecord {
+    /// Continues from the [entries in a store](Self::stored_entries). It skips marks that it does not know.
+    pub(super) fn restore(&mut self, entries: Vec<String>) {
+        self.was_sure = !entries.iter().any(|entry| entry == NEVER_SURE);
+        self.is_joining = entries.iter().any(|entry| entry == JOINING);
+        self.admitted = entries.iter().find_map(|entry| entry.strip_prefix(ADMITTED)?.parse().ok());
+        self.add_members(entries);
+        self.has_new_members = false;
+    }
+
+    /// Reads the entries of a peer's [list of members](Self::members).
+    pub(crate) fn add_members(&mut self, entries: impl IntoIterator<Item = String>) {
+        for entry in entries {
+            match entry.strip_prefix(TRAITS).and_then(|rest| rest.split_at_checked(1)) {
+                // In the next list, such a name would be a mark.
+                Some((_, name)) if name.starts_with('\0') => {}
+                Some((traits, name)) => self.add_member(name, MemberFlags(traits.as_bytes()[0] & 63)),
+                None if entry.starts_with('\0') => {}
+                None => self.add_member(&entry, MemberFlags::DELETES),
+            }
+        }
+    }
+
+    pub(crate) fn add_member(&mut self, name: &str, traits: MemberFlags) {
+        let known = self.traits(name);
+        if !known.has(traits) && (self.members.len() < MAX_MEMBERS || self.members.contains_key(name)) {
+            self.members.insert(name.to_owned(), known.with(traits));
+            self.has_new_members = true;
+        }
+    }
+
+    /// Returns the list of members if the peers lack news of it. The store then gets it too.
+    pub(crate) fn take_new_members(&mut self) -> Option<Vec<String>> {
+        self.is_changed |= self.has_new_members;
+        std::mem::take(&mut self.has_new_members).then(|| self.members())
+    }
+
+    /// Notes that the store has all data that made the host sure.
+    pub(crate) fn note_sure(&mut self) {
+        self.is_changed |= !std::mem::replace(&mut self.was_sure, true);
+    }
+
+    pub(crate) fn begin_join(&mut self) {
+        if !self.was_sure {
+            self.is_changed |= !std::mem::replace(&mut self.is_joining, true);
+        }
+    }
+
+    pub(crate) fn end_join(&mut self) {
+        self.is_changed |= std::mem::take(&mut self.is_joining);
+    }
+
+    pub(crate) fn set_admitted(&mut self, epoch: Option<u64>) {
+        self.is_changed |= std::mem::replace(&mut self.admitted, epoch) != epoch;
+    }
+
+    /// Notes that the next batch for the store has this record.
+    pub(super) fn note_saved(&mut self) {
+        self.is_changed = false;
+    }
+
+    pub(super) fn is_changed(&self) -> bool {
+        self.is_changed
+    }
+
+    pub(crate) fn was_sure(&self) -> bool {
+        self.was_sure
+    }
+
+    pub(crate) fn is_joining(&self) -> bool {
+        self.is_joining
+    }
+
+    pub(crate) fn admitted(&self) -> Option<u64> {
+        self.admitted
+    }
+
+    pub(crate) fn member_names(&self) -> impl Iterator<Item = &String> {
+        self.members.keys()
+    }
+
+    /// Returns the names of the members that can delete, and then an entry for the other traits of each member.
+    pub(crate) fn members(&self) -> Vec<String> {
+        let names = self
+            .members
+            .iter()
+            .filter(|(_, traits)| traits.has(MemberFlags::DELETES))
+            .map(|(name, _)| name.clone());
+        let others = self.members.iter().filter(|(_, traits)| **traits != MemberFlags::DELETES);
+        let others = others.map(|(name, traits)| format!("{TRAITS}{}{name}", char::from(traits.0 | 64)));
+        names.chain(others.filter(|entry| entry.len() <= usize::from(u8::MAX))).take(MAX_MEMBERS).collect()
+    }
+
+    pub(crate) fn traits(&self, name: &str) -> MemberFlags {
+        self.members.get(name).copied().unwrap_or_default()
+    }
+
+    /// Returns the entries for the store. The members come last, because a list that is too long loses its end.
+    pub(super) fn stored_entries(&self) -> Vec<String> {
+        let mut entries = Vec::new();
+        if !self.was_sure {
+            entries.push(NEVER_SURE.to_owned());
+        }
+        if self.is_joining {
+            entries.push(JOINING.to_owned());
+        }
+        if let Some(epoch) = self.admitted {
+            entries.push(format!("{ADMITTED}{epoch}"));
+        }
+        entries.extend(self.members());
+        entries
+    }
+}
+
+/// The facts about a member that count while it is away. They only add up.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct MemberFlags(u8);
+
+impl MemberFlags {
+    /// It keeps tombstones.
+    pub(crate) const DELETES: Self = Self(1);
+    /// It has version 0.1.3 or later.
+    pub(crate) const PROMISES: Self = Self(2);
+    /// It has kept only the documents that it opened, or all of them.
+    pub(crate) const DEVICE: Self = Self(4);
+    pub(crate) const KEEPS_ALL: Self = Self(8);
+    /// It has dialled its configured peers only.
+    pub(crate) const FIXED_PEERS: Self = Self(16);
+    /// It has version 0.1.4 or later.
+    pub(crate) const SHARES: Self = Self(32);
+
+    pub(crate) fn is_device(self) -> bool {
+        self.has(Self::DEVICE) && !self.has(Self::KEEPS_ALL)
+    }
+
+    pub(crate) fn has(self, other: Self) -> bool {
+        self.0 & other.0 == other.0
+    }
+
+    pub(crate) fn with(self, other: Self) -> Self {
+        Self(self.0 | other.0)
+    }
+}
+
+pub(in crate::proto) fn write_members(names: &[String], to: &mut Writer) {
+    for name in names {
+        to.bytes(name.as_bytes());
+    }
+}
+
+/// Reads names to the end of the input.
+pub(in crate::proto) fn read_members(from: &mut Reader<'_>) -> Result<Vec<String>, FrameError> {
+    let mut names = Vec::new();
+    while !from.is_empty() {
+        let name = from.str()?;
+        if name.len() > usize::from(u8::MAX) || names.len() == MAX_MEMBERS {
+            return Err(FrameError::Value);
+        }
+        names.push(name.to_owned());
+    }
+    Ok(names)
+}
