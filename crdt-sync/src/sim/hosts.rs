@@ -201,7 +201,7 @@ impl<T: Wire> Hosts<T> {
 
     /// Ends the exchange of a document with a peer, as after a broken rule. Returns whether there was an exchange.
     pub fn refuse(&mut self, host: usize, peer: usize, name: &str) -> bool {
-        self.is_linked(host, peer) && self.act(host, |host| host.port(peer).refuse(name))
+        self.is_linked(host, peer) && self.act(host, |host| host.link_context(peer).refuse(name))
     }
 
     /// Returns how many documents a host still lacks of those that a peer had when they were linked, and how many the peer
@@ -241,8 +241,8 @@ impl<T: Wire> Hosts<T> {
     /// Asks the peers to store a document at once, as `Node::replicated` does. Returns how many have stored its present state.
     pub fn copies(&mut self, host: usize, name: &str) -> usize {
         self.act(host, |host| {
-            host.each_link(|port| {
-                policy::open_for_copy(port, name, |port| port.host.engine(name)?.early_data())
+            host.each_link(|link| {
+                policy::open_for_copy(link, name, |link| link.host.engine(name)?.early_data())
             });
             let copies = host.input(name, |engine, now| {
                 engine.ask_to_save(&engine.token(), now);
@@ -329,7 +329,7 @@ impl<T: Wire> Hosts<T> {
         }
         match self.frozen.get_mut(&to) {
             Some(waiting) => waiting.push(flying),
-            None => self.act(to, |host| host.port(from).handle(stream, &flying.frame)),
+            None => self.act(to, |host| host.link_context(from).handle(stream, &flying.frame)),
         }
     }
 

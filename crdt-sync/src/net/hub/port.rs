@@ -20,14 +20,14 @@ use crate::proto::tombstones::Tombstones;
 use crate::proto::{Now, PeerId};
 
 /// One link of a host, for the [`policy`].
-pub(in crate::net) struct LinkPort<'a> {
+pub(in crate::net) struct HubLink<'a> {
     hub: &'a Hub,
     link: &'a Link,
 }
 
 impl Hub {
-    pub(in crate::net) fn port<'a>(&'a self, link: &'a Link) -> LinkPort<'a> {
-        LinkPort { hub: self, link }
+    pub(in crate::net) fn port<'a>(&'a self, link: &'a Link) -> HubLink<'a> {
+        HubLink { hub: self, link }
     }
 
     /// Opens substreams for this document with all peers that may see it.
@@ -55,7 +55,7 @@ impl Hub {
 
     /// Opens substreams with all peers, for a caller that waits for copies.
     pub(in crate::net) fn offer_for_copy(&self, name: &str) {
-        let early_data = |_: &LinkPort<'_>| {
+        let early_data = |_: &HubLink<'_>| {
             let document = self.find(name).filter(|document| !document.is_unsettled())?;
             document.look(Machine::early_data).ok()?
         };
@@ -99,7 +99,7 @@ impl Hub {
     }
 }
 
-impl LinkContext for LinkPort<'_> {
+impl LinkContext for HubLink<'_> {
     type Peer = Arc<Substream>;
 
     fn mux<R>(&mut self, change: impl FnOnce(&mut Mux<Self::Peer>) -> R) -> R {

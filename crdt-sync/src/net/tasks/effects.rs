@@ -99,7 +99,7 @@ impl HostEffects for Driver {
         &link.name
     }
 
-    fn port<'a>(&'a mut self, link: &'a Arc<Link>) -> impl LinkContext {
+    fn link_context<'a>(&'a mut self, link: &'a Arc<Link>) -> impl LinkContext {
         self.0.port(link)
     }
 

@@ -72,14 +72,14 @@ pub(crate) async fn expire(host: &mut impl HostEffects, name: &str, after: Optio
 /// Merges the tombstone of a peer.
 pub(super) async fn merge<H: HostEffects>(host: &mut H, link: &H::Link, theirs: &Report) {
     let (key, lock) = (theirs.key, host.lock().await);
-    let name = theirs.name.clone().or_else(|| host.port(link).name_of(&key));
+    let name = theirs.name.clone().or_else(|| host.link_context(link).name_of(&key));
     let is_allowed = key != HEAD && host.may_delete(host.peer(link), name.as_deref());
     if is_allowed {
         let purged_ms = host.tombstones(|known| known.purged_ms());
         apply(host, &lock, key, name.as_deref(), |ours| ours.absorb(&theirs.record, purged_ms)).await;
     }
     drop(lock);
-    deletion::received(&mut host.port(link), theirs, is_allowed);
+    deletion::received(&mut host.link_context(link), theirs, is_allowed);
 }
 
 /// Removes one batch of old tombstones without a document. Returns the position of the next one.
@@ -130,7 +130,7 @@ async fn apply<H: HostEffects>(
 
 /// Ends the substreams of a name with a new deletion, and then drops its copy if that is buried.
 async fn settle<H: HostEffects>(host: &mut H, key: Key, name: &str, is_buried: impl FnOnce(&H) -> bool) {
-    host.links().iter().for_each(|link| deletion::interrupt(&mut host.port(link), name));
+    host.links().iter().for_each(|link| deletion::interrupt(&mut host.link_context(link), name));
     let (is_dropped, now) = (is_buried(host) && host.remove(name), host.now().mono);
     if is_dropped {
         host.each_absent(|_, _, backlog| backlog.forget(&key, now));
@@ -156,7 +156,7 @@ fn publish(host: &mut impl HostEffects, key: Key, name: Option<&str>, change: To
     for link in host.links() {
         // A former holder can still have a copy. It gets the tombstone without the name.
         let name = name.filter(|name| placement.holds(host.peer(&link), name));
-        deletion::spread(&mut host.port(&link), key, name, change != TombstoneChange::Deadline);
+        deletion::spread(&mut host.link_context(&link), key, name, change != TombstoneChange::Deadline);
     }
     host.each_absent(|_, _, backlog| backlog.tombstone_changed(key, None, now));
 }

@@ -117,7 +117,7 @@ impl<H: HostEffects> Drain<H> {
         let (survey, now) = (ClusterView::of(host), host.now().mono);
         let waits = host.links().iter().any(|link| {
             let is_old = survey.links().any(|(name, it)| !it.may_be_host && name == host.peer(link));
-            !is_old && self.waits_for(&mut host.port(link))
+            !is_old && self.waits_for(&mut host.link_context(link))
         });
         if waits && now >= self.ask_at {
             self.ask_at = now + ASK_AGAIN;
@@ -132,7 +132,7 @@ impl<H: HostEffects> Drain<H> {
         let retired = host.retired();
         for link in host.links() {
             if !retired.contains(host.peer(&link)) {
-                self.note_link(&mut host.port(&link));
+                self.note_link(&mut host.link_context(&link));
             }
         }
         host.each_absent(|host, peer, backlog| {
@@ -145,27 +145,27 @@ impl<H: HostEffects> Drain<H> {
     }
 
     /// Notes the copies of a linked peer. Later changes do not count.
-    fn note_link(&mut self, port: &mut impl LinkContext) {
-        port.backlog(Backlog::finish);
-        self.tombstones.retain(|key| !port.backlog(|backlog| backlog.has_tombstone(key)));
+    fn note_link(&mut self, link: &mut impl LinkContext) {
+        link.backlog(Backlog::finish);
+        self.tombstones.retain(|key| !link.backlog(|backlog| backlog.has_tombstone(key)));
         self.documents.retain(|key| {
-            let name = port.backlog(|backlog| backlog.has_document(key)).then(|| port.name_of(key)).flatten();
-            !name.is_some_and(|name| port.may_see(&name) && port.mux(|mux| mux.peer_takes(&name)))
+            let name = link.backlog(|backlog| backlog.has_document(key)).then(|| link.name_of(key)).flatten();
+            !name.is_some_and(|name| link.may_see(&name) && link.mux(|mux| mux.peer_takes(&name)))
         });
     }
 
     /// Returns whether the stop waits for a linked host. Each one must receive all documents that it takes, and store the
     /// tombstones. For a document, one store is enough.
-    fn waits_for(&self, port: &mut impl LinkContext) -> bool {
-        self.had_data && (!port.backlog(|backlog| backlog.is_delivered()) || !self.unstored(port).is_empty())
+    fn waits_for(&self, link: &mut impl LinkContext) -> bool {
+        self.had_data && (!link.backlog(|backlog| backlog.is_delivered()) || !self.unstored(link).is_empty())
     }
 
     /// Asks a peer for everything that the stop waits for.
     fn ask(&self, host: &mut H, link: &H::Link) {
-        policy::pursue(&mut host.port(link));
-        let names = self.unstored(&mut host.port(link));
+        policy::pursue(&mut host.link_context(link));
+        let names = self.unstored(&mut host.link_context(link));
         for name in names {
-            policy::open(&mut host.port(link), &name);
+            policy::open(&mut host.link_context(link), &name);
             host.input(&name, |engine, now| engine.ask_to_save(&engine.token(), now));
         }
     }
@@ -191,10 +191,10 @@ impl<H: HostEffects> Drain<H> {
     }
 
     /// Returns the documents without a stored copy that this peer may have in memory.
-    fn unstored(&self, port: &mut impl LinkContext) -> Vec<String> {
+    fn unstored(&self, link: &mut impl LinkContext) -> Vec<String> {
         let keys: Vec<Key> =
-            port.backlog(|backlog| backlog.unstored().intersection(&self.documents).copied().collect());
-        keys.iter().filter_map(|key| port.name_of(key)).collect()
+            link.backlog(|backlog| backlog.unstored().intersection(&self.documents).copied().collect());
+        keys.iter().filter_map(|key| link.name_of(key)).collect()
     }
 }
 

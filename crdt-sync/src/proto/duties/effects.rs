@@ -44,7 +44,7 @@ pub(crate) trait HostEffects: HostContext {
 
     fn links(&self) -> Vec<Self::Link>;
     fn peer<'a>(&'a self, link: &'a Self::Link) -> &'a String;
-    fn port<'a>(&'a mut self, link: &'a Self::Link) -> impl LinkContext;
+    fn link_context<'a>(&'a mut self, link: &'a Self::Link) -> impl LinkContext;
     /// Calls `each` with the name and the backlog of each former peer.
     fn each_absent(&mut self, each: impl FnMut(&Self, &String, &mut Backlog));
     /// Returns the linked peers that do not answer. The link to a host that has crashed lasts for some seconds.

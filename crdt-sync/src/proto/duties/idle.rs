@@ -31,7 +31,7 @@ pub(crate) fn sweep<H: HostEffects>(
     }
     host.track(document);
     let (usage, mut compared) = (measure(host), None);
-    let is_used = |host: &mut H, link: &H::Link| host.port(link).mux(|mux| mux.is_used(name));
+    let is_used = |host: &mut H, link: &H::Link| host.link_context(link).mux(|mux| mux.is_used(name));
     // The next sale can come to any host, and need the units of any other one.
     let is_on_sale = !usage.is_full
         && host.read(document, Machine::lists_starts)
@@ -39,7 +39,7 @@ pub(crate) fn sweep<H: HostEffects>(
     for link in host.links() {
         if usage.closes(is_on_sale || is_used(host, &link)) {
             let state = host.read(document, Machine::state_hash);
-            if policy::close_idle(&mut host.port(&link), name, state) {
+            if policy::close_idle(&mut host.link_context(&link), name, state) {
                 compared = Some(state);
             }
         }

@@ -122,9 +122,9 @@ impl<H: HostEffects> MoveTask<H> {
         if is_delivered(host, &document) && host.read(&document, is_dispensable) {
             let _lock = host.lock().await;
             for link in host.links() {
-                let mut port = host.port(&link);
-                if let Some(peer) = port.mux(|mux| mux.release(&departure.name, CloseReason::Absent)) {
-                    port.detach(peer);
+                let mut link = host.link_context(&link);
+                if let Some(peer) = link.mux(|mux| mux.release(&departure.name, CloseReason::Absent)) {
+                    link.detach(peer);
                 }
             }
             match host.forget(document, (departure.opened, &self.placement), &is_dispensable).await {

@@ -12,18 +12,18 @@ const SMALL_FRAMES: usize = 1 << 10;
 
 /// Passes the frames of one turn to `send`. Returns `false` if nothing waits. Call it only while the stream has room, because
 /// a frame in a buffer can no longer be overtaken. `budget` is the preferred size of a frame.
-pub(crate) fn take_turn(port: &mut impl LinkContext, budget: usize, mut send: impl FnMut(Vec<u8>)) -> bool {
-    let Some(next) = port.mux(|mux| mux.next(budget)) else { return false };
+pub(crate) fn take_turn(link: &mut impl LinkContext, budget: usize, mut send: impl FnMut(Vec<u8>)) -> bool {
+    let Some(next) = link.mux(|mux| mux.next(budget)) else { return false };
     match next {
         Next::Frame(frame) => send(frame),
-        Next::Tombstone(key) => send(deletion::report(port, key, None).into_frame()),
+        Next::Tombstone(key) => send(deletion::report(link, key, None).into_frame()),
         Next::Measure(name, peer) => {
-            let pending = port.output(&peer, |engine, id, now| engine.pending(id, now.mono));
-            port.mux(|mux| mux.enqueue(&name, pending.unwrap_or_default()));
+            let pending = link.output(&peer, |engine, id, now| engine.pending(id, now.mono));
+            link.mux(|mux| mux.enqueue(&name, pending.unwrap_or_default()));
         }
         Next::Engine(name, number, peer) => {
             let mut bytes = 0;
-            let last = port.output(&peer, |engine, id, now| {
+            let last = link.output(&peer, |engine, id, now| {
                 if let Some(datagram) = engine.poll_datagram(id, now) {
                     bytes += datagram.len();
                     send(in_frame(number, &datagram, true));
@@ -37,7 +37,7 @@ pub(crate) fn take_turn(port: &mut impl LinkContext, budget: usize, mut send: im
                     send(in_frame(number, &frame, false));
                 }
             });
-            if let Some(frame) = port.mux(|mux| mux.end_turn(&name, bytes, last, budget)) {
+            if let Some(frame) = link.mux(|mux| mux.end_turn(&name, bytes, last, budget)) {
                 send(in_frame(number, &frame, false));
             }
         }

@@ -127,32 +127,32 @@ impl Payload<'_> {
 /// # Errors
 /// If the peer breaks a rule of the link.
 pub(crate) fn handle<'a, H: LinkContext>(
-    port: &mut H,
+    link: &mut H,
     frame: &'a [u8],
 ) -> Result<Action<'a, H::Peer>, PeerError> {
-    match port.mux(|mux| mux.handle(frame))? {
+    match link.mux(|mux| mux.handle(frame))? {
         MuxEvent::Nothing => {
-            let flushed = port.mux(|mux| mux.flushed());
-            port.backlog(|backlog| backlog.flushed(flushed));
+            let flushed = link.mux(|mux| mux.flushed());
+            link.backlog(|backlog| backlog.flushed(flushed));
         }
-        MuxEvent::Greeted => greet(port),
-        MuxEvent::Ranges(ranges) => handle_ranges(port, &ranges),
-        MuxEvent::Digests(range, digests) => handle_digests(port, range, &digests),
-        MuxEvent::Want(keys) => keys.into_iter().for_each(|key| open_differing(port, key)),
+        MuxEvent::Greeted => greet(link),
+        MuxEvent::Ranges(ranges) => handle_ranges(link, &ranges),
+        MuxEvent::Digests(range, digests) => handle_digests(link, range, &digests),
+        MuxEvent::Want(keys) => keys.into_iter().for_each(|key| open_differing(link, key)),
         MuxEvent::Note(note) => {
-            let now = Now { mono: port.now(), wall_ms: port.wall_ms() };
+            let now = Now { mono: link.now(), wall_ms: link.wall_ms() };
             let times = if let Note::Standing(theirs) = &note { theirs.times } else { Times::default() };
-            port.mux(|mux| mux.notes.receive(note, now));
+            link.mux(|mux| mux.notes.receive(note, now));
             return Ok(Action::Learn(News::Note(times)));
         }
         MuxEvent::Deletes(theirs) => {
-            greet_deleter(port);
+            greet_deleter(link);
             return Ok(Action::Learn(News::Horizon(theirs)));
         }
         MuxEvent::Horizon(theirs) => return Ok(Action::Learn(News::Horizon(theirs))),
         MuxEvent::Members(names) => return Ok(Action::Learn(News::Members(names))),
         MuxEvent::Tombstone(report) => {
-            if report.name.as_ref().is_some_and(|name| port.key_of(name) != report.key) {
+            if report.name.as_ref().is_some_and(|name| link.key_of(name) != report.key) {
                 return Err(FrameError::Value.into());
             }
             return Ok(Action::Learn(News::Tombstone(report)));
@@ -160,11 +160,11 @@ pub(crate) fn handle<'a, H: LinkContext>(
         MuxEvent::Sync(number) => return Ok(Action::Sync(number)),
         MuxEvent::Asked(name, theirs) => {
             // A document that is in use comes before its digest.
-            let key = port.key_of(&name);
-            if port.name_of(&key).is_none() && are_both_keepers(port) {
-                note_new(port, &[key]);
+            let key = link.key_of(&name);
+            if link.name_of(&key).is_none() && are_both_keepers(link) {
+                note_new(link, &[key]);
             }
-            note_request(port, &name);
+            note_request(link, &name);
             return Ok(Action::Attach(name, theirs));
         }
         MuxEvent::Frame(peer, bytes) => return Ok(Action::Deliver(peer, Payload::Frame(bytes))),
@@ -172,17 +172,17 @@ pub(crate) fn handle<'a, H: LinkContext>(
         MuxEvent::Early(peer, bytes) => return Ok(Action::Deliver(peer, Payload::Early(bytes))),
         MuxEvent::Datagram(peer, bytes) => return Ok(Action::Deliver(peer, Payload::Datagram(bytes))),
         MuxEvent::Ended(name, peer, reason) => {
-            let is_restricted = peer.is_some_and(|peer| port.detach(peer));
-            return Ok(handle_close(port, name, reason, is_restricted));
+            let is_restricted = peer.is_some_and(|peer| link.detach(peer));
+            return Ok(handle_close(link, name, reason, is_restricted));
         }
     }
     Ok(Action::Nothing)
 }
 
 /// Opens a substream, if this host has the document and the peer may see it.
-pub(crate) fn open(port: &mut impl LinkContext, name: &str) {
-    if let Some(terms) = port.terms(name) {
-        port.mux(|mux| mux.open(name, terms));
+pub(crate) fn open(link: &mut impl LinkContext, name: &str) {
+    if let Some(terms) = link.terms(name) {
+        link.mux(|mux| mux.open(name, terms));
     }
 }
 
@@ -190,39 +190,39 @@ pub(crate) fn open(port: &mut impl LinkContext, name: &str) {
 ///
 /// Two hosts that keep all documents compare them at the start of their link, and open a substream with each later change. A
 /// substream for a read would only load the document on the peer.
-pub(crate) fn open_for_use(port: &mut impl LinkContext, name: &str) {
-    let key = port.key_of(name);
+pub(crate) fn open_for_use(link: &mut impl LinkContext, name: &str) {
+    let key = link.key_of(name);
     let is_level =
-        port.backlog(|backlog| backlog.is_compared() && !backlog.is_expected(&key) && !backlog.lacks(&key));
+        link.backlog(|backlog| backlog.is_compared() && !backlog.is_expected(&key) && !backlog.lacks(&key));
     // A running substream must learn of the use, or it would end after a second.
-    if !is_level || !are_both_keepers(port) || port.mux(|mux| mux.is_open(name)) {
-        open(port, name);
+    if !is_level || !are_both_keepers(link) || link.mux(|mux| mux.is_open(name)) {
+        open(link, name);
     }
 }
 
 /// Finds the documents that the peer may see from now on. A running comparison can have passed them, so another one follows.
-pub(crate) fn access_changed(port: &mut impl LinkContext) {
-    port.backlog(|backlog| backlog.has_new_access = true);
-    compare_again(port);
+pub(crate) fn access_changed(link: &mut impl LinkContext) {
+    link.backlog(|backlog| backlog.has_new_access = true);
+    compare_again(link);
 }
 
 /// Compares all documents again, if both hosts keep all.
-fn compare_again(port: &mut impl LinkContext) {
-    if port.backlog(|backlog| backlog.is_compared()) && are_both_keepers(port) {
-        port.backlog(Backlog::compare_again);
-        compare_all(port);
+fn compare_again(link: &mut impl LinkContext) {
+    if link.backlog(|backlog| backlog.is_compared()) && are_both_keepers(link) {
+        link.backlog(Backlog::compare_again);
+        compare_all(link);
     }
 }
 
-fn are_both_keepers(port: &mut impl LinkContext) -> bool {
-    port.mux(|mux| mux.keeps_all() && mux.peer_keeps_all() == Some(true))
+fn are_both_keepers(link: &mut impl LinkContext) -> bool {
+    link.mux(|mux| mux.keeps_all() && mux.peer_keeps_all() == Some(true))
 }
 
 /// Asks the peer to send a document before others, because a caller here waits for it.
-pub(crate) fn expedite(port: &mut impl LinkContext, name: &str) {
-    let (key, now) = (port.key_of(name), port.now());
-    if port.may_see(name) && port.backlog(|backlog| backlog.is_compared()) {
-        port.mux(|mux| {
+pub(crate) fn expedite(link: &mut impl LinkContext, name: &str) {
+    let (key, now) = (link.key_of(name), link.now());
+    if link.may_see(name) && link.backlog(|backlog| backlog.is_compared()) {
+        link.mux(|mux| {
             if mux.is_open(name) || mux.keeps_all() && mux.peer_keeps_all() == Some(true) {
                 mux.hurry(name);
                 mux.probe(&key, now);
@@ -234,46 +234,46 @@ pub(crate) fn expedite(port: &mut impl LinkContext, name: &str) {
 /// Opens a substream for a caller that waits for a copy. `early_data` returns [`Machine::early_data`] of the present document
 /// of the name, unless a deletion of it is in progress.
 pub(crate) fn open_for_copy<H: LinkContext>(
-    port: &mut H,
+    link: &mut H,
     name: &str,
     early_data: impl FnOnce(&H) -> Option<Vec<u8>>,
 ) {
-    let Some(terms) = port.terms(name) else { return };
-    let unanswered = port.mux(|mux| {
+    let Some(terms) = link.terms(name) else { return };
+    let unanswered = link.mux(|mux| {
         mux.open(name, terms);
         mux.hurry(name);
         mux.unanswered(name)
     });
     if let Some(number) = unanswered
-        && let Some(bytes) = early_data(port)
-        && let Some(terms) = port.terms(name)
+        && let Some(bytes) = early_data(link)
+        && let Some(terms) = link.terms(name)
     {
-        port.mux(|mux| mux.send_early(name, (number, terms.deletions), &bytes));
+        link.mux(|mux| mux.send_early(name, (number, terms.deletions), &bytes));
     }
 }
 
 /// Opens a substream for a changed document, if the peer has the document.
-pub(crate) fn changed(port: &mut impl LinkContext, name: &str) {
-    if let Some(terms) = port.terms(name) {
-        port.mux(|mux| mux.changed(name, terms));
+pub(crate) fn changed(link: &mut impl LinkContext, name: &str) {
+    if let Some(terms) = link.terms(name) {
+        link.mux(|mux| mux.changed(name, terms));
     }
 }
 
 /// Returns the input that connects the engine of a document to the peer of this name, on the terms of this host.
 pub(crate) fn connect<'a, H: LinkContext>(
-    port: &mut H,
+    link: &mut H,
     document: &str,
     (peer, name): (PeerId, &'a str),
     ours: Terms,
 ) -> impl FnOnce(&mut Machine, Now) + use<'a, H> {
-    let key = port.key_of(document);
-    let (activity, keeps_all) = port.mux(|mux| (mux.activity.clone(), mux.peer_keeps_all() == Some(true)));
+    let key = link.key_of(document);
+    let (activity, keeps_all) = link.mux(|mux| (mux.activity.clone(), mux.peer_keeps_all() == Some(true)));
     // Without another donor, the log saves a round trip. It also leaves no fragment on a peer of version 0.1.4.
     let has_copy = |mux: &Mux<_>, backlog: &Backlog| {
         mux.peer_keeps_all() == Some(true) && backlog.is_compared() && !backlog.lacks(&key)
     };
     let has_other_donors =
-        keeps_all && port.backlog(|backlog| backlog.lacks_old(&key)) && port.any_other(document, has_copy);
+        keeps_all && link.backlog(|backlog| backlog.lacks_old(&key)) && link.any_other(document, has_copy);
     move |engine, now| {
         if ours.is_read_only {
             engine.connected_guest(peer, name, false, now);
@@ -286,11 +286,11 @@ pub(crate) fn connect<'a, H: LinkContext>(
 }
 
 /// Closes a substream in which both sides are silent. The next change opens another one. Returns whether it was open.
-pub(crate) fn close_idle(port: &mut impl LinkContext, name: &str, state: u64) -> bool {
+pub(crate) fn close_idle(link: &mut impl LinkContext, name: &str, state: u64) -> bool {
     // A peer that has not answered yet is slow, and may lack the whole document.
-    let was_open = port.mux(|mux| mux.engine(name).is_some() && mux.close(name, CloseReason::Idle(state)));
+    let was_open = link.mux(|mux| mux.engine(name).is_some() && mux.close(name, CloseReason::Idle(state)));
     if was_open {
-        watch_from(port, name, state);
+        watch_from(link, name, state);
     }
     was_open
 }
@@ -298,200 +298,200 @@ pub(crate) fn close_idle(port: &mut impl LinkContext, name: &str, state: u64) ->
 /// Updates the backlog of a loaded document, which has this many new updates. `measured` is from
 /// [`Machine::standing`], if the engine is connected to the peer.
 pub(crate) fn track(
-    port: &mut impl LinkContext,
+    link: &mut impl LinkContext,
     name: &str,
     news: u64,
     measured: Option<(PeerStatus, bool)>,
 ) {
-    let (key, now) = (port.key_of(name), port.now());
+    let (key, now) = (link.key_of(name), link.now());
     if let Some((peer, has_all)) = measured {
-        port.backlog(|backlog| backlog.measured(key, &peer, has_all, now));
-    } else if news > 0 && port.mux(|mux| mux.peer_takes(name)) && port.terms(name).is_some() {
-        port.backlog(|backlog| backlog.changed(key, news, now));
+        link.backlog(|backlog| backlog.measured(key, &peer, has_all, now));
+    } else if news > 0 && link.mux(|mux| mux.peer_takes(name)) && link.terms(name).is_some() {
+        link.backlog(|backlog| backlog.changed(key, news, now));
     }
 }
 
 /// Gives each entry of the backlog a way out: a substream for a document, and a *sync* for the tombstones.
 ///
 /// A host counts a change some time after it. By then, a comparison can have found the documents equal without naming them.
-pub(crate) fn pursue(port: &mut impl LinkContext) {
-    if !port.backlog(|backlog| backlog.is_compared()) {
+pub(crate) fn pursue(link: &mut impl LinkContext) {
+    if !link.backlog(|backlog| backlog.is_compared()) {
         return;
     }
-    flush_tombstones(port);
-    if port.mux(|mux| mux.has_deferred()) {
+    flush_tombstones(link);
+    if link.mux(|mux| mux.has_deferred()) {
         return;
     }
-    for key in port.backlog(|backlog| backlog.awaited().collect::<Vec<_>>()) {
-        match port.name_of(&key).and_then(|name| Some((port.terms(&name)?, name))) {
-            Some((terms, name)) => port.mux(|mux| mux.open(&name, terms)),
-            None => port.backlog(|backlog| backlog.delivered(&key)),
+    for key in link.backlog(|backlog| backlog.awaited().collect::<Vec<_>>()) {
+        match link.name_of(&key).and_then(|name| Some((link.terms(&name)?, name))) {
+            Some((terms, name)) => link.mux(|mux| mux.open(&name, terms)),
+            None => link.backlog(|backlog| backlog.delivered(&key)),
         }
     }
 }
 
 /// Sends the rest of the tombstones in the backlog, and asks the peer to store all.
-fn flush_tombstones(port: &mut impl LinkContext) {
-    if port.backlog(|backlog| backlog.needs_flush()) {
-        let now = port.now();
-        for key in port.backlog(|backlog| backlog.unsent()) {
-            port.mux(|mux| mux.owe(key));
-            if let Some(flush) = port.mux(|mux| mux.next_flush()) {
-                port.backlog(|backlog| backlog.tombstone_sent(key, flush, now));
+fn flush_tombstones(link: &mut impl LinkContext) {
+    if link.backlog(|backlog| backlog.needs_flush()) {
+        let now = link.now();
+        for key in link.backlog(|backlog| backlog.unsent()) {
+            link.mux(|mux| mux.owe(key));
+            if let Some(flush) = link.mux(|mux| mux.next_flush()) {
+                link.backlog(|backlog| backlog.tombstone_sent(key, flush, now));
             }
         }
         // A peer whose store has failed answers only a later one.
-        port.mux(Mux::sync);
+        link.mux(Mux::sync);
     }
 }
 
 /// Notes that the peer has a tombstone in memory, or is about to get it.
-pub(super) fn tombstone_sent(port: &mut impl LinkContext, key: Key) {
-    let (now, exists) = (port.now(), port.tombstones(|tombstones| tombstones.contains(&key)));
-    if exists && let Some(flush) = port.mux(|mux| mux.next_flush()) {
-        port.backlog(|backlog| backlog.tombstone_sent(key, flush, now));
+pub(super) fn tombstone_sent(link: &mut impl LinkContext, key: Key) {
+    let (now, exists) = (link.now(), link.tombstones(|tombstones| tombstones.contains(&key)));
+    if exists && let Some(flush) = link.mux(|mux| mux.next_flush()) {
+        link.backlog(|backlog| backlog.tombstone_sent(key, flush, now));
     }
 }
 
 /// Works off the backlog, and compares the documents again if missing ones do not arrive. Call it about once a second.
-pub(crate) fn tick(port: &mut impl LinkContext) {
-    pursue(port);
-    forget_purged(port);
-    probe_deleted(port);
-    follow_transfers(port);
-    let now = port.now();
-    if port.mux(|mux| now < mux.activity.received.progressed() + STALLED) && is_receiving(port, now) {
+pub(crate) fn tick(link: &mut impl LinkContext) {
+    pursue(link);
+    forget_purged(link);
+    probe_deleted(link);
+    follow_transfers(link);
+    let now = link.now();
+    if link.mux(|mux| now < mux.activity.received.progressed() + STALLED) && is_receiving(link, now) {
         return;
     }
-    let Some(missing) = port.backlog(|backlog| backlog.stalled(now)) else { return };
-    if are_both_keepers(port) {
-        return compare_again(port);
+    let Some(missing) = link.backlog(|backlog| backlog.stalled(now)) else { return };
+    if are_both_keepers(link) {
+        return compare_again(link);
     }
-    fence(port);
+    fence(link);
     for key in missing {
-        if port.name_of(&key).is_some_and(|name| port.mux(|mux| mux.is_open(&name))) {
-            port.backlog(|backlog| backlog.host_lacks(key, now));
+        if link.name_of(&key).is_some_and(|name| link.mux(|mux| mux.is_open(&name))) {
+            link.backlog(|backlog| backlog.host_lacks(key, now));
         }
     }
 }
 
 /// Counts the chunks of new documents as progress. Otherwise a host would stop waiting for a large one on a slow link.
-fn follow_transfers(port: &mut impl LinkContext) {
-    let now = port.now();
-    if port.backlog(|backlog| now < backlog.progressed() + LONG_TRANSFER || !backlog.lacks_new()) {
+fn follow_transfers(link: &mut impl LinkContext) {
+    let now = link.now();
+    if link.backlog(|backlog| now < backlog.progressed() + LONG_TRANSFER || !backlog.lacks_new()) {
         return;
     }
-    for name in port.loaded() {
-        let key = port.key_of(&name);
-        if port.backlog(|backlog| backlog.is_new(&key))
-            && let Some(peer) = port.mux(|mux| mux.engine(&name).cloned())
-            && let Some(at) = port.output(&peer, |engine, _, _| engine.last_chunk_at())
+    for name in link.loaded() {
+        let key = link.key_of(&name);
+        if link.backlog(|backlog| backlog.is_new(&key))
+            && let Some(peer) = link.mux(|mux| mux.engine(&name).cloned())
+            && let Some(at) = link.output(&peer, |engine, _, _| engine.last_chunk_at())
         {
-            port.backlog(|backlog| backlog.chunk_arrived(at));
+            link.backlog(|backlog| backlog.chunk_arrived(at));
         }
     }
 }
 
 /// Returns whether one of the overdue documents has a substream. It is then long, or waits behind other data.
-fn is_receiving(port: &mut impl LinkContext, now: Duration) -> bool {
+fn is_receiving(link: &mut impl LinkContext, now: Duration) -> bool {
     let overdue: Vec<Key> =
-        port.backlog(|backlog| backlog.overdue(now).into_iter().flatten().copied().collect());
-    overdue.iter().any(|key| port.name_of(key).is_some_and(|name| port.mux(|mux| mux.is_open(&name))))
+        link.backlog(|backlog| backlog.overdue(now).into_iter().flatten().copied().collect());
+    overdue.iter().any(|key| link.name_of(key).is_some_and(|name| link.mux(|mux| mux.is_open(&name))))
 }
 
 /// Compares the documents again if this host is not sure and the peer has become sure, or if this host has `thawed` or has
 /// changed its access rule since the last comparison. Call it about once a second.
-pub(crate) fn renew_comparison(port: &mut impl LinkContext, thawed: Option<Duration>) {
-    let is_outdated = port.backlog(|backlog| backlog.begun() < thawed || backlog.has_new_access);
-    if port.backlog(|backlog| backlog.is_compared())
-        && (port.mux(|mux| mux.notes.take_new_trust()) || is_outdated)
+pub(crate) fn renew_comparison(link: &mut impl LinkContext, thawed: Option<Duration>) {
+    let is_outdated = link.backlog(|backlog| backlog.begun() < thawed || backlog.has_new_access);
+    if link.backlog(|backlog| backlog.is_compared())
+        && (link.mux(|mux| mux.notes.take_new_trust()) || is_outdated)
     {
-        compare_again(port);
+        compare_again(link);
     }
 }
 
 /// Keeps a backlog from growing with deferred documents that are deleted. The answer shows whether a name has a new one.
-fn probe_deleted(port: &mut impl LinkContext) {
+fn probe_deleted(link: &mut impl LinkContext) {
     let mut keys: Vec<Key> =
-        port.backlog(|backlog| backlog.deferred().keys().take(MAX_COMPARED).copied().collect());
-    port.tombstones(|tombstones| keys.retain(|key| tombstones.record(key).deletions_hash() != 0));
-    let now = port.now();
-    port.mux(|mux| keys.iter().for_each(|key| mux.probe(key, now)));
+        link.backlog(|backlog| backlog.deferred().keys().take(MAX_COMPARED).copied().collect());
+    link.tombstones(|tombstones| keys.retain(|key| tombstones.record(key).deletions_hash() != 0));
+    let now = link.now();
+    link.mux(|mux| keys.iter().for_each(|key| mux.probe(key, now)));
 }
 
 /// Keeps a backlog from growing with tombstones that are gone.
-fn forget_purged(port: &mut impl LinkContext) {
-    let most = 2 * port.tombstones(Tombstones::len);
-    let stored = port.backlog(|backlog| {
+fn forget_purged(link: &mut impl LinkContext) {
+    let most = 2 * link.tombstones(Tombstones::len);
+    let stored = link.backlog(|backlog| {
         let stored = backlog.stored_tombstones();
         (stored.len() > most).then(|| stored.clone())
     });
     for key in stored.unwrap_or_default() {
-        if !port.tombstones(|tombstones| tombstones.contains(&key)) {
-            port.backlog(|backlog| backlog.stored_tombstones().remove(&key));
+        if !link.tombstones(|tombstones| tombstones.contains(&key)) {
+            link.backlog(|backlog| backlog.stored_tombstones().remove(&key));
         }
     }
 }
 
 /// Starts to compare the documents of the two hosts.
-fn greet(port: &mut impl LinkContext) {
-    if port.tombstones(Tombstones::is_enabled) {
-        let ours = port.tombstones(Tombstones::horizon);
-        port.mux(|mux| mux.announce_deletions(ours));
+fn greet(link: &mut impl LinkContext) {
+    if link.tombstones(Tombstones::is_enabled) {
+        let ours = link.tombstones(Tombstones::horizon);
+        link.mux(|mux| mux.announce_deletions(ours));
     }
-    let loaded = port.loaded();
+    let loaded = link.loaded();
     // The peer has no substream for documents that do not differ. The next change opens one.
     for name in &loaded {
-        port.watch(name);
+        link.watch(name);
     }
     let (keeps_all, theirs, dialled) =
-        port.mux(|mux| (mux.keeps_all(), mux.peer_keeps_all(), mux.has_dialled()));
+        link.mux(|mux| (mux.keeps_all(), mux.peer_keeps_all(), mux.has_dialled()));
     if !keeps_all {
-        let digests = port.digests(Range::ALL.keys());
-        port.mux(|mux| mux.tell(&digests));
-        fence(port);
+        let digests = link.digests(Range::ALL.keys());
+        link.mux(|mux| mux.tell(&digests));
+        fence(link);
     } else if theirs == Some(false) {
-        fence(port);
+        fence(link);
     } else if dialled {
-        compare_all(port);
+        compare_all(link);
     }
     // The peer may not have these documents yet, so it must learn which ones are in use.
     for name in &loaded {
-        if port.terms(name).is_some_and(|terms| terms.is_used) {
-            open(port, name);
+        if link.terms(name).is_some_and(|terms| terms.is_used) {
+            open(link, name);
         }
     }
 }
 
 /// Tells a peer that keeps tombstones about the members that do. A host that keeps only some documents adds its tombstones
 /// to the digests that it has sent.
-fn greet_deleter(port: &mut impl LinkContext) {
-    let members = port.tombstones(|tombstones| tombstones.host_record().members());
-    port.mux(|mux| mux.tell_members(members));
-    if !port.mux(|mux| mux.keeps_all()) {
-        let digests = port.tombstones(|tombstones| tombstones.digests(Range::ALL.keys()));
-        port.mux(|mux| mux.tell(&digests));
+fn greet_deleter(link: &mut impl LinkContext) {
+    let members = link.tombstones(|tombstones| tombstones.host_record().members());
+    link.mux(|mux| mux.tell_members(members));
+    if !link.mux(|mux| mux.keeps_all()) {
+        let digests = link.tombstones(|tombstones| tombstones.digests(Range::ALL.keys()));
+        link.mux(|mux| mux.tell(&digests));
     }
 }
 
 /// Notes documents of the peer that this host does not have at all.
-fn note_new(port: &mut impl LinkContext, keys: &[Key]) {
-    if port.backlog(|backlog| backlog.note_new(keys)) {
+fn note_new(link: &mut impl LinkContext, keys: &[Key]) {
+    if link.backlog(|backlog| backlog.note_new(keys)) {
         // The store must record a join before it gets the first document.
-        port.review_host();
+        link.review_host();
     }
 }
 
 /// A host that keeps only some documents gets no digests. It learns of a difference when the peer opens a substream.
-fn note_request(port: &mut impl LinkContext, name: &str) {
-    if port.mux(|mux| mux.keeps_all())
-        || port.backlog(|backlog| backlog.is_compared())
-        || port.terms(name).is_none()
+fn note_request(link: &mut impl LinkContext, name: &str) {
+    if link.mux(|mux| mux.keeps_all())
+        || link.backlog(|backlog| backlog.is_compared())
+        || link.terms(name).is_none()
     {
         return;
     }
-    let (key, now) = (port.key_of(name), port.now());
-    port.backlog(|backlog| {
+    let (key, now) = (link.key_of(name), link.now());
+    link.backlog(|backlog| {
         backlog.peer_lacks(key, now);
         backlog.host_lacks(key, now);
     });
@@ -500,66 +500,66 @@ fn note_request(port: &mut impl LinkContext, name: &str) {
 /// Ends a substream that the peer has closed. Opens another one if the two documents differ. If one side may only
 /// read, they can differ forever.
 fn handle_close<'a, H: LinkContext>(
-    port: &mut H,
+    link: &mut H,
     name: Arc<str>,
     reason: CloseReason<'a>,
     is_restricted: bool,
 ) -> Action<'a, H::Peer> {
-    let (key, now, state) = (port.key_of(&name), port.now(), port.state_of(&name));
+    let (key, now, state) = (link.key_of(&name), link.now(), link.state_of(&name));
     let reason = match reason {
         // Version 0.1.1 gives a hello only ten seconds, also on a busy link.
         CloseReason::Fault(OLD_HELLO_TIMEOUT) => CloseReason::Later,
         reason => reason,
     };
     if reason == CloseReason::Later {
-        port.backlog(|backlog| backlog.defer(key, name.clone()));
+        link.backlog(|backlog| backlog.defer(key, name.clone()));
     }
-    port.mux(|mux| mux.ended(&name, state.map_or(CloseReason::Absent, CloseReason::Idle)));
+    link.mux(|mux| mux.ended(&name, state.map_or(CloseReason::Absent, CloseReason::Idle)));
     let Some(state) = state else {
         if reason == CloseReason::Later {
             // The peer offers the document again. Deferred documents of this host need the timer.
             return Action::Resume;
         }
-        if matches!(reason, CloseReason::Idle(_)) && port.backlog(|backlog| backlog.is_missing(&key)) {
+        if matches!(reason, CloseReason::Idle(_)) && link.backlog(|backlog| backlog.is_missing(&key)) {
             // Version 0.1.2 closes a substream that a slow host has not answered yet.
-            port.mux(|mux| mux.want(&[key]));
+            link.mux(|mux| mux.want(&[key]));
         } else {
-            port.backlog(|backlog| backlog.forget(&key, now));
+            link.backlog(|backlog| backlog.forget(&key, now));
         }
         return Action::Nothing;
     };
     match reason {
-        CloseReason::Idle(theirs) if theirs == state => port.confirm(&name, state),
+        CloseReason::Idle(theirs) if theirs == state => link.confirm(&name, state),
         CloseReason::Idle(_) if !is_restricted => {
-            open(port, &name);
+            open(link, &name);
             return Action::Nothing;
         }
-        CloseReason::Absent if !port.mux(|mux| mux.peer_takes(&name)) || port.terms(&name).is_none() => {
-            port.backlog(|backlog| backlog.forget(&key, now));
+        CloseReason::Absent if !link.mux(|mux| mux.peer_takes(&name)) || link.terms(&name).is_none() => {
+            link.backlog(|backlog| backlog.forget(&key, now));
         }
-        CloseReason::Idle(_) | CloseReason::Absent => port.backlog(|backlog| backlog.refused(&key, now)),
+        CloseReason::Idle(_) | CloseReason::Absent => link.backlog(|backlog| backlog.refused(&key, now)),
         CloseReason::Later => {
-            if let Some(terms) = port.terms(&name) {
-                port.mux(|mux| mux.defer(&name, terms));
+            if let Some(terms) = link.terms(&name) {
+                link.mux(|mux| mux.defer(&name, terms));
             }
             return Action::Resume;
         }
         CloseReason::Fault(text) => {
-            port.backlog(|backlog| backlog.failed(&key, now));
+            link.backlog(|backlog| backlog.failed(&key, now));
             // The refused side tries again.
             return if text.is_empty() { Action::Nothing } else { Action::Retry(name, text) };
         }
     }
-    watch_from(port, &name, state);
+    watch_from(link, &name, state);
     Action::Nothing
 }
 
 /// Opens another substream with the next change of the document after this state.
-fn watch_from(port: &mut impl LinkContext, name: &str, state: u64) {
-    port.watch(name);
+fn watch_from(link: &mut impl LinkContext, name: &str, state: u64) {
+    link.watch(name);
     // An update that came before this line opens no substream by itself.
-    if port.state_of(name) != Some(state) {
-        changed(port, name);
+    if link.state_of(name) != Some(state) {
+        changed(link, name);
     }
 }
 

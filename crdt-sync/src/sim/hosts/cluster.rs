@@ -267,7 +267,7 @@ impl<T: Wire> Hosts<T> {
     pub fn thaw(&mut self, host: usize) {
         for Flying { from, stream, frame, .. } in self.frozen.remove(&host).unwrap_or_default() {
             if self.hosts[host].links.contains_key(&from) {
-                self.act(host, |host| host.port(from).handle(stream, &frame));
+                self.act(host, |host| host.link_context(from).handle(stream, &frame));
             }
         }
     }

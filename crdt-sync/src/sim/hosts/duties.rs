@@ -111,7 +111,7 @@ impl<T: Wire> Host<T> {
         let mut stock = std::mem::take(&mut self.duties.stock);
         run(stock.poll(self));
         self.duties.stock = stock;
-        self.each_link(|port| policy::renew_comparison(port, thawed));
+        self.each_link(|link| policy::renew_comparison(link, thawed));
         self.keep_up();
         self.follow_placement();
         self.poll_soon();
@@ -127,9 +127,9 @@ impl<T: Wire> Host<T> {
     /// Answers the *sync* of a peer, at once or after the next commit.
     pub(super) fn sync(&mut self, to: usize, number: u64) {
         if !self.is_whole() {
-            return self.port(to).link().mux.answer_sync(number);
+            return self.link_context(to).link().mux.answer_sync(number);
         }
-        self.port(to).link().sync = Some(number);
+        self.link_context(to).link().sync = Some(number);
         if self.unsaved.tombstones.is_empty() { self.answer_syncs() } else { self.commit_soon(true) }
     }
 

@@ -87,8 +87,8 @@ impl<T: Wire> HostEffects for Host<T> {
         &self.links[link].name
     }
 
-    fn port<'a>(&'a mut self, link: &'a usize) -> impl LinkContext {
-        Host::port(self, *link)
+    fn link_context<'a>(&'a mut self, link: &'a usize) -> impl LinkContext {
+        Host::link_context(self, *link)
     }
 
     fn each_absent(&mut self, mut each: impl FnMut(&Self, &String, &mut Backlog)) {

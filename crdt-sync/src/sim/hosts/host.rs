@@ -14,7 +14,7 @@ use super::cluster::{HostEvent, HostsConfig};
 use super::disk::{CLUSTER, FAULTLESS, HostDisk};
 use super::duties::Duties;
 use super::effects::{IN_MEMORY, is_shared, run};
-use super::link::{Link, LinkPort};
+use super::link::{HostLink, Link};
 use crate::proto::digest::{Key, key_of};
 use crate::proto::document::{Nothing, Typed};
 use crate::proto::duties::drain::Drain;
@@ -316,27 +316,27 @@ impl<T: Wire> Host<T> {
             self.tick();
         }
         self.loaded().iter().for_each(|document| self.evict_if_idle(document));
-        self.each_link(|port| port.tick());
+        self.each_link(|link| link.tick());
     }
 }
 
 /// The links.
 impl<T: Wire> Host<T> {
-    pub(super) fn port(&mut self, to: usize) -> LinkPort<'_, T> {
-        LinkPort { host: self, to }
+    pub(super) fn link_context(&mut self, to: usize) -> HostLink<'_, T> {
+        HostLink { host: self, to }
     }
 
-    pub(super) fn each_link(&mut self, mut each: impl FnMut(&mut LinkPort<'_, T>)) {
+    pub(super) fn each_link(&mut self, mut each: impl FnMut(&mut HostLink<'_, T>)) {
         let mut from = 0;
         while let Some((&to, _)) = self.links.range(from..).next() {
-            each(&mut self.port(to));
+            each(&mut self.link_context(to));
             from = to + 1;
         }
     }
 
     /// Opens substreams for a document with all peers that may see it.
     pub(super) fn offer(&mut self, name: &str) {
-        self.each_link(|port| policy::open(port, name));
+        self.each_link(|link| policy::open(link, name));
     }
 
     /// Passes an input to the engine of the roster.
@@ -379,7 +379,7 @@ impl<T: Wire> Host<T> {
             if is_first_use && needs_peers_at_once(loaded.machine.any()) {
                 self.offer(name);
             } else if is_first_use {
-                self.each_link(|port| policy::open_for_use(port, name));
+                self.each_link(|link| policy::open_for_use(link, name));
             }
         }
         Ok(())
@@ -481,7 +481,7 @@ impl<T: Wire> Host<T> {
         let seeks_members = !missing.is_empty() && missing.iter().all(is_linked);
         match Reach::of(is_changed && std::mem::take(&mut loaded.is_quiet), seeks_members, lacks_peers) {
             Reach::Nobody => {}
-            Reach::Holders => self.each_link(|port| policy::changed(port, name)),
+            Reach::Holders => self.each_link(|link| policy::changed(link, name)),
             Reach::Everybody => self.offer(name),
         }
         store.into_iter().for_each(|is_urgent| self.commit_soon(is_urgent));
@@ -493,7 +493,7 @@ impl<T: Wire> Host<T> {
         let Some(loaded) = self.loaded.get_mut(name) else { return };
         let updates = loaded.machine.any().vector().len();
         let news = updates - std::mem::replace(&mut loaded.tracked, updates);
-        self.each_link(|port| port.track(name, news));
+        self.each_link(|link| link.track(name, news));
         for (peer, backlog) in self.absent.iter_mut().filter(|_| news > 0) {
             if self.settings.placement.holds(&name_of_host(*peer), name) {
                 backlog.changed(key_of(CLUSTER, name), news, self.now.mono);

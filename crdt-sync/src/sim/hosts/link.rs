@@ -48,7 +48,7 @@ pub(super) struct Link {
     retries: Vec<(Duration, String)>,
 }
 
-pub(super) struct LinkPort<'a, T: Wire> {
+pub(super) struct HostLink<'a, T: Wire> {
     pub(super) host: &'a mut Host<T>,
     pub(super) to: usize,
 }
@@ -110,10 +110,12 @@ impl<T: Wire> Host<T> {
                 continue;
             }
             let mut frames = VecDeque::new();
-            if !take_turn(&mut self.port(to), budget, |frame| frames.push_back((Stream::Documents, frame))) {
+            if !take_turn(&mut self.link_context(to), budget, |frame| {
+                frames.push_back((Stream::Documents, frame))
+            }) {
                 return None;
             }
-            self.port(to).link().outbox = frames;
+            self.link_context(to).link().outbox = frames;
         }
     }
 
@@ -129,7 +131,7 @@ impl<T: Wire> Host<T> {
     }
 }
 
-impl<T: Wire> LinkPort<'_, T> {
+impl<T: Wire> HostLink<'_, T> {
     pub(super) fn link(&mut self) -> &mut Link {
         self.host.links.get_mut(&self.to).expect("a port exists only for a link")
     }
@@ -258,7 +260,7 @@ impl<T: Wire> LinkPort<'_, T> {
     }
 }
 
-impl<T: Wire> LinkContext for LinkPort<'_, T> {
+impl<T: Wire> LinkContext for HostLink<'_, T> {
     type Peer = PeerId;
 
     fn mux<R>(&mut self, change: impl FnOnce(&mut Mux<PeerId>) -> R) -> R {

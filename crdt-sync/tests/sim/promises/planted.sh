@@ -96,7 +96,7 @@ switch running-exchanges $PROTO/keepers/barrier.rs '|_| self.is_about_all' '|_| 
 fails ready-when-sure $BOOTSTRAP 'is_unsure && self.evidence != Evidence::None'
 fails stored-join $BOOTSTRAP 'origin.is_joining'
 fails discovery $BOOTSTRAP 'self.started_empty()'
-fails document-before-digest $PROTO/multidoc/policy.rs 'port.name_of(&key).is_none()'
+fails document-before-digest $PROTO/multidoc/policy.rs 'link.name_of(&key).is_none()'
 holds catch-up $BOOTSTRAP 'stage == Stage::Arrived'
 fails freeze $BOOTSTRAP 'now >= self.now + FREEZE'
 fails old-comparison $BOOTSTRAP 'comparison.begun < self.thawed'

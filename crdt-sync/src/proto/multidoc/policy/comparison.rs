@@ -10,31 +10,31 @@ use crate::proto::multidoc::backlog::{Backlog, FENCE};
 use crate::proto::tombstones::{Tombstones, twin};
 
 /// Returns the digests of documents and tombstones, sorted. Without `with_tombstones`, only those of documents.
-fn digests(port: &impl LinkContext, keys: RangeInclusive<Key>, with_tombstones: bool) -> Vec<Digest> {
-    let mut digests = port.digests(keys.clone());
+fn digests(link: &impl LinkContext, keys: RangeInclusive<Key>, with_tombstones: bool) -> Vec<Digest> {
+    let mut digests = link.digests(keys.clone());
     if with_tombstones {
-        digests.extend(port.tombstones(|tombstones| tombstones.digests(keys)));
+        digests.extend(link.tombstones(|tombstones| tombstones.digests(keys)));
         digests.sort();
     }
     digests
 }
 
-pub(super) fn compare_all(port: &mut impl LinkContext) {
+pub(super) fn compare_all(link: &mut impl LinkContext) {
     // The peer's announcement may still follow. If it keeps no tombstones, the next step finds no difference.
-    let hash = Range::ALL.hash(&digests(port, Range::ALL.keys(), true));
-    port.mux(|mux| mux.answer(vec![Answer::Ranges(vec![(Range::ALL, hash)])]));
-    fence(port);
+    let hash = Range::ALL.hash(&digests(link, Range::ALL.keys(), true));
+    link.mux(|mux| mux.answer(vec![Answer::Ranges(vec![(Range::ALL, hash)])]));
+    fence(link);
 }
 
-pub(super) fn fence(port: &mut impl LinkContext) {
-    let now = port.now();
-    port.backlog(|backlog| backlog.fence_sent(now));
-    port.mux(|mux| mux.answer(vec![Answer::Ranges(vec![(FENCE, 0)])]));
+pub(super) fn fence(link: &mut impl LinkContext) {
+    let now = link.now();
+    link.backlog(|backlog| backlog.fence_sent(now));
+    link.mux(|mux| mux.answer(vec![Answer::Ranges(vec![(FENCE, 0)])]));
 }
 
 /// Answers the ranges that differ. Digests alone would tell only the peer of the differences. So this host also asks
 /// for those of the peer.
-pub(super) fn handle_ranges(port: &mut impl LinkContext, ranges: &[(Range, u64)]) {
+pub(super) fn handle_ranges(link: &mut impl LinkContext, ranges: &[(Range, u64)]) {
     let first = ranges.iter().map(|(range, _)| *range.keys().start()).min();
     let last = ranges.iter().map(|(range, _)| *range.keys().end()).max();
     let Some((first, last)) = first.zip(last) else { return };
@@ -42,21 +42,21 @@ pub(super) fn handle_ranges(port: &mut impl LinkContext, ranges: &[(Range, u64)]
         && probe.is_deepest()
     {
         // A caller at the peer waits for a document in this range.
-        for (key, _) in port.digests(probe.keys()) {
-            let Some(name) = port.name_of(&key) else { continue };
-            port.mux(|mux| mux.hurry(&name));
+        for (key, _) in link.digests(probe.keys()) {
+            let Some(name) = link.name_of(&key) else { continue };
+            link.mux(|mux| mux.hurry(&name));
         }
     }
-    let with_tombstones = port.mux(|mux| mux.shares_deletions());
-    let mut answers = compare(&digests(port, first..=last, with_tombstones), ranges);
+    let with_tombstones = link.mux(|mux| mux.shares_deletions());
+    let mut answers = compare(&digests(link, first..=last, with_tombstones), ranges);
     let (mut asked, mut lacking) = (Vec::new(), Vec::new());
     for answer in &answers {
         if let Answer::Digests(range, own) = answer
-            && port.backlog(|backlog| backlog.ask(*range))
+            && link.backlog(|backlog| backlog.ask(*range))
         {
             asked.push((*range, range.hash(own)));
             if ranges.contains(&(*range, range.hash(&[]))) {
-                lacking.extend(own.iter().map(|(key, _)| *key).filter(|key| port.name_of(key).is_some()));
+                lacking.extend(own.iter().map(|(key, _)| *key).filter(|key| link.name_of(key).is_some()));
             }
         }
     }
@@ -65,50 +65,50 @@ pub(super) fn handle_ranges(port: &mut impl LinkContext, ranges: &[(Range, u64)]
     }
     let continues =
         ranges[0].0 == Range::ALL || answers.iter().any(|answer| matches!(answer, Answer::Ranges(_)));
-    port.mux(|mux| mux.answer(answers));
+    link.mux(|mux| mux.answer(answers));
     // The peer has nothing in their ranges, so its *want* would only cost a round trip.
     for key in lacking {
-        open_differing(port, key);
+        open_differing(link, key);
     }
-    if continues && !port.backlog(|backlog| backlog.is_compared()) {
-        fence(port);
+    if continues && !link.backlog(|backlog| backlog.is_compared()) {
+        fence(link);
     }
 }
 
 /// At the end of a comparison, notes that a peer which keeps all documents has got all tombstones.
-fn handle_fence(port: &mut impl LinkContext) {
-    let was_compared = port.backlog(|backlog| backlog.is_compared());
-    port.backlog(Backlog::fence_answered);
-    if was_compared || !port.backlog(|backlog| backlog.is_compared()) {
+fn handle_fence(link: &mut impl LinkContext) {
+    let was_compared = link.backlog(|backlog| backlog.is_compared());
+    link.backlog(Backlog::fence_answered);
+    if was_compared || !link.backlog(|backlog| backlog.is_compared()) {
         return;
     }
-    let Some(flush) = port.mux(|mux| mux.next_flush()) else {
-        return port.backlog(Backlog::tombstones_refused);
+    let Some(flush) = link.mux(|mux| mux.next_flush()) else {
+        return link.backlog(Backlog::tombstones_refused);
     };
-    if port.mux(|mux| mux.peer_keeps_all()) == Some(true) {
-        let flush = if port.tombstones(Tombstones::len) == 0 { 0 } else { flush };
-        port.backlog(|backlog| backlog.tombstones_compared(flush));
+    if link.mux(|mux| mux.peer_keeps_all()) == Some(true) {
+        let flush = if link.tombstones(Tombstones::len) == 0 { 0 } else { flush };
+        link.backlog(|backlog| backlog.tombstones_compared(flush));
     }
-    flush_tombstones(port);
+    flush_tombstones(link);
 }
 
 /// Opens substreams for the documents that differ from those of the peer.
-pub(super) fn handle_digests(port: &mut impl LinkContext, range: Option<Range>, theirs: &[Digest]) {
+pub(super) fn handle_digests(link: &mut impl LinkContext, range: Option<Range>, theirs: &[Digest]) {
     if range == Some(FENCE) {
-        return handle_fence(port);
+        return handle_fence(link);
     }
     // A comparison has thousands of these frames, so each reads only its own documents.
     let keys: BTreeSet<Key> = theirs.iter().map(|(key, _)| *key).collect();
-    let with_tombstones = port.mux(|mux| mux.shares_deletions());
+    let with_tombstones = link.mux(|mux| mux.shares_deletions());
     let own = match range {
-        Some(range) => digests(port, range.keys(), with_tombstones),
-        None => keys.iter().flat_map(|key| digests(port, *key..=*key, with_tombstones)).collect(),
+        Some(range) => digests(link, range.keys(), with_tombstones),
+        None => keys.iter().flat_map(|key| digests(link, *key..=*key, with_tombstones)).collect(),
     };
-    let (plan, now) = (plan(&own, range, theirs), port.now());
+    let (plan, now) = (plan(&own, range, theirs), link.now());
     // Both sides send a tombstone that differs.
-    let differing = plan.open.iter().filter(|key| keys.contains(*key) && port.name_of(key).is_none());
+    let differing = plan.open.iter().filter(|key| keys.contains(*key) && link.name_of(key).is_none());
     let mut wanted: Vec<Key> = differing.copied().collect();
-    port.backlog(|backlog| {
+    link.backlog(|backlog| {
         if let Some(range) = range {
             // This host needs not ask for these digests any more.
             backlog.ask(range);
@@ -119,55 +119,55 @@ pub(super) fn handle_digests(port: &mut impl LinkContext, range: Option<Range>, 
     // The equal documents have the order of the digests.
     let mut same = plan.same.iter().peekable();
     for (key, state) in theirs {
-        if let Some(name) = same.next_if_eq(&key).and_then(|key| port.name_of(key)) {
-            port.mux(|mux| mux.shares(&name));
-            port.confirm(&name, *state);
-            watch_from(port, &name, *state);
+        if let Some(name) = same.next_if_eq(&key).and_then(|key| link.name_of(key)) {
+            link.mux(|mux| mux.shares(&name));
+            link.confirm(&name, *state);
+            watch_from(link, &name, *state);
         }
     }
-    if range.is_none() && port.mux(|mux| mux.peer_keeps_all()) == Some(false) {
-        plan.same.iter().for_each(|key| tombstone_sent(port, twin(*key)));
+    if range.is_none() && link.mux(|mux| mux.peer_keeps_all()) == Some(false) {
+        plan.same.iter().for_each(|key| tombstone_sent(link, twin(*key)));
     }
     for key in plan.open {
-        open_differing(port, key);
+        open_differing(link, key);
     }
-    if port.mux(|mux| mux.keeps_all()) {
-        port.backlog(|backlog| plan.missing.iter().for_each(|key| backlog.host_lacks(*key, now)));
-        note_new(port, &plan.missing);
+    if link.mux(|mux| mux.keeps_all()) {
+        link.backlog(|backlog| plan.missing.iter().for_each(|key| backlog.host_lacks(*key, now)));
+        note_new(link, &plan.missing);
         // A first transfer that was cut leaves an empty document.
         let empty = Machine::empty_state_hash();
         let is_unfilled =
             |(key, state): &&Digest| *state == empty && keys.contains(key) && !plan.same.contains(key);
         let unfilled: Vec<Key> = own.iter().filter(is_unfilled).map(|(key, _)| *key).collect();
-        note_new(port, &unfilled);
+        note_new(link, &unfilled);
         wanted.extend(plan.missing);
     } else {
         // These are the tombstones of documents that this host has.
-        wanted.extend(plan.missing.iter().filter(|key| port.name_of(&twin(**key)).is_some()));
+        wanted.extend(plan.missing.iter().filter(|key| link.name_of(&twin(**key)).is_some()));
     }
-    port.mux(|mux| mux.want(&wanted));
+    link.mux(|mux| mux.want(&wanted));
 }
 
 /// Opens a substream for a document of which the peer has another state, or none.
-pub(super) fn open_differing(port: &mut impl LinkContext, key: Key) {
-    let name = port.name_of(&key);
-    let Some((terms, name)) = name.and_then(|name| Some((port.terms(&name)?, name))) else {
-        return offer_tombstone(port, key);
+pub(super) fn open_differing(link: &mut impl LinkContext, key: Key) {
+    let name = link.name_of(&key);
+    let Some((terms, name)) = name.and_then(|name| Some((link.terms(&name)?, name))) else {
+        return offer_tombstone(link, key);
     };
-    let now = port.now();
-    port.backlog(|backlog| backlog.peer_lacks(key, now));
-    port.mux(|mux| {
+    let now = link.now();
+    link.backlog(|backlog| backlog.peer_lacks(key, now));
+    link.mux(|mux| {
         mux.shares(&name);
         mux.open(&name, terms);
     });
 }
 
 /// Sends the tombstone that a key of a comparison names, or that of a document which this host no longer has.
-fn offer_tombstone(port: &mut impl LinkContext, key: Key) {
+fn offer_tombstone(link: &mut impl LinkContext, key: Key) {
     for key in [key, twin(key)] {
-        if port.tombstones(|tombstones| tombstones.contains(&key)) {
-            port.mux(|mux| mux.owe(key));
-            tombstone_sent(port, key);
+        if link.tombstones(|tombstones| tombstones.contains(&key)) {
+            link.mux(|mux| mux.owe(key));
+            tombstone_sent(link, key);
         }
     }
 }
