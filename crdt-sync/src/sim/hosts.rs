@@ -5,7 +5,7 @@
 //! - `disk`: the disk of a host, and its commits
 //! - `host`: the documents of one host, and its commits
 //! - `link`: one link of a host
-//! - `site`: a whole host, as `proto` sees it
+//! - `context`: a whole host, as `proto` sees it
 //! - `effects`: its memory and its disk, for the duties in `proto`
 //! - `duties`: the timers of these duties
 //! - `cluster`: the calls for whole hosts
@@ -13,12 +13,12 @@
 
 mod absence;
 mod cluster;
+mod context;
 mod disk;
 mod duties;
 mod effects;
 mod host;
 mod link;
-mod site;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;

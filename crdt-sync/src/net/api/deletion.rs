@@ -159,8 +159,8 @@ impl Host {
             return Err(WaitError::TooManyReplicas { wanted: count, most });
         }
         let mut question = SyncBarrier::default();
-        let stored = keepers::until(hub, limit, |site| {
-            replicas = question.poll(site).stored.len();
+        let stored = keepers::until(hub, limit, |host| {
+            replicas = question.poll(host).stored.len();
             if replicas >= count { Ok(()) } else { Err(Silent::default()) }
         });
         if hub.enter(stored).await.is_ok() {

@@ -106,30 +106,30 @@ impl Host {
 #[inline(never)]
 fn catch_up<'a>(hub: &'a Hub, name: &'a str, limit: Duration) -> Boxed<'a, Result<(), Silent>> {
     let mut question = SyncBarrier::about(name);
-    hub.boxed(until(hub, limit, move |site| question.catch_up(site)))
+    hub.boxed(until(hub, limit, move |host| question.catch_up(host)))
 }
 
 #[inline(never)]
 fn wait_until_sure<'a>(hub: &'a Hub, name: &'a str, limit: Duration) -> Boxed<'a, Result<(), Silent>> {
-    hub.boxed(until(hub, limit, move |site| {
+    hub.boxed(until(hub, limit, move |host| {
         let is_sure = {
-            let ours = site.placed.completeness.read();
+            let ours = host.placed.completeness.read();
             ours.is_sure_of(name) && !ours.is_refused()
         };
-        if is_sure { Ok(()) } else { site.review().check_sure_of(name) }
+        if is_sure { Ok(()) } else { host.review().check_sure_of(name) }
     }))
 }
 
 #[inline(never)]
 fn is_sole_holder<'a>(hub: &'a Hub, name: &'a str, limit: Duration) -> Boxed<'a, Result<bool, Silent>> {
-    hub.boxed(until(hub, limit, move |site| site.review().is_sole_holder(site, name)))
+    hub.boxed(until(hub, limit, move |host| host.review().is_sole_holder(host, name)))
 }
 
 #[inline(never)]
 fn hear_all(hub: &Hub, limit: Duration) -> Boxed<'_, Result<(), Silent>> {
     let mut question = SyncBarrier::about_all();
-    let heard = until(hub, limit, move |site| match question.poll(site).check_hosts() {
-        Err(silent) if !are_away(site, &silent) => Err(silent),
+    let heard = until(hub, limit, move |host| match question.poll(host).check_hosts() {
+        Err(silent) if !are_away(host, &silent) => Err(silent),
         result => Ok(result),
     });
     hub.boxed(async { heard.await? })

@@ -69,7 +69,7 @@ pub(in crate::net) fn old_members(hub: &Hub) -> Vec<String> {
     if !tombstones.is_enabled() {
         return vec![hub.name.clone()];
     }
-    names.retain(|name| !tombstones.host_record().traits(name).has(MemberFlags::DELETES));
+    names.retain(|name| !tombstones.host_record().flags(name).has(MemberFlags::DELETES));
     names
 }
 

@@ -114,9 +114,9 @@ impl<H: HostEffects> Drain<H> {
             unflushed.pop();
         }
         self.note_copies(host);
-        let (survey, now) = (ClusterView::of(host), host.now().mono);
+        let (view, now) = (ClusterView::of(host), host.now().mono);
         let waits = host.links().iter().any(|link| {
-            let is_old = survey.links().any(|(name, it)| !it.may_be_host && name == host.peer(link));
+            let is_old = view.links().any(|(name, it)| !it.may_be_host && name == host.peer(link));
             !is_old && self.waits_for(&mut host.link_context(link))
         });
         if waits && now >= self.ask_at {

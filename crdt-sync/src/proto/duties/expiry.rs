@@ -52,62 +52,62 @@ pub(crate) struct ExpiredNameWait<H: HostEffects> {
 
 impl ExpiryTask {
     /// Returns the time until the next call.
-    pub(crate) async fn poll(&mut self, site: &mut impl HostEffects) -> Duration {
-        let pause = if self.purge.is_none() { self.ask(site).await } else { TICK };
+    pub(crate) async fn poll(&mut self, host: &mut impl HostEffects) -> Duration {
+        let pause = if self.purge.is_none() { self.ask(host).await } else { TICK };
         if let Some((from, right)) = self.purge {
-            self.purge = purge(site, from, right).await.map(|next| (next, right));
+            self.purge = purge(host, from, right).await.map(|next| (next, right));
         }
         if self.purge.is_some() { Duration::ZERO } else { pause }
     }
 
-    async fn ask(&mut self, site: &mut impl HostEffects) -> Duration {
-        let now = site.now();
+    async fn ask(&mut self, host: &mut impl HostEffects) -> Duration {
+        let now = host.now();
         if self.round.is_none() {
-            self.begin(site);
+            self.begin(host);
         }
         let Some(round) = &mut self.round else { return TICK };
-        let answers = round.question.poll(site);
+        let answers = round.question.poll(host);
         if answers.are_pending() && now.mono < round.until {
             return POLL;
         }
         let (times, time_ms) = (round.times, round.time_ms);
         self.round = None;
-        let expired: Vec<String> = due(site, &answers, time_ms).collect();
+        let expired: Vec<String> = due(host, &answers, time_ms).collect();
         if now.mono >= self.purge_at && answers.check_members().is_ok() {
-            let is_alone = answers.survey.members.is_empty();
-            let is_sure = site.completeness(|ours| ours.is_sure());
-            site.tombstones(|known| {
+            let is_alone = answers.view.members.is_empty();
+            let is_sure = host.completeness(|ours| ours.is_sure());
+            host.tombstones(|known| {
                 self.purge_at = now.mono + interval(known.keep());
                 self.purge = is_sure.then(|| (Bound::Unbounded, known.begin_purge(times, time_ms, is_alone)));
             });
         }
         for name in expired {
-            if let Err(error) = delete_if_due(site, &name, time_ms).await {
-                site.report(Outcome::NotLoaded(&name, error));
+            if let Err(error) = delete_if_due(host, &name, time_ms).await {
+                host.report(Outcome::NotLoaded(&name, error));
             }
         }
         TICK
     }
 
     /// Starts a round if there is a reason for one, and if the links allow its success.
-    fn begin(&mut self, site: &mut impl HostContext) {
-        let now = site.now();
+    fn begin(&mut self, host: &mut impl HostContext) {
+        let now = host.now();
         let (is_enabled, has_tombstones, keep) =
-            site.tombstones(|known| (known.is_enabled(), known.len() > 0, known.keep()));
-        let is_needed = has_tombstones || site.document_count() > 0;
-        let has_deadline = site.tombstones(|known| known.due(known.early(now)).next().is_some());
+            host.tombstones(|known| (known.is_enabled(), known.len() > 0, known.keep()));
+        let is_needed = has_tombstones || host.document_count() > 0;
+        let has_deadline = host.tombstones(|known| known.due(known.early(now)).next().is_some());
         let is_time = now.mono >= self.purge_at.min(self.contact_at);
         if !is_enabled || !(has_deadline || is_time) {
             return;
         }
-        let best = Acks::at_best(ClusterView::of(site));
-        if now.mono >= self.contact_at && note_contact(site, &best.survey) {
+        let best = Acks::at_best(ClusterView::of(host));
+        if now.mono >= self.contact_at && note_contact(host, &best.view) {
             self.contact_at = now.mono + interval(keep);
         }
         let purges = is_needed && now.mono >= self.purge_at && best.check_members().is_ok();
-        let early = site.tombstones(|known| known.early(now));
-        if purges || due(site, &best, early).next().is_some() {
-            self.round = Round::new(site, &best.survey);
+        let early = host.tombstones(|known| known.early(now));
+        if purges || due(host, &best, early).next().is_some() {
+            self.round = Round::new(host, &best.view);
         }
     }
 }
@@ -118,40 +118,40 @@ impl<H: HostEffects> ExpiredNameWait<H> {
     }
 
     /// Returns the keepers that the name waits for, until its document is deleted or a keeper has brought a later deadline.
-    pub(crate) async fn poll(&mut self, site: &mut H, name: &str) -> Result<Option<Silent>, H::Error> {
-        if !is_expired(site, name) || !site.completeness(|ours| ours.holds(name)) && !site.has(name) {
+    pub(crate) async fn poll(&mut self, host: &mut H, name: &str) -> Result<Option<Silent>, H::Error> {
+        if !is_expired(host, name) || !host.completeness(|ours| ours.holds(name)) && !host.has(name) {
             return Ok(None);
         }
-        if self.document.is_none() && site.has(name) {
-            self.document = Some(site.find_or_load(name).await);
+        if self.document.is_none() && host.has(name) {
+            self.document = Some(host.find_or_load(name).await);
         }
-        match self.ask(site, name) {
-            Ok(time_ms) => delete_if_due(site, name, time_ms).await?,
+        match self.ask(host, name) {
+            Ok(time_ms) => delete_if_due(host, name, time_ms).await?,
             Err(silent) => return Ok(Some(silent)),
         }
         self.document = None;
-        Ok(is_expired(site, name).then(Silent::default))
+        Ok(is_expired(host, name).then(Silent::default))
     }
 
     /// Returns the time to compare the deadline with, when all keepers have answered.
-    fn ask(&mut self, site: &mut H, name: &str) -> Result<u64, Silent> {
+    fn ask(&mut self, host: &mut H, name: &str) -> Result<u64, Silent> {
         if self.round.is_none() {
-            let survey = ClusterView::of(site);
-            self.round = Round::new(site, &survey);
+            let view = ClusterView::of(host);
+            self.round = Round::new(host, &view);
             if self.round.is_none() {
-                Silent::check(survey.members.keys())?;
+                Silent::check(view.members.keys())?;
             }
         }
         let Some(round) = &mut self.round else { return Err(Silent::default()) };
-        let (answers, time_ms) = (round.question.poll(site), round.time_ms);
-        let exchanged = site.input(name, |engine: &mut Machine, _| engine.others()).unwrap_or_default();
-        answers.check_deadline(site, name, Some(&exchanged))?;
+        let (answers, time_ms) = (round.question.poll(host), round.time_ms);
+        let exchanged = host.input(name, |engine: &mut Machine, _| engine.others()).unwrap_or_default();
+        answers.check_deadline(host, name, Some(&exchanged))?;
         self.round = None;
-        let key = site.key_of(name);
-        if is_expired(site, name) && !site.tombstones(|known| known.is_due(&key, time_ms)) {
+        let key = host.key_of(name);
+        if is_expired(host, name) && !host.tombstones(|known| known.is_due(&key, time_ms)) {
             // The clocks of the linked members have not reached the deadline. The others would outvote them.
             Silent::check(
-                answers.survey.members.iter().filter(|it| it.1.link.is_none()).map(|(other, _)| other),
+                answers.view.members.iter().filter(|it| it.1.link.is_none()).map(|(other, _)| other),
             )?;
         }
         Ok(time_ms)
@@ -160,73 +160,73 @@ impl<H: HostEffects> ExpiredNameWait<H> {
 
 impl Round {
     /// Agrees on a time. Returns `None` if other members have clocks, and none of them is linked.
-    fn new(site: &mut impl HostContext, survey: &ClusterView) -> Option<Self> {
-        let (now, mut clocks) = (site.now(), Clocks::default());
-        for (name, link) in survey.links() {
+    fn new(host: &mut impl HostContext, view: &ClusterView) -> Option<Self> {
+        let (now, mut clocks) = (host.now(), Clocks::default());
+        for (name, link) in view.links() {
             link.standing.iter().for_each(|(_, clock)| clocks.note(name, *clock));
         }
-        let could_tell = survey.members.values().any(|member| {
-            member.traits.has(MemberFlags::PROMISES)
+        let could_tell = view.members.values().any(|member| {
+            member.flags.has(MemberFlags::PROMISES)
                 && !member.is_device()
                 && member.link.as_ref().is_none_or(|link| !link.is_compared)
         });
         if clocks.is_empty() && could_tell {
             return None;
         }
-        let is_sure = site.completeness(|ours| ours.is_sure());
-        let (times, time_ms) = site.tombstones(|known| known.agree(&clocks, is_sure, now));
+        let is_sure = host.completeness(|ours| ours.is_sure());
+        let (times, time_ms) = host.tombstones(|known| known.agree(&clocks, is_sure, now));
         Some(Self { question: SyncBarrier::with_times(times), times, time_ms, until: now.mono + ANSWERS })
     }
 }
 
 /// Returns whether the deadline of a name has passed.
-pub(crate) fn is_expired(site: &mut impl HostContext, name: &str) -> bool {
-    let (key, now) = (site.key_of(name), site.now());
-    site.tombstones(|known| known.is_due(&key, known.early(now)))
+pub(crate) fn is_expired(host: &mut impl HostContext, name: &str) -> bool {
+    let (key, now) = (host.key_of(name), host.now());
+    host.tombstones(|known| known.is_due(&key, known.early(now)))
 }
 
 /// Answers a *sync* when the store has all tombstones, because the peer may purge them after the answer.
-pub(crate) async fn answer_sync(site: &mut impl HostEffects, link_id: u64, number: u64) {
+pub(crate) async fn answer_sync(host: &mut impl HostEffects, link_id: u64, number: u64) {
     // The store gets an age first. A copy of its file without one would pass for a new store.
-    let (survey, now) = (ClusterView::of(site), site.now());
-    note_contact(site, &survey);
-    if site.document_count() > 0 {
-        site.tombstones(|known| known.cover_backup(now));
+    let (view, now) = (ClusterView::of(host), host.now());
+    note_contact(host, &view);
+    if host.document_count() > 0 {
+        host.tombstones(|known| known.cover_backup(now));
     }
-    if site.commit_tombstones().await {
-        barrier::answer(site, link_id, number);
+    if host.commit_tombstones().await {
+        barrier::answer(host, link_id, number);
     }
 }
 
 /// Lets a link stand in for the answers of all members, if some give none: those of version 0.1.2, and those without a direct
 /// link. Returns whether there is nothing more to do in this interval.
-fn note_contact(site: &mut impl HostContext, survey: &ClusterView) -> bool {
-    if survey.all_keep_promises() && survey.unreached.is_empty() && !survey.is_sparse {
+fn note_contact(host: &mut impl HostContext, view: &ClusterView) -> bool {
+    if view.all_keep_promises() && view.unreached.is_empty() && !view.is_sparse {
         return true;
     }
-    let now = site.now();
+    let now = host.now();
     let has_contact =
-        survey.links().any(|(_, link)| link.shares_deletions) && site.completeness(|ours| ours.is_sure());
+        view.links().any(|(_, link)| link.shares_deletions) && host.completeness(|ours| ours.is_sure());
     if has_contact {
-        site.tombstones(|known| known.note_contact(now));
+        host.tombstones(|known| known.note_contact(now));
     }
     has_contact
 }
 
 /// Returns the documents whose deadline has passed at this time, and whose keepers have all answered.
-fn due<'a, S: HostContext>(
-    site: &'a mut S,
+fn due<'a, H: HostContext>(
+    host: &'a mut H,
     answers: &'a Acks,
     time_ms: u64,
 ) -> impl Iterator<Item = String> + 'a {
-    let expired: Vec<_> = site.tombstones(|known| known.due(time_ms).collect());
-    let (site, survey): (&S, _) = (site, &answers.survey);
+    let expired: Vec<_> = host.tombstones(|known| known.due(time_ms).collect());
+    let (host, view): (&H, _) = (host, &answers.view);
     expired.into_iter().filter_map(move |(deadline, key)| {
-        let name = site.name_of(&key)?;
+        let name = host.name_of(&key)?;
         let before =
-            survey.keepers(site, &name, Some(&[])).filter(|(other, _)| **other < survey.own).take(3).count();
+            view.keepers(host, &name, Some(&[])).filter(|(other, _)| **other < view.own).take(3).count();
         let has_turn = deadline + before as u64 * TURN_MS <= time_ms;
-        (has_turn && answers.check_deadline(site, &name, None).is_ok()).then_some(name)
+        (has_turn && answers.check_deadline(host, &name, None).is_ok()).then_some(name)
     })
 }
 

@@ -8,10 +8,10 @@ use crate::proto::multidoc::eviction::Usage;
 use crate::proto::multidoc::policy::{self, LinkContext};
 
 /// Tells the engine of a named document which members its agreements need, and lets it take its shares.
-pub(crate) fn name_keepers<H: HostEffects>(host: &mut H, survey: &ClusterView, document: &H::Document) {
+pub(crate) fn name_keepers<H: HostEffects>(host: &mut H, view: &ClusterView, document: &H::Document) {
     if !document.as_ref().is_empty() {
-        let needs = host.read(document, |engine| engine.needs(&survey.departed));
-        survey.instruct(host, document.as_ref(), needs);
+        let needs = host.read(document, |engine| engine.needs(&view.departed));
+        view.instruct(host, document.as_ref(), needs);
         if host.read(document, Machine::has_open_deliveries) {
             shares::take(host, document.as_ref());
         }

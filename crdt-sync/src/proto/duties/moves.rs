@@ -103,10 +103,9 @@ impl<H: HostEffects> MoveTask<H> {
         if self.leaving.is_empty() {
             return host.report(Outcome::Leaving(0, Vec::new()));
         }
-        let survey = ClusterView::of(host);
-        self.untried
-            .extend(self.leaving.keys().filter(|name| survey.awaited(name).next().is_none()).cloned());
-        let awaited: BTreeSet<_> = self.leaving.keys().flat_map(|name| survey.awaited(name)).collect();
+        let view = ClusterView::of(host);
+        self.untried.extend(self.leaving.keys().filter(|name| view.awaited(name).next().is_none()).cloned());
+        let awaited: BTreeSet<_> = self.leaving.keys().flat_map(|name| view.awaited(name)).collect();
         host.report(Outcome::Leaving(self.leaving.len(), awaited.into_iter().cloned().collect()));
     }
 
@@ -157,43 +156,43 @@ struct Departure {
 impl Departure {
     /// Loads the document and begins the attempt, unless a program uses it.
     async fn begin<H: HostEffects>(
-        site: &mut H,
+        host: &mut H,
         placement: &Arc<Placement>,
         name: String,
     ) -> Option<(Self, H::Document)> {
-        if !site.has(&name) {
+        if !host.has(&name) {
             return None;
         }
-        let document = site.find_or_load(&name).await.ok()?;
-        let opened = site.opened(&document)?;
-        if site.has_untyped_rights(&name).await {
+        let document = host.find_or_load(&name).await.ok()?;
+        let opened = host.opened(&document)?;
+        if host.has_untyped_rights(&name).await {
             return None;
         }
         let mut this = Self {
             name,
             opened,
             placement: placement.clone(),
-            delivered: ClusterView::of(site).placed(Progress::Delivered),
+            delivered: ClusterView::of(host).placed(Progress::Delivered),
             had_all_rights: false,
             handover: Handover::default(),
-            until: site.now().mono + ATTEMPT,
+            until: host.now().mono + ATTEMPT,
         };
-        this.had_all_rights = site.read(&document, |engine| this.has_all_rights(engine));
+        this.had_all_rights = host.read(&document, |engine| this.has_all_rights(engine));
         Some((this, document))
     }
 
     /// Returns whether all holders have stored the document, or `None` while the attempt continues.
-    fn poll(&mut self, site: &mut impl HostContext) -> Option<bool> {
-        site.offer(&self.name);
+    fn poll(&mut self, host: &mut impl HostContext) -> Option<bool> {
+        host.offer(&self.name);
         let holders = self.placement.holders(&self.name).unwrap_or_default();
         let is_stored =
-            site.input(&self.name, |engine, now| engine.deliver_to(&mut self.handover, holders, now));
+            host.input(&self.name, |engine, now| engine.deliver_to(&mut self.handover, holders, now));
         // A holder with another setting may be about to hand the document to this host.
-        let survey = ClusterView::of(site);
+        let view = ClusterView::of(host);
         let is_possible =
-            Arc::ptr_eq(&survey.placement, &self.placement) && survey.awaited(&self.name).next().is_none();
+            Arc::ptr_eq(&view.placement, &self.placement) && view.awaited(&self.name).next().is_none();
         match is_stored.filter(|_| is_possible) {
-            Some(false) if site.now().mono <= self.until => None,
+            Some(false) if host.now().mono <= self.until => None,
             is_stored => Some(is_stored == Some(true)),
         }
     }
@@ -224,14 +223,14 @@ impl ClusterView {
     }
 
     /// Returns the other holders of a name, the linked ones first. Leaves out those whose own setting denies it.
-    pub(crate) fn other_holders(&self, site: &impl HostContext, name: &str) -> Vec<String> {
+    pub(crate) fn other_holders(&self, host: &impl HostContext, name: &str) -> Vec<String> {
         let mut holders = match self.placement.holders(name) {
             Some(holders) => holders.to_vec(),
             None => self.members.keys().cloned().collect(),
         };
         holders.retain(|holder| *holder != self.own);
         // All hosts choose the same holder for a name, and the names spread over the holders.
-        let first = usize::from(site.key_of(name)[0]).checked_rem(holders.len()).unwrap_or(0);
+        let first = usize::from(host.key_of(name)[0]).checked_rem(holders.len()).unwrap_or(0);
         holders.rotate_left(first);
         let link = |holder: &String| self.members.get(holder).and_then(|member| member.link.as_ref());
         holders.retain(|holder| link(holder).is_none_or(|link| link.placement.holds(holder, name)));
@@ -241,30 +240,30 @@ impl ClusterView {
 }
 
 /// Returns whether this host has gained a name, and may still lack its document.
-pub(crate) fn is_arriving(site: &mut impl HostContext, name: &str) -> bool {
+pub(crate) fn is_arriving(host: &mut impl HostContext, name: &str) -> bool {
     let is_gained = |ours: &Completeness| ours.holds(name) && !ours.has_always_held(name);
-    let Some(former) = site.completeness(|ours| is_gained(ours).then(|| ours.former())) else { return false };
-    let (survey, key) = (ClusterView::of(site), site.key_of(name));
-    let mut is_missing = survey.links().any(|(_, link)| link.may_be_host && !link.is_compared);
-    site.each_link(|link| is_missing |= link.backlog.is_missing(&key));
+    let Some(former) = host.completeness(|ours| is_gained(ours).then(|| ours.former())) else { return false };
+    let (view, key) = (ClusterView::of(host), host.key_of(name));
+    let mut is_missing = view.links().any(|(_, link)| link.may_be_host && !link.is_compared);
+    host.each_link(|link| is_missing |= link.backlog.is_missing(&key));
     let (mut sources, mut is_withheld) = (Vec::new(), false);
-    for (peer, link) in survey.links() {
-        let exchanges = survey.placement.holds(peer, name) || link.has_same_placement;
-        if link.is_compared && link.placement.holds(&survey.own, name) && exchanges {
+    for (peer, link) in view.links() {
+        let exchanges = view.placement.holds(peer, name) || link.has_same_placement;
+        if link.is_compared && link.placement.holds(&view.own, name) && exchanges {
             sources.push(peer);
         } else {
             is_withheld |= link.keeps_all == Some(true) && link.placement.holds(peer, name);
         }
     }
     let lacks_source = |former: &Placement| {
-        survey.members.keys().any(|host| former.holds(host, name))
-            && !sources.iter().any(|host| former.holds(host, name))
+        view.members.keys().any(|member| former.holds(member, name))
+            && !sources.iter().any(|member| former.holds(member, name))
     };
-    is_missing || (is_withheld || former.iter().any(lacks_source)) && !has_content(site, name)
+    is_missing || (is_withheld || former.iter().any(lacks_source)) && !has_content(host, name)
 }
 
 /// Returns whether a document has arrived. A substream creates an empty one first.
-fn has_content(site: &mut impl HostContext, name: &str) -> bool {
-    let is_partial = site.input(name, |engine, _| engine.has_old_fragment()) == Some(true);
-    !is_partial && site.state_of(name).is_some_and(|state| state != Machine::empty_state_hash())
+fn has_content(host: &mut impl HostContext, name: &str) -> bool {
+    let is_partial = host.input(name, |engine, _| engine.has_old_fragment()) == Some(true);
+    !is_partial && host.state_of(name).is_some_and(|state| state != Machine::empty_state_hash())
 }

@@ -41,8 +41,8 @@ impl StockReview {
         let mut visit = Visit::new(std::mem::take(&mut self.names));
         visit.load(host, Machine::may_have_stock).await;
         let has_ended = visit.step(host, |host, document, _| {
-            let survey = ClusterView::of(host);
-            name_keepers(host, &survey, document);
+            let view = ClusterView::of(host);
+            name_keepers(host, &view, document);
             host.offer(document.as_ref());
             true
         });
@@ -153,12 +153,12 @@ impl<H: HostEffects> Reclaim<H> {
         self.visit.step(host, |host, document, _| {
             let name = document.as_ref();
             if !name.is_empty() && !self.begun.contains(name) {
-                let survey = ClusterView::of(host);
-                if let Err(silent) = survey.check_handed_over(name) {
+                let view = ClusterView::of(host);
+                if let Err(silent) = view.check_handed_over(name) {
                     self.awaited.insert(name.to_owned(), silent.names);
                     return false;
                 }
-                name_keepers(host, &survey, document);
+                name_keepers(host, &view, document);
                 self.begun.insert(name.to_owned());
             }
             let Some(units) = host.drive(document, Machine::reclaim_stock) else {

@@ -64,11 +64,11 @@ impl AbsenceCheck {
     }
 
     /// Call it before each attempt of a sale. Other edits can come between the attempt and [`poll`](Self::poll).
-    pub(crate) fn begin_attempt(&mut self, site: &mut impl HostContext) {
-        if site.input(&self.name, |engine, _| engine.has_open_deliveries()) == Some(true) {
-            shares::take(site, &self.name);
+    pub(crate) fn begin_attempt(&mut self, host: &mut impl HostContext) {
+        if host.input(&self.name, |engine, _| engine.has_open_deliveries()) == Some(true) {
+            shares::take(host, &self.name);
         }
-        self.refusals = site.input(&self.name, |engine, _| engine.refusals());
+        self.refusals = host.input(&self.name, |engine, _| engine.refusals());
     }
 
     /// Call it while the wait lasts.
@@ -76,14 +76,14 @@ impl AbsenceCheck {
     /// # Errors
     /// The members that are away, if the others have nothing more to give. Their last data can have just arrived, so test
     /// the condition of the wait once more.
-    pub(crate) fn poll(&mut self, site: &mut impl HostContext) -> Result<(), Silent> {
-        let view = ClusterView::of(site);
-        let away = view.away(site);
+    pub(crate) fn poll(&mut self, host: &mut impl HostContext) -> Result<(), Silent> {
+        let view = ClusterView::of(host);
+        let away = view.away(host);
         if away.is_empty() {
             return Ok(());
         }
         let (absent, others): (Vec<_>, Vec<_>) =
-            self.needed(site, &view).into_iter().partition(|member| away.contains(member));
+            self.needed(host, &view).into_iter().partition(|member| away.contains(member));
         if absent.is_empty() {
             return Ok(());
         }
@@ -91,59 +91,59 @@ impl AbsenceCheck {
         let is_hopeless = match self.need {
             Need::All | Need::AllBelow | Need::SoleHolder => true,
             Need::Certainty => others.is_empty(),
-            Need::Session => others.iter().all(has_link) && self.has_heard(site, has_link),
+            Need::Session => others.iter().all(has_link) && self.has_heard(host, has_link),
             // A linked keeper can have a later deadline, or the deletion.
-            Need::ExpiredName => self.has_heard(site, has_link),
-            Need::Rights => self.has_heard(site, has_link) && self.lacks_supply(site, &others),
+            Need::ExpiredName => self.has_heard(host, has_link),
+            Need::Rights => self.has_heard(host, has_link) && self.lacks_supply(host, &others),
         };
         if is_hopeless { Silent::check(&absent) } else { Ok(()) }
     }
 
     /// Returns the members that can end the wait, alone or together.
-    fn needed(&self, site: &mut impl HostContext, view: &ClusterView) -> Vec<String> {
+    fn needed(&self, host: &mut impl HostContext, view: &ClusterView) -> Vec<String> {
         let name = self.name.as_str();
-        let exchanged = site.input(name, |engine, _| engine.others()).unwrap_or_default();
+        let exchanged = host.input(name, |engine, _| engine.others()).unwrap_or_default();
         let members: Vec<_> = match self.need {
-            Need::Certainty => return review(site).check_sure_of(name).err().unwrap_or_default().names,
+            Need::Certainty => return review(host).check_sure_of(name).err().unwrap_or_default().names,
             Need::SoleHolder => {
-                let review = review(site);
+                let review = review(host);
                 let silent =
-                    review.check_sure_of(name).ok().and_then(|()| review.is_sole_holder(site, name).err());
+                    review.check_sure_of(name).ok().and_then(|()| review.is_sole_holder(host, name).err());
                 return silent.unwrap_or_default().names;
             }
-            Need::ExpiredName if !is_expired(site, name) => return Vec::new(),
+            Need::ExpiredName if !is_expired(host, name) => return Vec::new(),
             Need::ExpiredName if view.links().next().is_none() => {
                 // The host also needs the clock of one other host.
                 let has_clock =
-                    |member: &Member| member.traits.has(MemberFlags::PROMISES) && !member.is_device();
+                    |member: &Member| member.flags.has(MemberFlags::PROMISES) && !member.is_device();
                 let clocks = view.members.iter().filter(|(_, member)| has_clock(member));
-                let away = view.away(site);
+                let away = view.away(host);
                 let has_none = clocks.clone().all(|(other, _)| away.contains(other));
-                let keepers = view.keepers(site, name, Some(&exchanged));
+                let keepers = view.keepers(host, name, Some(&exchanged));
                 if has_none { keepers.chain(clocks).collect() } else { keepers.collect() }
             }
-            Need::ExpiredName | Need::Rights => view.keepers(site, name, Some(&exchanged)).collect(),
-            Need::All | Need::Session => view.keepers(site, name, None).collect(),
+            Need::ExpiredName | Need::Rights => view.keepers(host, name, Some(&exchanged)).collect(),
+            Need::All | Need::Session => view.keepers(host, name, None).collect(),
             Need::AllBelow => view.hosts_below(name).collect(),
         };
         members.into_iter().map(|(member, _)| member).chain(&view.unreached).cloned().collect()
     }
 
     /// Returns whether this host has the data of all linked keepers.
-    fn has_heard(&mut self, site: &mut impl HostContext, has_link: impl Fn(&String) -> bool) -> bool {
-        !self.barrier.catch_up(site).is_err_and(|silent| silent.names.iter().any(has_link))
+    fn has_heard(&mut self, host: &mut impl HostContext, has_link: impl Fn(&String) -> bool) -> bool {
+        !self.barrier.catch_up(host).is_err_and(|silent| silent.names.iter().any(has_link))
     }
 
     /// Returns whether these members have too few rights for the refused sale.
-    fn lacks_supply(&mut self, site: &mut impl HostContext, members: &[String]) -> bool {
-        site.input(&self.name, |engine, now| engine.lacks_supply(members, self.refusals, now)) == Some(true)
+    fn lacks_supply(&mut self, host: &mut impl HostContext, members: &[String]) -> bool {
+        host.input(&self.name, |engine, now| engine.lacks_supply(members, self.refusals, now)) == Some(true)
     }
 }
 
 /// Returns whether all these members are away.
-pub(crate) fn are_away(site: &mut impl HostContext, silent: &Silent) -> bool {
-    let view = ClusterView::of(site);
-    let away = view.away(site);
+pub(crate) fn are_away(host: &mut impl HostContext, silent: &Silent) -> bool {
+    let view = ClusterView::of(host);
+    let away = view.away(host);
     silent.names.iter().all(|name| away.contains(name))
 }
 
@@ -162,12 +162,12 @@ pub(crate) fn is_isolated(host: &mut impl HostContext, name: &str) -> bool {
 /// # Errors
 /// The number that can, and the holders that are away. Wait for that many copies.
 pub(crate) fn check_copies(
-    site: &mut impl HostContext,
+    host: &mut impl HostContext,
     name: &str,
     count: usize,
 ) -> Result<(), (usize, Silent)> {
-    let view = ClusterView::of(site);
-    let away = view.away(site);
+    let view = ClusterView::of(host);
+    let away = view.away(host);
     let mut holders: BTreeSet<_> =
         view.members.keys().filter(|other| view.placement.holds(other, name)).collect();
     if holders.len() < count {
@@ -226,10 +226,10 @@ pub(crate) fn obstacles(view: &ClusterView) -> Vec<(String, Obstacle)> {
     let of_member = |(name, member): (&String, &Member)| {
         let obstacle = match &member.link {
             None if member.is_relayed => return None,
-            None if member.traits == MemberFlags::default() => Obstacle::Unknown,
+            None if member.flags == MemberFlags::default() => Obstacle::Unknown,
             None => Obstacle::Unlinked,
             Some(link) if link.may_be_host && !link.is_compared => return None,
-            Some(link) if link.traits()?.has(MemberFlags::PROMISES) && link.takes_shares() => return None,
+            Some(link) if link.flags()?.has(MemberFlags::PROMISES) && link.takes_shares() => return None,
             Some(_) => Obstacle::Outdated,
         };
         Some((name.clone(), obstacle))
@@ -242,7 +242,7 @@ pub(crate) fn obstacles(view: &ClusterView) -> Vec<(String, Obstacle)> {
         .collect()
 }
 
-fn is_expired(site: &mut impl HostContext, name: &str) -> bool {
-    let (key, now) = (site.key_of(name), site.now());
-    site.tombstones(|known| known.is_due(&key, known.early(now)))
+fn is_expired(host: &mut impl HostContext, name: &str) -> bool {
+    let (key, now) = (host.key_of(name), host.now());
+    host.tombstones(|known| known.is_due(&key, known.early(now)))
 }

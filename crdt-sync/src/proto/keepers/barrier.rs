@@ -64,7 +64,7 @@ struct Asked {
 /// The answers so far.
 #[derive(Debug)]
 pub(crate) struct Acks {
-    pub(crate) survey: ClusterView,
+    pub(crate) view: ClusterView,
     /// The peers that have stored the tombstones of this host.
     pub(crate) stored: Vec<String>,
     /// The peers whose answer counts.
@@ -92,31 +92,31 @@ impl SyncBarrier {
     }
 
     /// Checks that this host has all changes of the document that its keepers had at the first call.
-    pub(crate) fn catch_up(&mut self, site: &mut impl HostContext) -> Result<(), Silent> {
-        let answers = self.poll(site);
-        let keepers = answers.survey.keepers(site, self.document.as_deref().unwrap_or_default(), None);
+    pub(crate) fn catch_up(&mut self, host: &mut impl HostContext) -> Result<(), Silent> {
+        let answers = self.poll(host);
+        let keepers = answers.view.keepers(host, self.document.as_deref().unwrap_or_default(), None);
         let result = answers.check(keepers, false);
-        if let (Err(silent), true) = (&result, answers.survey.few_links) {
-            site.root_input(|engine, now| engine.seek_members(&silent.names, now));
+        if let (Err(silent), true) = (&result, answers.view.few_links) {
+            host.root_input(|engine, now| engine.seek_members(&silent.names, now));
         }
         result
     }
 
     /// Asks the peers that were not asked yet, and collects the answers.
-    pub(crate) fn poll(&mut self, site: &mut impl HostContext) -> Acks {
-        let (survey, now) = (ClusterView::of(site), site.now());
-        let ours = standing(site, &survey, self.times);
-        let key = self.document.as_deref().map(|name| site.key_of(name));
+    pub(crate) fn poll(&mut self, host: &mut impl HostContext) -> Acks {
+        let (view, now) = (ClusterView::of(host), host.now());
+        let ours = standing(host, &view, self.times);
+        let key = self.document.as_deref().map(|name| host.key_of(name));
         let keepers: Option<BTreeSet<String>> = self
             .document
             .as_deref()
-            .map(|name| survey.keepers(site, name, None).map(|it| it.0.clone()).collect());
+            .map(|name| view.keepers(host, name, None).map(|it| it.0.clone()).collect());
         let few = self.asked.iter().filter(|(_, asked)| asked.exchanged.len() <= EXPEDITED);
         let awaited: BTreeMap<u64, Vec<_>> = few
-            .map(|(id, asked)| (*id, asked.exchanged.iter().map(|name| site.key_of(name)).collect()))
+            .map(|(id, asked)| (*id, asked.exchanged.iter().map(|name| host.key_of(name)).collect()))
             .collect();
-        let (caught_up, mut answered) = (self.caught_up(site), Vec::new());
-        site.each_link(|link| {
+        let (caught_up, mut answered) = (self.caught_up(host), Vec::new());
+        host.each_link(|link| {
             let is_needed = keepers.as_ref().is_none_or(|names| names.contains(link.name));
             // The comparison brings the tombstones from before the link.
             let is_compared =
@@ -156,12 +156,12 @@ impl SyncBarrier {
                 (asked.last, asked.at) = (last, now.mono);
             }
         });
-        let mut answers = Acks { survey, stored: Vec::new(), heard: BTreeSet::new() };
+        let mut answers = Acks { view, stored: Vec::new(), heard: BTreeSet::new() };
         for (id, name, state) in answered {
             let was_heard = self.asked.get(&id).is_some_and(|asked| asked.is_heard);
             let is_heard = answers.counts(&name)
                 && (was_heard
-                    || self.has_document_of(site, &name, state) && self.has_all_of(site, id, &name));
+                    || self.has_document_of(host, &name, state) && self.has_all_of(host, id, &name));
             self.asked.entry(id).and_modify(|asked| asked.is_heard = is_heard);
             answers.heard.extend(is_heard.then(|| name.clone()));
             answers.stored.push(name);
@@ -173,12 +173,12 @@ impl SyncBarrier {
     /// [`SILENCE`] and three round trips counts as lost. The question was asked at `since`.
     pub(crate) fn check_links(
         &self,
-        site: &mut impl HostContext,
+        host: &mut impl HostContext,
         answers: &Acks,
         since: Duration,
     ) -> Result<(), Silent> {
-        let (now, mut busy, mut late) = (site.now().mono, Vec::new(), Vec::new());
-        site.each_link(|link| {
+        let (now, mut busy, mut late) = (host.now().mono, Vec::new(), Vec::new());
+        host.each_link(|link| {
             if !link.mux.shares_deletions() || answers.heard.contains(link.name) {
                 return;
             }
@@ -198,9 +198,9 @@ impl SyncBarrier {
             }
         });
         for (peer, asked, mut keys) in late {
-            keys.extend(asked.iter().flat_map(|asked| &asked.exchanged).map(|name| site.key_of(name)));
+            keys.extend(asked.iter().flat_map(|asked| &asked.exchanged).map(|name| host.key_of(name)));
             let mut is_stuck =
-                |key| site.name_of(key).and_then(|name| site.input(&name, |engine, _| engine.is_stuck()));
+                |key| host.name_of(key).and_then(|name| host.input(&name, |engine, _| engine.is_stuck()));
             if keys.is_empty() || keys.iter().any(|key| is_stuck(key) != Some(true)) {
                 busy.push(peer);
             }
@@ -209,22 +209,22 @@ impl SyncBarrier {
     }
 
     /// Returns the links whose catch-up has ended, or brings only documents that the question is not about.
-    fn caught_up(&self, site: &mut impl HostContext) -> Vec<u64> {
+    fn caught_up(&self, host: &mut impl HostContext) -> Vec<u64> {
         let prefix = self.document.as_deref().unwrap_or(&self.prefix);
         // On a new host, callers also take an answer for the end of its join.
         let most =
-            if prefix.is_empty() || !site.completeness(|ours| ours.is_sure()) { 0 } else { MAX_COMPARED };
+            if prefix.is_empty() || !host.completeness(|ours| ours.is_sure()) { 0 } else { MAX_COMPARED };
         let mut links: Vec<(u64, Vec<Key>)> = Vec::new();
-        site.each_link(|link| {
+        host.each_link(|link| {
             if link.backlog.is_compared() && link.backlog.missing() <= most {
                 links.push((link.id, link.backlog.missing_keys().collect()));
             }
         });
-        let other = |key: &Key| site.name_of(key).filter(|name| !name.starts_with(prefix));
+        let other = |key: &Key| host.name_of(key).filter(|name| !name.starts_with(prefix));
         let named = |(id, keys): (u64, Vec<Key>)| Some((id, keys.iter().map(other).collect::<Option<_>>()?));
         let mut links: BTreeMap<u64, Vec<String>> = links.into_iter().filter_map(named).collect();
         // If a document waits for room at the peer, a new one can wait there too.
-        site.each_link(|link| {
+        host.each_link(|link| {
             if links.get(&link.id).is_some_and(|names| !names.iter().all(|name| link.mux.is_open(name))) {
                 links.remove(&link.id);
             }
@@ -234,13 +234,13 @@ impl SyncBarrier {
 
     /// Returns whether this host has the updates of all documents of a peer, if the question is about them. The peer has
     /// opened a substream for each changed document before its [last answer](LOOKS).
-    fn has_all_of(&mut self, site: &mut impl HostContext, link_id: u64, peer: &str) -> bool {
+    fn has_all_of(&mut self, host: &mut impl HostContext, link_id: u64, peer: &str) -> bool {
         let Some(asked) = self.asked.get_mut(&link_id).filter(|_| self.is_about_all) else { return true };
         let mut open = BTreeSet::new();
-        site.each_link(|link| open.extend(pending(&link).filter(|_| link.id == link_id).cloned()));
+        host.each_link(|link| open.extend(pending(&link).filter(|_| link.id == link_id).cloned()));
         asked.exchanged.retain(|name| {
             let has_updates = |engine: &mut Machine, _| engine.catch_up(Some(peer), &mut self.vectors);
-            open.contains(name) && site.input(name, has_updates) != Some(true)
+            open.contains(name) && host.input(name, has_updates) != Some(true)
         });
         asked.looks == 0 && asked.exchanged.is_empty()
     }
@@ -248,7 +248,7 @@ impl SyncBarrier {
     /// Returns whether this host has the peer's document. `probed` is the peer's answer to the probe.
     fn has_document_of(
         &mut self,
-        site: &mut impl HostContext,
+        host: &mut impl HostContext,
         peer: &str,
         probed: Option<Option<u64>>,
     ) -> bool {
@@ -258,14 +258,14 @@ impl SyncBarrier {
             Some(None) => return true,
             Some(Some(state)) => state,
         };
-        match site.state_of(name) {
+        match host.state_of(name) {
             // A peer names the inverted hash of a state that its store lacks.
             Some(ours) if ours != 0 && (ours == theirs || !ours == theirs) => true,
             // The answer has made the hosts open a substream, unless this one takes no new documents.
-            None if !site.completeness(|ours| ours.keeps_all && ours.holds(name)) => true,
+            None if !host.completeness(|ours| ours.keeps_all && ours.holds(name)) => true,
             _ => {
                 let has_updates = |engine: &mut Machine, _| engine.catch_up(Some(peer), &mut self.vectors);
-                site.input(name, has_updates) == Some(true)
+                host.input(name, has_updates) == Some(true)
             }
         }
     }
@@ -274,52 +274,52 @@ impl SyncBarrier {
 impl Acks {
     /// Checks that each member has answered.
     pub(crate) fn check_members(&self) -> Result<(), Silent> {
-        self.check(self.survey.members.iter(), true)
+        self.check(self.view.members.iter(), true)
     }
 
     /// Checks that each member that keeps all documents has answered.
     pub(crate) fn check_hosts(&self) -> Result<(), Silent> {
-        self.check(self.survey.members.iter().filter(|(_, member)| !member.is_device()), true)
+        self.check(self.view.members.iter().filter(|(_, member)| !member.is_device()), true)
     }
 
     /// Checks that each such member has answered, unless it is no keeper of any name with this beginning.
     pub(crate) fn check_hosts_below(&self, prefix: &str) -> Result<(), Silent> {
-        self.check(self.survey.hosts_below(prefix), false)
+        self.check(self.view.hosts_below(prefix), false)
     }
 
     /// Returns those of them that have not answered, and that no other member relays.
     pub(crate) fn silent_below(&self, prefix: &str) -> Silent {
-        self.check(self.survey.hosts_below(prefix), true).err().unwrap_or_default()
+        self.check(self.view.hosts_below(prefix), true).err().unwrap_or_default()
     }
 
     /// Checks that no keeper has a later deadline for a name than this host. `exchanged` is as for [`ClusterView::keepers`].
     pub(crate) fn check_deadline(
         &self,
-        site: &impl HostContext,
+        host: &impl HostContext,
         name: &str,
         exchanged: Option<&[String]>,
     ) -> Result<(), Silent> {
-        self.check(self.survey.keepers(site, name, exchanged), true)
+        self.check(self.view.keepers(host, name, exchanged), true)
     }
 
     /// Returns whether a further answer can come on the present links.
     pub(crate) fn are_pending(&self) -> bool {
-        self.survey.links().any(|(name, link)| link.shares_deletions && !self.heard.contains(name))
+        self.view.links().any(|(name, link)| link.shares_deletions && !self.heard.contains(name))
     }
 
     /// Returns the answers if each linked peer gave one.
-    pub(crate) fn at_best(survey: ClusterView) -> Self {
+    pub(crate) fn at_best(view: ClusterView) -> Self {
         let heard =
-            survey.links().filter(|(_, link)| link.shares_deletions).map(|(name, _)| name.clone()).collect();
-        Self { survey, stored: Vec::new(), heard }
+            view.links().filter(|(_, link)| link.shares_deletions).map(|(name, _)| name.clone()).collect();
+        Self { view, stored: Vec::new(), heard }
     }
 
     fn counts(&self, name: &str) -> bool {
-        self.survey.members.get(name).and_then(|member| member.link.as_ref()).is_some_and(|link| {
+        self.view.members.get(name).and_then(|member| member.link.as_ref()).is_some_and(|link| {
             let has_same_roster =
-                link.standing.as_ref().is_none_or(|(theirs, _)| theirs.roster == self.survey.roster);
+                link.standing.as_ref().is_none_or(|(theirs, _)| theirs.roster == self.view.roster);
             has_same_roster
-                && (link.has_same_placement || link.keeps_all == Some(false) || !self.survey.keeps_all)
+                && (link.has_same_placement || link.keeps_all == Some(false) || !self.view.keeps_all)
         })
     }
 
@@ -331,7 +331,7 @@ impl Acks {
     ) -> Result<(), Silent> {
         let silent = members
             .filter(|(name, member)| !(self.heard.contains(*name) || takes_relayed && member.is_relayed));
-        Silent::check(silent.map(|(name, _)| name).chain(&self.survey.unreached))
+        Silent::check(silent.map(|(name, _)| name).chain(&self.view.unreached))
     }
 }
 
@@ -341,10 +341,10 @@ fn pending<'a, P: Clone>(link: &'a LinkParts<'_, P>) -> impl Iterator<Item = &'a
 }
 
 /// Answers the *sync* of a peer. Call it when the store has all tombstones, and the head, from the time of the *sync*.
-pub(crate) fn answer(site: &mut impl HostContext, link_id: u64, number: u64) {
-    let (survey, now) = (ClusterView::of(site), site.now());
-    let ours = standing(site, &survey, Times::default());
-    site.each_link(|link| {
+pub(crate) fn answer(host: &mut impl HostContext, link_id: u64, number: u64) {
+    let (view, now) = (ClusterView::of(host), host.now());
+    let ours = standing(host, &view, Times::default());
+    host.each_link(|link| {
         if link.id == link_id {
             if link.mux.notes.standing.is_some() {
                 link.mux.tell_standing(&ours, now);

@@ -85,7 +85,7 @@ fn exchange_standings(host: &mut impl HostContext, view: &ClusterView, is_empty:
     let ours = standing(host, view, Times::default());
     let has_deadlines = host.tombstones(|known| {
         for (name, link) in view.links() {
-            link.traits().into_iter().for_each(|traits| known.host_record_mut().add_member(name, traits));
+            link.flags().into_iter().for_each(|flags| known.host_record_mut().add_member(name, flags));
         }
         let clocks = view.links().filter_map(|(name, link)| Some((name, link.standing.as_ref()?.1)));
         known.note_clocks(clocks, |name| view.members.contains_key(name), view.keeps_all, now);
@@ -240,8 +240,8 @@ fn has_delivered(view: &ClusterView, link: &Linked) -> bool {
 /// Returns the way to each other host, and to each configured peer that counts as one.
 fn reaches(view: &ClusterView, away: &BTreeSet<String>) -> Vec<(String, Reach)> {
     let reach = |name: &String| match view.members.get(name) {
-        Some(Member { link: Some(link), traits, .. })
-            if view.keeps_all && link.keeps_all.unwrap_or(traits.has(MemberFlags::KEEPS_ALL)) =>
+        Some(Member { link: Some(link), flags, .. })
+            if view.keeps_all && link.keeps_all.unwrap_or(flags.has(MemberFlags::KEEPS_ALL)) =>
         {
             let is_unsure = link.trust().is_some_and(|theirs| !theirs.is_sure && !theirs.unsure.is_empty());
             Reach::Linked { comparison: link.comparison, is_unsure }

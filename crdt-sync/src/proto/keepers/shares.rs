@@ -12,11 +12,11 @@ use crate::proto::machine::{Donor, Machine};
 use crate::proto::tombstones::MemberFlags;
 
 /// Ends or grants the admission, and notes the members that divide deliveries.
-pub(super) fn review(site: &mut impl HostContext, view: &ClusterView, donors: &[Donor], is_complete: bool) {
-    let (epoch, retired) = epoch(site, view);
+pub(super) fn review(host: &mut impl HostContext, view: &ClusterView, donors: &[Donor], is_complete: bool) {
+    let (epoch, retired) = epoch(host, view);
     let hosts = || view.members.iter().filter(|(_, member)| !member.is_device());
-    let former = site.root(Machine::retired);
-    let (stored, knows_all) = site.record(|record| {
+    let former = host.root(Machine::retired);
+    let (stored, knows_all) = host.record(|record| {
         // A host that is cut off would miss the change of the rules, and a repeat would count twice.
         let may_switch = view.few_links || hosts().all(|(_, member)| member.takes_shares());
         for (name, link) in view.links().filter(|(_, link)| link.takes_shares()) {
@@ -38,7 +38,7 @@ pub(super) fn review(site: &mut impl HostContext, view: &ClusterView, donors: &[
             link.has_same_placement && link.compared.as_ref().is_some_and(|it| it.retired == retired);
         is_in_epoch && link.has_arrived() && !link.has_failed && (knows_all || donor.has_same_roster)
     };
-    let admitted = site.completeness(|ours| {
+    let admitted = host.completeness(|ours| {
         let admission = &mut ours.admission;
         if std::mem::take(&mut admission.is_stored) {
             admission.epoch = stored;
@@ -52,27 +52,27 @@ pub(super) fn review(site: &mut impl HostContext, view: &ClusterView, donors: &[
         admission.epoch
     });
     if stored.is_some() && stored != admitted {
-        site.record(|record| record.set_admitted(None));
+        host.record(|record| record.set_admitted(None));
     }
 }
 
 /// Lets the engine of a document answer its new deliveries.
-pub(crate) fn take(site: &mut impl HostContext, name: &str) {
+pub(crate) fn take(host: &mut impl HostContext, name: &str) {
     // An older view can lack a host that is admitted already.
-    let view = ClusterView::of(site);
-    let (epoch, _) = epoch(site, &view);
-    let is_admitted = site.completeness(|ours| ours.admission.epoch == Some(epoch) && !ours.is_refused());
+    let view = ClusterView::of(host);
+    let (epoch, _) = epoch(host, &view);
+    let is_admitted = host.completeness(|ours| ours.admission.epoch == Some(epoch) && !ours.is_refused());
     // The access rule has no part in the list, because it can differ between hosts.
     let hosts = view.members.iter().filter(|(_, member)| !member.is_device()).map(|(other, _)| other);
-    let keepers = hosts.chain([&view.own]).filter(|host| is_admitted && view.placement.holds(host, name));
+    let keepers = hosts.chain([&view.own]).filter(|member| is_admitted && view.placement.holds(member, name));
     let keepers: Vec<String> = keepers.cloned().collect();
-    site.input(name, |engine, now| engine.take_shares(name, view.keeps_all.then_some(&keepers), now));
+    host.input(name, |engine, now| engine.take_shares(name, view.keeps_all.then_some(&keepers), now));
 }
 
 /// Returns a hash of the present epoch, and one of the retired hosts.
-fn epoch(site: &mut impl HostContext, view: &ClusterView) -> (u64, u32) {
-    let mut retired = site.root(Machine::retired);
-    site.record(|record| retired.retain(|name| !record.traits(name).is_device()));
+fn epoch(host: &mut impl HostContext, view: &ClusterView) -> (u64, u32) {
+    let mut retired = host.root(Machine::retired);
+    host.record(|record| retired.retain(|name| !record.flags(name).is_device()));
     let retired = retired.iter().map(|name| hash(name) as u32).fold(0, u32::wrapping_add);
     (hash(&format!("{retired} {} {}", view.own, view.placement)), retired)
 }

@@ -12,7 +12,7 @@ impl Review {
     ///
     /// # Errors
     /// If it is, but these members may still have the document or take themselves for holders.
-    pub(crate) fn is_sole_holder(&self, site: &mut impl HostContext, name: &str) -> Result<bool, Silent> {
+    pub(crate) fn is_sole_holder(&self, host: &mut impl HostContext, name: &str) -> Result<bool, Silent> {
         let view = &self.view;
         let is_sole = match view.placement.holders(name) {
             Some(holders) => holders == std::slice::from_ref(&view.own),
@@ -26,7 +26,7 @@ impl Review {
             link.is_compared && link.keeps_all == Some(true) && link.placement.holds(other, name)
         };
         Silent::check(view.links().filter(|(other, link)| is_rival(other, link)).map(|(other, _)| other))?;
-        if !site.completeness(|ours| ours.has_always_held_alone(name)) {
+        if !host.completeness(|ours| ours.has_always_held_alone(name)) {
             Silent::check(&view.unreached)?;
             view.check_handed_over(name)?;
         }

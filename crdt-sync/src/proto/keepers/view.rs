@@ -66,7 +66,7 @@ pub(crate) struct ClusterView {
 
 #[derive(Debug, Default)]
 pub(crate) struct Member {
-    pub(crate) traits: MemberFlags,
+    pub(crate) flags: MemberFlags,
     /// Whether this host has no link to it by design, and no other member misses it.
     pub(super) is_relayed: bool,
     /// Whether its flags have not arrived, in a cluster of version 0.1.4. If a host used older rules meanwhile, a repeat would
@@ -97,19 +97,19 @@ pub(crate) struct Linked {
 }
 
 impl ClusterView {
-    pub(crate) fn of(site: &mut impl HostContext) -> Self {
-        let mut dialling = site.dialling();
-        let names = site.root(Machine::others);
+    pub(crate) fn of(host: &mut impl HostContext) -> Self {
+        let mut dialling = host.dialling();
+        let names = host.root(Machine::others);
         if !dialling.unlinked.is_empty() {
             // A link can end before the roster has the peer.
-            let retired = site.root(Machine::retired);
+            let retired = host.root(Machine::retired);
             let unlisted =
                 dialling.unlinked.drain(..).filter(|name| !names.contains(name) && !retired.contains(name));
             dialling.unreached.extend(unlisted);
         }
-        let departed = site.root(Machine::departed);
-        let (mut survey, doubts_peers) = site.completeness(|ours| {
-            let survey = Self {
+        let departed = host.root(Machine::departed);
+        let (mut view, doubts_peers) = host.completeness(|ours| {
+            let view = Self {
                 own: ours.name.clone(),
                 keeps_all: ours.keeps_all,
                 few_links: ours.few_links,
@@ -123,57 +123,56 @@ impl ClusterView {
                 is_in_doubt: ours.is_in_doubt(),
                 differed: ours.differing.clone(),
             };
-            (survey, ours.bootstrap.doubts_peers() && !ours.few_links)
+            (view, ours.bootstrap.doubts_peers() && !ours.few_links)
         });
         if doubts_peers {
-            survey.unreached.clone_from(&survey.dialling.unreached);
+            view.unreached.clone_from(&view.dialling.unreached);
         }
-        let first_release = site.root(Machine::first_release_peers);
-        site.each_link(|link| {
-            let linked = Linked::of(&link, &survey.placement, &first_release);
-            survey.is_in_doubt |= linked.trust().is_some_and(|theirs| theirs.is_in_doubt);
-            survey.members.entry(link.name.to_owned()).or_default().link = Some(linked);
+        let first_release = host.root(Machine::first_release_peers);
+        host.each_link(|link| {
+            let linked = Linked::of(&link, &view.placement, &first_release);
+            view.is_in_doubt |= linked.trust().is_some_and(|theirs| theirs.is_in_doubt);
+            view.members.entry(link.name.to_owned()).or_default().link = Some(linked);
         });
-        site.record(|record| {
-            survey.members.iter_mut().for_each(|(name, member)| member.traits = record.traits(name));
+        host.record(|record| {
+            view.members.iter_mut().for_each(|(name, member)| member.flags = record.flags(name));
         });
         let upgraded = MemberFlags::SHARES.with(MemberFlags::KEEPS_ALL);
-        if survey.members.values().any(|member| member.traits.has(upgraded)) {
-            survey
-                .members
+        if view.members.values().any(|member| member.flags.has(upgraded)) {
+            view.members
                 .values_mut()
-                .for_each(|member| member.is_newcomer = MemberFlags::DELETES.has(member.traits));
+                .for_each(|member| member.is_newcomer = MemberFlags::DELETES.has(member.flags));
         }
-        if survey.is_sparse && survey.links().next().is_some() {
-            for here in site.root(Machine::members).iter().filter(|member| member.state == MemberState::Here)
+        if view.is_sparse && view.links().next().is_some() {
+            for here in host.root(Machine::members).iter().filter(|member| member.state == MemberState::Here)
             {
-                if let Some(member) = survey.members.get_mut(&here.name) {
+                if let Some(member) = view.members.get_mut(&here.name) {
                     member.is_relayed = member.link.is_none();
                 }
             }
         }
-        survey
+        view
     }
 
     /// Returns the other keepers of a name. `exchanged` has the members on the roster of the document, if that is known.
     pub(crate) fn keepers<'a>(
         &'a self,
-        site: &'a impl HostContext,
+        host: &'a impl HostContext,
         name: &'a str,
         exchanged: Option<&'a [String]>,
     ) -> impl Iterator<Item = (&'a String, &'a Member)> {
         self.members.iter().filter(move |(other, member)| {
             let may_have = !member.is_device() || exchanged.is_none_or(|names| names.contains(other));
-            may_have && !self.is_excused(other, member, name) && site.may_write(other, name)
+            may_have && !self.is_excused(other, member, name) && host.may_write(other, name)
         })
     }
 
     /// Returns a value that changes if [`instruct`](Self::instruct) can come to other results with the same rule of access.
     pub(crate) fn basis(&self) -> impl PartialEq + Send + use<> {
-        let traits = |(name, member): (&String, &Member)| {
+        let facts = |(name, member): (&String, &Member)| {
             (name.clone(), member.link.is_some(), member.is_device(), member.is_relayed)
         };
-        let members: Vec<_> = self.members.iter().map(traits).collect();
+        let members: Vec<_> = self.members.iter().map(facts).collect();
         (
             members,
             self.departed.clone(),
@@ -196,7 +195,7 @@ impl ClusterView {
     }
 
     /// Tells the engine of a document whom its agreements need, and whom on its roster they may leave out.
-    pub(crate) fn instruct(&self, site: &mut impl HostContext, name: &str, needs: Needs) {
+    pub(crate) fn instruct(&self, host: &mut impl HostContext, name: &str, needs: Needs) {
         let members = self.members.iter().take_while(|_| !self.placement.is_empty());
         let away = members.filter(|(other, member)| self.is_excused(other, member, name));
         // The hosts of a backup that never joined this cluster cannot answer. Their units are stranded.
@@ -209,26 +208,26 @@ impl ClusterView {
             }
         }
         if away != needs.excused {
-            site.input(name, |engine, now| engine.excuse(away, now));
+            host.input(name, |engine, now| engine.excuse(away, now));
         }
         if !needs.keepers {
             return;
         }
         // A device can admit guests to a document that it has not exchanged yet.
         let is_possible = |member: &Member| member.link.is_none() || !member.is_device();
-        let with_devices = site.input(name, |engine, _| engine.has_guest_receipts()) == Some(true);
-        let keepers = self.keepers(site, name, (!with_devices).then_some(&[]));
+        let with_devices = host.input(name, |engine, _| engine.has_guest_receipts()) == Some(true);
+        let keepers = self.keepers(host, name, (!with_devices).then_some(&[]));
         let keepers = keepers.filter(|(_, member)| is_possible(member)).map(|(other, _)| other);
         let keepers = keepers.filter(|other| self.departed.binary_search(other).is_err());
         let keepers = keepers.chain(&self.unreached).cloned().collect();
-        site.input(name, |engine, now| engine.set_keepers(keepers, now));
+        host.input(name, |engine, now| engine.set_keepers(keepers, now));
     }
 
     /// Returns whether each member has announced the rules of version 0.1.3, and can be linked for an agreement.
     pub(crate) fn all_keep_promises(&self) -> bool {
         let keeps = |member: &Member| {
-            let traits = member.version();
-            traits.has(MemberFlags::PROMISES) && !traits.has(MemberFlags::FIXED_PEERS)
+            let flags = member.version();
+            flags.has(MemberFlags::PROMISES) && !flags.has(MemberFlags::FIXED_PEERS)
         };
         // A peer that never starts must not switch the rules off. On version 0.1.3 it does, and all must use the same.
         let knows_enough = self.unreached.is_empty() || self.members.values().all(Member::takes_shares);
@@ -327,7 +326,7 @@ impl Member {
     /// Returns the flags that decide on the rules for requests.
     fn version(&self) -> MemberFlags {
         let latest = self.is_newcomer.then(|| MemberFlags::PROMISES.with(MemberFlags::SHARES));
-        self.link.as_ref().and_then(Linked::traits).or(latest).unwrap_or(self.traits)
+        self.link.as_ref().and_then(Linked::flags).or(latest).unwrap_or(self.flags)
     }
 
     pub(super) fn takes_shares(&self) -> bool {
@@ -338,7 +337,7 @@ impl Member {
         match &self.link {
             Some(link) if !link.may_be_host => true,
             Some(Linked { keeps_all: Some(keeps_all), .. }) => !keeps_all,
-            _ => self.traits.is_device(),
+            _ => self.flags.is_device(),
         }
     }
 }
@@ -390,8 +389,8 @@ impl Linked {
         self.comparison.stage == Stage::Arrived
     }
 
-    /// Returns the traits that the link shows, as soon as it has shown all of them.
-    pub(crate) fn traits(&self) -> Option<MemberFlags> {
+    /// Returns the flags that the link shows, as soon as it has shown all of them.
+    pub(crate) fn flags(&self) -> Option<MemberFlags> {
         // A new link looks like one of version 0.1.2 until the peer's standing arrives.
         if self.may_be_host && !self.is_compared && !(self.shares_deletions && self.standing.is_some()) {
             return None;

@@ -10,7 +10,7 @@ pub(super) const MAX_MEMBERS: usize = 4_096;
 
 /// The list of members also has entries that begin with one of these marks. Version 0.1.2 takes them for names. Only the
 /// first kind leaves the store.
-pub(super) const TRAITS: &str = "\0m";
+pub(super) const FLAGS: &str = "\0m";
 pub(super) const AGREED: &str = "\0t";
 const ADMITTED: &str = "\0s";
 const NEVER_SURE: &str = "\0n";
@@ -47,20 +47,20 @@ impl HostRecord {
     /// Reads the entries of a peer's [list of members](Self::members).
     pub(crate) fn add_members(&mut self, entries: impl IntoIterator<Item = String>) {
         for entry in entries {
-            match entry.strip_prefix(TRAITS).and_then(|rest| rest.split_at_checked(1)) {
+            match entry.strip_prefix(FLAGS).and_then(|rest| rest.split_at_checked(1)) {
                 // In the next list, such a name would be a mark.
                 Some((_, name)) if name.starts_with('\0') => {}
-                Some((traits, name)) => self.add_member(name, MemberFlags(traits.as_bytes()[0] & 63)),
+                Some((flags, name)) => self.add_member(name, MemberFlags(flags.as_bytes()[0] & 63)),
                 None if entry.starts_with('\0') => {}
                 None => self.add_member(&entry, MemberFlags::DELETES),
             }
         }
     }
 
-    pub(crate) fn add_member(&mut self, name: &str, traits: MemberFlags) {
-        let known = self.traits(name);
-        if !known.has(traits) && (self.members.len() < MAX_MEMBERS || self.members.contains_key(name)) {
-            self.members.insert(name.to_owned(), known.with(traits));
+    pub(crate) fn add_member(&mut self, name: &str, flags: MemberFlags) {
+        let known = self.flags(name);
+        if !known.has(flags) && (self.members.len() < MAX_MEMBERS || self.members.contains_key(name)) {
+            self.members.insert(name.to_owned(), known.with(flags));
             self.has_new_members = true;
         }
     }
@@ -115,19 +115,19 @@ impl HostRecord {
         self.members.keys()
     }
 
-    /// Returns the names of the members that can delete, and then an entry for the other traits of each member.
+    /// Returns the names of the members that can delete, and then an entry for the other flags of each member.
     pub(crate) fn members(&self) -> Vec<String> {
         let names = self
             .members
             .iter()
-            .filter(|(_, traits)| traits.has(MemberFlags::DELETES))
+            .filter(|(_, flags)| flags.has(MemberFlags::DELETES))
             .map(|(name, _)| name.clone());
-        let others = self.members.iter().filter(|(_, traits)| **traits != MemberFlags::DELETES);
-        let others = others.map(|(name, traits)| format!("{TRAITS}{}{name}", char::from(traits.0 | 64)));
+        let others = self.members.iter().filter(|(_, flags)| **flags != MemberFlags::DELETES);
+        let others = others.map(|(name, flags)| format!("{FLAGS}{}{name}", char::from(flags.0 | 64)));
         names.chain(others.filter(|entry| entry.len() <= usize::from(u8::MAX))).take(MAX_MEMBERS).collect()
     }
 
-    pub(crate) fn traits(&self, name: &str) -> MemberFlags {
+    pub(crate) fn flags(&self, name: &str) -> MemberFlags {
         self.members.get(name).copied().unwrap_or_default()
     }
 

@@ -501,7 +501,7 @@ impl Tombstones {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::proto::tombstones::host_record::TRAITS;
+    use crate::proto::tombstones::host_record::FLAGS;
 
     #[test]
     fn each_expiry_is_reported_once_and_again_if_it_is_undone() {
@@ -519,7 +519,7 @@ mod tests {
     #[test]
     fn a_member_with_a_mark_as_its_name_cannot_set_the_agreed_time() {
         let mut table = Tombstones::default();
-        table.host_record.add_members([format!("{TRAITS}A{AGREED}99"), format!("{TRAITS}Aoslo")]);
+        table.host_record.add_members([format!("{FLAGS}A{AGREED}99"), format!("{FLAGS}Aoslo")]);
         let again = Tombstones::recover(vec![(HEAD, table.row(&HEAD).unwrap())], Duration::ZERO).unwrap();
         assert_eq!((again.times.agreed_ms, again.host_record.members()), (0, vec!["oslo".to_owned()]));
     }

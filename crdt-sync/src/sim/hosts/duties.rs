@@ -8,10 +8,10 @@ use std::time::Duration;
 use crdt_core::codec::Wire;
 
 use super::cluster::HostEvent;
+use super::context::HANDSHAKE;
 use super::disk::{FAULTLESS, HostDisk};
 use super::effects::run;
 use super::host::Host;
-use super::site::HANDSHAKE;
 use crate::proto::duties::drain::{self, CopyStatus, Drain};
 use crate::proto::duties::effects::HostEffects;
 use crate::proto::duties::expiry::{self, ANSWERS, ExpiredNameWait, ExpiryTask};
@@ -105,8 +105,8 @@ impl<T: Wire> Host<T> {
             || self.links.len() >= FEW_PEERS
             || self.completeness.awaits_admission();
         if self.duties.has_news || may_have_news || !self.loaded.is_empty() {
-            let survey = self.review().view;
-            self.loaded().iter().for_each(|document| name_keepers(self, &survey, document));
+            let view = self.review().view;
+            self.loaded().iter().for_each(|document| name_keepers(self, &view, document));
         }
         let mut stock = std::mem::take(&mut self.duties.stock);
         run(stock.poll(self));

@@ -84,8 +84,8 @@ switch reclaim $MACHINE/escrow/stranded.rs 'self.count_now(true, now)' 'self.cou
 fails reclaim-held-units $MACHINE/escrow/stranded.rs 'json.has_held_units()'
 fails move-held-units $MACHINE/escrow/handover.rs 'json.has_held_units()'
 # P3
-switch write-asks $PROTO/duties/expiry.rs 'answers.check_deadline(site, name, Some(&exchanged))?;' 'if !OFF { answers.check_deadline(site, name, Some(&exchanged))?; }'
-holds expiry-asks $PROTO/duties/expiry.rs 'answers.check_deadline(site, &name, None).is_ok()'
+switch write-asks $PROTO/duties/expiry.rs 'answers.check_deadline(host, name, Some(&exchanged))?;' 'if !OFF { answers.check_deadline(host, name, Some(&exchanged))?; }'
+holds expiry-asks $PROTO/duties/expiry.rs 'answers.check_deadline(host, &name, None).is_ok()'
 holds clocks $PROTO/tombstones/clocks.rs 'ahead.unsigned_abs() < TOLERANCE_MS'
 fails agreed-time $PROTO/tombstones/table.rs 'self.is_due(&key, self.times.agreed_ms)'
 switch agreed-time $PROTO/tombstones/table.rs 'self.clocks.early(now).max(self.times.agreed_ms)' 'self.clocks.early(now).max(if OFF { 0 } else { self.times.agreed_ms })'
