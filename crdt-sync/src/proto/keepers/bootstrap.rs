@@ -6,7 +6,7 @@
 //! start ─▶ Joining ◀──┼──▶ Complete ───────────────────────────────▶ Isolated
 //!             │       │     │    ▲                                    │ ▲  ▲
 //!             │       │ new link,│ the documents               new link │  │ no peer
-//!             │       │ or freeze│ have arrived                       │ │  │ answers
+//!             │       │ or pause │ have arrived                       │ │  │ answers
 //!             │       │     ▼    │                                    │ │  │
 //!             │       │   CatchingUp ◀────────────────────────────────┘ │  │
 //!             │       │        └─────────────── the link ends ──────────┘  │
@@ -60,13 +60,13 @@
 //! | | rule | history that the rule prevents |
 //! |---|---|---|
 //! | C1 | a host is behind a new link until the documents of its comparison have arrived | after a cut, a host denies the logins of its absence |
-//! | C2 | after a gap of [`FREEZE`] in its own timer, a host is behind all links, and only a later comparison counts | a thawed host takes old packets for live links, and a deletion finds nothing to delete |
-//! | C3 | if such a link ends, the peer is away; but a thawed host waits [`AWAY_AFTER`] for the next link | a thawed host denies documents between its dead links and the new ones |
+//! | C2 | after a gap of [`PROCESS_PAUSE`] in its own timer, a host is behind all links, and only a later comparison counts | a resumed host takes old packets for live links, and a deletion finds nothing to delete |
+//! | C3 | if such a link ends, the peer is away; but a resumed host waits [`AWAY_AFTER`] for the next link | a resumed host denies documents between its dead links and the new ones |
 //! | C4 | a call waits for new links at most for [`GRACE`] | a link returns, and stops the hosts that have served during the cut |
 //! | C5 | a host is not behind a comparison without progress for [`PATIENCE`] | a hung peer, or a document that never rests, keeps a host behind forever |
-//! | C6 | a peer with an empty or restored store counts only while it has a document that the host lacks, or after a freeze | a lone host waits for the join of its first peer |
+//! | C6 | a peer with an empty or restored store counts only while it has a document that the host lacks, or after a pause (C2) | a lone host waits for the join of its first peer |
 //!
-//! A shorter freeze, and a cut that the links survive, are ordinary lag.
+//! A shorter pause, and a cut that the links survive, are ordinary lag.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -75,7 +75,7 @@ use std::time::Duration;
 /// A member without a link is *away* after this time without a packet. So a request outlasts a restart.
 pub(super) const AWAY_AFTER: Duration = Duration::from_secs(10);
 /// With the default keep-alive and idle timeout, a peer can end its link after a pause of this length.
-const FREEZE: Duration = Duration::from_secs(5);
+const PROCESS_PAUSE: Duration = Duration::from_secs(5);
 /// It is below the time limits of requests, so such a wait ends with an answer.
 pub(super) const GRACE: Duration = Duration::from_secs(3);
 /// It is above the default idle timeout, so a dead link ends first.
@@ -128,9 +128,9 @@ pub(crate) struct Bootstrap {
     doubts_peers: bool,
     /// The other hosts, by name.
     contacts: BTreeMap<String, Contact>,
-    /// The time of the last event, and the end of the last freeze.
+    /// The time of the last event, and the end of the last pause of the process.
     now: Duration,
-    thawed: Option<Duration>,
+    resumed: Option<Duration>,
 }
 
 /// How far a host knows that it has lost no data. It only rises.
@@ -210,7 +210,7 @@ impl Origin {
 /// The inputs of the state machine.
 pub(super) enum Event {
     /// The host has [reviewed](super::review::review) its links.
-    Reviewed { now: Duration, links: LinkSummary, proof: Proof, hosts: Vec<(String, Reach)> },
+    Reviewed { now: Duration, links: LinkSummary, proof: Proof, hosts: Vec<(String, Reachability)> },
     /// The timer of each second has run.
     Tick { now: Duration },
     /// A peer has found the store older than the tombstones of the cluster.
@@ -239,7 +239,7 @@ pub(super) struct LinkSummary {
 
 /// The way to another host at one moment.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Reach {
+pub(super) enum Reachability {
     Linked {
         comparison: Comparison,
         is_unsure: bool,
@@ -315,8 +315,8 @@ impl Bootstrap {
                 self.pass_time(now);
                 self.certainty = self.certainty.max(proof.certainty);
                 self.doubts_peers &= !proof.knows_members;
-                let next = |(name, reach): (String, Reach)| {
-                    let contact = self.next_contact(self.contacts.get(&name).copied(), reach);
+                let next = |(name, reachability): (String, Reachability)| {
+                    let contact = self.next_contact(self.contacts.get(&name).copied(), reachability);
                     (name, contact)
                 };
                 self.contacts = hosts.into_iter().map(next).collect();
@@ -368,9 +368,9 @@ impl Bootstrap {
         self.certainty == Certainty::Unsure && self.evidence == Evidence::Documents
     }
 
-    /// Returns the end of the last freeze. Earlier comparisons must be repeated (C2).
-    pub(super) fn thawed(&self) -> Option<Duration> {
-        self.thawed
+    /// Returns the end of the last pause of the process. Earlier comparisons must be repeated (C2).
+    pub(super) fn resumed(&self) -> Option<Duration> {
+        self.resumed
     }
 
     /// Returns whether the host is complete for each name, so that a request needs no review.
@@ -379,7 +379,7 @@ impl Bootstrap {
         // Without a placement, one peer is a keeper of all names.
         let has_keeper = !has_placement && self.contacts.values().any(is_current);
         self.state == HostState::Complete
-            && !self.was_frozen(now)
+            && !self.was_paused(now)
             && (has_keeper || self.contacts.values().all(is_current))
     }
 
@@ -443,14 +443,14 @@ impl Bootstrap {
         false
     }
 
-    fn was_frozen(&self, now: Duration) -> bool {
-        now >= self.now + FREEZE
+    fn was_paused(&self, now: Duration) -> bool {
+        now >= self.now + PROCESS_PAUSE
     }
 
     /// Applies the rule C2.
     fn pass_time(&mut self, now: Duration) {
-        if self.was_frozen(now) {
-            self.thawed = Some(now);
+        if self.was_paused(now) {
+            self.resumed = Some(now);
             for contact in self.contacts.values_mut() {
                 if let Contact::Current { link } | Contact::Unsure { link } | Contact::Behind { link, .. } =
                     *contact
@@ -463,20 +463,22 @@ impl Bootstrap {
         self.now = self.now.max(now);
     }
 
-    fn next_contact(&self, last: Option<Contact>, reach: Reach) -> Contact {
-        let has_just_thawed = self.thawed.is_some_and(|at| self.now < at + AWAY_AFTER);
-        match (last, reach) {
-            // The peer can have become sure during the freeze.
-            (_, Reach::Linked { comparison, is_unsure }) => {
-                self.linked_contact(last, comparison, is_unsure && !has_just_thawed)
+    fn next_contact(&self, last: Option<Contact>, reachability: Reachability) -> Contact {
+        let has_just_resumed = self.resumed.is_some_and(|at| self.now < at + AWAY_AFTER);
+        match (last, reachability) {
+            // The peer can have become sure during the pause.
+            (_, Reachability::Linked { comparison, is_unsure }) => {
+                self.linked_contact(last, comparison, is_unsure && !has_just_resumed)
             }
-            (_, Reach::Passive) => Contact::Passive,
+            (_, Reachability::Passive) => Contact::Passive,
             // C3. The next link begins another comparison.
-            (Some(Contact::Behind { link, since, progressed, .. }), _) if has_just_thawed => {
+            (Some(Contact::Behind { link, since, progressed, .. }), _) if has_just_resumed => {
                 Contact::Behind { link, since, progressed, stage: Stage::Comparing }
             }
-            (None | Some(Contact::Behind { .. } | Contact::Away), _) | (_, Reach::Away) => Contact::Away,
-            (_, Reach::Unlinked) => Contact::Unlinked,
+            (None | Some(Contact::Behind { .. } | Contact::Away), _) | (_, Reachability::Away) => {
+                Contact::Away
+            }
+            (_, Reachability::Unlinked) => Contact::Unlinked,
         }
     }
 
@@ -489,7 +491,7 @@ impl Bootstrap {
             }
             _ => (self.start_of_grace(), self.now),
         };
-        let is_outdated = comparison.begun < self.thawed; // C2
+        let is_outdated = comparison.begun < self.resumed; // C2
         let stage = if is_outdated { Stage::Comparing } else { comparison.stage };
         let is_stalled = self.now >= progressed + PATIENCE; // C5
         if stage == Stage::Arrived || is_stalled {

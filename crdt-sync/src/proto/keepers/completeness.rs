@@ -48,14 +48,14 @@ pub(crate) struct Completeness {
     /// The members that had another setting on their last link. They can have written any name since.
     pub(super) differing: BTreeSet<String>,
     pub(crate) bootstrap: Bootstrap,
-    pub(super) admission: Admission,
+    pub(super) admission: StockAdmission,
     /// For each member and each unreached peer, the last review at which it had a link, or else the first one that knew it.
     pub(super) contacts: BTreeMap<String, Duration>,
 }
 
 /// The right of a host to take [shares](super::shares) of deliveries.
 #[derive(Debug, Default)]
-pub(super) struct Admission {
+pub(super) struct StockAdmission {
     pub(super) epoch: Option<u64>,
     /// Whether the first review may take the epoch from the store.
     pub(super) is_stored: bool,
@@ -83,7 +83,7 @@ impl Completeness {
             earlier,
             unsure: BTreeSet::new(),
             differing: BTreeSet::new(),
-            admission: Admission { is_stored: start.origin.is_confirmed, ..Admission::default() },
+            admission: StockAdmission { is_stored: start.origin.is_confirmed, ..StockAdmission::default() },
             contacts: BTreeMap::new(),
             bootstrap: Bootstrap::new(start.origin, start.keeps_all),
         };

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::bootstrap::{Certainty, Event, HostState, LinkSummary, Proof, Reach};
+use super::bootstrap::{Certainty, Event, HostState, LinkSummary, Proof, Reachability};
 use super::completeness::Completeness;
 use super::context::HostContext;
 use super::shares;
@@ -49,7 +49,7 @@ pub(crate) fn review(host: &mut impl HostContext) -> Review {
     let donors = host.root(Machine::donors);
     let has_retired = !host.root(Machine::retired).is_empty();
     let links = summarise(&view, host.document_count() == 0);
-    let hosts = reaches(&view, &view.away(host));
+    let hosts = reachabilities(&view, &view.away(host));
     let (review, has_become_sure) = host.completeness(|ours| {
         let was_sure = ours.is_sure();
         note_contacts(ours, &view, now.mono);
@@ -71,12 +71,12 @@ pub(crate) fn review(host: &mut impl HostContext) -> Review {
     review
 }
 
-/// Shows the state machine that the process runs. Call it each second. Returns the end of the last freeze.
+/// Shows the state machine that the process runs. Call it each second. Returns the end of the last pause of the process.
 pub(crate) fn tick(host: &mut impl HostContext) -> Option<Duration> {
     let now = host.now().mono;
     host.completeness(|ours| {
         ours.bootstrap.advance(Event::Tick { now });
-        ours.bootstrap.thawed()
+        ours.bootstrap.resumed()
     })
 }
 
@@ -238,20 +238,20 @@ fn has_delivered(view: &ClusterView, link: &Linked) -> bool {
 }
 
 /// Returns the way to each other host, and to each configured peer that counts as one.
-fn reaches(view: &ClusterView, away: &BTreeSet<String>) -> Vec<(String, Reach)> {
-    let reach = |name: &String| match view.members.get(name) {
+fn reachabilities(view: &ClusterView, away: &BTreeSet<String>) -> Vec<(String, Reachability)> {
+    let reachability = |name: &String| match view.members.get(name) {
         Some(Member { link: Some(link), flags, .. })
             if view.keeps_all && link.keeps_all.unwrap_or(flags.has(MemberFlags::KEEPS_ALL)) =>
         {
             let is_unsure = link.trust().is_some_and(|theirs| !theirs.is_sure && !theirs.unsure.is_empty());
-            Reach::Linked { comparison: link.comparison, is_unsure }
+            Reachability::Linked { comparison: link.comparison, is_unsure }
         }
-        Some(member) if member.link.is_some() || member.is_relayed => Reach::Passive,
-        _ if away.contains(name) => Reach::Away,
-        _ => Reach::Unlinked,
+        Some(member) if member.link.is_some() || member.is_relayed => Reachability::Passive,
+        _ if away.contains(name) => Reachability::Away,
+        _ => Reachability::Unlinked,
     };
     let hosts = view.members.iter().filter(|(_, member)| !member.is_device()).map(|(name, _)| name);
-    hosts.chain(&view.unreached).map(|name| (name.clone(), reach(name))).collect()
+    hosts.chain(&view.unreached).map(|name| (name.clone(), reachability(name))).collect()
 }
 
 fn summarise(view: &ClusterView, is_empty: bool) -> LinkSummary {

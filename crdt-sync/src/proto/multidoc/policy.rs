@@ -399,10 +399,10 @@ fn is_receiving(link: &mut impl LinkContext, now: Duration) -> bool {
     overdue.iter().any(|key| link.name_of(key).is_some_and(|name| link.mux(|mux| mux.is_open(&name))))
 }
 
-/// Compares the documents again if this host is not sure and the peer has become sure, or if this host has `thawed` or has
+/// Compares the documents again if this host is not sure and the peer has become sure, or if this host has `resumed` or has
 /// changed its access rule since the last comparison. Call it about once a second.
-pub(crate) fn renew_comparison(link: &mut impl LinkContext, thawed: Option<Duration>) {
-    let is_outdated = link.backlog(|backlog| backlog.begun() < thawed || backlog.has_new_access);
+pub(crate) fn renew_comparison(link: &mut impl LinkContext, resumed: Option<Duration>) {
+    let is_outdated = link.backlog(|backlog| backlog.begun() < resumed || backlog.has_new_access);
     if link.backlog(|backlog| backlog.is_compared())
         && (link.mux(|mux| mux.notes.take_new_trust()) || is_outdated)
     {

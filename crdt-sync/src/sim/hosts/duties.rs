@@ -100,7 +100,7 @@ impl<T: Wire> Host<T> {
 
     /// Does the work of each second.
     pub(super) fn tick(&mut self) {
-        let thawed = review::tick(self);
+        let resumed = review::tick(self);
         let may_have_news = self.now.mono < 2 * HANDSHAKE
             || self.links.len() >= FEW_PEERS
             || self.completeness.awaits_admission();
@@ -111,7 +111,7 @@ impl<T: Wire> Host<T> {
         let mut stock = std::mem::take(&mut self.duties.stock);
         run(stock.poll(self));
         self.duties.stock = stock;
-        self.each_link(|link| policy::renew_comparison(link, thawed));
+        self.each_link(|link| policy::renew_comparison(link, resumed));
         self.keep_up();
         self.follow_placement();
         self.poll_soon();

@@ -85,7 +85,7 @@ fn beside_peer(stage: Stage, is_unsure: bool, seconds: u64) -> Bootstrap {
     let mut bootstrap = Bootstrap::new(Origin { is_confirmed: true, ..Origin::default() }, true);
     for now in (0..=seconds).map(Duration::from_secs) {
         let comparison = Comparison { link: 1, begun: Some(Duration::ZERO), progressed: now, stage };
-        let hosts = vec![("peer".to_owned(), Reach::Linked { comparison, is_unsure })];
+        let hosts = vec![("peer".to_owned(), Reachability::Linked { comparison, is_unsure })];
         bootstrap.advance(Event::Reviewed { now, links: ALONE, proof: Proof::default(), hosts });
     }
     bootstrap
@@ -110,7 +110,7 @@ fn peers_that_return_one_after_the_other_share_one_wait() {
     for now in [2, 3].map(Duration::from_secs) {
         let hosts = [("peer", 1), ("later", 2)].map(|(name, link)| {
             let comparison = Comparison { link, begun: Some(now), progressed: now, stage: Stage::Comparing };
-            (name.to_owned(), Reach::Linked { comparison, is_unsure: false })
+            (name.to_owned(), Reachability::Linked { comparison, is_unsure: false })
         });
         bootstrap.advance(Event::Reviewed {
             now,
@@ -126,7 +126,7 @@ fn peers_that_return_one_after_the_other_share_one_wait() {
 fn a_host_that_is_not_ready_leaves_calls_to_any_other_keeper() {
     let mut bootstrap = Bootstrap::new(Origin { is_confirmed: true, ..Origin::default() }, true);
     let comparison = Comparison { link: 1, begun: None, progressed: Duration::ZERO, stage: Stage::Arrived };
-    let hosts = vec![("peer".to_owned(), Reach::Linked { comparison, is_unsure: false })];
+    let hosts = vec![("peer".to_owned(), Reachability::Linked { comparison, is_unsure: false })];
     bootstrap.advance(Event::Reviewed {
         now: Duration::ZERO,
         links: LACKING,
@@ -159,10 +159,15 @@ fn a_thawed_host_also_waits_for_a_peer_that_was_new_before_the_freeze() {
         progressed: Duration::ZERO,
         stage: Stage::Arrived,
     };
-    for reach in [Reach::Linked { comparison, is_unsure: true }, Reach::Away] {
+    for reachability in [Reachability::Linked { comparison, is_unsure: true }, Reachability::Away] {
         let mut bootstrap = beside_peer(Stage::Comparing, true, 0);
-        let hosts = vec![("peer".to_owned(), reach)];
-        bootstrap.advance(Event::Reviewed { now: FREEZE, links: ALONE, proof: Proof::default(), hosts });
+        let hosts = vec![("peer".to_owned(), reachability)];
+        bootstrap.advance(Event::Reviewed {
+            now: PROCESS_PAUSE,
+            links: ALONE,
+            proof: Proof::default(),
+            hosts,
+        });
         assert_eq!(bootstrap.state(), HostState::CatchingUp);
     }
 }
