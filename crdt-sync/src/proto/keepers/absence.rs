@@ -107,16 +107,18 @@ impl AbsenceCheck {
             Need::Certainty => return review(host).check_sure_of(name).err().unwrap_or_default().names,
             Need::SoleHolder => {
                 let review = review(host);
-                let silent =
-                    review.check_sure_of(name).ok().and_then(|()| review.is_sole_holder(host, name).err());
-                return silent.unwrap_or_default().names;
+                if review.check_sure_of(name).is_err() {
+                    return Vec::new();
+                }
+                return review.is_sole_holder(host, name).err().unwrap_or_default().names;
             }
             Need::ExpiredName if !is_expired(host, name) => return Vec::new(),
             Need::ExpiredName if view.links().next().is_none() => {
                 // The host also needs the clock of one other host.
-                let has_clock =
-                    |member: &Member| member.flags.has(MemberFlags::PROMISES) && !member.is_device();
-                let clocks = view.members.iter().filter(|(_, member)| has_clock(member));
+                let clocks = view
+                    .members
+                    .iter()
+                    .filter(|(_, member)| member.flags.has(MemberFlags::PROMISES) && !member.is_device());
                 let away = view.away(host);
                 let has_none = clocks.clone().all(|(other, _)| away.contains(other));
                 let keepers = view.keepers(host, name, Some(&exchanged));
@@ -223,26 +225,27 @@ fn review_keepers(host: &mut impl HostContext, name: &str) -> BTreeSet<String> {
 
 /// Returns the members that block some calls now, and the configured peers that count as members.
 pub(crate) fn obstacles(view: &ClusterView) -> Vec<(String, Obstacle)> {
-    let of_member = |(name, member): (&String, &Member)| {
-        let obstacle = match &member.link {
-            None if member.is_relayed => return None,
-            None if member.flags == MemberFlags::default() => Obstacle::Unknown,
-            None => Obstacle::Unlinked,
-            Some(link) if link.may_be_host && !link.is_compared => return None,
-            Some(link) if link.flags()?.has(MemberFlags::PROMISES) && link.takes_shares() => return None,
-            Some(_) => Obstacle::Outdated,
-        };
-        Some((name.clone(), obstacle))
-    };
     let peers = view.unreached.iter().filter(|peer| !view.members.contains_key(*peer));
     view.members
         .iter()
-        .filter_map(of_member)
+        .filter_map(|(name, member)| obstacle_of(member).map(|obstacle| (name.clone(), obstacle)))
         .chain(peers.map(|peer| (peer.clone(), Obstacle::Unreached)))
         .collect()
 }
 
+fn obstacle_of(member: &Member) -> Option<Obstacle> {
+    match &member.link {
+        None if member.is_relayed => None,
+        None if member.flags == MemberFlags::default() => Some(Obstacle::Unknown),
+        None => Some(Obstacle::Unlinked),
+        Some(link) if link.may_be_host && !link.is_compared => None,
+        Some(link) if link.flags()?.has(MemberFlags::PROMISES) && link.takes_shares() => None,
+        Some(_) => Some(Obstacle::Outdated),
+    }
+}
+
 fn is_expired(host: &mut impl HostContext, name: &str) -> bool {
-    let (key, now) = (host.key_of(name), host.now());
+    let key = host.key_of(name);
+    let now = host.now();
     host.tombstones(|known| known.is_due(&key, known.early(now)))
 }

@@ -12,7 +12,6 @@ use super::context::{HostContext, LinkParts};
 use super::review::standing;
 use super::view::{ClusterView, Member, Silent};
 use crate::proto::digest::Key;
-use crate::proto::machine::Machine;
 use crate::proto::multidoc::mux::MAX_COMPARED;
 use crate::proto::peer_id::PeerId;
 use crate::proto::tombstones::Times;
@@ -61,6 +60,14 @@ struct Asked {
     exchanged: BTreeSet<Arc<str>>,
 }
 
+/// A peer that has answered the first *sync*.
+struct Answered {
+    link_id: u64,
+    peer: String,
+    /// Its answer to the probe, if that has arrived: the state hash of its document, if it has one.
+    probed: Option<Option<u64>>,
+}
+
 /// The answers so far.
 #[derive(Debug)]
 pub(crate) struct Acks {
@@ -96,7 +103,9 @@ impl SyncBarrier {
         let answers = self.poll(host);
         let keepers = answers.view.keepers(host, self.document.as_deref().unwrap_or_default(), None);
         let result = answers.check(keepers, false);
-        if let (Err(silent), true) = (&result, answers.view.few_links) {
+        if let Err(silent) = &result
+            && answers.view.few_links
+        {
             host.root_input(|engine, now| engine.seek_members(&silent.names, now));
         }
         result
@@ -104,18 +113,20 @@ impl SyncBarrier {
 
     /// Asks the peers that were not asked yet, and collects the answers.
     pub(crate) fn poll(&mut self, host: &mut impl HostContext) -> Acks {
-        let (view, now) = (ClusterView::of(host), host.now());
+        let view = ClusterView::of(host);
+        let now = host.now();
         let ours = standing(host, &view, self.times);
         let key = self.document.as_deref().map(|name| host.key_of(name));
         let keepers: Option<BTreeSet<String>> = self
             .document
             .as_deref()
-            .map(|name| view.keepers(host, name, None).map(|it| it.0.clone()).collect());
+            .map(|name| view.keepers(host, name, None).map(|(keeper, _)| keeper.clone()).collect());
         let few = self.asked.iter().filter(|(_, asked)| asked.exchanged.len() <= EXPEDITED);
         let awaited: BTreeMap<u64, Vec<_>> = few
             .map(|(id, asked)| (*id, asked.exchanged.iter().map(|name| host.key_of(name)).collect()))
             .collect();
-        let (caught_up, mut answered) = (self.caught_up(host), Vec::new());
+        let caught_up = self.caught_up(host);
+        let mut answered = Vec::new();
         host.each_link(|link| {
             let is_needed = keepers.as_ref().is_none_or(|names| names.contains(link.name));
             // The comparison brings the tombstones from before the link.
@@ -125,12 +136,14 @@ impl SyncBarrier {
             if let Some(asked) = self.asked.get_mut(&link.id) {
                 if link.mux.is_synced(asked.first) {
                     let probed = key.and_then(|key| link.mux.notes.probed(&key));
-                    answered.push((link.id, link.name.to_owned(), probed));
+                    answered.push(Answered { link_id: link.id, peer: link.name.to_owned(), probed });
                 }
                 is_due = !asked.is_heard && link.mux.is_synced(asked.last);
                 if is_due && asked.looks > 0 && asked.looked < asked.last {
-                    asked.exchanged.extend(pending(&link).filter(|it| it.starts_with(&self.prefix)).cloned());
-                    (asked.looks, asked.looked) = (asked.looks - 1, asked.last);
+                    let below = pending(&link).filter(|name| name.starts_with(&self.prefix));
+                    asked.exchanged.extend(below.cloned());
+                    asked.looks -= 1;
+                    asked.looked = asked.last;
                 }
                 is_due &= asked.looks > 0 || now.mono >= asked.at + AGAIN;
             }
@@ -149,22 +162,37 @@ impl SyncBarrier {
                     link.mux.probe(key, now.mono);
                 }
                 link.mux.tell_standing(&ours, now);
-                let (last, looks) =
-                    (link.mux.sync().unwrap_or_default(), if self.is_about_all { LOOKS } else { 0 });
+                let last = link.mux.sync().unwrap_or_default();
+                let looks = if self.is_about_all { LOOKS } else { 0 };
                 let asked =
                     self.asked.entry(link.id).or_insert(Asked { first: last, looks, ..Asked::default() });
-                (asked.last, asked.at) = (last, now.mono);
+                asked.last = last;
+                asked.at = now.mono;
             }
         });
+        self.collect_answers(host, view, answered)
+    }
+
+    /// Decides which of the answers count.
+    fn collect_answers(
+        &mut self,
+        host: &mut impl HostContext,
+        view: ClusterView,
+        answered: Vec<Answered>,
+    ) -> Acks {
         let mut answers = Acks { view, stored: Vec::new(), heard: BTreeSet::new() };
-        for (id, name, state) in answered {
-            let was_heard = self.asked.get(&id).is_some_and(|asked| asked.is_heard);
-            let is_heard = answers.counts(&name)
+        for Answered { link_id, peer, probed } in answered {
+            let was_heard = self.asked.get(&link_id).is_some_and(|asked| asked.is_heard);
+            let is_heard = answers.counts(&peer)
                 && (was_heard
-                    || self.has_document_of(host, &name, state) && self.has_all_of(host, id, &name));
-            self.asked.entry(id).and_modify(|asked| asked.is_heard = is_heard);
-            answers.heard.extend(is_heard.then(|| name.clone()));
-            answers.stored.push(name);
+                    || self.has_document_of(host, &peer, probed) && self.has_all_of(host, link_id, &peer));
+            if let Some(asked) = self.asked.get_mut(&link_id) {
+                asked.is_heard = is_heard;
+            }
+            if is_heard {
+                answers.heard.insert(peer.clone());
+            }
+            answers.stored.push(peer);
         }
         answers
     }
@@ -177,12 +205,15 @@ impl SyncBarrier {
         answers: &Acks,
         since: Duration,
     ) -> Result<(), Silent> {
-        let (now, mut busy, mut late) = (host.now().mono, Vec::new(), Vec::new());
+        let now = host.now().mono;
+        let mut busy = Vec::new();
+        let mut late = Vec::new();
         host.each_link(|link| {
             if !link.mux.shares_deletions() || answers.heard.contains(link.name) {
                 return;
             }
-            let (activity, asked) = (&link.mux.activity, self.asked.get(&link.id));
+            let activity = &link.mux.activity;
+            let asked = self.asked.get(&link.id);
             let is_within = |begin: Duration, limit| now < begin + limit + activity.allowance();
             let can_answer = link.mux.peer_keeps_all() == Some(true)
                 && answers.counts(link.name)
@@ -199,9 +230,7 @@ impl SyncBarrier {
         });
         for (peer, asked, mut keys) in late {
             keys.extend(asked.iter().flat_map(|asked| &asked.exchanged).map(|name| host.key_of(name)));
-            let mut is_stuck =
-                |key| host.name_of(key).and_then(|name| host.input(&name, |engine, _| engine.is_stuck()));
-            if keys.is_empty() || keys.iter().any(|key| is_stuck(key) != Some(true)) {
+            if keys.is_empty() || keys.iter().any(|key| !is_stuck(host, key)) {
                 busy.push(peer);
             }
         }
@@ -220,27 +249,38 @@ impl SyncBarrier {
                 links.push((link.id, link.backlog.missing_keys().collect()));
             }
         });
-        let other = |key: &Key| host.name_of(key).filter(|name| !name.starts_with(prefix));
-        let named = |(id, keys): (u64, Vec<Key>)| Some((id, keys.iter().map(other).collect::<Option<_>>()?));
-        let mut links: BTreeMap<u64, Vec<String>> = links.into_iter().filter_map(named).collect();
+        let mut unrelated: BTreeMap<u64, Vec<String>> = BTreeMap::new();
+        for (id, keys) in links {
+            let names = keys.iter().map(|key| host.name_of(key).filter(|name| !name.starts_with(prefix)));
+            if let Some(names) = names.collect() {
+                unrelated.insert(id, names);
+            }
+        }
         // If a document waits for room at the peer, a new one can wait there too.
         host.each_link(|link| {
-            if links.get(&link.id).is_some_and(|names| !names.iter().all(|name| link.mux.is_open(name))) {
-                links.remove(&link.id);
+            if unrelated.get(&link.id).is_some_and(|names| !names.iter().all(|name| link.mux.is_open(name))) {
+                unrelated.remove(&link.id);
             }
         });
-        links.into_keys().collect()
+        unrelated.into_keys().collect()
     }
 
     /// Returns whether this host has the updates of all documents of a peer, if the question is about them. The peer has
     /// opened a substream for each changed document before its [last answer](LOOKS).
     fn has_all_of(&mut self, host: &mut impl HostContext, link_id: u64, peer: &str) -> bool {
-        let Some(asked) = self.asked.get_mut(&link_id).filter(|_| self.is_about_all) else { return true };
+        if !self.is_about_all {
+            return true;
+        }
+        let Some(asked) = self.asked.get_mut(&link_id) else { return true };
         let mut open = BTreeSet::new();
-        host.each_link(|link| open.extend(pending(&link).filter(|_| link.id == link_id).cloned()));
+        host.each_link(|link| {
+            if link.id == link_id {
+                open.extend(pending(&link).cloned());
+            }
+        });
         asked.exchanged.retain(|name| {
-            let has_updates = |engine: &mut Machine, _| engine.catch_up(Some(peer), &mut self.vectors);
-            open.contains(name) && host.input(name, has_updates) != Some(true)
+            open.contains(name)
+                && host.input(name, |engine, _| engine.catch_up(Some(peer), &mut self.vectors)) != Some(true)
         });
         asked.looks == 0 && asked.exchanged.is_empty()
     }
@@ -263,10 +303,7 @@ impl SyncBarrier {
             Some(ours) if ours != 0 && (ours == theirs || !ours == theirs) => true,
             // The answer has made the hosts open a substream, unless this one takes no new documents.
             None if !host.completeness(|ours| ours.keeps_all && ours.holds(name)) => true,
-            _ => {
-                let has_updates = |engine: &mut Machine, _| engine.catch_up(Some(peer), &mut self.vectors);
-                host.input(name, has_updates) == Some(true)
-            }
+            _ => host.input(name, |engine, _| engine.catch_up(Some(peer), &mut self.vectors)) == Some(true),
         }
     }
 }
@@ -340,9 +377,16 @@ fn pending<'a, P: Clone>(link: &'a LinkParts<'_, P>) -> impl Iterator<Item = &'a
     link.mux.names().chain(link.backlog.deferred().values())
 }
 
+/// Returns whether a document is in memory, and its engine [is stuck](crate::proto::machine::Machine::is_stuck).
+fn is_stuck(host: &mut impl HostContext, key: &Key) -> bool {
+    let Some(name) = host.name_of(key) else { return false };
+    host.input(&name, |engine, _| engine.is_stuck()) == Some(true)
+}
+
 /// Answers the *sync* of a peer. Call it when the store has all tombstones, and the head, from the time of the *sync*.
 pub(crate) fn answer(host: &mut impl HostContext, link_id: u64, number: u64) {
-    let (view, now) = (ClusterView::of(host), host.now());
+    let view = ClusterView::of(host);
+    let now = host.now();
     let ours = standing(host, &view, Times::default());
     host.each_link(|link| {
         if link.id == link_id {

@@ -186,6 +186,17 @@ enum Contact {
     Away,
 }
 
+impl Contact {
+    fn is_current(&self) -> bool {
+        matches!(self, Self::Current { .. })
+    }
+
+    /// Returns whether the peer can have changes for this host, now or after its return.
+    fn is_donor(&self) -> bool {
+        !matches!(self, Self::Passive | Self::Unsure { .. })
+    }
+}
+
 /// The store of a host at its start.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Origin {
@@ -315,11 +326,7 @@ impl Bootstrap {
                 self.pass_time(now);
                 self.certainty = self.certainty.max(proof.certainty);
                 self.doubts_peers &= !proof.knows_members;
-                let next = |(name, reachability): (String, Reachability)| {
-                    let contact = self.next_contact(self.contacts.get(&name).copied(), reachability);
-                    (name, contact)
-                };
-                self.contacts = hosts.into_iter().map(next).collect();
+                self.contacts = self.next_contacts(hosts);
                 self.continue_join(links)
             }
         };
@@ -375,12 +382,11 @@ impl Bootstrap {
 
     /// Returns whether the host is complete for each name, so that a request needs no review.
     pub(super) fn is_settled(&self, now: Duration, has_placement: bool) -> bool {
-        let is_current = |contact: &Contact| matches!(contact, Contact::Current { .. });
         // Without a placement, one peer is a keeper of all names.
-        let has_keeper = !has_placement && self.contacts.values().any(is_current);
+        let has_keeper = !has_placement && self.contacts.values().any(Contact::is_current);
         self.state == HostState::Complete
             && !self.was_paused(now)
-            && (has_keeper || self.contacts.values().all(is_current))
+            && (has_keeper || self.contacts.values().all(Contact::is_current))
     }
 
     /// Returns whether the other keepers of a name should serve its calls.
@@ -463,6 +469,14 @@ impl Bootstrap {
         self.now = self.now.max(now);
     }
 
+    fn next_contacts(&self, hosts: Vec<(String, Reachability)>) -> BTreeMap<String, Contact> {
+        let contacts = hosts.into_iter().map(|(name, reachability)| {
+            let contact = self.next_contact(self.contacts.get(&name).copied(), reachability);
+            (name, contact)
+        });
+        contacts.collect()
+    }
+
     fn next_contact(&self, last: Option<Contact>, reachability: Reachability) -> Contact {
         let has_just_resumed = self.resumed.is_some_and(|at| self.now < at + AWAY_AFTER);
         match (last, reachability) {
@@ -519,9 +533,8 @@ impl Bootstrap {
 
     fn side(&self, counts: impl Fn(&str) -> bool) -> Side {
         let contacts = || self.contacts.iter().filter(|(name, _)| counts(name)).map(|(_, contact)| *contact);
-        let current = contacts().filter(|contact| matches!(contact, Contact::Current { .. })).count();
-        let is_donor = |contact: &Contact| !matches!(contact, Contact::Passive | Contact::Unsure { .. });
-        let others = contacts().filter(is_donor).count() - current;
+        let current = contacts().filter(Contact::is_current).count();
+        let others = contacts().filter(Contact::is_donor).count() - current;
         let is_behind = contacts().any(|contact| matches!(contact, Contact::Behind { .. }));
         let awaited = contacts().filter_map(|contact| match contact {
             Contact::Behind { since, stage, .. } if self.is_in_grace(since) => Some(stage),

@@ -87,8 +87,7 @@ impl Completeness {
             contacts: BTreeMap::new(),
             bootstrap: Bootstrap::new(start.origin, start.keeps_all),
         };
-        let has_had = |name: &str| this.is_sure() && this.has_always_held(name);
-        this.unsure = this.current.gains(&this.name, &this.earlier, has_had);
+        this.unsure = this.current.gains(&this.name, &this.earlier, |name| this.has_always_had(name));
         this.place(start.placement);
         this
     }
@@ -178,6 +177,11 @@ impl Completeness {
         self.holds(name) && self.earlier.iter().all(|earlier| earlier.holds(&self.name, name))
     }
 
+    /// Returns whether the host has always held a name, and has lost no data.
+    fn has_always_had(&self, name: &str) -> bool {
+        self.is_sure() && self.has_always_held(name)
+    }
+
     /// Returns whether no other host holds a name under any setting of the history.
     pub(super) fn has_always_held_alone(&self, name: &str) -> bool {
         let alone = Some(std::slice::from_ref(&self.name));
@@ -186,11 +190,11 @@ impl Completeness {
 
     /// Returns the settings under which other hosts can have got documents. A new host knows only the current one.
     pub(crate) fn former(&self) -> Vec<Placement> {
-        let known = |former: &Placement| match *former == Placement::nobody() {
-            true => Placement::clone(&self.current),
-            false => former.clone(),
-        };
-        self.earlier.iter().map(known).collect()
+        let settings = self
+            .earlier
+            .iter()
+            .map(|former| if *former == Placement::nobody() { &*self.current } else { former });
+        settings.cloned().collect()
     }
 
     /// Returns the row for the store: the texts of all settings, with a zero byte between them.

@@ -85,7 +85,9 @@ fn exchange_standings(host: &mut impl HostContext, view: &ClusterView, is_empty:
     let ours = standing(host, view, Times::default());
     let has_deadlines = host.tombstones(|known| {
         for (name, link) in view.links() {
-            link.flags().into_iter().for_each(|flags| known.host_record_mut().add_member(name, flags));
+            if let Some(flags) = link.flags() {
+                known.host_record_mut().add_member(name, flags);
+            }
         }
         let clocks = view.links().filter_map(|(name, link)| Some((name, link.standing.as_ref()?.1)));
         known.note_clocks(clocks, |name| view.members.contains_key(name), view.keeps_all, now);
@@ -163,31 +165,31 @@ fn resolve(
     if !ours.is_current(&view.placement) || ours.is_refused() {
         return (proof, Silent::default());
     }
-    let delivered = |name: &str, member: &Member| {
-        let donor = donors.iter().find(|donor| donor.name == name)?;
-        member.link.as_ref().is_some_and(|link| has_delivered(view, link)).then_some(donor)
-    };
     for (name, member) in &view.members {
-        let (Some(donor), Some(link)) = (delivered(name, member), &member.link) else { continue };
+        let Some(donor) = delivered_donor(view, donors, name, member) else { continue };
+        let Some(link) = &member.link else { continue };
         if donor.has_root && (link.keeps_all == Some(true) || !view.keeps_all) {
             learn_from(ours, view, (name, link), donor, &mut proof);
         }
     }
-    let is_missed =
-        |(name, member): &(&String, &Member)| !member.is_relayed && delivered(name, member).is_none();
-    let is_pending = |member: &Member| member.link.as_ref().is_some_and(|link| !view.is_clear(link));
+    let is_missed = |name: &str, member: &Member| {
+        !member.is_relayed && delivered_donor(view, donors, name, member).is_none()
+    };
     let hosts = view.members.iter().filter(|(_, member)| view.keeps_all && !member.is_device());
-    let hosts = hosts.filter(|entry| is_missed(entry) || is_pending(entry.1)).map(|(name, _)| name);
+    let awaited_hosts = hosts
+        .filter(|&(name, member)| is_missed(name, member) || has_unclear_link(view, member))
+        .map(|(name, _)| name);
     // A host that has met no member takes itself for the first one only if it expects none.
     let expects_peers =
         ours.must_join || ours.bootstrap.doubts_peers() && !view.dialling.unreached.is_empty();
     let is_outside =
         proof.certainty == Certainty::Unsure && expects_peers && view.members.is_empty() && !has_retired;
-    let configured = view.unreached.iter().filter(|_| ours.must_join || is_outside);
-    let silent = Silent::check(hosts.chain(configured)).err();
+    let awaited_peers: &[String] = if ours.must_join || is_outside { &view.unreached } else { &[] };
+    let silent = Silent::check(awaited_hosts.chain(awaited_peers)).err();
     // A departed node has no data, and a fleet has many of them.
     let is_spared = |name: &String| !view.keeps_all && view.departed.binary_search(name).is_ok();
-    let has_heard_all = !view.members.iter().any(|entry| is_missed(&entry) && !is_spared(entry.0));
+    let has_heard_all =
+        !view.members.iter().any(|(name, member)| is_missed(name, member) && !is_spared(name));
     let knows_peers = !is_outside && !ours.bootstrap.is_discovering(links);
     if silent.is_none() && knows_peers && (view.keeps_all || has_heard_all) {
         ours.unsure.clear();
@@ -214,13 +216,15 @@ fn learn_from(
     donor: &Donor,
     proof: &mut Proof,
 ) {
-    let is_sure_of = |prefix: &str| match &link.compared {
-        _ if !view.placement.holds(name, prefix) => false,
-        Some(theirs) => !theirs.unsure.contains(&line_hash(prefix)),
-        // Version 0.1.2 does not tell which lines it has gained.
-        None => donor.is_sure && view.placement.is_empty(),
-    };
-    ours.unsure.retain(|prefix| !is_sure_of(prefix));
+    ours.unsure.retain(|prefix| {
+        let is_peer_sure = match &link.compared {
+            _ if !view.placement.holds(name, prefix) => false,
+            Some(theirs) => !theirs.unsure.contains(&line_hash(prefix)),
+            // Version 0.1.2 does not tell which lines it has gained.
+            None => donor.is_sure && view.placement.is_empty(),
+        };
+        !is_peer_sure
+    });
     let is_sure = link.compared.as_ref().map_or(donor.is_sure, |theirs| theirs.is_sure);
     if is_sure && ours.unsure.is_empty() {
         proof.certainty = Certainty::Sure;
@@ -228,6 +232,23 @@ fn learn_from(
     let knows_all = is_sure && link.trust().is_none_or(|theirs| !theirs.doubts_peers);
     let has_same_roster = link.standing.as_ref().is_none_or(|(theirs, _)| theirs.roster == view.roster);
     proof.knows_members |= knows_all && (has_same_roster || donor.has_same_roster);
+}
+
+/// Returns whether a member is linked, and has yet to show that it has the documents of its own lines only.
+fn has_unclear_link(view: &ClusterView, member: &Member) -> bool {
+    member.link.as_ref().is_some_and(|link| !view.is_clear(link))
+}
+
+/// Returns a member as a donor, if it is linked and [has delivered](has_delivered) its documents.
+fn delivered_donor<'a>(
+    view: &ClusterView,
+    donors: &'a [Donor],
+    name: &str,
+    member: &Member,
+) -> Option<&'a Donor> {
+    let donor = donors.iter().find(|donor| donor.name == name)?;
+    let link = member.link.as_ref()?;
+    has_delivered(view, link).then_some(donor)
 }
 
 /// Returns whether this host has all named documents that the peer had at the start of their comparison.
@@ -239,7 +260,12 @@ fn has_delivered(view: &ClusterView, link: &Linked) -> bool {
 
 /// Returns the way to each other host, and to each configured peer that counts as one.
 fn reachabilities(view: &ClusterView, away: &BTreeSet<String>) -> Vec<(String, Reachability)> {
-    let reachability = |name: &String| match view.members.get(name) {
+    let hosts = view.members.iter().filter(|(_, member)| !member.is_device()).map(|(name, _)| name);
+    hosts.chain(&view.unreached).map(|name| (name.clone(), reachability(view, away, name))).collect()
+}
+
+fn reachability(view: &ClusterView, away: &BTreeSet<String>, name: &str) -> Reachability {
+    match view.members.get(name) {
         Some(Member { link: Some(link), flags, .. })
             if view.keeps_all && link.keeps_all.unwrap_or(flags.has(MemberFlags::KEEPS_ALL)) =>
         {
@@ -249,9 +275,7 @@ fn reachabilities(view: &ClusterView, away: &BTreeSet<String>) -> Vec<(String, R
         Some(member) if member.link.is_some() || member.is_relayed => Reachability::Passive,
         _ if away.contains(name) => Reachability::Away,
         _ => Reachability::Unlinked,
-    };
-    let hosts = view.members.iter().filter(|(_, member)| !member.is_device()).map(|(name, _)| name);
-    hosts.chain(&view.unreached).map(|name| (name.clone(), reachability(name))).collect()
+    }
 }
 
 fn summarise(view: &ClusterView, is_empty: bool) -> LinkSummary {

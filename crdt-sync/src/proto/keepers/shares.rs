@@ -7,7 +7,7 @@
 //! It has then seen all such shares, and the others list it.
 
 use super::context::HostContext;
-use super::view::{ClusterView, Member, hash};
+use super::view::{ClusterView, Linked, Member, hash};
 use crate::proto::machine::{Donor, Machine};
 use crate::proto::tombstones::MemberFlags;
 
@@ -25,18 +25,15 @@ pub(super) fn review(host: &mut impl HostContext, view: &ClusterView, donors: &[
             }
         }
         // A peer names its members before the comparison. Its roster can take longer.
-        let is_known =
-            |name: &String| *name == view.own || view.members.contains_key(name) || former.contains(name);
-        (record.admitted(), record.member_names().all(is_known))
+        let knows_all = record
+            .member_names()
+            .all(|name| *name == view.own || view.members.contains_key(name) || former.contains(name));
+        (record.admitted(), knows_all)
     });
     let has_delivered = |(name, member): (&String, &Member)| {
-        let (Some(link), Some(donor)) = (&member.link, donors.iter().find(|donor| donor.name == *name))
-        else {
-            return false;
-        };
-        let is_in_epoch =
-            link.has_same_placement && link.compared.as_ref().is_some_and(|it| it.retired == retired);
-        is_in_epoch && link.has_arrived() && !link.has_failed && (knows_all || donor.has_same_roster)
+        let Some(link) = &member.link else { return false };
+        let Some(donor) = donors.iter().find(|donor| donor.name == *name) else { return false };
+        has_delivered_in_epoch(link, retired) && (knows_all || donor.has_same_roster)
     };
     let admitted = host.completeness(|ours| {
         let admission = &mut ours.admission;
@@ -46,7 +43,8 @@ pub(super) fn review(host: &mut impl HostContext, view: &ClusterView, donors: &[
         let has_found_cluster = admission.lacks_peers && view.links().any(|(_, link)| link.found_new);
         admission.epoch.take_if(|old| *old != epoch || has_found_cluster);
         if view.keeps_all && is_complete && hosts().all(has_delivered) {
-            (admission.epoch, admission.lacks_peers) = (Some(epoch), !view.unreached.is_empty());
+            admission.epoch = Some(epoch);
+            admission.lacks_peers = !view.unreached.is_empty();
         }
         admission.retired = retired;
         admission.epoch
@@ -64,9 +62,19 @@ pub(crate) fn take(host: &mut impl HostContext, name: &str) {
     let is_admitted = host.completeness(|ours| ours.admission.epoch == Some(epoch) && !ours.is_refused());
     // The access rule has no part in the list, because it can differ between hosts.
     let hosts = view.members.iter().filter(|(_, member)| !member.is_device()).map(|(other, _)| other);
-    let keepers = hosts.chain([&view.own]).filter(|member| is_admitted && view.placement.holds(member, name));
-    let keepers: Vec<String> = keepers.cloned().collect();
+    let mut keepers: Vec<String> = Vec::new();
+    if is_admitted {
+        keepers.extend(hosts.chain([&view.own]).filter(|member| view.placement.holds(member, name)).cloned());
+    }
     host.input(name, |engine, now| engine.take_shares(name, view.keeps_all.then_some(&keepers), now));
+}
+
+/// Returns whether all documents of a comparison have arrived, in which the peer had the same placement and the same hash
+/// of retired hosts.
+fn has_delivered_in_epoch(link: &Linked, retired: u32) -> bool {
+    let is_in_epoch =
+        link.has_same_placement && link.compared.as_ref().is_some_and(|trust| trust.retired == retired);
+    is_in_epoch && link.has_arrived() && !link.has_failed
 }
 
 /// Returns a hash of the present epoch, and one of the retired hosts.

@@ -135,13 +135,15 @@ impl ClusterView {
             view.members.entry(link.name.to_owned()).or_default().link = Some(linked);
         });
         host.record(|record| {
-            view.members.iter_mut().for_each(|(name, member)| member.flags = record.flags(name));
+            for (name, member) in &mut view.members {
+                member.flags = record.flags(name);
+            }
         });
         let upgraded = MemberFlags::SHARES.with(MemberFlags::KEEPS_ALL);
         if view.members.values().any(|member| member.flags.has(upgraded)) {
-            view.members
-                .values_mut()
-                .for_each(|member| member.is_newcomer = MemberFlags::DELETES.has(member.flags));
+            for member in view.members.values_mut() {
+                member.is_newcomer = MemberFlags::DELETES.has(member.flags);
+            }
         }
         if view.is_sparse && view.links().next().is_some() {
             for here in host.root(Machine::members).iter().filter(|member| member.state == MemberState::Here)
@@ -169,10 +171,10 @@ impl ClusterView {
 
     /// Returns a value that changes if [`instruct`](Self::instruct) can come to other results with the same rule of access.
     pub(crate) fn basis(&self) -> impl PartialEq + Send + use<> {
-        let facts = |(name, member): (&String, &Member)| {
-            (name.clone(), member.link.is_some(), member.is_device(), member.is_relayed)
-        };
-        let members: Vec<_> = self.members.iter().map(facts).collect();
+        let mut members = Vec::with_capacity(self.members.len());
+        for (name, member) in &self.members {
+            members.push((name.clone(), member.link.is_some(), member.is_device(), member.is_relayed));
+        }
         (
             members,
             self.departed.clone(),
@@ -196,12 +198,16 @@ impl ClusterView {
 
     /// Tells the engine of a document whom its agreements need, and whom on its roster they may leave out.
     pub(crate) fn instruct(&self, host: &mut impl HostContext, name: &str, needs: Needs) {
-        let members = self.members.iter().take_while(|_| !self.placement.is_empty());
-        let away = members.filter(|(other, member)| self.is_excused(other, member, name));
+        let mut away: Vec<String> = Vec::new();
+        if !self.placement.is_empty() {
+            let excused = self.members.iter().filter(|(other, member)| self.is_excused(other, member, name));
+            away.extend(excused.map(|(other, _)| other.clone()));
+        }
         // The hosts of a backup that never joined this cluster cannot answer. Their units are stranded.
         let knows_all = !self.is_in_doubt && self.unreached.is_empty();
-        let gone = needs.restored.into_iter().filter(|other| knows_all && !self.members.contains_key(other));
-        let mut away: Vec<String> = away.map(|(other, _)| other.clone()).chain(gone).collect();
+        if knows_all {
+            away.extend(needs.restored.into_iter().filter(|other| !self.members.contains_key(other)));
+        }
         for other in needs.departed {
             if !away.contains(&other) {
                 away.push(other);
@@ -214,24 +220,25 @@ impl ClusterView {
             return;
         }
         // A device can admit guests to a document that it has not exchanged yet.
-        let is_possible = |member: &Member| member.link.is_none() || !member.is_device();
         let with_devices = host.input(name, |engine, _| engine.has_guest_receipts()) == Some(true);
-        let keepers = self.keepers(host, name, (!with_devices).then_some(&[]));
-        let keepers = keepers.filter(|(_, member)| is_possible(member)).map(|(other, _)| other);
-        let keepers = keepers.filter(|other| self.departed.binary_search(other).is_err());
-        let keepers = keepers.chain(&self.unreached).cloned().collect();
+        let keepers = self
+            .keepers(host, name, (!with_devices).then_some(&[]))
+            .filter(|(_, member)| member.link.is_none() || !member.is_device())
+            .map(|(other, _)| other)
+            .filter(|other| self.departed.binary_search(other).is_err())
+            .chain(&self.unreached)
+            .cloned()
+            .collect();
         host.input(name, |engine, now| engine.set_keepers(keepers, now));
     }
 
     /// Returns whether each member has announced the rules of version 0.1.3, and can be linked for an agreement.
     pub(crate) fn all_keep_promises(&self) -> bool {
-        let keeps = |member: &Member| {
-            let flags = member.version();
-            flags.has(MemberFlags::PROMISES) && !flags.has(MemberFlags::FIXED_PEERS)
-        };
         // A peer that never starts must not switch the rules off. On version 0.1.3 it does, and all must use the same.
         let knows_enough = self.unreached.is_empty() || self.members.values().all(Member::takes_shares);
-        (self.few_links || !self.is_sparse) && knows_enough && self.members.values().all(keeps)
+        (self.few_links || !self.is_sparse)
+            && knows_enough
+            && self.members.values().all(Member::keeps_promises)
     }
 
     /// Returns whether each member also has the rules of version 0.1.4 for keys and deliveries.
@@ -247,27 +254,30 @@ impl ClusterView {
 
     /// Returns the linked hosts that keep all documents and have another setting.
     pub(crate) fn differing(&self) -> Vec<String> {
-        let differs =
-            |link: &Linked| link.is_compared && !link.has_same_placement && link.keeps_all == Some(true);
-        self.links().filter(|(_, link)| differs(link)).map(|(name, _)| name.clone()).collect()
+        let differing = self
+            .links()
+            .filter(|(_, link)| link.is_compared && !link.has_same_placement && link.keeps_all == Some(true));
+        differing.map(|(name, _)| name.clone()).collect()
     }
 
     /// Returns these hosts, and those that had another setting on their last link.
     pub(super) fn last_differing(&self) -> BTreeSet<String> {
-        let is_unheard = |member: &Member| member.link.as_ref().is_none_or(|link| !link.is_compared);
-        let unheard = self.differed.iter().filter(|name| self.members.get(*name).is_some_and(is_unheard));
+        let unheard = self
+            .differed
+            .iter()
+            .filter(|name| self.members.get(*name).is_some_and(|member| !member.is_compared()));
         unheard.cloned().chain(self.differing()).collect()
     }
 
     /// Checks that each member that does not hold a name has handed it over. Only then can a host count the units of stock that
     /// such a member has lost.
     pub(crate) fn check_handed_over(&self, name: &str) -> Result<(), Silent> {
-        let is_pending = |(other, member): &(&String, &Member)| {
+        let pending = self.members.iter().filter(|(other, member)| {
             !member.is_device()
                 && !self.placement.holds(other, name)
                 && !self.has_only_own_lines(other, member)
-        };
-        Silent::check(self.members.iter().filter(is_pending).map(|(other, _)| other))
+        });
+        Silent::check(pending.map(|(other, _)| other))
     }
 
     /// Returns the members and the configured peers that are away.
@@ -314,8 +324,11 @@ impl ClusterView {
 
     /// Returns the members that are keepers only of the names that a placement gives them.
     pub(crate) fn cleared(&self) -> BTreeSet<String> {
-        let members = self.members.iter().take_while(|_| !self.placement.is_empty());
-        members
+        if self.placement.is_empty() {
+            return BTreeSet::new();
+        }
+        self.members
+            .iter()
             .filter(|(name, member)| self.has_only_own_lines(name, member))
             .map(|(name, _)| name.clone())
             .collect()
@@ -327,6 +340,15 @@ impl Member {
     fn version(&self) -> MemberFlags {
         let latest = self.is_newcomer.then(|| MemberFlags::PROMISES.with(MemberFlags::SHARES));
         self.link.as_ref().and_then(Linked::flags).or(latest).unwrap_or(self.flags)
+    }
+
+    fn is_compared(&self) -> bool {
+        self.link.as_ref().is_some_and(|link| link.is_compared)
+    }
+
+    fn keeps_promises(&self) -> bool {
+        let flags = self.version();
+        flags.has(MemberFlags::PROMISES) && !flags.has(MemberFlags::FIXED_PEERS)
     }
 
     pub(super) fn takes_shares(&self) -> bool {
@@ -391,23 +413,23 @@ impl Linked {
 
     /// Returns the flags that the link shows, as soon as it has shown all of them.
     pub(crate) fn flags(&self) -> Option<MemberFlags> {
+        let keeps_promises = self.shares_deletions && self.standing.is_some();
         // A new link looks like one of version 0.1.2 until the peer's standing arrives.
-        if self.may_be_host && !self.is_compared && !(self.shares_deletions && self.standing.is_some()) {
+        if self.may_be_host && !self.is_compared && !keeps_promises {
             return None;
         }
-        let shown = [
-            (self.shares_deletions, MemberFlags::DELETES),
-            (self.shares_deletions && self.standing.is_some(), MemberFlags::PROMISES),
-            (self.trust().is_some_and(|theirs| theirs.has_fixed_peers), MemberFlags::FIXED_PEERS),
-            (true, if self.keeps_all == Some(true) { MemberFlags::KEEPS_ALL } else { MemberFlags::DEVICE }),
-        ];
-        Some(
-            shown
-                .into_iter()
-                .filter(|(is_shown, _)| *is_shown)
-                .map(|(_, it)| it)
-                .fold(MemberFlags::default(), MemberFlags::with),
-        )
+        let mut flags =
+            if self.keeps_all == Some(true) { MemberFlags::KEEPS_ALL } else { MemberFlags::DEVICE };
+        if self.shares_deletions {
+            flags = flags.with(MemberFlags::DELETES);
+        }
+        if keeps_promises {
+            flags = flags.with(MemberFlags::PROMISES);
+        }
+        if self.trust().is_some_and(|theirs| theirs.has_fixed_peers) {
+            flags = flags.with(MemberFlags::FIXED_PEERS);
+        }
+        Some(flags)
     }
 }
 

@@ -68,7 +68,7 @@ impl HostRecord {
     /// Returns the list of members if the peers lack news of it. The store then gets it too.
     pub(crate) fn take_new_members(&mut self) -> Option<Vec<String>> {
         self.is_changed |= self.has_new_members;
-        std::mem::take(&mut self.has_new_members).then(|| self.members())
+        if std::mem::take(&mut self.has_new_members) { Some(self.members()) } else { None }
     }
 
     /// Notes that the store has all data that made the host sure.
@@ -122,9 +122,13 @@ impl HostRecord {
             .iter()
             .filter(|(_, flags)| flags.has(MemberFlags::DELETES))
             .map(|(name, _)| name.clone());
-        let others = self.members.iter().filter(|(_, flags)| **flags != MemberFlags::DELETES);
-        let others = others.map(|(name, flags)| format!("{FLAGS}{}{name}", char::from(flags.0 | 64)));
-        names.chain(others.filter(|entry| entry.len() <= usize::from(u8::MAX))).take(MAX_MEMBERS).collect()
+        let flag_entries = self
+            .members
+            .iter()
+            .filter(|(_, flags)| **flags != MemberFlags::DELETES)
+            .map(|(name, flags)| format!("{FLAGS}{}{name}", char::from(flags.0 | 64)))
+            .filter(|entry| entry.len() <= usize::from(u8::MAX));
+        names.chain(flag_entries).take(MAX_MEMBERS).collect()
     }
 
     pub(crate) fn flags(&self, name: &str) -> MemberFlags {

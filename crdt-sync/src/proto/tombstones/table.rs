@@ -126,9 +126,13 @@ pub(crate) struct Horizon {
 impl Horizon {
     /// Hosts purge only tombstones that all members have. So only an old copy of a store can fail this check.
     pub(crate) fn check(self, theirs: Self) -> Result<(), PeerError> {
-        let has_missed = |one: Self, other: Self| one.covered_ms > 0 && one.covered_ms < other.purged;
-        let is_ours = has_missed(self, theirs);
-        if is_ours || has_missed(theirs, self) { Err(PeerError::OutdatedStore { is_ours }) } else { Ok(()) }
+        let is_ours = self.has_missed(theirs);
+        if is_ours || theirs.has_missed(self) { Err(PeerError::OutdatedStore { is_ours }) } else { Ok(()) }
+    }
+
+    /// Returns whether this store can lack a tombstone that the other one has purged.
+    fn has_missed(self, other: Self) -> bool {
+        self.covered_ms > 0 && self.covered_ms < other.purged
     }
 }
 
@@ -212,7 +216,9 @@ impl Tombstones {
         if self.inherits && theirs.covered_ms > 0 {
             // The documents of this peer can arrive, so this store is as old as that one.
             let is_older = times.covered_ms == 0 || theirs.covered_ms < times.covered_ms;
-            times.covered_ms = if is_older { theirs.covered_ms } else { times.covered_ms };
+            if is_older {
+                times.covered_ms = theirs.covered_ms;
+            }
         }
         times.purged_ms = times.purged_ms.max(theirs.purged);
         let has_aged = times.covered_ms != self.times.covered_ms;
@@ -279,10 +285,9 @@ impl Tombstones {
             self.adopt(Times { agreed_ms: time_ms, ..Times::default() });
         }
         // An unsure host can lack the deletions that its sources have covered.
-        (
-            if is_sure { self.times } else { Times { agreed_ms: self.times.agreed_ms, ..Times::default() } },
-            time_ms,
-        )
+        let times =
+            if is_sure { self.times } else { Times { agreed_ms: self.times.agreed_ms, ..Times::default() } };
+        (times, time_ms)
     }
 
     /// Continues after all members have stored these times.
@@ -472,7 +477,8 @@ impl Tombstones {
 
     fn read_head(&mut self, bytes: &[u8]) -> Result<(), FrameError> {
         let mut from = Reader::new(bytes);
-        (self.times.purged_ms, self.times.covered_ms) = (from.number()?, from.number()?);
+        self.times.purged_ms = from.number()?;
+        self.times.covered_ms = from.number()?;
         let entries = read_members(&mut from)?;
         let agreed = entries.iter().filter_map(|entry| entry.strip_prefix(AGREED)?.parse().ok());
         self.times.agreed_ms = agreed.max().unwrap_or(0);
@@ -489,7 +495,9 @@ impl Tombstones {
         if let Some(deadline) = old.deadline() {
             self.deadlines.remove(&(deadline, key));
         }
-        self.deadlines.extend(new.deadline().map(|deadline| (deadline, key)));
+        if let Some(deadline) = new.deadline() {
+            self.deadlines.insert((deadline, key));
+        }
         if *new == Tombstone::default() {
             self.records.remove(&twin(key));
         } else {

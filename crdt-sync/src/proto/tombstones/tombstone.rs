@@ -90,7 +90,10 @@ impl Tombstone {
         self.merge(&other);
         for lost in ours.iter().chain(&other.expiry) {
             let is_current = !self.is_beyond(lost.after);
-            if let Some(kept) = self.expiry.as_mut().filter(|kept| is_current && lost.after < kept.after) {
+            if is_current
+                && let Some(kept) = &mut self.expiry
+                && lost.after < kept.after
+            {
                 kept.merge(&Expiry { after: kept.after, ..lost.clone() });
             }
         }
@@ -203,13 +206,15 @@ impl Tombstone {
         let mut from = Reader::new(bytes);
         let mut record = Self { floor: up_to(&mut from, NEVER)?, ..Self::default() };
         for _ in 0..up_to(&mut from, MAX_DELETIONS as u64)? {
-            let (stamp, after) = (up_to(&mut from, NEVER)?, up_to(&mut from, NEVER)?);
+            let stamp = up_to(&mut from, NEVER)?;
+            let after = up_to(&mut from, NEVER)?;
             let count = up_to(&mut from, MAX_WRITERS as u64)?;
             let writers = (0..count).map(|_| from.array().map(u64::from_le_bytes));
             record.deletions.insert(stamp, Deletion { after, writers: writers.collect::<Result<_, _>>()? });
         }
         if !from.is_empty() {
-            let (after, seen) = (up_to(&mut from, NEVER)?, up_to(&mut from, NEVER)?);
+            let after = up_to(&mut from, NEVER)?;
+            let seen = up_to(&mut from, NEVER)?;
             let count = up_to(&mut from, MAX_DELETIONS as u64)?;
             let deadlines = (0..count).map(|_| Ok((up_to(&mut from, NEVER)?, up_to(&mut from, NEVER)?)));
             record.expiry = Some(Expiry { after, seen, deadlines: deadlines.collect::<Result<_, _>>()? });

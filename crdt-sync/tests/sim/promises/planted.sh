@@ -92,7 +92,7 @@ switch agreed-time $PROTO/tombstones/table.rs 'self.clocks.early(now).max(self.t
 switch filing-of-deadlines $PROTO/tombstones/tombstone.rs 'let filed = if ' 'let filed = if OFF { now_ms } else if '
 # P4
 switch probe $PROTO/keepers/barrier.rs 'Some(Some(state)) => state,' 'Some(_) if OFF => return true, Some(Some(state)) => state,'
-switch running-exchanges $PROTO/keepers/barrier.rs '|_| self.is_about_all' '|_| !OFF && self.is_about_all'
+switch running-exchanges $PROTO/keepers/barrier.rs 'if !self.is_about_all' 'if OFF || !self.is_about_all'
 fails ready-when-sure $BOOTSTRAP 'is_unsure && self.evidence != Evidence::None'
 fails stored-join $BOOTSTRAP 'origin.is_joining'
 fails discovery $BOOTSTRAP 'self.started_empty()'
@@ -110,7 +110,7 @@ switch whole-transfer $MACHINE/transfers.rs '        let is_member = self.peers.
     let is_member = self.peers.get(&peer).is_some_and(|peer| peer.is_member());'
 switch reporters-of-mesh $MACHINE/mesh.rs '|tag| reporters.contains(&tag)' '|tag| OFF || reporters.contains(&tag)'
 # P5
-fails age-of-store $PROTO/tombstones/table.rs 'one.covered_ms < other.purged'
+fails age-of-store $PROTO/tombstones/table.rs 'self.covered_ms < other.purged'
 fails inherited-age $PROTO/tombstones/table.rs 'self.inherits && theirs.covered_ms > 0'
 switch second-check $PROTO/tombstones/table.rs 'Ok(has_aged.then(' 'Ok((!OFF && has_aged).then('
 switch age-of-backup crdt-sync/src/sim/hosts/duties.rs 'known.cover_backup(now)' 'if !OFF { known.cover_backup(now) }'
