@@ -117,7 +117,8 @@ impl Range {
     /// Returns the parts of this range: 256 of the whole, and 16 of each other one.
     fn parts(self) -> impl Iterator<Item = Self> {
         let steps = if self.depth == 0 { 2 } else { 1 };
-        let (depth, first) = (self.depth + steps, u64::from(self.prefix) << (4 * steps));
+        let depth = self.depth + steps;
+        let first = u64::from(self.prefix) << (4 * steps);
         (first..first + (1 << (4 * steps))).map(move |prefix| Self { depth, prefix: prefix as u32 })
     }
 }
@@ -126,7 +127,9 @@ impl Range {
 ///
 /// A frame has ranges of one depth in ascending order. Others are ignored, so that each line is hashed once.
 pub(crate) fn compare(digests: &[Digest], theirs: &[(Range, u64)]) -> Vec<Answer> {
-    let (mut answers, mut parts, mut last) = (Vec::new(), Vec::new(), None);
+    let mut answers = Vec::new();
+    let mut parts = Vec::new();
+    let mut last = None;
     for (range, hash) in theirs {
         if last.is_some_and(|last: Range| last.depth != range.depth || last.prefix >= range.prefix) {
             continue;

@@ -130,8 +130,8 @@ impl Placement {
             prefix => prefix,
         };
         let mut hosts: Vec<String> = hosts.split_whitespace().map(str::to_owned).collect();
-        let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
-        if hosts.is_empty() || !hosts.iter().all(|host| host.len() <= 128 && host.bytes().all(is_plain)) {
+
+        if hosts.is_empty() || !hosts.iter().all(|host| is_host_name(host)) {
             return Err("name at least one host as in its certificate, with spaces between the names");
         }
         hosts.sort_unstable();
@@ -166,6 +166,10 @@ impl fmt::Display for Placement {
         }
         Ok(())
     }
+}
+
+fn is_host_name(name: &str) -> bool {
+    name.len() <= 128 && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte))
 }
 
 #[cfg(test)]

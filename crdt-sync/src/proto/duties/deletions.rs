@@ -29,7 +29,9 @@ pub(crate) async fn delete<H: HostEffects>(
     if !verdict(host, &document) {
         return Ok(false);
     }
-    let (key, copy, now) = (host.key_of(name), host.read(&document, Machine::lineage), host.now());
+    let key = host.key_of(name);
+    let copy = host.read(&document, Machine::lineage);
+    let now = host.now();
     let stamp = host.tombstones(|known| known.stamp(now));
     host.tombstones(|known| known.update(key, |record| record.delete(&copy, stamp)));
     settle(host, key, name, |_| true).await;
@@ -61,7 +63,8 @@ pub(super) async fn delete_if_due<H: HostEffects>(
 /// Sets the deadline of a document. Returns whether the host has one whose deadline can still change.
 pub(crate) async fn expire(host: &mut impl HostEffects, name: &str, after: Option<Duration>) -> bool {
     let _lock = host.lock().await;
-    let (key, now) = (host.key_of(name), host.now());
+    let key = host.key_of(name);
+    let now = host.now();
     let is_set = host.has(name) && host.tombstones(|known| known.expire(key, after, now)).is_some();
     if is_set {
         publish(host, key, Some(name), TombstoneChange::Deadline);
@@ -71,7 +74,8 @@ pub(crate) async fn expire(host: &mut impl HostEffects, name: &str, after: Optio
 
 /// Merges the tombstone of a peer.
 pub(super) async fn merge<H: HostEffects>(host: &mut H, link: &H::Link, theirs: &Report) {
-    let (key, lock) = (theirs.key, host.lock().await);
+    let key = theirs.key;
+    let lock = host.lock().await;
     let name = theirs.name.clone().or_else(|| host.link_context(link).name_of(&key));
     let is_allowed = key != HEAD && host.may_delete(host.peer(link), name.as_deref());
     if is_allowed {
@@ -113,15 +117,19 @@ async fn apply<H: HostEffects>(
         let before = record.deletions_hash();
         edit(&mut record);
         // The copy is loaded before the edit. So a cancelled call leaves no deletion half done.
-        if record.deletions_hash() != before {
-            document = host.load_locked(lock, name).await.ok().inspect(|document| host.suspend(document));
+        if record.deletions_hash() != before
+            && let Ok(loaded) = host.load_locked(lock, name).await
+        {
+            host.suspend(&loaded);
+            document = Some(loaded);
         }
     }
     let Some(change) = host.tombstones(|known| known.update(key, edit)) else { return };
     match name {
         Some(name) if change.has_deletion => {
             let buries = |engine: &Machine, is_open| change.buries(&engine.lineage_with_peers(), is_open);
-            settle(host, key, name, |host| document.as_ref().is_none_or(|it| host.bury(it, buries))).await;
+            settle(host, key, name, |host| document.as_ref().is_none_or(|copy| host.bury(copy, buries)))
+                .await;
         }
         None if change.has_deletion => publish(host, key, None, TombstoneChange::Deletion),
         _ => publish(host, key, name, TombstoneChange::Deadline),
@@ -130,8 +138,11 @@ async fn apply<H: HostEffects>(
 
 /// Ends the substreams of a name with a new deletion, and then drops its copy if that is buried.
 async fn settle<H: HostEffects>(host: &mut H, key: Key, name: &str, is_buried: impl FnOnce(&H) -> bool) {
-    host.links().iter().for_each(|link| deletion::interrupt(&mut host.link_context(link), name));
-    let (is_dropped, now) = (is_buried(host) && host.remove(name), host.now().mono);
+    for link in &host.links() {
+        deletion::interrupt(&mut host.link_context(link), name);
+    }
+    let is_dropped = is_buried(host) && host.remove(name);
+    let now = host.now().mono;
     if is_dropped {
         host.each_absent(|_, _, backlog| backlog.forget(&key, now));
         publish(host, key, Some(name), TombstoneChange::DroppedCopy);
@@ -152,7 +163,8 @@ enum TombstoneChange {
 
 fn publish(host: &mut impl HostEffects, key: Key, name: Option<&str>, change: TombstoneChange) {
     host.save_tombstone(key, name, change == TombstoneChange::DroppedCopy);
-    let (placement, now) = (host.completeness(|ours| ours.placement().clone()), host.now().mono);
+    let placement = host.completeness(|ours| ours.placement().clone());
+    let now = host.now().mono;
     for link in host.links() {
         // A former holder can still have a copy. It gets the tombstone without the name.
         let name = name.filter(|name| placement.holds(host.peer(&link), name));

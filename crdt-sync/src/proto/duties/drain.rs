@@ -114,21 +114,28 @@ impl<H: HostEffects> Drain<H> {
             unflushed.pop();
         }
         self.note_copies(host);
-        let (view, now) = (ClusterView::of(host), host.now().mono);
+        let view = ClusterView::of(host);
+        let now = host.now().mono;
         let waits = host.links().iter().any(|link| {
-            let is_old = view.links().any(|(name, it)| !it.may_be_host && name == host.peer(link));
+            let is_old = view.links().any(|(name, linked)| !linked.may_be_host && name == host.peer(link));
             !is_old && self.waits_for(&mut host.link_context(link))
         });
         if waits && now >= self.ask_at {
             self.ask_at = now + ASK_AGAIN;
-            host.links().iter().for_each(|link| self.ask(host, link));
+            for link in &host.links() {
+                self.ask(host, link);
+            }
         }
         !waits
     }
 
     /// Notes the copies that present and former peers have.
     fn note_copies(&mut self, host: &mut H) {
-        host.loaded().iter().filter(|it| !it.as_ref().is_empty()).for_each(|it| host.track(it));
+        for document in &host.loaded() {
+            if !document.as_ref().is_empty() {
+                host.track(document);
+            }
+        }
         let retired = host.retired();
         for link in host.links() {
             if !retired.contains(host.peer(&link)) {
@@ -137,9 +144,12 @@ impl<H: HostEffects> Drain<H> {
         }
         host.each_absent(|host, peer, backlog| {
             if !retired.contains(peer) {
-                let may_see = |key: &Key| host.name_of(key).is_some_and(|name| host.may_see(peer, &name));
                 self.tombstones.retain(|key| !backlog.has_tombstone(key));
-                self.documents.retain(|key| !backlog.has_document(key) || !may_see(key));
+                self.documents.retain(|key| {
+                    let has_copy = backlog.has_document(key)
+                        && host.name_of(key).is_some_and(|name| host.may_see(peer, &name));
+                    !has_copy
+                });
             }
         });
     }
@@ -149,8 +159,12 @@ impl<H: HostEffects> Drain<H> {
         link.backlog(Backlog::finish);
         self.tombstones.retain(|key| !link.backlog(|backlog| backlog.has_tombstone(key)));
         self.documents.retain(|key| {
-            let name = link.backlog(|backlog| backlog.has_document(key)).then(|| link.name_of(key)).flatten();
-            !name.is_some_and(|name| link.may_see(&name) && link.mux(|mux| mux.peer_takes(&name)))
+            if !link.backlog(|backlog| backlog.has_document(key)) {
+                return true;
+            }
+            !link
+                .name_of(key)
+                .is_some_and(|name| link.may_see(&name) && link.mux(|mux| mux.peer_takes(&name)))
         });
     }
 

@@ -70,7 +70,8 @@ impl ExpiryTask {
         if answers.are_pending() && now.mono < round.until {
             return POLL;
         }
-        let (times, time_ms) = (round.times, round.time_ms);
+        let times = round.times;
+        let time_ms = round.time_ms;
         self.round = None;
         let expired: Vec<String> = due(host, &answers, time_ms).collect();
         if now.mono >= self.purge_at && answers.check_members().is_ok() {
@@ -78,7 +79,11 @@ impl ExpiryTask {
             let is_sure = host.completeness(|ours| ours.is_sure());
             host.tombstones(|known| {
                 self.purge_at = now.mono + interval(known.keep());
-                self.purge = is_sure.then(|| (Bound::Unbounded, known.begin_purge(times, time_ms, is_alone)));
+                self.purge = if is_sure {
+                    Some((Bound::Unbounded, known.begin_purge(times, time_ms, is_alone)))
+                } else {
+                    None
+                };
             });
         }
         for name in expired {
@@ -119,7 +124,10 @@ impl<H: HostEffects> ExpiredNameWait<H> {
 
     /// Returns the keepers that the name waits for, until its document is deleted or a keeper has brought a later deadline.
     pub(crate) async fn poll(&mut self, host: &mut H, name: &str) -> Result<Option<Silent>, H::Error> {
-        if !is_expired(host, name) || !host.completeness(|ours| ours.holds(name)) && !host.has(name) {
+        if !is_expired(host, name) {
+            return Ok(None);
+        }
+        if !host.completeness(|ours| ours.holds(name)) && !host.has(name) {
             return Ok(None);
         }
         if self.document.is_none() && host.has(name) {
@@ -143,7 +151,8 @@ impl<H: HostEffects> ExpiredNameWait<H> {
             }
         }
         let Some(round) = &mut self.round else { return Err(Silent::default()) };
-        let (answers, time_ms) = (round.question.poll(host), round.time_ms);
+        let answers = round.question.poll(host);
+        let time_ms = round.time_ms;
         let exchanged = host.input(name, |engine: &mut Machine, _| engine.others()).unwrap_or_default();
         answers.check_deadline(host, name, Some(&exchanged))?;
         self.round = None;
@@ -151,7 +160,12 @@ impl<H: HostEffects> ExpiredNameWait<H> {
         if is_expired(host, name) && !host.tombstones(|known| known.is_due(&key, time_ms)) {
             // The clocks of the linked members have not reached the deadline. The others would outvote them.
             Silent::check(
-                answers.view.members.iter().filter(|it| it.1.link.is_none()).map(|(other, _)| other),
+                answers
+                    .view
+                    .members
+                    .iter()
+                    .filter(|(_, member)| member.link.is_none())
+                    .map(|(other, _)| other),
             )?;
         }
         Ok(time_ms)
@@ -161,9 +175,12 @@ impl<H: HostEffects> ExpiredNameWait<H> {
 impl Round {
     /// Agrees on a time. Returns `None` if other members have clocks, and none of them is linked.
     fn new(host: &mut impl HostContext, view: &ClusterView) -> Option<Self> {
-        let (now, mut clocks) = (host.now(), Clocks::default());
+        let now = host.now();
+        let mut clocks = Clocks::default();
         for (name, link) in view.links() {
-            link.standing.iter().for_each(|(_, clock)| clocks.note(name, *clock));
+            if let Some((_, clock)) = &link.standing {
+                clocks.note(name, *clock);
+            }
         }
         let could_tell = view.members.values().any(|member| {
             member.flags.has(MemberFlags::PROMISES)
@@ -181,14 +198,16 @@ impl Round {
 
 /// Returns whether the deadline of a name has passed.
 pub(crate) fn is_expired(host: &mut impl HostContext, name: &str) -> bool {
-    let (key, now) = (host.key_of(name), host.now());
+    let key = host.key_of(name);
+    let now = host.now();
     host.tombstones(|known| known.is_due(&key, known.early(now)))
 }
 
 /// Answers a *sync* when the store has all tombstones, because the peer may purge them after the answer.
 pub(crate) async fn answer_sync(host: &mut impl HostEffects, link_id: u64, number: u64) {
     // The store gets an age first. A copy of its file without one would pass for a new store.
-    let (view, now) = (ClusterView::of(host), host.now());
+    let view = ClusterView::of(host);
+    let now = host.now();
     note_contact(host, &view);
     if host.document_count() > 0 {
         host.tombstones(|known| known.cover_backup(now));
@@ -220,7 +239,8 @@ fn due<'a, H: HostContext>(
     time_ms: u64,
 ) -> impl Iterator<Item = String> + 'a {
     let expired: Vec<_> = host.tombstones(|known| known.due(time_ms).collect());
-    let (host, view): (&H, _) = (host, &answers.view);
+    let host: &H = host;
+    let view = &answers.view;
     expired.into_iter().filter_map(move |(deadline, key)| {
         let name = host.name_of(&key)?;
         let before =

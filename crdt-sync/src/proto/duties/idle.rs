@@ -25,12 +25,14 @@ pub(crate) fn sweep<H: HostEffects>(
     document: &H::Document,
     measure: impl FnOnce(&mut H) -> Usage,
 ) -> (Usage, Option<u64>) {
-    let (name, retired) = (document.as_ref(), host.retired());
+    let name = document.as_ref();
+    let retired = host.retired();
     if host.read(document, |engine| engine.lacks_retired(&retired)) {
         host.drive(document, |engine, now| engine.retire_all(&retired, now));
     }
     host.track(document);
-    let (usage, mut compared) = (measure(host), None);
+    let usage = measure(host);
+    let mut compared = None;
     let is_used = |host: &mut H, link: &H::Link| host.link_context(link).mux(|mux| mux.is_used(name));
     // The next sale can come to any host, and need the units of any other one.
     let is_on_sale = !usage.is_full

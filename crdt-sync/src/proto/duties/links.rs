@@ -28,9 +28,11 @@ pub(crate) struct ReviewTask {
 impl ReviewTask {
     /// Call it after news of a link, and each [`TICK`].
     pub(crate) async fn poll(&mut self, host: &mut impl HostEffects) -> Review {
-        let (review, now) = (review(host), host.now().mono);
+        let review = review(host);
+        let now = host.now().mono;
         // In a large cluster, each tick sends all news at once.
-        if now >= self.published + TICK || review.view.links().count() < FEW_PEERS && !review.view.few_links {
+        let is_small = review.view.links().count() < FEW_PEERS && !review.view.few_links;
+        if now >= self.published + TICK || is_small {
             publish_members(host);
             self.published = now;
         }
@@ -92,7 +94,7 @@ async fn confirm(host: &mut impl HostEffects) -> bool {
 
 async fn are_documents_stored(host: &mut impl HostEffects) -> bool {
     let documents: Vec<_> =
-        host.loaded().into_iter().map(|it| (host.read(&it, Machine::token), it)).collect();
+        host.loaded().into_iter().map(|document| (host.read(&document, Machine::token), document)).collect();
     for (token, document) in documents {
         if !host.stored(&document, &token).await && !host.is_deleted(&document) {
             return false;

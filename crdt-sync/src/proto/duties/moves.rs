@@ -5,9 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::effects::{HostEffects, Outcome};
-use crate::proto::keepers::completeness::Completeness;
 use crate::proto::keepers::context::HostContext;
-use crate::proto::keepers::view::ClusterView;
+use crate::proto::keepers::view::{ClusterView, Linked};
 use crate::proto::machine::Machine;
 use crate::proto::machine::escrow::handover::Handover;
 use crate::proto::multidoc::mux::CloseReason;
@@ -44,8 +43,14 @@ pub(crate) enum NextPoll {
 
 impl<H: HostEffects> MoveTask<H> {
     pub(crate) fn new(stored: Vec<u8>) -> Self {
-        let (placement, leaving, untried, attempts) = Default::default();
-        Self { placement, stored: Some(stored), is_settled: false, leaving, untried, attempts }
+        Self {
+            placement: Arc::default(),
+            stored: Some(stored),
+            is_settled: false,
+            leaving: BTreeMap::new(),
+            untried: Vec::new(),
+            attempts: Vec::new(),
+        }
     }
 
     pub(crate) async fn poll(&mut self, host: &mut H) -> NextPoll {
@@ -79,15 +84,20 @@ impl<H: HostEffects> MoveTask<H> {
             self.leaving.clear();
             if !self.placement.is_empty() {
                 // No further ones can be created under this setting.
-                let (own, _lock) = (host.completeness(|ours| ours.name.clone()), host.lock().await);
-                let names = host.loaded().into_iter().map(|it| it.as_ref().to_owned()).chain(host.names());
+                let own = host.completeness(|ours| ours.name.clone());
+                let _lock = host.lock().await;
+                let names = host
+                    .loaded()
+                    .into_iter()
+                    .map(|document| document.as_ref().to_owned())
+                    .chain(host.names());
                 let names = names.filter(|name| !name.is_empty() && !self.placement.holds(&own, name));
                 self.leaving.extend(names.map(|name| (name, Progress::Pending)));
             }
         }
         self.plan(host);
-        let history;
-        (history, self.is_settled) = host.completeness(|ours| (ours.history(), !ours.is_in_doubt()));
+        let (history, is_settled) = host.completeness(|ours| (ours.history(), !ours.is_in_doubt()));
+        self.is_settled = is_settled;
         // After a restart, the host must know which names it has given up.
         if self.stored.as_ref() != Some(&history) && host.tombstones(|known| known.is_enabled()) {
             host.save_history((!history.is_empty()).then(|| history.clone()));
@@ -191,7 +201,10 @@ impl Departure {
         let view = ClusterView::of(host);
         let is_possible =
             Arc::ptr_eq(&view.placement, &self.placement) && view.awaited(&self.name).next().is_none();
-        match is_stored.filter(|_| is_possible) {
+        if !is_possible {
+            return Some(false);
+        }
+        match is_stored {
             Some(false) if host.now().mono <= self.until => None,
             is_stored => Some(is_stored == Some(true)),
         }
@@ -204,22 +217,21 @@ impl Departure {
 
     /// Another former holder can have an update that gives rights to this host.
     fn has_all_rights(&self, engine: &Machine) -> bool {
-        let is_known =
-            |member: &String| self.placement.holds(member, &self.name) || self.delivered.contains(member);
-        !engine.lists_starts() || engine.others().iter().all(is_known)
+        if !engine.lists_starts() {
+            return true;
+        }
+        let others = engine.others();
+        others
+            .iter()
+            .all(|member| self.placement.holds(member, &self.name) || self.delivered.contains(member))
     }
 }
 
 impl ClusterView {
     /// Returns the holders of a name that have no link or another setting. A handover needs all holders.
     pub(crate) fn awaited<'a>(&'a self, name: &str) -> impl Iterator<Item = &'a String> + use<'a> {
-        let is_placed = |holder: &String| {
-            self.members
-                .get(holder)
-                .and_then(|member| member.link.as_ref())
-                .is_some_and(|link| link.has_same_placement)
-        };
-        self.placement.holders(name).unwrap_or_default().iter().filter(move |holder| !is_placed(holder))
+        let holders = self.placement.holders(name).unwrap_or_default();
+        holders.iter().filter(|holder| !self.link_to(holder).is_some_and(|link| link.has_same_placement))
     }
 
     /// Returns the other holders of a name, the linked ones first. Leaves out those whose own setting denies it.
@@ -232,21 +244,29 @@ impl ClusterView {
         // All hosts choose the same holder for a name, and the names spread over the holders.
         let first = usize::from(host.key_of(name)[0]).checked_rem(holders.len()).unwrap_or(0);
         holders.rotate_left(first);
-        let link = |holder: &String| self.members.get(holder).and_then(|member| member.link.as_ref());
-        holders.retain(|holder| link(holder).is_none_or(|link| link.placement.holds(holder, name)));
-        holders.sort_by_key(|holder| link(holder).is_none());
+        holders.retain(|holder| self.link_to(holder).is_none_or(|link| link.placement.holds(holder, name)));
+        holders.sort_by_key(|holder| self.link_to(holder).is_none());
         holders
+    }
+
+    fn link_to(&self, member: &str) -> Option<&Linked> {
+        self.members.get(member)?.link.as_ref()
     }
 }
 
 /// Returns whether this host has gained a name, and may still lack its document.
 pub(crate) fn is_arriving(host: &mut impl HostContext, name: &str) -> bool {
-    let is_gained = |ours: &Completeness| ours.holds(name) && !ours.has_always_held(name);
-    let Some(former) = host.completeness(|ours| is_gained(ours).then(|| ours.former())) else { return false };
-    let (view, key) = (ClusterView::of(host), host.key_of(name));
+    let former = host.completeness(|ours| {
+        let is_gained = ours.holds(name) && !ours.has_always_held(name);
+        is_gained.then(|| ours.former())
+    });
+    let Some(former) = former else { return false };
+    let view = ClusterView::of(host);
+    let key = host.key_of(name);
     let mut is_missing = view.links().any(|(_, link)| link.may_be_host && !link.is_compared);
     host.each_link(|link| is_missing |= link.backlog.is_missing(&key));
-    let (mut sources, mut is_withheld) = (Vec::new(), false);
+    let mut sources = Vec::new();
+    let mut is_withheld = false;
     for (peer, link) in view.links() {
         let exchanges = view.placement.holds(peer, name) || link.has_same_placement;
         if link.is_compared && link.placement.holds(&view.own, name) && exchanges {
@@ -255,11 +275,15 @@ pub(crate) fn is_arriving(host: &mut impl HostContext, name: &str) -> bool {
             is_withheld |= link.keeps_all == Some(true) && link.placement.holds(peer, name);
         }
     }
-    let lacks_source = |former: &Placement| {
-        view.members.keys().any(|member| former.holds(member, name))
-            && !sources.iter().any(|member| former.holds(member, name))
-    };
-    is_missing || (is_withheld || former.iter().any(lacks_source)) && !has_content(host, name)
+    if is_missing {
+        return true;
+    }
+    let may_be_elsewhere = is_withheld
+        || former.iter().any(|setting| {
+            let had_holder = view.members.keys().any(|member| setting.holds(member, name));
+            had_holder && !sources.iter().any(|source| setting.holds(source, name))
+        });
+    may_be_elsewhere && !has_content(host, name)
 }
 
 /// Returns whether a document has arrived. A substream creates an empty one first.

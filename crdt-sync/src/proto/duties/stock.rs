@@ -36,7 +36,8 @@ impl StockReview {
             && self.check_due(host)
             && let Ok(names) = with_rights(host).await
         {
-            (self.names, self.is_due) = (names, false);
+            self.names = names;
+            self.is_due = false;
         }
         let mut visit = Visit::new(std::mem::take(&mut self.names));
         visit.load(host, Machine::may_have_stock).await;
@@ -54,7 +55,8 @@ impl StockReview {
         let (is_in_doubt, placement) =
             host.completeness(|ours| (ours.is_in_doubt(), ours.placement().clone()));
         self.is_due |= self.was_in_doubt && !is_in_doubt || !Arc::ptr_eq(&self.placement, &placement);
-        (self.was_in_doubt, self.placement) = (is_in_doubt, placement);
+        self.was_in_doubt = is_in_doubt;
+        self.placement = placement;
         for name in equal_peers(host) {
             self.is_due |= self.met.insert(name);
         }
@@ -99,7 +101,8 @@ impl<H: HostEffects> StockHandover<H> {
     pub(super) async fn poll(&mut self, host: &mut H) -> bool {
         self.visit.load(host, Machine::may_have_stock).await;
         self.visit.step(host, |host, document, handover| {
-            let (name, mut linked) = (document.as_ref(), equal_peers(host));
+            let name = document.as_ref();
+            let mut linked = equal_peers(host);
             linked
                 .retain(|peer| !self.silent.contains(peer) && (name.is_empty() || host.may_see(peer, name)));
             if !host.completeness(|ours| ours.keeps_all) {
@@ -167,7 +170,9 @@ impl<H: HostEffects> Reclaim<H> {
                 return false;
             };
             self.awaited.remove(name);
-            self.units.extend((units > 0).then_some(units));
+            if units > 0 {
+                self.units.push(units);
+            }
             self.still_stranded += usize::from(host.read(document, Machine::status).stranded_rights > 0);
             true
         })
@@ -207,7 +212,11 @@ impl<H: HostEffects> Visit<H> {
                     Err(_) => self.unreadable += 1,
                 }
             }
-            self.open.extend(found.filter(|it| host.read(it, fits)).map(|it| (it, Handover::default())));
+            if let Some(document) = found
+                && host.read(&document, fits)
+            {
+                self.open.push((document, Handover::default()));
+            }
             self.names.pop();
         }
     }

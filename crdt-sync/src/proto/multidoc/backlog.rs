@@ -107,7 +107,9 @@ impl Backlog {
     /// Continues on a new link.
     pub(crate) fn restart(&mut self) {
         let mut unstored = std::mem::take(&mut self.tombstones.unstored);
-        unstored.values_mut().for_each(|(_, flush)| *flush = None);
+        for (_, flush) in unstored.values_mut() {
+            *flush = None;
+        }
         self.tombstones = TombstoneLag { unstored, ..TombstoneLag::default() };
         self.deferred.clear();
         self.compare_again();
@@ -147,7 +149,10 @@ impl Backlog {
     pub(super) fn fence_answered(&mut self) {
         self.fences = self.fences.map(|fences| fences.saturating_sub(1));
         if self.is_compared() {
-            (self.earlier, self.earlier_new, self.asked, self.recalled) = Default::default();
+            self.earlier.clear();
+            self.earlier_new.clear();
+            self.asked.clear();
+            self.recalled = TotalLag::default();
         }
     }
 
@@ -198,7 +203,9 @@ impl Backlog {
     pub(super) fn prune_deferred(&mut self, range: Range, theirs: &[Digest]) {
         let deferred = self.deferred.range(range.keys()).map(|(key, _)| *key);
         let gone: Vec<Key> = deferred.filter(|key| theirs.iter().all(|(other, _)| other != key)).collect();
-        gone.iter().for_each(|key| _ = self.deferred.remove(key));
+        for key in &gone {
+            self.deferred.remove(key);
+        }
     }
 
     pub(crate) fn deferred(&self) -> &BTreeMap<Key, Arc<str>> {
@@ -225,7 +232,9 @@ impl Backlog {
             let lag = self.lag_of(key, now);
             lag.updates = updates;
             // Only a peer that is served from the log has an exact age.
-            if let (Some(age), Some(_)) = (peer.lag, peer.lag_bytes) {
+            if peer.lag_bytes.is_some()
+                && let Some(age) = peer.lag
+            {
                 lag.since = now.saturating_sub(age);
             }
         }
@@ -330,7 +339,9 @@ impl Backlog {
             let gets_all = lag.others.is_some() && !lag.is_withheld;
             lag.unstored.retain(|key, (_, flush)| {
                 let is_stored = flush.is_some_and(|flush| flush <= number);
-                lag.stored.extend((is_stored && !gets_all).then_some(*key));
+                if is_stored && !gets_all {
+                    lag.stored.insert(*key);
+                }
                 !is_stored
             });
         }

@@ -55,7 +55,8 @@ pub(crate) fn interrupt(link: &mut impl LinkContext, name: &str) {
 /// Sends a changed tombstone, and adds it to the backlog. After a new deletion, continues the exchange of a copy that has
 /// survived. Call it once for each change and link.
 pub(crate) fn spread(link: &mut impl LinkContext, key: Key, name: Option<&str>, has_deletion: bool) {
-    let (report, now) = (report(link, key, name), link.now());
+    let report = report(link, key, name);
+    let now = link.now();
     if has_deletion && !report.has_document {
         // Such a peer reports the end of its own copy.
         let reports =
@@ -78,14 +79,18 @@ pub(crate) fn spread(link: &mut impl LinkContext, key: Key, name: Option<&str>, 
     } else {
         link.backlog(|backlog| backlog.tombstone_withheld(&key));
     }
-    if let Some(name) = name.filter(|_| takes && has_deletion) {
+    if takes
+        && has_deletion
+        && let Some(name) = name
+    {
         policy::open(link, name);
     }
 }
 
 /// Ends the handling of a peer's tombstone. `is_merged` tells whether the peer had the right to send it.
 pub(crate) fn received(link: &mut impl LinkContext, theirs: &Report, is_merged: bool) {
-    let (key, now) = (theirs.key, link.now());
+    let key = theirs.key;
+    let now = link.now();
     let name = theirs.name.clone().or_else(|| link.name_of(&key));
     let ours = report(link, key, theirs.name.as_deref());
     link.backlog(|backlog| {
@@ -102,7 +107,9 @@ pub(crate) fn received(link: &mut impl LinkContext, theirs: &Report, is_merged: 
     }
     policy::tombstone_sent(link, key);
     // The peer ends a substream without a look at its terms. It can have ended one for the next document of the name.
-    if let Some(name) = name.filter(|_| !theirs.has_document) {
+    if !theirs.has_document
+        && let Some(name) = name
+    {
         policy::open(link, &name);
     }
 }

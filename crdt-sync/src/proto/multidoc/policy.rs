@@ -4,6 +4,7 @@
 
 mod comparison;
 
+use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
@@ -138,7 +139,11 @@ pub(crate) fn handle<'a, H: LinkContext>(
         MuxEvent::Greeted => greet(link),
         MuxEvent::Ranges(ranges) => handle_ranges(link, &ranges),
         MuxEvent::Digests(range, digests) => handle_digests(link, range, &digests),
-        MuxEvent::Want(keys) => keys.into_iter().for_each(|key| open_differing(link, key)),
+        MuxEvent::Want(keys) => {
+            for key in keys {
+                open_differing(link, key);
+            }
+        }
         MuxEvent::Note(note) => {
             let now = Now { mono: link.now(), wall_ms: link.wall_ms() };
             let times = if let Note::Standing(theirs) = &note { theirs.times } else { Times::default() };
@@ -220,7 +225,8 @@ fn are_both_keepers(link: &mut impl LinkContext) -> bool {
 
 /// Asks the peer to send a document before others, because a caller here waits for it.
 pub(crate) fn expedite(link: &mut impl LinkContext, name: &str) {
-    let (key, now) = (link.key_of(name), link.now());
+    let key = link.key_of(name);
+    let now = link.now();
     if link.may_see(name) && link.backlog(|backlog| backlog.is_compared()) {
         link.mux(|mux| {
             if mux.is_open(name) || mux.keeps_all() && mux.peer_keeps_all() == Some(true) {
@@ -269,11 +275,11 @@ pub(crate) fn connect<'a, H: LinkContext>(
     let key = link.key_of(document);
     let (activity, keeps_all) = link.mux(|mux| (mux.activity.clone(), mux.peer_keeps_all() == Some(true)));
     // Without another donor, the log saves a round trip. It also leaves no fragment on a peer of version 0.1.4.
-    let has_copy = |mux: &Mux<_>, backlog: &Backlog| {
-        mux.peer_keeps_all() == Some(true) && backlog.is_compared() && !backlog.lacks(&key)
-    };
-    let has_other_donors =
-        keeps_all && link.backlog(|backlog| backlog.lacks_old(&key)) && link.any_other(document, has_copy);
+    let has_other_donors = keeps_all
+        && link.backlog(|backlog| backlog.lacks_old(&key))
+        && link.any_other(document, |mux, backlog| {
+            mux.peer_keeps_all() == Some(true) && backlog.is_compared() && !backlog.lacks(&key)
+        });
     move |engine, now| {
         if ours.is_read_only {
             engine.connected_guest(peer, name, false, now);
@@ -303,7 +309,8 @@ pub(crate) fn track(
     news: u64,
     measured: Option<(PeerStatus, bool)>,
 ) {
-    let (key, now) = (link.key_of(name), link.now());
+    let key = link.key_of(name);
+    let now = link.now();
     if let Some((peer, has_all)) = measured {
         link.backlog(|backlog| backlog.measured(key, &peer, has_all, now));
     } else if news > 0 && link.mux(|mux| mux.peer_takes(name)) && link.terms(name).is_some() {
@@ -347,7 +354,8 @@ fn flush_tombstones(link: &mut impl LinkContext) {
 
 /// Notes that the peer has a tombstone in memory, or is about to get it.
 pub(super) fn tombstone_sent(link: &mut impl LinkContext, key: Key) {
-    let (now, exists) = (link.now(), link.tombstones(|tombstones| tombstones.contains(&key)));
+    let now = link.now();
+    let exists = link.tombstones(|tombstones| tombstones.contains(&key));
     if exists && let Some(flush) = link.mux(|mux| mux.next_flush()) {
         link.backlog(|backlog| backlog.tombstone_sent(key, flush, now));
     }
@@ -416,7 +424,11 @@ fn probe_deleted(link: &mut impl LinkContext) {
         link.backlog(|backlog| backlog.deferred().keys().take(MAX_COMPARED).copied().collect());
     link.tombstones(|tombstones| keys.retain(|key| tombstones.record(key).deletions_hash() != 0));
     let now = link.now();
-    link.mux(|mux| keys.iter().for_each(|key| mux.probe(key, now)));
+    link.mux(|mux| {
+        for key in &keys {
+            mux.probe(key, now);
+        }
+    });
 }
 
 /// Keeps a backlog from growing with tombstones that are gone.
@@ -424,9 +436,9 @@ fn forget_purged(link: &mut impl LinkContext) {
     let most = 2 * link.tombstones(Tombstones::len);
     let stored = link.backlog(|backlog| {
         let stored = backlog.stored_tombstones();
-        (stored.len() > most).then(|| stored.clone())
+        if stored.len() > most { stored.clone() } else { BTreeSet::new() }
     });
-    for key in stored.unwrap_or_default() {
+    for key in stored {
         if !link.tombstones(|tombstones| tombstones.contains(&key)) {
             link.backlog(|backlog| backlog.stored_tombstones().remove(&key));
         }
@@ -490,7 +502,8 @@ fn note_request(link: &mut impl LinkContext, name: &str) {
     {
         return;
     }
-    let (key, now) = (link.key_of(name), link.now());
+    let key = link.key_of(name);
+    let now = link.now();
     link.backlog(|backlog| {
         backlog.peer_lacks(key, now);
         backlog.host_lacks(key, now);
@@ -505,7 +518,9 @@ fn handle_close<'a, H: LinkContext>(
     reason: CloseReason<'a>,
     is_restricted: bool,
 ) -> Action<'a, H::Peer> {
-    let (key, now, state) = (link.key_of(&name), link.now(), link.state_of(&name));
+    let key = link.key_of(&name);
+    let now = link.now();
+    let state = link.state_of(&name);
     let reason = match reason {
         // Version 0.1.1 gives a hello only ten seconds, also on a busy link.
         CloseReason::Fault(OLD_HELLO_TIMEOUT) => CloseReason::Later,

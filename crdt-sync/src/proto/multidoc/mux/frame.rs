@@ -132,7 +132,9 @@ impl<'a> Frame<'a> {
             }
             Self::Want(keys) => {
                 to.u8(9);
-                keys.iter().for_each(|key| to.raw(key));
+                for key in keys {
+                    to.raw(key);
+                }
             }
             Self::Part { number, bytes } | Self::Early { number, bytes } => {
                 to.u8(if matches!(self, Self::Part { .. }) { 10 } else { 15 });
@@ -173,10 +175,12 @@ impl<'a> Frame<'a> {
                 Ok((range, u64::from_le_bytes(from.array()?)))
             })?),
             8 => {
-                let (depth, prefix) = (from.u8()?, from.number()?);
+                let depth = from.u8()?;
+                let prefix = from.number()?;
                 let range = if depth == NO_RANGE && prefix == 0 { None } else { Some(range(depth, prefix)?) };
-                let digest = |from: &mut Reader<'_>| Ok((from.array()?, u64::from_le_bytes(from.array()?)));
-                Self::Digests { range, digests: items(&mut from, digest)? }
+                let digests =
+                    items(&mut from, |from| Ok((from.array()?, u64::from_le_bytes(from.array()?))))?;
+                Self::Digests { range, digests }
             }
             9 => Self::Want(items(&mut from, |from| from.array())?),
             10 => Self::Part { number: from.number()?, bytes: from.rest() },
@@ -257,7 +261,8 @@ fn items<'a, I>(
 
 fn name(bytes: &[u8]) -> Result<&str, PeerError> {
     if bytes.is_empty() || bytes.len() > MAX_NAME {
-        let (found, allowed) = (bytes.len() as u64, MAX_NAME as u64);
+        let found = bytes.len() as u64;
+        let allowed = MAX_NAME as u64;
         return Err(PeerError::LimitExceeded { limit: "document name", found, allowed });
     }
     std::str::from_utf8(bytes).map_err(|_| FrameError::Value.into())

@@ -210,9 +210,9 @@ impl<P: Clone> Mux<P> {
 
     /// Sends the lines of all documents that this host exchanges with the peer.
     pub(crate) fn tell(&mut self, digests: &[Digest]) {
-        digests
-            .chunks(MOST)
-            .for_each(|digests| self.say(&Frame::Digests { range: None, digests: digests.to_vec() }));
+        for digests in digests.chunks(MOST) {
+            self.say(&Frame::Digests { range: None, digests: digests.to_vec() });
+        }
     }
 
     /// Sends the answers to ranges of the peer.
@@ -227,7 +227,9 @@ impl<P: Clone> Mux<P> {
 
     /// Asks the peer to open these documents.
     pub(crate) fn want(&mut self, keys: &[Key]) {
-        keys.chunks(MOST).for_each(|keys| self.say(&Frame::Want(keys.to_vec())));
+        for keys in keys.chunks(MOST) {
+            self.say(&Frame::Want(keys.to_vec()));
+        }
     }
 
     fn say(&mut self, frame: &Frame<'_>) {
@@ -250,9 +252,11 @@ impl<P: Clone> Mux<P> {
         if substream.ours == Half::Closed || substream.theirs != Half::Open || substream.peer.is_some() {
             return false;
         }
-        (substream.peer, substream.again) = (Some(peer), None);
+        substream.peer = Some(peer);
+        substream.again = None;
         if substream.ours == Half::Nothing {
-            (substream.ours, substream.is_used) = (Half::Open, substream.is_used || terms.is_used);
+            substream.ours = Half::Open;
+            substream.is_used |= terms.is_used;
             let number = substream.number;
             self.say(&Frame::Accept { number, terms: self.readable(terms) });
         }
@@ -302,7 +306,8 @@ impl<P: Clone> Mux<P> {
             return Err(PeerError::Unexpected { frame: frame.name() });
         }
         if self.waiting_bytes > MAX_WAITING {
-            let (found, allowed) = (self.waiting_bytes as u64, MAX_WAITING as u64);
+            let found = self.waiting_bytes as u64;
+            let allowed = MAX_WAITING as u64;
             return Err(PeerError::LimitExceeded { limit: "unread answers", found, allowed });
         }
         match frame {
@@ -312,7 +317,9 @@ impl<P: Clone> Mux<P> {
             }
             Frame::Ranges(ranges) => Ok(MuxEvent::Ranges(ranges)),
             Frame::Digests { range, digests } => {
-                range.into_iter().for_each(|range| self.notes.receive_digests(range, &digests));
+                if let Some(range) = range {
+                    self.notes.receive_digests(range, &digests);
+                }
                 Ok(MuxEvent::Digests(range, digests))
             }
             Frame::Early { number, bytes } => self.handle_early(number, bytes),
@@ -327,7 +334,8 @@ impl<P: Clone> Mux<P> {
                 if substream.theirs != Half::Nothing {
                     return Err(PeerError::Unexpected { frame: "accept" });
                 }
-                (substream.theirs, substream.is_used) = (Half::Open, substream.is_used || terms.is_used);
+                substream.theirs = Half::Open;
+                substream.is_used |= terms.is_used;
                 Ok(if substream.ours == Half::Open {
                     MuxEvent::Asked(name, terms)
                 } else {
@@ -368,8 +376,9 @@ impl<P: Clone> Mux<P> {
         let name = name.clone();
         self.numbers.insert(number, name.clone());
         let Some(substream) = self.substreams.get_mut(&name) else { return Ok(MuxEvent::Nothing) };
-        (substream.alias, substream.theirs, substream.is_used) =
-            (Some(number), Half::Open, substream.is_used || terms.is_used);
+        substream.alias = Some(number);
+        substream.theirs = Half::Open;
+        substream.is_used |= terms.is_used;
         Ok(if substream.ours == Half::Open { MuxEvent::Asked(name, terms) } else { MuxEvent::Nothing })
     }
 
@@ -385,12 +394,13 @@ impl<P: Clone> Mux<P> {
     }
 
     fn handle_part<'a>(&mut self, number: u64, bytes: &[u8]) -> Result<MuxEvent<'a, P>, PeerError> {
-        let (all, allowed) = (self.parts.0 + bytes.len(), self.parts.1);
+        let all = self.parts.0 + bytes.len();
+        let allowed = self.parts.1;
         let (_, substream) = self.substream(number, "part")?;
         let own = substream.parts.len() + bytes.len();
         if all > allowed || own > allowed / MAX_PARTED {
-            let (found, allowed) = (own as u64, (allowed / MAX_PARTED) as u64);
-            return Err(PeerError::LimitExceeded { limit: "max_frame", found, allowed });
+            let allowed = (allowed / MAX_PARTED) as u64;
+            return Err(PeerError::LimitExceeded { limit: "max_frame", found: own as u64, allowed });
         }
         if substream.theirs != Half::Open {
             return Err(PeerError::Unexpected { frame: "part" });
@@ -410,7 +420,8 @@ impl<P: Clone> Mux<P> {
             return Err(PeerError::Unexpected { frame: "shut" });
         }
         substream.theirs = Half::Closed;
-        let (peer, is_over) = (substream.peer.take(), substream.ours == Half::Closed);
+        let peer = substream.peer.take();
+        let is_over = substream.ours == Half::Closed;
         // If this side had no room for the document, or has refused it, it must not try again at once.
         let reason = match reason {
             _ if substream.is_declined => CloseReason::Later,
@@ -443,10 +454,14 @@ impl<P: Clone> Mux<P> {
         self.compared -= usize::from(substream.is_compared);
         self.parts.0 -= substream.parts.len();
         self.numbers.remove(&substream.number);
-        substream.alias.and_then(|alias| self.numbers.remove(&alias));
+        if let Some(alias) = substream.alias {
+            self.numbers.remove(&alias);
+        }
         if substream.is_declined {
             // The next document would find no room either. A timer or the end of another substream resumes.
-            self.later.extend(substream.again.map(|terms| (name.into(), terms)));
+            if let Some(terms) = substream.again {
+                self.later.insert(name.into(), terms);
+            }
             return;
         }
         self.room = (self.room + 1).min(MAX_COMPARED);

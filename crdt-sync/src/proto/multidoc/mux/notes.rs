@@ -140,7 +140,9 @@ impl Notes {
     }
 
     pub(super) fn receive_digests(&mut self, range: Range, digests: &[Digest]) {
-        if let Some((_, answer)) = self.probes.get_mut(&range.prefix).filter(|_| range.is_deepest()) {
+        if range.is_deepest()
+            && let Some((_, answer)) = self.probes.get_mut(&range.prefix)
+        {
             *answer = Some(digests.to_vec());
         }
     }
@@ -153,7 +155,8 @@ impl Notes {
     /// or has retired a host. The caller then starts it.
     pub(crate) fn take_new_trust(&mut self) -> bool {
         let is_unsure = self.told.as_ref().is_some_and(|(ours, _)| !ours.is_sure || !ours.unsure.is_empty());
-        let (Some((theirs, _)), Some(compared)) = (&self.standing, &mut self.compared) else { return false };
+        let Some((theirs, _)) = &self.standing else { return false };
+        let Some(compared) = &mut self.compared else { return false };
         let is_new = (theirs.trust.is_sure, &theirs.trust.unsure) != (compared.is_sure, &compared.unsure);
         let is_due = is_unsure && is_new || theirs.trust.retired != compared.retired;
         if is_due {

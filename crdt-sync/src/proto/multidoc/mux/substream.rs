@@ -69,7 +69,8 @@ impl<P> Substream<P> {
     /// Returns the next part of a long frame.
     pub(super) fn next_part(&mut self, size: usize) -> Option<Vec<u8>> {
         let (frame, sent) = self.rest.as_mut()?;
-        let (number, begin) = (self.number, *sent);
+        let number = self.number;
+        let begin = *sent;
         *sent = (begin + size).min(frame.len());
         let bytes = &frame[begin..*sent];
         if *sent < frame.len() {

@@ -49,7 +49,8 @@ pub(super) fn handle_ranges(link: &mut impl LinkContext, ranges: &[(Range, u64)]
     }
     let with_tombstones = link.mux(|mux| mux.shares_deletions());
     let mut answers = compare(&digests(link, first..=last, with_tombstones), ranges);
-    let (mut asked, mut lacking) = (Vec::new(), Vec::new());
+    let mut asked = Vec::new();
+    let mut lacking = Vec::new();
     for answer in &answers {
         if let Answer::Digests(range, own) = answer
             && link.backlog(|backlog| backlog.ask(*range))
@@ -104,7 +105,8 @@ pub(super) fn handle_digests(link: &mut impl LinkContext, range: Option<Range>, 
         Some(range) => digests(link, range.keys(), with_tombstones),
         None => keys.iter().flat_map(|key| digests(link, *key..=*key, with_tombstones)).collect(),
     };
-    let (plan, now) = (plan(&own, range, theirs), link.now());
+    let plan = plan(&own, range, theirs);
+    let now = link.now();
     // Both sides send a tombstone that differs.
     let differing = plan.open.iter().filter(|key| keys.contains(*key) && link.name_of(key).is_none());
     let mut wanted: Vec<Key> = differing.copied().collect();
@@ -114,7 +116,9 @@ pub(super) fn handle_digests(link: &mut impl LinkContext, range: Option<Range>, 
             backlog.ask(range);
             backlog.prune_deferred(range, theirs);
         }
-        plan.open.iter().filter(|key| keys.contains(*key)).for_each(|key| backlog.host_lacks(*key, now));
+        for key in plan.open.iter().filter(|key| keys.contains(*key)) {
+            backlog.host_lacks(*key, now);
+        }
     });
     // The equal documents have the order of the digests.
     let mut same = plan.same.iter().peekable();
@@ -126,19 +130,27 @@ pub(super) fn handle_digests(link: &mut impl LinkContext, range: Option<Range>, 
         }
     }
     if range.is_none() && link.mux(|mux| mux.peer_keeps_all()) == Some(false) {
-        plan.same.iter().for_each(|key| tombstone_sent(link, twin(*key)));
+        for key in &plan.same {
+            tombstone_sent(link, twin(*key));
+        }
     }
     for key in plan.open {
         open_differing(link, key);
     }
     if link.mux(|mux| mux.keeps_all()) {
-        link.backlog(|backlog| plan.missing.iter().for_each(|key| backlog.host_lacks(*key, now)));
+        link.backlog(|backlog| {
+            for key in &plan.missing {
+                backlog.host_lacks(*key, now);
+            }
+        });
         note_new(link, &plan.missing);
         // A first transfer that was cut leaves an empty document.
         let empty = Machine::empty_state_hash();
-        let is_unfilled =
-            |(key, state): &&Digest| *state == empty && keys.contains(key) && !plan.same.contains(key);
-        let unfilled: Vec<Key> = own.iter().filter(is_unfilled).map(|(key, _)| *key).collect();
+        let unfilled: Vec<Key> = own
+            .iter()
+            .filter(|(key, state)| *state == empty && keys.contains(key) && !plan.same.contains(key))
+            .map(|(key, _)| *key)
+            .collect();
         note_new(link, &unfilled);
         wanted.extend(plan.missing);
     } else {
