@@ -339,20 +339,18 @@ impl Settings {
         let lan = self.finds_peers.then(|| Lan::start(identity.cluster(), endpoint.local_addr()?));
         #[cfg(feature = "mdns")]
         let lan = lan.transpose().map_err(cannot_listen)?;
-        let (name, net, keeps_all, access) =
-            (identity.name().to_owned(), self.net, self.keeps_all, self.access);
         let parts = Parts {
-            name,
+            name: identity.name().to_owned(),
             engine,
             has_root,
-            net,
+            net: self.net,
             allowed,
             endpoint,
             trust,
             store_handle,
             tombstones,
-            keeps_all,
-            access,
+            keeps_all: self.keeps_all,
+            access: self.access,
         };
         let hub = Arc::new(Hub::new(parts));
         hub.links().socket = replacement.shared.clone();
@@ -436,8 +434,7 @@ async fn recover_completeness(hub: &Hub, start: Start<'_>, history: &[u8]) {
 }
 
 fn networks(allowed: &[String]) -> Result<Vec<Network>, StartError> {
-    let network = |text: &String| text.parse().map_err(|_| StartError::Network { text: text.clone() });
-    allowed.iter().map(network).collect()
+    allowed.iter().map(|text| text.parse().map_err(|_| StartError::Network { text: text.clone() })).collect()
 }
 
 /// Returns the two required settings, or an error if one is missing.
@@ -453,13 +450,16 @@ fn check_names(identity: &Identity, config: &Config, peers: &[DialTarget]) -> Re
     let names = [("cluster", &config.cluster, identity.cluster()), ("name", &config.name, identity.name())];
     for (field, configured, certified) in names {
         if configured != certified {
-            let (configured, certified) = (configured.clone(), certified.to_owned());
+            let configured = configured.clone();
+            let certified = certified.to_owned();
             return Err(StartError::NotCertified { field, configured, certified });
         }
     }
     if let Some(peer) = peers.iter().find(|peer| !peer.is_address()) {
         return Err(StartError::PeerAddress { address: peer.host.clone() });
     }
-    let mut expected = peers.iter().filter_map(|peer| peer.expected.as_deref());
-    Ok(expected.try_for_each(check_name)?)
+    for name in peers.iter().filter_map(|peer| peer.expected.as_deref()) {
+        check_name(name)?;
+    }
+    Ok(())
 }

@@ -70,7 +70,8 @@ impl Host {
     /// Returns whether this host has an expired document with these updates. Unlike an opening, it asks no keeper.
     #[doc(hidden)]
     pub async fn has_expired_with(&self, name: &str, token: &Token) -> bool {
-        let (hub, key) = (self.hub(), self.hub().key_of(name));
+        let hub = self.hub();
+        let key = hub.key_of(name);
         let is_expired = || hub.documents.contains(&key) && hub.is_expired(&key);
         let found = hub.boxed(find_or_load(hub, name, Terms::default(), is_expired));
         is_expired() && found.await.is_ok_and(|document| document.read(|engine| engine.covers(token)))
@@ -153,7 +154,8 @@ impl Host {
     /// # Errors
     /// As [`Node::replicated`].
     pub async fn deletions_replicated(&self, count: usize, limit: Duration) -> Result<(), WaitError> {
-        let (hub, mut replicas) = (self.hub(), 0);
+        let hub = self.hub();
+        let mut replicas = 0;
         let most = hub.read(Machine::most_replicas);
         if count > most {
             return Err(WaitError::TooManyReplicas { wanted: count, most });

@@ -55,11 +55,13 @@ impl Hub {
 
     /// Opens substreams with all peers, for a caller that waits for copies.
     pub(in crate::net) fn offer_for_copy(&self, name: &str) {
-        let early_data = |_: &HubLink<'_>| {
-            let document = self.find(name).filter(|document| !document.is_unsettled())?;
-            document.look(Machine::early_data).ok()?
-        };
-        self.each_link(|link| policy::open_for_copy(&mut self.port(link), name, early_data));
+        self.each_link(|link| policy::open_for_copy(&mut self.port(link), name, |_| self.early_data(name)));
+    }
+
+    /// Returns the early data of a loaded document, unless a deletion of it is in progress.
+    fn early_data(&self, name: &str) -> Option<Vec<u8>> {
+        let document = self.find(name).filter(|document| !document.is_unsettled())?;
+        document.look(Machine::early_data).ok()?
     }
 
     /// Applies the access rule to all substreams again.
@@ -95,7 +97,9 @@ impl Hub {
     pub(in crate::net) fn end_substreams(&self, link: &Link) {
         self.keep_backlog(link);
         let substreams = link.substreams.mux().unlinked();
-        substreams.iter().for_each(|substream| substream.document.detach(self, substream.peer));
+        for substream in &substreams {
+            substream.document.detach(self, substream.peer);
+        }
     }
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::Hub;
 use crate::net::document::access::Access;
-use crate::net::link::peer_table::{DialTarget, Phase};
+use crate::net::link::peer_table::Phase;
 use crate::net::link::substreams::Substream;
 use crate::proto::digest::Key;
 use crate::proto::keepers::completeness::Completeness;
@@ -16,7 +16,7 @@ use crate::proto::keepers::view::ClusterView;
 use crate::proto::machine::Machine;
 use crate::proto::multidoc::backlog::Backlog;
 use crate::proto::tombstones::Tombstones;
-use crate::proto::{Member, MemberState, Now};
+use crate::proto::{MemberState, Now};
 
 /// Call these methods without the lock of a document.
 impl Hub {
@@ -34,10 +34,11 @@ impl Hub {
             let ours = self.placed.completeness.read();
             ours.is_sure() && (document.is_empty() || ours.is_sure_of(document))
         };
-        is_sure() || {
-            self.review();
-            is_sure()
+        if is_sure() {
+            return true;
         }
+        self.review();
+        is_sure()
     }
 
     /// Notes that a peer has found the store older than the tombstones of the cluster.
@@ -119,19 +120,22 @@ impl<H: Deref<Target = Hub>> HostContext for H {
         let is_starting = self.keeps_all && self.started.elapsed() < self.net.handshake_timeout;
         let members =
             if is_starting && self.net.dial_members { self.read(Machine::members) } else { Vec::new() };
-        let (is_empty, links) = (self.documents.len() == 0, self.links());
-        let is_awaited =
-            |member: &Member| member.state == MemberState::Here && !links.live.contains_key(&member.name);
+        let is_empty = self.documents.len() == 0;
+        let links = self.links();
         let unlinked =
             || links.peers.targets().filter(|target| target.phase != Phase::Own && !links.reach(target));
-        // A peer can refuse a new host for a moment, while it still has a link to the former one of this name.
-        let is_untried = |target: &DialTarget| is_empty || target.failure.is_none();
         let was_linked = |name: &String| links.peers.met().get(name).is_some_and(|met| met.made > 0);
         let unreached = unlinked().filter(|target| !target.name.as_ref().is_some_and(was_linked));
+        // A peer can refuse a new host for a moment, while it still has a link to the former one of this name.
+        let has_untried_peer = is_starting && unlinked().any(|target| is_empty || target.failure.is_none());
+        // `members` is empty unless the host is starting.
+        let awaits_member = members
+            .iter()
+            .any(|member| member.state == MemberState::Here && !links.live.contains_key(&member.name));
         Dialling {
             unreached: unreached.map(|target| target.name.as_ref().unwrap_or(&target.host).clone()).collect(),
             unlinked: unlinked().filter_map(|target| target.name.clone()).filter(was_linked).collect(),
-            awaits_peers: is_starting && (unlinked().any(is_untried) || members.iter().any(is_awaited)),
+            awaits_peers: has_untried_peer || awaits_member,
             is_rejected: links.is_rejected(),
         }
     }
@@ -149,7 +153,8 @@ impl<H: Deref<Target = Hub>> HostContext for H {
     }
 
     fn name_of(&self, key: &Key) -> Option<String> {
-        self.documents.name_of(key).filter(|_| self.documents.contains(key))
+        let name = self.documents.name_of(key)?;
+        self.documents.contains(key).then_some(name)
     }
 
     fn has(&self, name: &str) -> bool {

@@ -51,7 +51,9 @@ pub(in crate::net) fn expire<'a>(
 ) -> Boxed<'a, Result<bool, DeleteError>> {
     hub.boxed(async move {
         check_allowed(hub, name)?;
-        after.map_or(Ok(()), |_| check_clock(hub))?;
+        if after.is_some() {
+            check_clock(hub)?;
+        }
         Ok(deletions::expire(&mut Driver(hub.clone()), name, after).await)
     })
 }
@@ -91,9 +93,11 @@ pub(in crate::net) fn answer_sync(hub: &Arc<Hub>, link: &Arc<Link>, number: u64)
     if number == 0 || link.substreams.sync.swap(number, Ordering::SeqCst) != 0 {
         return;
     }
-    let (mut host, link) = (Driver(hub.clone()), link.clone());
+    let mut host = Driver(hub.clone());
+    let link = link.clone();
     spawn(hub, async move {
-        let (sync, mut number) = (&link.substreams.sync, number);
+        let sync = &link.substreams.sync;
+        let mut number = number;
         loop {
             expiry::answer_sync(&mut host, link.peer.0, number).await;
             match sync.compare_exchange(number, 0, Ordering::SeqCst, Ordering::SeqCst) {

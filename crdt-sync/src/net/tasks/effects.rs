@@ -104,14 +104,17 @@ impl HostEffects for Driver {
     }
 
     fn each_absent(&mut self, mut each: impl FnMut(&Self, &String, &mut Backlog)) {
-        self.absent.lock().iter_mut().for_each(|(peer, backlog)| each(self, peer, backlog));
+        for (peer, backlog) in self.absent.lock().iter_mut() {
+            each(self, peer, backlog);
+        }
     }
 
     async fn silent_peers(&self, limit: Duration) -> Vec<String> {
         let mut probes = JoinSet::new();
         for link in self.links() {
             probes.spawn(async move {
-                (within(limit, link.answers()).await != Some(true)).then(|| link.name.clone())
+                let has_answered = within(limit, link.answers()).await == Some(true);
+                if has_answered { None } else { Some(link.name.clone()) }
             });
         }
         probes.join_all().await.into_iter().flatten().collect()
@@ -142,7 +145,8 @@ impl HostEffects for Driver {
     }
 
     fn may_fit(&self, name: &str, fits: fn(&Machine) -> bool) -> bool {
-        let (key, config) = (self.key_of(name), self.0.read(|engine| named_config(engine.config())));
+        let key = self.key_of(name);
+        let config = self.0.read(|engine| named_config(engine.config()));
         self.documents.maker(&key, true)(name, config, self.now()).is_ok_and(|empty| empty.loaded.read(fits))
     }
 
@@ -197,7 +201,8 @@ impl HostEffects for Driver {
         (opened, placement): (u64, &Arc<Placement>),
         test: &(dyn Fn(&Machine) -> bool + Sync),
     ) -> Result<(), DocumentGuard> {
-        let (name, loaded) = (document.name.clone(), Arc::clone(&document));
+        let name = document.name.clone();
+        let loaded = Arc::clone(&document);
         let is_same = |present: &Loaded| {
             std::ptr::eq(present, &raw const *loaded)
                 && present.opened() == opened
@@ -271,15 +276,17 @@ impl HostEffects for Driver {
 impl Loaded {
     /// Waits until the document [is flushed](is_flushed).
     pub(super) async fn flushed(&self, hub: &Hub) {
-        let (mut progress, mut flushed_at) = (self.progress(), None);
+        let mut progress = self.progress();
+        let mut flushed_at = None;
         loop {
             progress.mark_unchanged();
             // The list of members is in the same file. Named documents write theirs after the end, too.
             let needs_roster = self.is_root() && hub.store_handle.is_given;
-            let is_stored =
-                |engine: &Machine| engine.has_stored_owed() && (!needs_roster || engine.is_roster_stored());
-            let state = |engine: &Machine| (engine.status().updates, is_stored(engine), is_flushed(engine));
-            let (updates, is_stored, is_flushed) = self.read(state);
+            let (updates, is_stored, is_flushed) = self.read(|engine| {
+                let updates = engine.status().updates;
+                let is_stored = engine.has_stored_owed() && (!needs_roster || engine.is_roster_stored());
+                (updates, is_stored, is_flushed(engine))
+            });
             if !is_stored && flushed_at != Some(updates) {
                 // Makes the store write at once. Giving away rights may have added an update.
                 flushed_at = Some(updates);
@@ -302,9 +309,9 @@ impl Loaded {
         self.input(hub, |engine, now| engine.ask_to_save(&token, now));
         loop {
             progress.mark_unchanged();
-            let waits =
-                |engine: &Machine| engine.replicas_covering(&token) == 0 && engine.is_received(&token);
-            if !self.read(waits) || hub.is_orphaned() || progress.changed().await.is_err() {
+            let awaits_copy =
+                self.read(|engine| engine.replicas_covering(&token) == 0 && engine.is_received(&token));
+            if !awaits_copy || hub.is_orphaned() || progress.changed().await.is_err() {
                 return;
             }
         }
