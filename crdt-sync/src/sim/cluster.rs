@@ -211,14 +211,14 @@ impl<T: Wire> Cluster<T> {
 
     /// Returns the engines of all running nodes.
     pub fn engines(&self) -> impl Iterator<Item = (usize, &Engine<T>)> {
-        self.nodes.iter().enumerate().filter_map(|(node, it)| Some((node, it.engine.as_ref()?)))
+        self.nodes.iter().enumerate().filter_map(|(node, state)| Some((node, state.engine.as_ref()?)))
     }
 
     /// Returns the node at the other end of a connection.
     #[must_use]
     pub fn other_end(&self, node: usize, peer: PeerId) -> Option<usize> {
-        let ends = |(a, b): (usize, usize)| [(a, b), (b, a)];
-        let mut links = self.links.iter().flat_map(|(pair, link)| ends(*pair).into_iter().zip(link.sides));
+        let mut links =
+            self.links.iter().flat_map(|(&(a, b), link)| [(a, b), (b, a)].into_iter().zip(link.sides));
         links.find(|((here, _), side)| *here == node && *side == Some(peer)).map(|((_, there), _)| there)
     }
 
@@ -258,7 +258,7 @@ impl<T: Wire> Cluster<T> {
         edit: impl FnOnce(T::Editor<'_>) -> R,
     ) -> Result<Written<R>, SimError> {
         let now = self.time(node);
-        let engine = self.nodes.get_mut(node).and_then(|it| it.engine.as_mut());
+        let engine = self.nodes.get_mut(node).and_then(|state| state.engine.as_mut());
         let written = engine.ok_or(SimError::Down { node })?.update(now, edit)?;
         self.trace.note(self.now, node, b'w', &[]);
         self.pump(node);
@@ -269,7 +269,7 @@ impl<T: Wire> Cluster<T> {
     /// with [`crash`](Self::crash).
     pub fn leave(&mut self, node: usize) {
         let now = self.time(node);
-        if let Some(engine) = self.nodes.get_mut(node).and_then(|it| it.engine.as_mut()) {
+        if let Some(engine) = self.nodes.get_mut(node).and_then(|state| state.engine.as_mut()) {
             engine.leave(now);
             self.pump(node);
         }
@@ -284,9 +284,10 @@ impl<T: Wire> Cluster<T> {
                 self.groups[*node] = group;
             }
         }
-        let apart = |pair: &(usize, usize)| self.groups[pair.0] != self.groups[pair.1];
-        let cut: Vec<(usize, usize)> = self.links.keys().copied().filter(apart).collect();
-        cut.into_iter().for_each(|pair| self.cut(pair.0, pair.1));
+        let apart = self.links.keys().copied().filter(|(a, b)| self.groups[*a] != self.groups[*b]);
+        for (a, b) in apart.collect::<Vec<_>>() {
+            self.cut(a, b);
+        }
         self.connect_all();
     }
 
@@ -318,9 +319,9 @@ impl<T: Wire> Cluster<T> {
 
     /// Stops a node. Its memory is lost. A disk write in progress may be completed or lost.
     pub fn crash(&mut self, node: usize) {
-        let Some(it) = self.nodes.get_mut(node) else { return };
-        it.engine = None;
-        it.wake = None;
+        let Some(state) = self.nodes.get_mut(node) else { return };
+        state.engine = None;
+        state.wake = None;
         self.interrupt(node);
         self.trace.note(self.now, node, b'c', &[]);
         let links = self.links.keys().copied().filter(|pair| pair.0 == node || pair.1 == node);
@@ -335,7 +336,7 @@ impl<T: Wire> Cluster<T> {
     ///
     /// If the disk belongs to another cluster. An invalid configuration already fails in [`Cluster::new`].
     pub fn restart(&mut self, node: usize) -> Result<(), SimError> {
-        if self.nodes.get(node).is_some_and(|it| it.engine.is_none()) {
+        if self.nodes.get(node).is_some_and(|state| state.engine.is_none()) {
             self.start(node)?;
             self.connect_all();
         }
@@ -424,19 +425,21 @@ impl<T: Wire> Cluster<T> {
     }
 
     fn start(&mut self, node: usize) -> Result<(), SimError> {
-        let it = &mut self.nodes[node];
+        let state = &mut self.nodes[node];
         // The number of starts is part of the draw. Otherwise two starts at the same time would get the same
         // replica id.
-        it.starts += 1;
-        let (starts, mut seed) = (it.starts, [0; 32]);
+        state.starts += 1;
+        let starts = state.starts;
+        let mut seed = [0; 32];
         self.draws(Chance::Start, (node, starts)).fill_bytes(&mut seed);
         self.trace.note(self.now, node, b's', &seed);
-        let (mut config, now) = (self.config.engine.clone(), self.time(node));
+        let mut config = self.config.engine.clone();
+        let now = self.time(node);
         if self.config.names {
             config.name = format!("node-{node}");
         }
-        let it = &mut self.nodes[node];
-        it.engine = Some(match &it.disk {
+        let state = &mut self.nodes[node];
+        state.engine = Some(match &state.disk {
             Some(disk) if self.config.names => recover(config, seed, now, &mut disk.clone())?,
             Some(disk) => Engine::recover(config, seed, now, &disk.content())?,
             None => Engine::new(config, seed, now)?,
@@ -446,7 +449,7 @@ impl<T: Wire> Cluster<T> {
     }
 
     fn time(&self, node: usize) -> Now {
-        let ahead = self.nodes.get(node).map_or(Duration::ZERO, |it| it.ahead);
+        let ahead = self.nodes.get(node).map_or(Duration::ZERO, |state| state.ahead);
         let wall = Now { mono: Duration::ZERO, wall_ms: EPOCH_MS }.after(self.now.saturating_add(ahead));
         Now { mono: self.now, ..wall }
     }
@@ -462,12 +465,12 @@ impl<T: Wire> Cluster<T> {
 
     fn wake(&mut self, node: usize) {
         let now = self.time(node);
-        let it = &mut self.nodes[node];
-        if it.wake != Some(self.now) {
+        let state = &mut self.nodes[node];
+        if state.wake != Some(self.now) {
             return;
         }
-        it.wake = None;
-        if let Some(engine) = &mut it.engine {
+        state.wake = None;
+        if let Some(engine) = &mut state.engine {
             engine.handle_timeout(now);
             self.pump(node);
         }
@@ -489,7 +492,10 @@ impl<T: Wire> Cluster<T> {
         link.settle(1 - side, settles);
         let peer = link.sides[side];
         let (node, sender) = if side == 0 { pair } else { (pair.1, pair.0) };
-        if let (true, Some(bytes), Some(peer)) = (alive, bytes, peer) {
+        if alive
+            && let Some(bytes) = bytes
+            && let Some(peer) = peer
+        {
             debug_assert!(self.nodes[node].engine.is_some(), "a crash cuts links");
             self.deliver(pair, side, peer, &bytes, false);
         }
@@ -549,13 +555,17 @@ impl<T: Wire> Cluster<T> {
         engine: &mut Engine<T>,
         now: Now,
     ) {
-        let (pair, side) = ((node.min(other), node.max(other)), usize::from(node > other));
+        let pair = (node.min(other), node.max(other));
+        let side = usize::from(node > other);
         let Some(link) = self.links.get_mut(&pair) else { return };
-        let (Some(peer), epoch, alive) = (link.sides[side], link.epoch, link.alive) else { return };
+        let Some(peer) = link.sides[side] else { return };
+        let epoch = link.epoch;
+        let alive = link.alive;
         if !ready.contains(&peer) {
             return;
         }
-        let (mut frames, mut datagrams) = (Vec::new(), Vec::new());
+        let mut frames = Vec::new();
+        let mut datagrams = Vec::new();
         while link.takes(side, &self.config) {
             let Some(bytes) = engine.poll_transmit(peer, self.config.frame_budget, now) else { break };
             let fate = link.send_frame(side, bytes.len(), self.now, &self.config, &mut self.traffic);
@@ -578,8 +588,8 @@ impl<T: Wire> Cluster<T> {
             self.plan(fate.arrives, Happening::Frame { pair, epoch, side, bytes, settles });
         }
         for (fate, bytes) in datagrams {
-            let arrivals = fate.again.into_iter().chain((!fate.lost).then_some(fate.arrives));
-            for at in arrivals.collect::<Vec<_>>() {
+            let first = if fate.lost { None } else { Some(fate.arrives) };
+            for at in [fate.again, first].into_iter().flatten() {
                 self.plan(at, Happening::Datagram { pair, epoch, side, bytes: bytes.clone() });
             }
         }

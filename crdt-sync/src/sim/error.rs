@@ -96,7 +96,10 @@ impl fmt::Display for Failure {
         }
         let (before, after) = self.acts;
         write!(f, "\n{after} of {before} acts are enough:")?;
-        self.lines.iter().try_for_each(|line| write!(f, "\n  {line}"))
+        for line in &self.lines {
+            write!(f, "\n  {line}")?;
+        }
+        Ok(())
     }
 }
 

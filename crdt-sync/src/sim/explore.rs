@@ -45,8 +45,9 @@ pub fn explore<T: Wire, R: fmt::Debug>(
         let drawn = count(&acts);
         // Later steps cannot have caused the failure.
         acts.retain(|(at, act)| *at <= broken.at || *act == Act::Repair);
-        let again = |acts: &[Timed]| stage.play(acts, &mut Report::default()).err();
-        let short = shorten(config.nodes, acts, |acts| again(acts).is_some_and(|it| it.kind == broken.kind));
+        let short = shorten(config.nodes, acts, |acts| {
+            stage.play(acts, &mut Report::default()).is_err_and(|again| again.kind == broken.kind)
+        });
         return Err(tell(&stage, drawn, short).unwrap_or_else(|| Failure::bare(seed, &broken)));
     }
     Ok(report)
@@ -84,7 +85,8 @@ pub fn play<T: Wire, R: fmt::Debug>(
     write: impl Fn(T::Editor<'_>, &mut SimRng) -> R,
     invariant: impl Fn(&T) -> Result<(), String>,
 ) -> Result<Report, Failure> {
-    let (mut report, mut story) = (Report::default(), story.to_vec());
+    let mut report = Report::default();
+    let mut story = story.to_vec();
     story.sort_by_key(|(at, _)| *at);
     let stage = Stage::<T, R, _, _>::new(config, seed, &write, &invariant);
     match stage.play(&story, &mut report) {

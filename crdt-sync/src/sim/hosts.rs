@@ -115,10 +115,11 @@ impl<T: Wire> Hosts<T> {
 
     fn of(settings: impl Iterator<Item = Settings>, seed: u64) -> Result<Self, SimError> {
         let mut rng = ChaCha12Rng::seed_from_u64(seed);
-        let start = |settings| Host::start(settings, HostDisk::empty(), Duration::ZERO, rng.random());
+        let hosts =
+            settings.map(|settings| Host::start(settings, HostDisk::empty(), Duration::ZERO, rng.random()));
         Ok(Self {
             now: Duration::ZERO,
-            hosts: settings.map(start).collect::<Result<_, _>>()?,
+            hosts: hosts.collect::<Result<_, _>>()?,
             rng,
             links: BTreeMap::new(),
             last_link: 0,
@@ -183,7 +184,9 @@ impl<T: Wire> Hosts<T> {
 
     /// Retires a host for good. It has no links from now on, and its rights of bounded counters move to the others.
     pub fn retire(&mut self, host: usize) {
-        (0..self.hosts.len()).for_each(|other| self.cut(host, other));
+        for other in 0..self.hosts.len() {
+            self.cut(host, other);
+        }
         for at in 0..self.hosts.len() {
             self.act(at, |other| other.retire(host));
         }
@@ -343,12 +346,15 @@ impl<T: Wire> Hosts<T> {
         let host = &mut self.hosts[at];
         host.set_timer();
         self.events.extend(host.events.drain(..));
-        let (outdated, closed) = (host.outdated.take(), std::mem::take(&mut host.closed));
+        let outdated = host.outdated.take();
+        let closed = std::mem::take(&mut host.closed);
         if let Some(host) = outdated {
             // Both sides learn the reason for the end of a link.
             self.events.push_back(HostEvent::Refused { host });
             self.hosts[host].completeness.refuse();
-            closed.iter().chain([&at]).for_each(|side| self.hosts[*side].duties.is_rejected = true);
+            for side in closed.iter().chain([&at]) {
+                self.hosts[*side].duties.is_rejected = true;
+            }
         }
         for peer in closed {
             self.cut(at, peer);
@@ -364,7 +370,8 @@ impl<T: Wire> Hosts<T> {
         loop {
             let mut budget = SMALL_FRAME;
             if let Some((queue, due)) = self.queues.get_mut(&(from, to)) {
-                (budget, *due) = (FRAME, queue.full_until(self.now));
+                budget = FRAME;
+                *due = queue.full_until(self.now);
                 if due.is_some() {
                     return;
                 }
@@ -376,7 +383,8 @@ impl<T: Wire> Hosts<T> {
 
     fn send(&mut self, (from, to): (usize, usize), stream: Stream, frame: Vec<u8>) {
         let Some(&link) = self.links.get(&(from.min(to), from.max(to))) else { return };
-        (self.frames, self.bytes) = (self.frames + 1, self.bytes + frame.len() as u64);
+        self.frames += 1;
+        self.bytes += frame.len() as u64;
         let arrival = match self.queues.get_mut(&(from, to)) {
             Some((queue, _)) => {
                 let arrival = queue.push(frame.len(), self.now);

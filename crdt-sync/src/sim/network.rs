@@ -74,8 +74,15 @@ pub(super) struct Fate {
 
 impl Link {
     pub(super) fn new(epoch: u64, sides: [PeerId; 2], dialler: usize, rng: SimRng) -> Self {
-        let (sides, directions) = (sides.map(Some), Default::default());
-        Self { epoch, alive: true, sides, dialler, spare_since: [None; 2], directions, rng }
+        Self {
+            epoch,
+            alive: true,
+            sides: sides.map(Some),
+            dialler,
+            spare_since: [None; 2],
+            directions: Default::default(),
+            rng,
+        }
     }
 
     /// Returns whether the stream of this side accepts a frame.
@@ -98,7 +105,8 @@ impl Link {
         config: &SimConfig,
         traffic: &mut Traffic,
     ) -> Fate {
-        let (direction, rng) = (&mut self.directions[side], &mut self.rng);
+        let direction = &mut self.directions[side];
+        let rng = &mut self.rng;
         direction.in_flight += len;
         traffic.frames += 1;
         traffic.frame_bytes += len as u64;

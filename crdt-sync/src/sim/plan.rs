@@ -243,18 +243,22 @@ impl Plan {
             acts.push((self.later(begin, rng), Act::Heal));
         }
         for _ in 0..self.crashes {
-            let (begin, node) = (self.moment(rng), any(rng));
+            let begin = self.moment(rng);
+            let node = any(rng);
             acts.push((begin, Act::Crash { node }));
             acts.push((self.later(begin, rng), Act::Restart { node }));
         }
         for _ in 0..self.restores {
-            let (begin, node, commits) = (self.moment(rng), any(rng), rng.random_range(1..8u64) as usize);
+            let begin = self.moment(rng);
+            let node = any(rng);
+            let commits = rng.random_range(1..8u64) as usize;
             acts.push((begin, Act::Crash { node }));
             acts.push((begin, Act::Restore { node, commits }));
             acts.push((self.later(begin, rng), Act::Restart { node }));
         }
         for _ in 0..self.disk_faults {
-            let (begin, node) = (self.moment(rng), any(rng));
+            let begin = self.moment(rng);
+            let node = any(rng);
             let fault = Some(FAULTS[rng.random_range(0..FAULTS.len() as u64) as usize]);
             acts.push((begin, Act::Disk { node, fault }));
             acts.push((self.later(begin, rng), Act::Disk { node, fault: None }));
@@ -264,7 +268,8 @@ impl Plan {
             acts.push((self.moment(rng), Act::Clock { node: any(rng), ahead }));
         }
         for _ in 0..self.freezes {
-            let (begin, node) = (self.moment(rng), any(rng));
+            let begin = self.moment(rng);
+            let node = any(rng);
             acts.push((begin, Act::Freeze { node }));
             acts.push((self.later(begin, rng), Act::Thaw { node }));
         }

@@ -84,13 +84,12 @@ where
     }
 
     fn run(&self, acts: &[Timed], report: &mut Report, story: &mut Option<Story>) -> Result<(), Broken> {
-        let stuck = |error: SimError| Broken {
+        let cluster = Cluster::<T>::new(self.config.clone(), self.seed).map_err(|error| Broken {
             kind: Kind::Stuck,
             at: Duration::ZERO,
             node: None,
             reason: error.to_string(),
-        };
-        let cluster = Cluster::<T>::new(self.config.clone(), self.seed).map_err(stuck)?;
+        })?;
         let mut run = Run { stage: self, cluster, gone: BTreeSet::new(), report, story };
         for (at, act) in acts {
             run.pass(*at)?;
@@ -156,7 +155,8 @@ where
     }
 
     fn write(&mut self, node: usize, seed: u64) -> Result<(), Broken> {
-        let (write, mut rng) = (self.stage.write, SimRng::seed_from_u64(seed));
+        let write = self.stage.write;
+        let mut rng = SimRng::seed_from_u64(seed);
         match self.cluster.write(node, |editor| write(editor, &mut rng)) {
             Ok(written) => {
                 self.report.writes += u64::from(written.update.is_some());
@@ -192,7 +192,7 @@ where
     /// Adds a step to the trace. A node that is absent from the start gets no line.
     fn note(&mut self, act: &Act) {
         let absent = matches!(act, Act::Gone { .. }) && self.cluster.now().is_zero();
-        if let Some(story) = self.story.as_mut().filter(|_| !absent) {
+        if !absent && let Some(story) = self.story {
             story.line(self.cluster.now(), &act.to_string());
         }
     }

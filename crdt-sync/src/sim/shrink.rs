@@ -19,7 +19,8 @@ pub(super) fn shorten(
     mut fails: impl FnMut(&[Timed]) -> bool,
 ) -> Vec<Timed> {
     let end: Vec<Timed> = acts.pop_if(|(_, act)| *act == Act::Repair).into_iter().collect();
-    let (mut gone, mut replays) = (Vec::new(), 0);
+    let mut gone = Vec::new();
+    let mut replays = 0;
     let mut fails = |gone: &[Timed], acts: &[Timed]| {
         replays += 1;
         replays <= REPLAYS && fails(&[gone, acts, &end].concat())
@@ -31,7 +32,8 @@ pub(super) fn shorten(
             let without: Vec<Timed> = without.collect();
             let leaves = [gone.as_slice(), &[(Duration::ZERO, Act::Gone { node })]].concat();
             if !gone.contains(&(Duration::ZERO, Act::Gone { node })) && fails(&leaves, &without) {
-                (gone, acts) = (leaves, without);
+                gone = leaves;
+                acts = without;
             }
         }
         acts = leave_out(acts, |fewer| fails(&gone, fewer));

@@ -23,7 +23,9 @@ impl Story {
     }
 
     pub(super) fn wrote(&mut self, at: Duration, node: usize, update: Option<Dot>, value: &dyn fmt::Debug) {
-        self.wrote.extend(update.map(|update| (update, (node, at))));
+        if let Some(update) = update {
+            self.wrote.insert(update, (node, at));
+        }
         let value = match format!("{value:?}") {
             unit if unit == "()" => String::new(),
             value => format!(": {value}"),
@@ -37,7 +39,8 @@ impl Story {
         match event {
             Event::Applied { update, from: Some(_) } => {
                 let Some((writer, when)) = self.wrote.get(update) else { return };
-                let (writer, when) = (name(*writer), when.as_secs_f64());
+                let writer = name(*writer);
+                let when = when.as_secs_f64();
                 self.line(at, &format!("{node} gets what {writer} wrote at {when:.3} s"));
             }
             Event::WalkMerged { .. } => self.line(at, &format!("{node} gets another's state")),

@@ -35,9 +35,11 @@ impl<T: Wire> Cluster<T> {
     /// of its own ([`FaultyStore::as_of`]), a copy of another node's disk, or a new one. Returns `false` if
     /// the node is running, because it then keeps its disk.
     pub fn replace_disk(&mut self, node: usize, disk: FaultyStore) -> bool {
-        let down = |it: &&mut super::Node<T>| it.engine.is_none() && it.disk.is_some();
-        let Some(it) = self.nodes.get_mut(node).filter(down) else { return false };
-        it.disk = Some(disk);
+        let Some(state) = self.nodes.get_mut(node) else { return false };
+        if state.engine.is_some() || state.disk.is_none() {
+            return false;
+        }
+        state.disk = Some(disk);
         self.trace.note(self.now, node, b'r', &[]);
         true
     }
@@ -70,8 +72,9 @@ impl<T: Wire> Cluster<T> {
     /// Commits a batch to the disk, and tells the engine whether that succeeded.
     pub(super) fn stored(&mut self, node: usize, batch: &Batch) {
         let now = self.time(node);
-        let it = &mut self.nodes[node];
-        let (Some(disk), Some(engine)) = (&mut it.disk, &mut it.engine) else { return };
+        let state = &mut self.nodes[node];
+        let Some(disk) = &mut state.disk else { return };
+        let Some(engine) = &mut state.engine else { return };
         match disk.commit(batch) {
             Ok(()) => engine.persisted(now),
             Err(_) => engine.persist_failed(now),
@@ -82,14 +85,15 @@ impl<T: Wire> Cluster<T> {
 
     /// Ends the disk write of a node that has crashed. At random, the batch is on the disk or lost.
     pub(super) fn interrupt(&mut self, node: usize) {
-        let of_node =
-            |happening: &Happening| matches!(happening, Happening::Stored { node: it, .. } if *it == node);
-        let key = self.agenda.iter().find(|(_, happening)| of_node(happening)).map(|(key, _)| *key);
+        let key = self.agenda.iter().find_map(|(key, happening)| match happening {
+            Happening::Stored { node: writer, .. } if *writer == node => Some(*key),
+            _ => None,
+        });
         let Some(Happening::Stored { batch, .. }) = key.and_then(|key| self.agenda.remove(&key)) else {
             return;
         };
         let lands = self.draws(Chance::Crash, (node, node)).random_bool(0.5);
-        if let Some(disk) = self.nodes[node].disk.as_mut().filter(|_| lands) {
+        if lands && let Some(disk) = &mut self.nodes[node].disk {
             // A failing disk stores nothing.
             let _ = disk.commit(&batch);
         }

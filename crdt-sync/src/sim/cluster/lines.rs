@@ -30,8 +30,8 @@ impl<T: Wire> Cluster<T> {
     /// The links take turns at random, so a frame can pass the backlog of another link. A frame costs 60 bytes more than its
     /// size. The limit also models a node that lacks processor time.
     pub fn set_line(&mut self, node: usize, bits_per_second: Option<u64>) {
-        if let Some(it) = self.nodes.get_mut(node) {
-            it.line.bits_per_second = bits_per_second;
+        if let Some(state) = self.nodes.get_mut(node) {
+            state.line.bits_per_second = bits_per_second;
             self.carry_next(node);
         }
     }

@@ -70,7 +70,8 @@ impl<T: Wire> Cluster<T> {
         let mut rng = self.draws(Chance::Reconnect, (node, node));
         let jitter = &mut |pause: Duration| between((pause / 2, pause), &mut rng);
         let machine = self.nodes[node].engine.as_mut()?.machine();
-        let (mut wanted, spare) = (machine.wanted_members(0), machine.spare_links(0));
+        let mut wanted = machine.wanted_members(0);
+        let spare = machine.spare_links(0);
         for member in &mut wanted {
             // The name of a simulated node is its address.
             member.addresses = vec![member.name.clone()];
@@ -90,7 +91,8 @@ impl<T: Wire> Cluster<T> {
         let links = self.graph.neighbours(node).len();
         let mut ended = Vec::new();
         for other in self.graph.neighbours(node) {
-            let (pair, side) = ((node.min(*other), node.max(*other)), usize::from(node > *other));
+            let pair = (node.min(*other), node.max(*other));
+            let side = usize::from(node > *other);
             let Some(link) = self.links.get_mut(&pair) else { continue };
             let since = &mut link.spare_since[side];
             if !link.sides[side].is_some_and(|peer| spare.contains(&peer)) {
@@ -104,7 +106,9 @@ impl<T: Wire> Cluster<T> {
             }
         }
         let latency = self.config.latency.1;
-        ended.into_iter().for_each(|pair| self.end(pair, latency));
+        for pair in ended {
+            self.end(pair, latency);
+        }
     }
 }
 

@@ -12,8 +12,8 @@ impl<T: Wire> Cluster<T> {
     /// Sets how far the wall clock of a node is ahead of the slowest possible clock. The clock may jump
     /// forwards or backwards.
     pub fn set_clock(&mut self, node: usize, ahead: Duration) {
-        if let Some(it) = self.nodes.get_mut(node) {
-            it.ahead = ahead;
+        if let Some(state) = self.nodes.get_mut(node) {
+            state.ahead = ahead;
             let millis = u64::try_from(ahead.as_millis()).unwrap_or(u64::MAX);
             self.trace.note(self.now, node, b't', &millis.to_le_bytes());
         }
@@ -23,7 +23,9 @@ impl<T: Wire> Cluster<T> {
     /// [names](crate::sim::SimConfig::names). Returns whether the node accepted it.
     pub fn retire(&mut self, node: usize, member: usize, gone: GoneForGood) -> bool {
         let now = self.time(node);
-        let Some(engine) = self.nodes.get_mut(node).and_then(|it| it.engine.as_mut()) else { return false };
+        let Some(engine) = self.nodes.get_mut(node).and_then(|state| state.engine.as_mut()) else {
+            return false;
+        };
         let is_retired = engine.retire(&format!("node-{member}"), gone, now).is_ok();
         self.trace.note(self.now, node, b'g', &(member as u64).to_le_bytes());
         self.pump(node);
@@ -51,7 +53,7 @@ impl<T: Wire> Cluster<T> {
     /// Freezes a running node. It defers the updates of other nodes until it is thawed or starts again.
     pub fn freeze(&mut self, node: usize) {
         let now = self.time(node);
-        let Some(engine) = self.nodes.get_mut(node).and_then(|it| it.engine.as_mut()) else { return };
+        let Some(engine) = self.nodes.get_mut(node).and_then(|state| state.engine.as_mut()) else { return };
         engine.freeze(now);
         self.trace.note(self.now, node, b'z', &[]);
         self.pump(node);
@@ -60,7 +62,12 @@ impl<T: Wire> Cluster<T> {
     /// Thaws a node. It applies all deferred updates.
     pub fn thaw(&mut self, node: usize) {
         let now = self.time(node);
-        while self.nodes.get_mut(node).and_then(|it| it.engine.as_mut()).is_some_and(|it| it.thaw(now)) {
+        while self
+            .nodes
+            .get_mut(node)
+            .and_then(|state| state.engine.as_mut())
+            .is_some_and(|engine| engine.thaw(now))
+        {
             self.pump(node);
         }
         if node < self.nodes.len() {

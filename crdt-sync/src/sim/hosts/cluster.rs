@@ -85,13 +85,12 @@ impl HostsConfig {
     /// Returns the default settings for this number of hosts.
     #[must_use]
     pub fn new(hosts: usize) -> Self {
-        let (keep_tombstones, rest_after) = (Duration::from_secs(60), Duration::from_secs(5));
         let Config { batch_bytes, store_log_bytes, .. } = Config::new("");
         Self {
             hosts,
             placement: Placement::default(),
-            keep_tombstones,
-            rest_after,
+            keep_tombstones: Duration::from_secs(60),
+            rest_after: Duration::from_secs(5),
             batch_bytes,
             store_log_bytes,
         }
@@ -208,7 +207,10 @@ impl<T: Wire> Hosts<T> {
 
     /// Returns the state of a host, or `None` if it is down.
     pub fn state(&mut self, host: usize) -> Option<HostState> {
-        self.is_up(host).then(|| self.act(host, |host| host.review().state))
+        if !self.is_up(host) {
+            return None;
+        }
+        Some(self.act(host, |host| host.review().state))
     }
 
     /// Returns whether a host runs, and has the documents that it needs to serve.
@@ -252,7 +254,9 @@ impl<T: Wire> Hosts<T> {
     pub fn crash(&mut self, host: usize) {
         self.frozen.remove(&host);
         self.hosts[host].crash();
-        (0..self.hosts.len()).for_each(|other| self.cut(host, other));
+        for other in 0..self.hosts.len() {
+            self.cut(host, other);
+        }
     }
 
     /// Pauses the process of a host, as `SIGSTOP` does. Make no calls on it until its [`thaw`](Self::thaw).
@@ -296,7 +300,10 @@ impl<T: Wire> Hosts<T> {
 
     /// Returns a backup of a host. Returns `None` if the host is down, or may lack documents.
     pub fn back_up(&mut self, host: usize) -> Option<HostDisk<T>> {
-        self.is_up(host).then(|| self.act(host, Host::back_up)).flatten()
+        if !self.is_up(host) {
+            return None;
+        }
+        self.act(host, Host::back_up)
     }
 
     /// Ends a host, and replaces its disk by an empty one.

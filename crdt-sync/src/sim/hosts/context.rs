@@ -83,8 +83,12 @@ impl<T: Wire> HostContext for Host<T> {
 
     fn each_link(&mut self, mut each: impl FnMut(LinkParts<'_, PeerId>)) {
         for link in self.links.values_mut() {
-            let (mux, backlog) = (&mut link.mux, &mut link.backlog);
-            each(LinkParts { id: link.peer.0, name: &link.name, mux, backlog });
+            each(LinkParts {
+                id: link.peer.0,
+                name: &link.name,
+                mux: &mut link.mux,
+                backlog: &mut link.backlog,
+            });
         }
     }
 
@@ -100,9 +104,10 @@ impl<T: Wire> HostContext for Host<T> {
 
     fn dialling(&self) -> Dialling {
         let peers = self.settings.peers.as_deref().unwrap_or_default();
-        let is_unreached = |at: &usize| !self.links.contains_key(at) && !self.absent.contains_key(at);
+        let unreached =
+            peers.iter().filter(|at| !self.links.contains_key(at) && !self.absent.contains_key(at));
         Dialling {
-            unreached: peers.iter().copied().filter(is_unreached).map(name_of_host).collect(),
+            unreached: unreached.copied().map(name_of_host).collect(),
             unlinked: self.absent.keys().copied().map(name_of_host).collect(),
             awaits_peers: self.now.mono < HANDSHAKE && self.links.len() < peers.len(),
             is_rejected: self.duties.is_rejected,

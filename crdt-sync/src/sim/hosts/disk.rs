@@ -7,7 +7,7 @@ use std::marker::PhantomData;
 use crdt_core::Doc;
 use crdt_core::codec::Wire;
 
-use crate::proto::digest::{Key, key_of};
+use crate::proto::digest::key_of;
 use crate::proto::document::Typed;
 use crate::proto::machine::Machine;
 use crate::proto::membership::roster::stored::disown_roster;
@@ -77,8 +77,11 @@ impl<T: Wire> HostDisk<T> {
 
     /// Reads a stored document. Returns `None` if the disk has none of this name, or an unreadable one.
     pub fn read<R>(&self, name: &str, read: impl FnOnce(&Doc<T>) -> R) -> Option<R> {
-        self.documents().get(name)?;
-        let (config, now) = (named_config(&Config::new(CLUSTER)), Now::default());
+        if !self.documents().contains_key(name) {
+            return None;
+        }
+        let config = named_config(&Config::new(CLUSTER));
+        let now = Now::default();
         let mut machine = Machine::<Typed<T>>::named(config, [0; 32], now, false).ok()?;
         machine.any_mut().recover_from(now, self.store.clone().load_document(name).ok()?).ok()?;
         Some(read(machine.doc()))
@@ -95,12 +98,15 @@ impl<T: Wire> HostDisk<T> {
     /// Returns the documents without the identity and the age of their host, as `crdt-host restore --as-new` does.
     #[must_use]
     pub fn as_new(&self) -> Self {
-        let (mut copy, documents) = (self.clone(), self.documents());
-        let is_of_document = |key: &Key| documents.keys().any(|name| key_of(CLUSTER, name) == *key);
+        let mut copy = self.clone();
+        let documents = self.documents();
         let mut rows = DeletionBatch::default();
-        rows.tombstones.extend(
-            self.rows().into_iter().map(|(key, _)| (key, None)).filter(|(key, _)| !is_of_document(key)),
-        );
+        for (key, _) in self.rows() {
+            let is_of_document = documents.keys().any(|name| key_of(CLUSTER, name) == key);
+            if !is_of_document {
+                rows.tombstones.insert(key, None);
+            }
+        }
         copy.store.commit_deletions(&rows).expect(FAULTLESS);
         let only = |members| Batch { members: Some(members), ..Batch::default() };
         copy.store.commit(&only(Vec::new())).expect(FAULTLESS);

@@ -22,7 +22,6 @@ use crate::proto::duties::stock::{Reclaim, StockReview};
 use crate::proto::keepers::barrier::{POLL, SyncBarrier};
 use crate::proto::keepers::context::HostContext;
 use crate::proto::keepers::review::{self, Review};
-use crate::proto::multidoc::backlog::Backlog;
 use crate::proto::multidoc::policy;
 
 /// The interval of polls without news, while something is under way.
@@ -106,7 +105,9 @@ impl<T: Wire> Host<T> {
             || self.completeness.awaits_admission();
         if self.duties.has_news || may_have_news || !self.loaded.is_empty() {
             let view = self.review().view;
-            self.loaded().iter().for_each(|document| name_keepers(self, &view, document));
+            for document in &self.loaded() {
+                name_keepers(self, &view, document);
+            }
         }
         let mut stock = std::mem::take(&mut self.duties.stock);
         run(stock.poll(self));
@@ -120,7 +121,8 @@ impl<T: Wire> Host<T> {
     pub(super) fn review(&mut self) -> Review {
         let mut task = self.duties.review;
         let review = run(task.poll(self));
-        (self.duties.review, self.duties.has_news) = (task, false);
+        self.duties.review = task;
+        self.duties.has_news = false;
         review
     }
 
@@ -163,8 +165,8 @@ impl<T: Wire> Host<T> {
     }
 
     pub(super) fn catch_up(&mut self, number: u64, name: Option<&str>) {
-        let (question, until) =
-            (name.map_or_else(SyncBarrier::about_all, SyncBarrier::about), self.now.mono + ANSWERS);
+        let question = name.map_or_else(SyncBarrier::about_all, SyncBarrier::about);
+        let until = self.now.mono + ANSWERS;
         self.duties.waits.push(Wait { number, question, has_name: name.is_some(), until });
         self.poll_soon();
     }
@@ -210,11 +212,10 @@ impl<T: Wire> Host<T> {
         if self.completeness.place(self.settings.placement.clone()) {
             self.closed.extend(self.links.keys());
             // The comparisons have left out the names that a peer did not hold.
-            self.links
-                .values_mut()
-                .map(|link| &mut link.backlog)
-                .chain(self.absent.values_mut())
-                .for_each(Backlog::restart);
+            let linked = self.links.values_mut().map(|link| &mut link.backlog);
+            for backlog in linked.chain(self.absent.values_mut()) {
+                backlog.restart();
+            }
             self.duties.is_moving = true;
             self.poll_soon();
         }
@@ -251,8 +252,9 @@ impl<T: Wire> Host<T> {
     fn poll_drain(&mut self) {
         let Some((mut drain, begun)) = self.drain.take() else { return };
         let time = self.now.mono - begun;
-        if time < drain.stock_limit && !run(drain.hand_over(self)) || !run(drain.flush(self)) && time < DRAIN
-        {
+        let is_handing_over = time < drain.stock_limit && !run(drain.hand_over(self));
+        let is_flushing = !is_handing_over && !run(drain.flush(self)) && time < DRAIN;
+        if is_handing_over || is_flushing {
             self.drain = Some((drain, begun));
             return;
         }

@@ -52,11 +52,12 @@ impl<T: Wire> HostEffects for Host<T> {
         let host = self.settings.at;
         match outcome {
             Outcome::Expired((name, had_document)) => {
-                let bytes =
-                    self.removed.take_if(|_| had_document).and_then(|it| it.machine.doc().encode().ok());
+                let removed = if had_document { self.removed.take() } else { None };
+                let bytes = removed.and_then(|loaded| loaded.machine.doc().encode().ok());
                 let doc =
                     bytes.and_then(|bytes| Doc::decode(&bytes, &Limits::TRUSTED).ok()).unwrap_or_default();
-                let (name, stamp) = (name.to_owned(), self.tombstones.record(&self.key_of(name)).latest());
+                let stamp = self.tombstones.record(&self.key_of(name)).latest();
+                let name = name.to_owned();
                 self.events.push(HostEvent::Expired { host, name, doc: Box::new(doc), stamp });
             }
             Outcome::Purged => self.events.push(HostEvent::Purged { host }),
@@ -93,7 +94,9 @@ impl<T: Wire> HostEffects for Host<T> {
 
     fn each_absent(&mut self, mut each: impl FnMut(&Self, &String, &mut Backlog)) {
         let mut absent = std::mem::take(&mut self.absent);
-        absent.iter_mut().for_each(|(peer, backlog)| each(self, &name_of_host(*peer), backlog));
+        for (peer, backlog) in &mut absent {
+            each(self, &name_of_host(*peer), backlog);
+        }
         self.absent = absent;
     }
 
@@ -165,7 +168,9 @@ impl<T: Wire> HostEffects for Host<T> {
         }
         let key = self.key_of(&document);
         let backlogs = self.links.values_mut().map(|link| &mut link.backlog).chain(self.absent.values_mut());
-        backlogs.for_each(|backlog| backlog.forget(&key, self.now.mono));
+        for backlog in backlogs {
+            backlog.forget(&key, self.now.mono);
+        }
         self.remove(&document);
         self.disk.store.forget_document(&document).expect(FAULTLESS);
         self.events.push(HostEvent::HandedOver { host: self.settings.at, name: document.to_string() });

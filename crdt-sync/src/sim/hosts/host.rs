@@ -192,7 +192,8 @@ impl<T: Wire> Host<T> {
         time: Duration,
         seed: u64,
     ) -> Result<Self, SimError> {
-        let (name, mut rng) = (name_of_host(settings.at), ChaCha12Rng::seed_from_u64(seed));
+        let name = name_of_host(settings.at);
+        let mut rng = ChaCha12Rng::seed_from_u64(seed);
         let Settings { batch_bytes, store_log_bytes, .. } = settings;
         let config = Config { name: name.clone(), batch_bytes, store_log_bytes, ..Config::new(CLUSTER) };
         let mut root = Root(Machine::without_document(config.clone(), rng.random(), Now::default())?);
@@ -240,12 +241,16 @@ impl<T: Wire> Host<T> {
 
     /// Replaces everything in memory by the content of the disk.
     fn read_disk(&mut self) {
-        (self.loaded, self.substreams, self.unsaved, self.links) = Default::default();
-        // A state hash that is not known must differ from those of all peers.
-        let mut evicted =
-            |state| Evicted { state: if state == 0 { self.rng.random() } else { state }, parked: None };
-        self.evicted =
-            self.disk.documents().into_iter().map(|(name, info)| (name, evicted(info.state))).collect();
+        self.loaded.clear();
+        self.substreams.clear();
+        self.unsaved = DeletionBatch::default();
+        self.links.clear();
+        self.evicted.clear();
+        for (name, info) in self.disk.documents() {
+            // A state hash that is not known must differ from those of all peers.
+            let state = if info.state == 0 { self.rng.random() } else { info.state };
+            self.evicted.insert(name, Evicted { state, parked: None });
+        }
         self.keys = self.evicted.keys().map(|name| (key_of(CLUSTER, name), name.clone())).collect();
         self.recover();
     }
@@ -253,7 +258,8 @@ impl<T: Wire> Host<T> {
     /// Ends the host. Readers then see the content of its disk.
     pub(super) fn crash(&mut self) {
         self.read_disk();
-        (self.is_up, self.due) = (false, None);
+        self.is_up = false;
+        self.due = None;
     }
 
     pub(super) fn retire(&mut self, other: usize) {
@@ -278,13 +284,13 @@ impl<T: Wire> Host<T> {
     }
 
     pub(super) fn set_timer(&mut self) {
+        if !self.is_up {
+            self.due = None;
+            return;
+        }
         let engines = self.loaded.values().filter_map(|loaded| loaded.due);
         let others = [self.root_due, self.commit_at, self.duties.due, Some(self.sweep_at)];
-        self.due = engines
-            .chain(others.into_iter().flatten())
-            .min()
-            .filter(|_| self.is_up)
-            .map(|due| self.started + due);
+        self.due = engines.chain(others.into_iter().flatten()).min().map(|due| self.started + due);
     }
 
     pub(super) fn timeout(&mut self) {
@@ -315,7 +321,9 @@ impl<T: Wire> Host<T> {
         if self.is_whole() {
             self.tick();
         }
-        self.loaded().iter().for_each(|document| self.evict_if_idle(document));
+        for document in &self.loaded() {
+            self.evict_if_idle(document);
+        }
         self.each_link(|link| link.tick());
     }
 }
@@ -349,7 +357,9 @@ impl<T: Wire> Host<T> {
         let refused = self.root.poll_refused();
         assert!(refused.is_none(), "{} refuses {refused:?}", self.name);
         let ready = self.root.ready(self.now);
-        self.links.values_mut().for_each(|link| link.is_root_ready |= ready.contains(&link.peer));
+        for link in self.links.values_mut() {
+            link.is_root_ready |= ready.contains(&link.peer);
+        }
         self.root_due = self.root.poll_timeout();
         if !self.root.is_roster_stored() {
             self.commit_soon(true);
@@ -432,7 +442,8 @@ impl<T: Wire> Host<T> {
         if self.unsaved.documents.contains(name) {
             self.commit_deletions();
         }
-        let (now, store) = (self.now, &mut self.disk.store);
+        let now = self.now;
+        let store = &mut self.disk.store;
         let mut machine =
             Machine::<Typed<T>>::named(named_config(&self.config), self.rng.random(), now, false)?;
         let engine = machine.any_mut();
@@ -443,7 +454,8 @@ impl<T: Wire> Host<T> {
             inherit(engine, store, (name, true), now).expect(FAULTLESS);
         }
         self.keys.insert(key_of(CLUSTER, name), name.to_owned());
-        let (tracked, active) = (engine.vector().len(), ((0, 0, 0), now.mono));
+        let tracked = engine.vector().len();
+        let active = ((0, 0, 0), now.mono);
         let guard = Arc::from(name);
         let loaded =
             Loaded { machine, guard, is_open: false, is_quiet: true, due: None, visits: 0, tracked, active };
@@ -462,29 +474,36 @@ impl<T: Wire> Host<T> {
 
     /// Passes an input to an engine, and performs the actions that it requests.
     pub(super) fn input<R>(&mut self, name: &str, input: impl FnOnce(&mut Machine, Now) -> R) -> Option<R> {
-        let (loaded, now) = (self.loaded.get_mut(name)?, self.now);
+        let loaded = self.loaded.get_mut(name)?;
+        let now = self.now;
         let machine = loaded.machine.any_mut();
         let result = input(machine, now);
         let mut is_changed = false;
         while let Some(event) = machine.poll_event() {
             is_changed |= matches!(event, Event::Applied { .. } | Event::WalkMerged { .. });
         }
-        let (lacks_peers, missing) = (machine.take_lack_of_peers(), machine.take_missing());
-        let (refused, store) = (machine.poll_refused(), machine.wants_store());
+        let lacks_peers = machine.take_lack_of_peers();
+        let missing = machine.take_missing();
+        let refused = machine.poll_refused();
+        let store = machine.wants_store();
         assert!(refused.is_none(), "{} refuses {refused:?}", self.name);
         for peer in machine.ready(now) {
             let Some((to, name)) = self.substreams.get(&peer) else { continue };
-            self.links.get_mut(to).into_iter().for_each(|link| link.mux.wake(name));
+            if let Some(link) = self.links.get_mut(to) {
+                link.mux.wake(name);
+            }
         }
         loaded.due = machine.poll_timeout();
-        let is_linked = |missing: &String| self.links.values().any(|link| link.name == *missing);
-        let seeks_members = !missing.is_empty() && missing.iter().all(is_linked);
+        let seeks_members = !missing.is_empty()
+            && missing.iter().all(|member| self.links.values().any(|link| link.name == *member));
         match Reach::of(is_changed && std::mem::take(&mut loaded.is_quiet), seeks_members, lacks_peers) {
             Reach::Nobody => {}
             Reach::Holders => self.each_link(|link| policy::changed(link, name)),
             Reach::Everybody => self.offer(name),
         }
-        store.into_iter().for_each(|is_urgent| self.commit_soon(is_urgent));
+        if let Some(is_urgent) = store {
+            self.commit_soon(is_urgent);
+        }
         Some(result)
     }
 
@@ -494,7 +513,10 @@ impl<T: Wire> Host<T> {
         let updates = loaded.machine.any().vector().len();
         let news = updates - std::mem::replace(&mut loaded.tracked, updates);
         self.each_link(|link| link.track(name, news));
-        for (peer, backlog) in self.absent.iter_mut().filter(|_| news > 0) {
+        if news == 0 {
+            return;
+        }
+        for (peer, backlog) in &mut self.absent {
             if self.settings.placement.holds(&name_of_host(*peer), name) {
                 backlog.changed(key_of(CLUSTER, name), news, self.now.mono);
             }
@@ -521,8 +543,8 @@ impl<T: Wire> Host<T> {
     fn usage(&mut self, name: &str) -> Usage {
         let is_full = self.is_full();
         let loaded = self.loaded.get_mut(name).expect(IN_MEMORY);
-        let (engine, peers) =
-            (loaded.machine.any(), self.substreams.values().filter(|(_, of)| of == name).count());
+        let engine = loaded.machine.any();
+        let peers = self.substreams.values().filter(|(_, of)| of == name).count();
         let activity = (engine.vector().len(), peers, loaded.visits);
         if loaded.active.0 != activity {
             loaded.active = (activity, self.now.mono);
@@ -567,7 +589,9 @@ impl<T: Wire> Host<T> {
     pub(super) fn commit(&mut self) {
         self.answer_syncs();
         self.commit_deletions();
-        if let Some(batch) = self.root.poll_roster().filter(|_| self.is_whole()) {
+        if let Some(batch) = self.root.poll_roster()
+            && self.is_whole()
+        {
             self.disk.store.commit(&batch).expect(FAULTLESS);
             self.input_root(Machine::persisted);
         }

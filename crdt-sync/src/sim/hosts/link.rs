@@ -55,7 +55,8 @@ pub(super) struct HostLink<'a, T: Wire> {
 
 impl<T: Wire> Host<T> {
     pub(super) fn linked(&mut self, to: usize, dialled: bool) {
-        let (name, peer) = (name_of_host(to), self.new_peer());
+        let name = name_of_host(to);
+        let peer = self.new_peer();
         let mut backlog = self.absent.remove(&to).unwrap_or_default();
         backlog.restart();
         let link = Link {
@@ -83,7 +84,9 @@ impl<T: Wire> Host<T> {
 
     pub(super) fn unlinked(&mut self, to: usize) {
         let Some(mut link) = self.links.remove(&to) else { return };
-        link.mux.unlinked().into_iter().for_each(|peer| self.disconnect(peer));
+        for peer in link.mux.unlinked() {
+            self.disconnect(peer);
+        }
         if self.is_whole() {
             self.input_root(|root, now| root.disconnected(link.peer, now));
             self.absent.insert(to, link.backlog);
@@ -104,15 +107,17 @@ impl<T: Wire> Host<T> {
             if std::mem::take(&mut link.is_root_ready) {
                 let frames = std::iter::from_fn(|| self.root.poll_transmit(link.peer, budget, now));
                 link.outbox.extend(frames.map(|frame| (Stream::Roster, frame)));
-                link.outbox
-                    .extend(self.root.poll_datagram(link.peer, now).map(|frame| (Stream::Datagram, frame)));
+                if let Some(datagram) = self.root.poll_datagram(link.peer, now) {
+                    link.outbox.push_back((Stream::Datagram, datagram));
+                }
                 self.root_due = self.root.poll_timeout();
                 continue;
             }
             let mut frames = VecDeque::new();
-            if !take_turn(&mut self.link_context(to), budget, |frame| {
-                frames.push_back((Stream::Documents, frame))
-            }) {
+            let has_turn = take_turn(&mut self.link_context(to), budget, |frame| {
+                frames.push_back((Stream::Documents, frame));
+            });
+            if !has_turn {
                 return None;
             }
             self.link_context(to).link().outbox = frames;
@@ -143,7 +148,8 @@ impl<T: Wire> HostLink<'_, T> {
 
     /// Processes a frame of the peer.
     pub(super) fn handle(&mut self, stream: Stream, frame: &[u8]) {
-        let (peer, now) = (self.link().peer, self.now());
+        let peer = self.link().peer;
+        let now = self.now();
         self.link().mux.activity.received.add(frame.len(), || now);
         let taken = match stream {
             Stream::Roster => self.host.input_root(|root, now| root.handle_frame(peer, frame, now)),
@@ -196,7 +202,9 @@ impl<T: Wire> HostLink<'_, T> {
     pub(super) fn track(&mut self, name: &str, news: u64) {
         let peer = self.link().mux.engine(name).copied();
         let measured = peer.and_then(|peer| self.host.engine(name)?.standing(peer, self.host.now.mono));
-        peer.into_iter().for_each(|peer| self.track_store(name, peer));
+        if let Some(peer) = peer {
+            self.track_store(name, peer);
+        }
         policy::track(self, name, news, measured);
     }
 
@@ -211,7 +219,8 @@ impl<T: Wire> HostLink<'_, T> {
     }
 
     fn attach(&mut self, name: &str, theirs: Terms) {
-        let (host, key) = (&*self.host, self.key_of(name));
+        let host = &*self.host;
+        let key = self.key_of(name);
         let link = &host.links[&self.to];
         if !host.completeness.exchanges(&link.name, &link.mux.notes, name, host.has(name)) {
             let now = host.now.mono;
@@ -253,10 +262,21 @@ impl<T: Wire> HostLink<'_, T> {
         self.host.has(name).then_some(Terms { is_used, is_struct: true, is_read_only, deletions })
     }
 
+    /// Returns the state hash for a comparison. It is inverted while the disk lacks the state, because a peer takes an equal
+    /// hash for a stored copy.
+    fn compared_hash(&self, name: &str) -> Option<u64> {
+        match self.host.engine(name) {
+            Some(engine) if !engine.is_stored() => Some(!engine.state_hash()),
+            _ => self.state_of(name),
+        }
+    }
+
     /// Ends the substream of a document, as after a frame that the engine refuses.
     pub(super) fn refuse(&mut self, name: &str) -> bool {
         let reason = CloseReason::Fault("a simulated fault");
-        self.link().mux.release(name, reason).map(|peer| self.host.disconnect(peer)).is_some()
+        let Some(peer) = self.link().mux.release(name, reason) else { return false };
+        self.host.disconnect(peer);
+        true
     }
 }
 
@@ -303,17 +323,13 @@ impl<T: Wire> LinkContext for HostLink<'_, T> {
     }
 
     fn digests(&self, keys: RangeInclusive<Key>) -> Vec<Digest> {
-        // A peer takes an equal hash for a stored copy.
-        let hash = |name: &str| match self.host.engine(name) {
-            Some(engine) if !engine.is_stored() => Some(!engine.state_hash()),
-            _ => self.state_of(name),
-        };
         let visible = self.host.keys.range(keys).filter(|(_, name)| self.may_see(name));
-        visible.filter_map(|(key, name)| Some((*key, hash(name)?))).collect()
+        visible.filter_map(|(key, name)| Some((*key, self.compared_hash(name)?))).collect()
     }
 
     fn terms(&self, name: &str) -> Option<Terms> {
-        self.own_terms(name).filter(|_| self.may_see(name))
+        let terms = self.own_terms(name)?;
+        self.may_see(name).then_some(terms)
     }
 
     fn state_of(&self, name: &str) -> Option<u64> {
@@ -358,7 +374,8 @@ impl<T: Wire> LinkContext for HostLink<'_, T> {
     fn confirm(&mut self, name: &str, state: u64) {
         self.host.track(name);
         if self.host.engine(name).is_none_or(|engine| engine.state_hash() == state) {
-            let (key, now) = (self.key_of(name), self.host.now.mono);
+            let key = self.key_of(name);
+            let now = self.host.now.mono;
             self.link().backlog.equal(&key, now);
         }
     }
