@@ -8,10 +8,10 @@ use crate::proto::multidoc::eviction::Usage;
 use crate::proto::multidoc::policy::{self, LinkContext};
 
 /// Tells the engine of a named document which members its agreements need, and lets it take its shares.
-pub(crate) fn name_keepers<H: HostEffects>(host: &mut H, survey: &ClusterView, document: &H::Document) {
+pub(crate) fn name_keepers<H: HostEffects>(host: &mut H, view: &ClusterView, document: &H::Document) {
     if !document.as_ref().is_empty() {
-        let needs = host.read(document, |engine| engine.needs(&survey.departed));
-        survey.instruct(host, document.as_ref(), needs);
+        let needs = host.read(document, |engine| engine.needs(&view.departed));
+        view.instruct(host, document.as_ref(), needs);
         if host.read(document, Machine::has_open_deliveries) {
             shares::take(host, document.as_ref());
         }
@@ -25,13 +25,15 @@ pub(crate) fn sweep<H: HostEffects>(
     document: &H::Document,
     measure: impl FnOnce(&mut H) -> Usage,
 ) -> (Usage, Option<u64>) {
-    let (name, retired) = (document.as_ref(), host.retired());
+    let name = document.as_ref();
+    let retired = host.retired();
     if host.read(document, |engine| engine.lacks_retired(&retired)) {
         host.drive(document, |engine, now| engine.retire_all(&retired, now));
     }
     host.track(document);
-    let (usage, mut compared) = (measure(host), None);
-    let is_used = |host: &mut H, link: &H::Link| host.port(link).mux(|mux| mux.is_used(name));
+    let usage = measure(host);
+    let mut compared = None;
+    let is_used = |host: &mut H, link: &H::Link| host.link_context(link).mux(|mux| mux.is_used(name));
     // The next sale can come to any host, and need the units of any other one.
     let is_on_sale = !usage.is_full
         && host.read(document, Machine::lists_starts)
@@ -39,7 +41,7 @@ pub(crate) fn sweep<H: HostEffects>(
     for link in host.links() {
         if usage.closes(is_on_sale || is_used(host, &link)) {
             let state = host.read(document, Machine::state_hash);
-            if policy::close_idle(&mut host.port(&link), name, state) {
+            if policy::close_idle(&mut host.link_context(&link), name, state) {
                 compared = Some(state);
             }
         }

@@ -10,7 +10,7 @@ use crate::proto::keepers::context::HostContext;
 use crate::proto::keepers::review::{Review, note_horizon, review};
 use crate::proto::machine::Machine;
 use crate::proto::multidoc::policy::News;
-use crate::proto::tombstones::Tombstones;
+use crate::proto::tombstones::HostRecord;
 
 /// The longest pause between two reviews.
 pub(crate) const TICK: Duration = Duration::from_secs(1);
@@ -28,21 +28,23 @@ pub(crate) struct ReviewTask {
 impl ReviewTask {
     /// Call it after news of a link, and each [`TICK`].
     pub(crate) async fn poll(&mut self, host: &mut impl HostEffects) -> Review {
-        let (review, now) = (review(host), host.now().mono);
+        let review = review(host);
+        let now = host.now().mono;
         // In a large cluster, each tick sends all news at once.
-        if now >= self.published + TICK || review.view.links().count() < FEW_PEERS && !review.view.few_links {
+        let is_small = review.view.links().count() < FEW_PEERS && !review.view.few_links;
+        if now >= self.published + TICK || is_small {
             publish_members(host);
             self.published = now;
         }
         record_end_of_join(host).await;
         if !self.is_confirmed && host.completeness(|ours| ours.is_sure()) && confirm(host).await {
             self.is_confirmed = true;
-            host.tombstones(Tombstones::note_sure);
+            host.record(HostRecord::note_sure);
         }
         let admitted = host.completeness(|ours| ours.admitted());
-        if admitted != host.tombstones(|known| known.admitted()) && are_documents_stored(host).await {
+        if admitted != host.record(|record| record.admitted()) && are_documents_stored(host).await {
             let admitted = host.completeness(|ours| ours.admitted()).filter(|epoch| Some(*epoch) == admitted);
-            host.tombstones(|known| known.set_admitted(admitted));
+            host.record(|record| record.set_admitted(admitted));
         }
         review
     }
@@ -51,8 +53,8 @@ impl ReviewTask {
 /// Removes the record of an unfinished join, when the store has all its documents.
 pub(crate) async fn record_end_of_join(host: &mut impl HostEffects) {
     let has_joined = host.completeness(|ours| ours.bootstrap.certainty() >= Certainty::Joined);
-    if has_joined && host.tombstones(|known| known.is_joining()) && are_documents_stored(host).await {
-        host.tombstones(Tombstones::end_join);
+    if has_joined && host.record(|record| record.is_joining()) && are_documents_stored(host).await {
+        host.record(HostRecord::end_join);
     }
 }
 
@@ -64,7 +66,7 @@ pub(crate) async fn learn<H: HostEffects>(
 ) -> Result<(), PeerError> {
     match news {
         News::Horizon(theirs) => note_horizon(host, &host.peer(link).clone(), *theirs)?,
-        News::Members(entries) => host.tombstones(|known| known.add_members(entries.clone())),
+        News::Members(entries) => host.record(|record| record.add_members(entries.clone())),
         News::Tombstone(theirs) => deletions::merge(host, link, theirs).await,
         News::Note(times) if host.tombstones(|known| known.has_times(*times)) => {}
         News::Note(times) => {
@@ -81,7 +83,7 @@ pub(super) fn publish_members(host: &mut impl HostContext) {
     let has_documents = host.completeness(|ours| ours.keeps_all)
         || host.document_count() > 0
         || host.tombstones(|known| known.len() > 0);
-    if has_documents && let Some(entries) = host.tombstones(Tombstones::take_new_members) {
+    if has_documents && let Some(entries) = host.record(HostRecord::take_new_members) {
         host.each_link(|link| link.mux.tell_members(entries.clone()));
     }
 }
@@ -92,7 +94,7 @@ async fn confirm(host: &mut impl HostEffects) -> bool {
 
 async fn are_documents_stored(host: &mut impl HostEffects) -> bool {
     let documents: Vec<_> =
-        host.loaded().into_iter().map(|it| (host.read(&it, Machine::token), it)).collect();
+        host.loaded().into_iter().map(|document| (host.read(&document, Machine::token), document)).collect();
     for (token, document) in documents {
         if !host.stored(&document, &token).await && !host.is_deleted(&document) {
             return false;

@@ -1,4 +1,4 @@
-//! All tombstones of a host, and the facts that it stores with them.
+//! All tombstones of a host, and the times that allow their purge.
 //!
 //! Three times only rise. Each question of a host passes them on, and the answer shows that the peer has stored them.
 //!
@@ -19,6 +19,7 @@ use std::time::Duration;
 use siphasher::sip::SipHasher24;
 
 use super::clocks::{Clocks, TOLERANCE_MS};
+use super::host_record::{AGREED, HostRecord, MAX_MEMBERS, MemberFlags, read_members, write_members};
 use super::tombstone::{NEVER, Tombstone};
 use crate::proto::digest::{Digest, Key};
 use crate::proto::error::{FrameError, PeerError};
@@ -28,20 +29,10 @@ use crate::proto::wire::{Reader, Writer};
 
 /// The key under which a store keeps the facts that belong to no document.
 pub(crate) const HEAD: Key = [0; 16];
-/// The largest number of members that a host lists.
-pub(super) const MAX_MEMBERS: usize = 4_096;
 /// The number of tombstones that one step of a purge reads.
 const PURGE_STEP: usize = 4_096;
 /// An agreed time this far beyond all clocks came from two wrong ones, and goes back.
 const IMPLAUSIBLE_MS: u64 = 3_600_000;
-
-/// The list of members also has entries that begin with one of these marks. Version 0.1.2 takes them for names. Only the
-/// first kind leaves the store.
-const TRAITS: &str = "\0m";
-const AGREED: &str = "\0t";
-const ADMITTED: &str = "\0s";
-const NEVER_SURE: &str = "\0n";
-const JOINING: &str = "\0j";
 
 /// Returns the key of a document's tombstone in a comparison, or the reverse.
 pub(crate) fn twin(mut key: Key) -> Key {
@@ -98,9 +89,7 @@ pub(crate) struct Tombstones {
     /// The time of the last [`take_expired`](Self::take_expired), and the documents whose deadline has crossed it since.
     reported_ms: Option<u64>,
     unreported: BTreeSet<Key>,
-    members: BTreeMap<String, MemberFlags>,
-    /// Whether the peers lack news of `members`.
-    has_new_members: bool,
+
     clocks: Clocks,
     /// Whether the clocks of others can outvote the own one for a new deadline. After a sleep of the machine, the known
     /// clocks are behind.
@@ -108,45 +97,12 @@ pub(crate) struct Tombstones {
     times: Times,
     /// Whether the store had no covered time at the start. It then takes the earliest one of its sources.
     inherits: bool,
-    /// Whether the host was ever sure with this store, or with its original.
-    was_sure: bool,
-    /// Whether the store was never sure, and has only a part of the documents of a join.
-    is_joining: bool,
-    /// The epoch in which the data of the store lets its host take shares of deliveries.
-    admitted: Option<u64>,
-    /// Whether the store has a head, and whether it lacks a change of it.
+    /// It shares the row [`HEAD`] with `times`, so one lock guards both.
+    host_record: HostRecord,
+    /// Whether the store has a head.
     has_head: bool,
-    is_head_changed: bool,
-}
-
-/// The facts about a member that count while it is away. They only add up.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct MemberFlags(u8);
-
-impl MemberFlags {
-    /// It keeps tombstones.
-    pub(crate) const DELETES: Self = Self(1);
-    /// It has version 0.1.3 or later.
-    pub(crate) const PROMISES: Self = Self(2);
-    /// It has kept only the documents that it opened, or all of them.
-    pub(crate) const DEVICE: Self = Self(4);
-    pub(crate) const KEEPS_ALL: Self = Self(8);
-    /// It has dialled its configured peers only.
-    pub(crate) const FIXED_PEERS: Self = Self(16);
-    /// It has version 0.1.4 or later.
-    pub(crate) const SHARES: Self = Self(32);
-
-    pub(crate) fn is_device(self) -> bool {
-        self.has(Self::DEVICE) && !self.has(Self::KEEPS_ALL)
-    }
-
-    pub(crate) fn has(self, other: Self) -> bool {
-        self.0 & other.0 == other.0
-    }
-
-    pub(crate) fn with(self, other: Self) -> Self {
-        Self(self.0 | other.0)
-    }
+    /// Whether the stored head lacks a change of `times`.
+    are_times_changed: bool,
 }
 
 /// The times that a host passes on with a question. The documentation of this module explains them.
@@ -170,9 +126,13 @@ pub(crate) struct Horizon {
 impl Horizon {
     /// Hosts purge only tombstones that all members have. So only an old copy of a store can fail this check.
     pub(crate) fn check(self, theirs: Self) -> Result<(), PeerError> {
-        let has_missed = |one: Self, other: Self| one.covered_ms > 0 && one.covered_ms < other.purged;
-        let is_ours = has_missed(self, theirs);
-        if is_ours || has_missed(theirs, self) { Err(PeerError::OutdatedStore { is_ours }) } else { Ok(()) }
+        let is_ours = self.has_missed(theirs);
+        if is_ours || theirs.has_missed(self) { Err(PeerError::OutdatedStore { is_ours }) } else { Ok(()) }
+    }
+
+    /// Returns whether this store can lack a tombstone that the other one has purged.
+    fn has_missed(self, other: Self) -> bool {
+        self.covered_ms > 0 && self.covered_ms < other.purged
     }
 }
 
@@ -232,52 +192,33 @@ impl Tombstones {
         Some(Change { record, has_deletion, known })
     }
 
-    /// Reads the entries of a peer's [list of members](Self::members).
-    pub(crate) fn add_members(&mut self, entries: impl IntoIterator<Item = String>) {
-        for entry in entries {
-            match entry.strip_prefix(TRAITS).and_then(|rest| rest.split_at_checked(1)) {
-                // In the next list, such a name would be a mark.
-                Some((_, name)) if name.starts_with('\0') => {}
-                Some((traits, name)) => self.add_member(name, MemberFlags(traits.as_bytes()[0] & 63)),
-                None if entry.starts_with('\0') => {}
-                None => self.add_member(&entry, MemberFlags::DELETES),
-            }
-        }
-    }
-
-    pub(crate) fn add_member(&mut self, name: &str, traits: MemberFlags) {
-        let known = self.traits(name);
-        if !known.has(traits) && (self.members.len() < MAX_MEMBERS || self.members.contains_key(name)) {
-            self.members.insert(name.to_owned(), known.with(traits));
-            self.has_new_members = true;
-        }
-    }
-
-    /// Returns the list of members if the peers lack news of it. The store then gets it too.
-    pub(crate) fn take_new_members(&mut self) -> Option<Vec<String>> {
-        self.is_head_changed |= self.has_new_members;
-        std::mem::take(&mut self.has_new_members).then(|| self.members())
-    }
-
     /// Returns whether the store must write the [head](HEAD). A host that has never had named documents leaves its store alone.
     pub(crate) fn take_head_change(&mut self, has_documents: bool) -> bool {
-        let is_due =
-            self.is_enabled && self.is_head_changed && (self.has_head || self.len() > 0 || has_documents);
+        let is_changed = self.are_times_changed || self.host_record.is_changed();
+        let is_due = self.is_enabled && is_changed && (self.has_head || self.len() > 0 || has_documents);
         if is_due {
-            (self.has_head, self.is_head_changed) = (true, false);
+            self.has_head = true;
+            self.are_times_changed = false;
+            self.host_record.note_saved();
         }
         is_due
+    }
+
+    pub(crate) fn host_record_mut(&mut self) -> &mut HostRecord {
+        &mut self.host_record
     }
 
     /// Checks and notes the horizon of a peer. Returns that of this host if its store has taken the age of the peer's.
     pub(crate) fn note_horizon(&mut self, peer: &str, theirs: Horizon) -> Result<Option<Horizon>, PeerError> {
         self.horizon().check(theirs)?;
-        self.add_member(peer, MemberFlags::DELETES);
+        self.host_record.add_member(peer, MemberFlags::DELETES);
         let mut times = self.times;
         if self.inherits && theirs.covered_ms > 0 {
             // The documents of this peer can arrive, so this store is as old as that one.
             let is_older = times.covered_ms == 0 || theirs.covered_ms < times.covered_ms;
-            times.covered_ms = if is_older { theirs.covered_ms } else { times.covered_ms };
+            if is_older {
+                times.covered_ms = theirs.covered_ms;
+            }
         }
         times.purged_ms = times.purged_ms.max(theirs.purged);
         let has_aged = times.covered_ms != self.times.covered_ms;
@@ -298,25 +239,6 @@ impl Tombstones {
     /// Takes the store for one that has all deletions so far.
     pub(crate) fn note_contact(&mut self, now: Now) {
         self.adopt(Times { covered_ms: self.early(now), ..Times::default() });
-    }
-
-    /// Notes that the store has all data that made the host sure.
-    pub(crate) fn note_sure(&mut self) {
-        self.is_head_changed |= !std::mem::replace(&mut self.was_sure, true);
-    }
-
-    pub(crate) fn begin_join(&mut self) {
-        if !self.was_sure {
-            self.is_head_changed |= !std::mem::replace(&mut self.is_joining, true);
-        }
-    }
-
-    pub(crate) fn end_join(&mut self) {
-        self.is_head_changed |= std::mem::take(&mut self.is_joining);
-    }
-
-    pub(crate) fn set_admitted(&mut self, epoch: Option<u64>) {
-        self.is_head_changed |= std::mem::replace(&mut self.admitted, epoch) != epoch;
     }
 
     /// Notes the present clocks of linked members. `is_member` tells which of the others still count.
@@ -363,10 +285,9 @@ impl Tombstones {
             self.adopt(Times { agreed_ms: time_ms, ..Times::default() });
         }
         // An unsure host can lack the deletions that its sources have covered.
-        (
-            if is_sure { self.times } else { Times { agreed_ms: self.times.agreed_ms, ..Times::default() } },
-            time_ms,
-        )
+        let times =
+            if is_sure { self.times } else { Times { agreed_ms: self.times.agreed_ms, ..Times::default() } };
+        (times, time_ms)
     }
 
     /// Continues after all members have stored these times.
@@ -437,20 +358,8 @@ impl Tombstones {
         theirs.agreed_ms <= agreed_ms && theirs.covered_ms <= covered_ms && theirs.purged_ms <= purged_ms
     }
 
-    pub(crate) fn was_sure(&self) -> bool {
-        self.was_sure
-    }
-
-    pub(crate) fn is_joining(&self) -> bool {
-        self.is_joining
-    }
-
-    pub(crate) fn admitted(&self) -> Option<u64> {
-        self.admitted
-    }
-
-    pub(crate) fn member_names(&self) -> impl Iterator<Item = &String> {
-        self.members.keys()
+    pub(crate) fn host_record(&self) -> &HostRecord {
+        &self.host_record
     }
 
     pub(crate) fn keep(&self) -> Duration {
@@ -488,29 +397,10 @@ impl Tombstones {
         to.number(self.times.purged_ms);
         to.number(self.times.covered_ms);
         let mut entries = vec![format!("{AGREED}{}", self.times.agreed_ms)];
-        entries.extend((!self.was_sure).then(|| NEVER_SURE.to_owned()));
-        entries.extend(self.is_joining.then(|| JOINING.to_owned()));
-        entries.extend(self.admitted.map(|epoch| format!("{ADMITTED}{epoch}")));
-        entries.extend(self.members());
+        entries.extend(self.host_record.stored_entries());
         entries.truncate(MAX_MEMBERS);
         write_members(&entries, &mut to);
         Some(to.finish())
-    }
-
-    /// Returns the names of the members that can delete, and then an entry for the other traits of each member.
-    pub(crate) fn members(&self) -> Vec<String> {
-        let names = self
-            .members
-            .iter()
-            .filter(|(_, traits)| traits.has(MemberFlags::DELETES))
-            .map(|(name, _)| name.clone());
-        let others = self.members.iter().filter(|(_, traits)| **traits != MemberFlags::DELETES);
-        let others = others.map(|(name, traits)| format!("{TRAITS}{}{name}", char::from(traits.0 | 64)));
-        names.chain(others.filter(|entry| entry.len() <= usize::from(u8::MAX))).take(MAX_MEMBERS).collect()
-    }
-
-    pub(crate) fn traits(&self, name: &str) -> MemberFlags {
-        self.members.get(name).copied().unwrap_or_default()
     }
 
     /// Returns the digests of the tombstones in a range of a comparison, sorted.
@@ -582,20 +472,18 @@ impl Tombstones {
     }
 
     fn set_times(&mut self, times: Times) {
-        self.is_head_changed |= std::mem::replace(&mut self.times, times) != times;
+        self.are_times_changed |= std::mem::replace(&mut self.times, times) != times;
     }
 
     fn read_head(&mut self, bytes: &[u8]) -> Result<(), FrameError> {
         let mut from = Reader::new(bytes);
-        (self.times.purged_ms, self.times.covered_ms) = (from.number()?, from.number()?);
+        self.times.purged_ms = from.number()?;
+        self.times.covered_ms = from.number()?;
         let entries = read_members(&mut from)?;
         let agreed = entries.iter().filter_map(|entry| entry.strip_prefix(AGREED)?.parse().ok());
         self.times.agreed_ms = agreed.max().unwrap_or(0);
-        self.was_sure = !entries.iter().any(|entry| entry == NEVER_SURE);
-        self.is_joining = entries.iter().any(|entry| entry == JOINING);
-        self.admitted = entries.iter().find_map(|entry| entry.strip_prefix(ADMITTED)?.parse().ok());
-        self.add_members(entries);
-        (self.has_head, self.has_new_members) = (true, false);
+        self.host_record.restore(entries);
+        self.has_head = true;
         Ok(())
     }
 
@@ -607,7 +495,9 @@ impl Tombstones {
         if let Some(deadline) = old.deadline() {
             self.deadlines.remove(&(deadline, key));
         }
-        self.deadlines.extend(new.deadline().map(|deadline| (deadline, key)));
+        if let Some(deadline) = new.deadline() {
+            self.deadlines.insert((deadline, key));
+        }
         if *new == Tombstone::default() {
             self.records.remove(&twin(key));
         } else {
@@ -616,28 +506,10 @@ impl Tombstones {
     }
 }
 
-pub(in crate::proto) fn write_members(names: &[String], to: &mut Writer) {
-    for name in names {
-        to.bytes(name.as_bytes());
-    }
-}
-
-/// Reads names to the end of the input.
-pub(in crate::proto) fn read_members(from: &mut Reader<'_>) -> Result<Vec<String>, FrameError> {
-    let mut names = Vec::new();
-    while !from.is_empty() {
-        let name = from.str()?;
-        if name.len() > usize::from(u8::MAX) || names.len() == MAX_MEMBERS {
-            return Err(FrameError::Value);
-        }
-        names.push(name.to_owned());
-    }
-    Ok(names)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::proto::tombstones::host_record::FLAGS;
 
     #[test]
     fn each_expiry_is_reported_once_and_again_if_it_is_undone() {
@@ -655,8 +527,8 @@ mod tests {
     #[test]
     fn a_member_with_a_mark_as_its_name_cannot_set_the_agreed_time() {
         let mut table = Tombstones::default();
-        table.add_members([format!("{TRAITS}A{AGREED}99"), format!("{TRAITS}Aoslo")]);
+        table.host_record.add_members([format!("{FLAGS}A{AGREED}99"), format!("{FLAGS}Aoslo")]);
         let again = Tombstones::recover(vec![(HEAD, table.row(&HEAD).unwrap())], Duration::ZERO).unwrap();
-        assert_eq!((again.times.agreed_ms, again.members()), (0, vec!["oslo".to_owned()]));
+        assert_eq!((again.times.agreed_ms, again.host_record.members()), (0, vec!["oslo".to_owned()]));
     }
 }
