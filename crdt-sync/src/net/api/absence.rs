@@ -71,6 +71,6 @@ impl Host {
     #[doc(hidden)]
     #[must_use]
     pub fn obstacles(&self) -> Vec<(String, Obstacle)> {
-        absence::obstacles(&self.hub().survey())
+        absence::obstacles(&self.hub().view())
     }
 }

@@ -92,14 +92,14 @@ impl Host {
     #[doc(hidden)]
     #[must_use]
     pub fn all_keep_promises(&self) -> bool {
-        self.hub().survey().all_keep_promises()
+        self.hub().view().all_keep_promises()
     }
 
     /// Returns whether they also have the rules of version 0.1.4 for keys and deliveries.
     #[doc(hidden)]
     #[must_use]
     pub fn all_take_shares(&self) -> bool {
-        self.hub().survey().all_take_shares()
+        self.hub().view().all_take_shares()
     }
 }
 

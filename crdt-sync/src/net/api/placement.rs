@@ -34,7 +34,7 @@ impl Host {
     /// does not give it the name.
     #[must_use]
     pub fn other_holders(&self, name: &str) -> Vec<String> {
-        self.hub().survey().other_holders(&&**self.hub(), name)
+        self.hub().view().other_holders(&&**self.hub(), name)
     }
 
     /// Returns whether the placement has newly given a name to this host, and its document may still be on other hosts only.

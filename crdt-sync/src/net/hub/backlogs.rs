@@ -40,7 +40,7 @@ impl Hub {
             if let Some(peer) = peer {
                 self.track_store(link, document, peer);
             }
-            policy::track(&mut self.port(link), name, news, measured);
+            policy::track(&mut self.link_context(link), name, news, measured);
         });
         if news > 0 {
             for (_, backlog) in self.absent.lock().iter_mut().filter(|(peer, _)| self.may_see(peer, name)) {

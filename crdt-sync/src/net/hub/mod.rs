@@ -5,17 +5,17 @@
 //! - `backlogs`: the documents that each peer lacks
 //! - `engine`: calls an engine, and performs the actions that it requests
 //! - `peers`: connects peers to an engine, and disconnects them
-//! - `port`: one link as the policy sees it; opens and ends substreams
-//! - `site`: the whole host as the rule for keepers sees it
+//! - `link_context`: one link as the policy sees it; opens and ends substreams
+//! - `host_context`: the whole host as the rule for keepers sees it
 //! - `store_task`: lets the last handle cancel the task of the store
 
 mod backlogs;
 mod catalog;
 mod engine;
+mod host_context;
+mod link_context;
 mod peers;
 mod placement;
-mod port;
-mod site;
 mod store_task;
 
 use std::collections::BTreeMap;

@@ -100,7 +100,7 @@ impl HostEffects for Driver {
     }
 
     fn link_context<'a>(&'a mut self, link: &'a Arc<Link>) -> impl LinkContext {
-        self.0.port(link)
+        self.0.link_context(link)
     }
 
     fn each_absent(&mut self, mut each: impl FnMut(&Self, &String, &mut Backlog)) {

@@ -38,8 +38,8 @@ pub(in crate::net) async fn sweep(hub: Arc<Hub>) {
             hub.documents_changed.notified().await;
             sleep(SWEEP).await;
         }
-        let survey = hub.survey();
-        let members = Some((survey.basis(), hub.retired().len()));
+        let view = hub.view();
+        let members = Some((view.basis(), hub.retired().len()));
         if hub.is_full() {
             for document in victims(&hub).iter().filter_map(|key| hub.documents.find(key)) {
                 document.alarm.ring();
@@ -50,7 +50,7 @@ pub(in crate::net) async fn sweep(hub: Arc<Hub>) {
         for key in &active {
             let Some(document) = hub.documents.find(key) else { continue };
             document.measure();
-            idle::name_keepers(&mut hub, &survey, &document);
+            idle::name_keepers(&mut hub, &view, &document);
             evict_if_idle(&mut hub, document, rest_after);
             tokio::task::coop::consume_budget().await;
         }

@@ -55,10 +55,10 @@ async fn look_after(hub: &Hub) {
         for _ in 0..LOOK {
             sleep(env::until_tick(hub.started)).await;
             // This call runs each second, so that it also notices short steps of the clock.
-            let thawed = review::tick(&mut &*hub);
+            let resumed = review::tick(&mut &*hub);
             hub.each_link(|link| {
-                policy::tick(&mut hub.port(link));
-                policy::renew_comparison(&mut hub.port(link), thawed);
+                policy::tick(&mut hub.link_context(link));
+                policy::renew_comparison(&mut hub.link_context(link), resumed);
             });
             hub.store_lags();
         }

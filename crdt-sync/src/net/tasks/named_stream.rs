@@ -69,7 +69,7 @@ async fn write_substreams(hub: &Hub, link: &Link, send: SendStream) {
 
 /// Adds the next frames to the batch. Returns `false` if there was no frame.
 fn add_next(hub: &Hub, link: &Link, budget: usize, batch: &mut Batch) -> bool {
-    take_turn(&mut hub.port(link), budget, |frame| {
+    take_turn(&mut hub.link_context(link), budget, |frame| {
         batch.push(frame);
         link.frames_sent.fetch_add(1, Ordering::Relaxed);
     })
@@ -85,7 +85,7 @@ async fn read_substreams(hub: &Arc<Hub>, link: &Arc<Link>, mut receive: RecvStre
             .next_frame(&mut receive, LEAST_FRAME.max(hub.max_frame + ENVELOPE), &mut frame, count)
             .await?;
         link.frames_received.fetch_add(1, Ordering::Relaxed);
-        let action = policy::handle(&mut hub.port(link), &frame).map_err(LinkError::Protocol)?;
+        let action = policy::handle(&mut hub.link_context(link), &frame).map_err(LinkError::Protocol)?;
         if let Action::Learn(news) = &action {
             learn(&mut Driver(hub.clone()), link, news).await.map_err(LinkError::Protocol)?;
         }
@@ -132,7 +132,7 @@ async fn perform(hub: &Arc<Hub>, link: &Arc<Link>, action: Action<'_, Arc<Substr
             spawn(hub, async move {
                 sleep(RETRY_AFTER).await;
                 if let (Some(hub), Some(link)) = (here.upgrade(), link.upgrade()) {
-                    policy::open(&mut hub.port(&link), &name);
+                    policy::open(&mut hub.link_context(&link), &name);
                 }
             });
         }
@@ -182,7 +182,7 @@ fn resume_later(hub: &Arc<Hub>, link: &Link) {
 
 /// Takes part in a substream of the peer, or declines it.
 async fn take_part(hub: &Arc<Hub>, link: &Arc<Link>, name: &str, theirs: Terms) {
-    let agrees = || deletion::agrees(&mut hub.port(link), name, theirs);
+    let agrees = || deletion::agrees(&mut hub.link_context(link), name, theirs);
     let may_see = hub.substream_access(link, name) != Access::None;
     if !hub.exchanges(link, name) {
         // The settings differ. The readiness must not wait for this document.
@@ -194,7 +194,7 @@ async fn take_part(hub: &Arc<Hub>, link: &Arc<Link>, name: &str, theirs: Terms) 
         Err(CloseReason::Absent)
     };
     match document {
-        _ if may_see && !agrees() => deletion::decline(&mut hub.port(link), name),
+        _ if may_see && !agrees() => deletion::decline(&mut hub.link_context(link), name),
         Ok(document) => begin(hub, link, document, theirs),
         Err(reason) => _ = link.substreams.close(name, reason),
     }
@@ -220,7 +220,7 @@ fn begin(hub: &Hub, link: &Arc<Link>, document: DocumentGuard, theirs: Terms) {
     let substream = Arc::new(Substream { owner, document, peer, access, is_restricted, is_screened });
     let document = &substream.document;
     let takes_share = hub.is_equal(link) && hub.placed.holds(&link.name, &document.name);
-    let connect = policy::connect(&mut hub.port(link), &document.name, (peer, &link.name), ours);
+    let connect = policy::connect(&mut hub.link_context(link), &document.name, (peer, &link.name), ours);
     // The engine knows the peer before the mux can pass on a frame of it, or end the substream.
     document.attach(hub, peer, substream.clone(), |engine, now| {
         connect(engine, now);
@@ -243,5 +243,5 @@ fn begin(hub: &Hub, link: &Arc<Link>, document: DocumentGuard, theirs: Terms) {
         document.input(hub, |engine, now| engine.handle_early(peer, &bytes, now));
     }
     link.substreams.mux().wake(&document.name);
-    deletion::begun(&mut hub.port(link), &document.name);
+    deletion::begun(&mut hub.link_context(link), &document.name);
 }

@@ -30,7 +30,7 @@ impl Hub {
             return result;
         }
         if !name.is_empty() {
-            self.each_link(|link| policy::expedite(&mut self.port(link), name));
+            self.each_link(|link| policy::expedite(&mut self.link_context(link), name));
         }
         wait.await
     }

@@ -138,7 +138,7 @@ impl<T: Wire> Host<T> {
 
 impl<T: Wire> HostLink<'_, T> {
     pub(super) fn link(&mut self) -> &mut Link {
-        self.host.links.get_mut(&self.to).expect("a port exists only for a link")
+        self.host.links.get_mut(&self.to).expect("a context exists only for a link")
     }
 
     /// Returns whether the peer holds a name, by the placement of this host.

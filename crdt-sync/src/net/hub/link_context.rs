@@ -26,13 +26,13 @@ pub(in crate::net) struct HubLink<'a> {
 }
 
 impl Hub {
-    pub(in crate::net) fn port<'a>(&'a self, link: &'a Link) -> HubLink<'a> {
+    pub(in crate::net) fn link_context<'a>(&'a self, link: &'a Link) -> HubLink<'a> {
         HubLink { hub: self, link }
     }
 
     /// Opens substreams for this document with all peers that may see it.
     pub(in crate::net) fn offer(&self, name: &str) {
-        self.each_link(|link| policy::open(&mut self.port(link), name));
+        self.each_link(|link| policy::open(&mut self.link_context(link), name));
     }
 
     /// Opens the substreams that a document needs when a program begins to use it.
@@ -41,7 +41,7 @@ impl Hub {
         if self.store_handle.is_volatile || document.read(needs_peers_at_once) {
             self.offer_once(document);
         } else {
-            self.each_link(|link| policy::open_for_use(&mut self.port(link), &document.name));
+            self.each_link(|link| policy::open_for_use(&mut self.link_context(link), &document.name));
         }
     }
 
@@ -55,7 +55,9 @@ impl Hub {
 
     /// Opens substreams with all peers, for a caller that waits for copies.
     pub(in crate::net) fn offer_for_copy(&self, name: &str) {
-        self.each_link(|link| policy::open_for_copy(&mut self.port(link), name, |_| self.early_data(name)));
+        self.each_link(|link| {
+            policy::open_for_copy(&mut self.link_context(link), name, |_| self.early_data(name))
+        });
     }
 
     /// Returns the early data of a loaded document, unless a deletion of it is in progress.
@@ -71,17 +73,17 @@ impl Hub {
             for (name, substream) in substreams {
                 if self.substream_access(link, &name) != substream.access {
                     self.release(link, &name, CloseReason::Absent);
-                    policy::open(&mut self.port(link), &name);
+                    policy::open(&mut self.link_context(link), &name);
                 }
             }
             // A read opens no substream, so only a comparison finds the documents that the peer may see from now on.
-            policy::access_changed(&mut self.port(link));
+            policy::access_changed(&mut self.link_context(link));
         });
     }
 
     /// Opens substreams for a changed document with the peers that have it.
     pub(in crate::net) fn changed(&self, name: &str) {
-        self.each_link(|link| policy::changed(&mut self.port(link), name));
+        self.each_link(|link| policy::changed(&mut self.link_context(link), name));
     }
 
     /// Ends a substream, and ignores further data of the peer in it.

@@ -20,7 +20,7 @@ use crate::proto::{MemberState, Now};
 
 /// Call these methods without the lock of a document.
 impl Hub {
-    pub(in crate::net) fn survey(&self) -> ClusterView {
+    pub(in crate::net) fn view(&self) -> ClusterView {
         ClusterView::of(&mut &*self)
     }
 
