@@ -24,12 +24,13 @@ struct Card {
 
 /// The cards of each column, in their order.
 fn shown(board: &Board) -> String {
-    let column = |name: &str| {
-        let cards = board.iter().filter(|card| card.column.get().is_some_and(|column| column == name));
-        let titles: Vec<String> = cards.map(|card| card.title.to_string()).collect();
-        format!("{name}: {}", titles.join(", "))
-    };
-    ["todo", "doing", "done"].map(column).join(" | ")
+    ["todo", "doing", "done"].map(|name| shown_column(board, name)).join(" | ")
+}
+
+fn shown_column(board: &Board, name: &str) -> String {
+    let cards = board.iter().filter(|card| card.column.get().is_some_and(|column| column == name));
+    let titles: Vec<String> = cards.map(|card| card.title.to_string()).collect();
+    format!("{name}: {}", titles.join(", "))
 }
 
 fn add(board: &ListEditor<'_, Card>, column: &str, title: &str) -> Option<Dot> {
@@ -54,8 +55,12 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let ca = Ca::generate("board")?;
     let any = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
     let oslo = Node::<Board>::builder().listen(any).identity(ca.issue("oslo")?).start().await?;
-    let lima = Node::<Board>::builder().listen(any).identity(ca.issue("lima")?);
-    let lima = lima.peers([oslo.local_addr()]).start().await?;
+    let lima = Node::<Board>::builder()
+        .listen(any)
+        .identity(ca.issue("lima")?)
+        .peers([oslo.local_addr()])
+        .start()
+        .await?;
 
     let start = oslo.update(|board| {
         for title in ["paint", "buy paint", "clean up"] {
@@ -65,9 +70,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
     })?;
     let colour = start.value.ok_or("the card is in")?;
     lima.wait_for(&start.token, PATIENCE).await?;
-    let card = |at| oslo.read(|board| board.id(at));
-    let paint = card(0)?.ok_or("it is in")?;
-    let buy = card(1)?.ok_or("it is in")?;
+    let paint = oslo.read(|board| board.id(0))?.ok_or("it is in")?;
+    let buy = oslo.read(|board| board.id(1))?.ok_or("it is in")?;
 
     // The edits reach the other nodes at any time and in any order.
     let one = oslo.update(|board| {

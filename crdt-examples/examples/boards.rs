@@ -52,8 +52,8 @@ struct Device {
 impl Device {
     async fn start(ca: &Ca, name: &str, server: SocketAddr) -> Result<Self, Box<dyn Error>> {
         let host = builder(ca, name)?.peers([server]).start().await?;
-        let user = name.split('.').next().unwrap_or_default();
-        let user = host.open(&format!("users/{user}")).await?;
+        let user_name = name.split('.').next().unwrap_or_default();
+        let user = host.open(&format!("users/{user_name}")).await?;
         Ok(Self { host, user })
     }
 

@@ -78,10 +78,6 @@ fn replicated_map() {
     let paris = in_eu.update(&mut eu, |site| set_meta(site, "title", "Sale in Paris"));
     in_us.merge(paris);
     in_eu.merge(new_york);
-    let titles = |site: &Site| {
-        let meta = site.posts.get(&7).expect("the post exists");
-        meta.siblings("title").flatten().cloned().collect::<Vec<_>>()
-    };
     assert_eq!(titles(&in_us), titles(&in_eu));
     assert_eq!(titles(&in_us).len(), 2);
     assert_eq!((in_us.find_conflicts().len(), in_eu.find_conflicts().len()), (1, 1));
@@ -101,4 +97,10 @@ fn replicated_map() {
     assert_eq!(in_eu.settings.get("language").map(String::as_str), Some("en"));
     assert_eq!(in_us.fingerprint(), in_eu.fingerprint());
     println!("after a decision: both show {:?}", titles(&in_eu)[0]);
+}
+
+/// Returns the title that the post shows, followed by the concurrent titles.
+fn titles(site: &Site) -> Vec<String> {
+    let meta = site.posts.get(&7).expect("the post exists");
+    meta.siblings("title").flatten().cloned().collect()
 }

@@ -2,7 +2,7 @@
 //!
 //! `cargo run -p crdt-examples --example feature_flag`
 
-use crdt_core::{Doc, LwwRegister, OrMap, Replica};
+use crdt_core::{Delta, Doc, LwwRegister, OrMap, Replica};
 
 #[derive(Clone, Debug, PartialEq)]
 struct Rollout {
@@ -15,7 +15,12 @@ type Flags = OrMap<String, LwwRegister<Rollout>>;
 /// A flag without a value is off.
 fn is_on(flags: &Flags, name: &str, user: u64, is_staff: bool) -> bool {
     let rollout = flags.get(name).and_then(LwwRegister::get);
-    rollout.is_some_and(|rollout| user % 100 < rollout.percent || is_staff && rollout.for_staff)
+    rollout.is_some_and(|rollout| user % 100 < rollout.percent || (is_staff && rollout.for_staff))
+}
+
+/// Sets the rollout of the checkout. Returns the change for the other region.
+fn roll_out(doc: &mut Doc<Flags>, me: &mut Replica, rollout: Rollout) -> Delta<Flags> {
+    doc.update(me, |flags| flags.entry("checkout").set(rollout))
 }
 
 fn main() {
@@ -23,16 +28,13 @@ fn main() {
     let mut bob = Replica::random();
     let mut tokyo = Doc::<Flags>::new();
     let mut london = Doc::<Flags>::new();
-    let set = |doc: &mut Doc<Flags>, me: &mut Replica, percent, for_staff| {
-        doc.update(me, |flags| flags.entry("checkout").set(Rollout { percent, for_staff }))
-    };
-    london.merge(set(&mut tokyo, &mut ann, 10, true));
+    london.merge(roll_out(&mut tokyo, &mut ann, Rollout { percent: 10, for_staff: true }));
     assert!(is_on(&london, "checkout", 7, false) && !is_on(&london, "checkout", 42, false));
     assert!(is_on(&london, "checkout", 42, true) && !is_on(&london, "search", 7, true));
 
     // Ann widens the rollout while Bob stops it. The later write wins in both regions, and the other one stays readable.
-    let wider = set(&mut tokyo, &mut ann, 50, true);
-    let stopped = set(&mut london, &mut bob, 0, false);
+    let wider = roll_out(&mut tokyo, &mut ann, Rollout { percent: 50, for_staff: true });
+    let stopped = roll_out(&mut london, &mut bob, Rollout { percent: 0, for_staff: false });
     tokyo.merge(stopped);
     london.merge(wider);
     assert_eq!(tokyo["checkout"].get(), london["checkout"].get());
@@ -41,6 +43,6 @@ fn main() {
     println!("{:?} shows, and {:?} has lost", written[0], written[1]);
 
     // Bob sees both values and decides. His write replaces both.
-    tokyo.merge(set(&mut london, &mut bob, 0, false));
+    tokyo.merge(roll_out(&mut london, &mut bob, Rollout { percent: 0, for_staff: false }));
     assert!(!is_on(&tokyo, "checkout", 7, true) && tokyo.find_conflicts().is_empty());
 }

@@ -27,6 +27,14 @@ struct Record {
     text: Option<String>,
 }
 
+impl Record {
+    /// Returns the name of the writer and the new text.
+    fn line(&self, wiki: &Wiki) -> String {
+        let writer = wiki.writers.get(&self.update.replica).map_or("somebody", String::as_str);
+        format!("{writer}: {}", self.text.as_deref().unwrap_or("(removed)"))
+    }
+}
+
 /// The records in the order of their arrival. A program that must keep them writes them to a database.
 #[derive(Default)]
 struct Journal {
@@ -68,11 +76,7 @@ impl Journal {
     fn of_page(&self, wiki: &Wiki, page: &str) -> Vec<String> {
         let mut records: Vec<&Record> = self.records.iter().filter(|record| record.page == page).collect();
         records.sort_by_key(|record| (record.at_ms, record.update));
-        let line = |record: &&Record| {
-            let writer = wiki.writers.get(&record.update.replica).map_or("somebody", String::as_str);
-            format!("{writer}: {}", record.text.as_deref().unwrap_or("(removed)"))
-        };
-        records.iter().map(line).collect()
+        records.iter().map(|record| record.line(wiki)).collect()
     }
 }
 
@@ -91,8 +95,12 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let ca = Ca::generate("wiki")?;
     let any = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
     let oslo = Node::<Wiki>::builder().listen(any).identity(ca.issue("oslo")?).start().await?;
-    let lima = Node::<Wiki>::builder().listen(any).identity(ca.issue("lima")?);
-    let lima = lima.peers([oslo.local_addr()]).start().await?;
+    let lima = Node::<Wiki>::builder()
+        .listen(any)
+        .identity(ca.issue("lima")?)
+        .peers([oslo.local_addr()])
+        .start()
+        .await?;
     let mut journal = Journal::default();
     let mut events = oslo.subscribe();
 
@@ -109,6 +117,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let history = oslo.read(|wiki| journal.of_page(wiki, "tea"))?;
     assert_eq!(history, ["ann: Boil water.", "bob: Boil water. Wait."]);
     assert_eq!(journal.gaps, 0);
-    history.iter().for_each(|line| println!("{line}"));
+    for line in &history {
+        println!("{line}");
+    }
     Ok(())
 }

@@ -75,8 +75,8 @@ async fn measure(round_trip: Duration) -> Result<(Duration, Duration), Box<dyn E
     let any = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
     let tokyo = Node::<Votes>::builder().listen(any).identity(ca.issue("tokyo")?).start().await?;
     let line = slow_line(tokyo.local_addr(), round_trip / 2)?;
-    let london = Node::<Votes>::builder().listen(any).identity(ca.issue("london")?);
-    let london = london.peers([line]).start().await?;
+    let london =
+        Node::<Votes>::builder().listen(any).identity(ca.issue("london")?).peers([line]).start().await?;
 
     // Both are linked before the clock starts.
     let hello = tokyo.update(|votes| votes.entry("dogs").add(1))?;

@@ -102,7 +102,9 @@ impl Crdt for Leaderboard {
 
     /// All entries share one slot.
     fn siblings(&self, _dot: LocalDot, (): (), each: &mut dyn FnMut(LocalDot)) {
-        self.entries.iter().for_each(|(dot, _)| each(*dot));
+        for (dot, _) in &self.entries {
+            each(*dot);
+        }
     }
 
     fn is_bottom(&self) -> bool {
@@ -127,7 +129,9 @@ impl Crdt for Leaderboard {
     }
 
     fn drain(scratch: &mut Scratch, mut out: impl FnMut(u64, Score)) {
-        scratch.get_mut().drain(..).for_each(|(dot, score)| out(dot.seq(), score));
+        for (dot, score) in scratch.get_mut().drain(..) {
+            out(dot.seq(), score);
+        }
     }
 }
 
@@ -186,6 +190,8 @@ fn main() -> Result<(), Box<dyn Error>> {
     assert_eq!(here, there);
     let board = here.get("pinball").ok_or("the board is there")?;
     assert_eq!(board.best().iter().map(|score| score.points).collect::<Vec<_>>(), [30, 25, 20]);
-    board.best().iter().for_each(|Score { points, player }| println!("{points:>3} {player}"));
+    for Score { points, player } in board.best() {
+        println!("{points:>3} {player}");
+    }
     Ok(())
 }

@@ -41,17 +41,18 @@ async fn until(node: &Node<Presence>, expected: &[&str]) -> Result<(), Box<dyn E
     tokio::time::timeout(Duration::from_secs(60), shown).await?
 }
 
+/// Starts the host of one user, and opens the room.
+async fn enter(ca: &Ca, name: &str, peers: &[SocketAddr]) -> Result<Node<Presence>, Box<dyn Error>> {
+    let any = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
+    let host = Host::builder().listen(any).identity(ca.issue(name)?).peers(peers).start().await?;
+    Ok(host.open(ROOM).await?)
+}
+
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
     let ca = Ca::generate("notes")?;
-    let any = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
-    let ann =
-        Host::builder().listen(any).identity(ca.issue("ann")?).start().await?.open::<Presence>(ROOM).await?;
-    let start = async |name: &str| {
-        let host = Host::builder().listen(any).identity(ca.issue(name)?);
-        Ok::<_, Box<dyn Error>>(host.peers([ann.local_addr()]).start().await?.open::<Presence>(ROOM).await?)
-    };
-    let bob = start("bob").await?;
+    let ann = enter(&ca, "ann", &[]).await?;
+    let bob = enter(&ca, "bob", &[ann.local_addr()]).await?;
     show(&ann, "writes")?;
     show(&bob, "reads")?;
     until(&ann, &["ann writes", "bob reads"]).await?;
@@ -62,7 +63,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     until(&ann, &["ann writes"]).await?;
 
     // His last value is still there, and shows until he sets a new one.
-    let bob = start("bob").await?;
+    let bob = enter(&ca, "bob", &[ann.local_addr()]).await?;
     show(&bob, "is back")?;
     until(&ann, &["ann writes", "bob is back"]).await?;
     println!("{}", online(&ann)?.join(", "));

@@ -32,16 +32,18 @@ fn forget_before(gateway: &Node<Requests>, minute: u64) -> Result<(), NodeError>
     gateway.update(|requests| requests.retain(|(counted, _), _| *counted >= minute)).map(drop)
 }
 
+/// Starts a gateway without peers.
+async fn start(name: &str, secret: &str) -> Result<Node<Requests>, Box<dyn Error>> {
+    let identity = Identity::from_secret("gateways", name, secret)?;
+    Ok(Node::builder().listen("127.0.0.1:0".parse()?).identity(identity).start().await?)
+}
+
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
     let secret = Identity::new_secret();
-    let any = "127.0.0.1:0".parse()?;
     let limit = Duration::from_secs(60);
-    let gateway = |name| {
-        Identity::from_secret("gateways", name, &secret).map(|it| Node::builder().listen(any).identity(it))
-    };
-    let tokyo = gateway("tokyo")?.start().await?;
-    let london = gateway("london")?.start().await?;
+    let tokyo = start("tokyo", &secret).await?;
+    let london = start("london", &secret).await?;
 
     // Both count while they have no link. With "last writer wins", the sum would be 6 or 3.
     for (gateway, requests) in [(&tokyo, 6), (&london, 3)] {

@@ -46,10 +46,12 @@ fn refund(shop: &ShopEditor<'_>) {
 
 fn main() {
     // 1. Remove the key. The removal takes only the content that it saw, so the refund stays alone.
-    let delete = |shop: ShopEditor<'_>| {
-        shop.orders.remove(&ORDER);
-    };
-    let shop = at_once(delete, |shop| refund(&shop));
+    let shop = at_once(
+        |shop| {
+            shop.orders.remove(&ORDER);
+        },
+        |shop| refund(&shop),
+    );
     let order = shop.orders.get(&ORDER).expect("the refund keeps the key");
     assert_eq!(order.refunded_cents.value(), 1_999);
     assert_eq!(order.item.get(), None);

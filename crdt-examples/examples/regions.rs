@@ -46,9 +46,12 @@ fn sell(sales: &Node<Sales>, order: &str, price: u64) -> Result<crdt_sync::Token
 
 /// Reads all regions as of one moment on this host. The writers continue.
 async fn report(regions: &[Node<Sales>]) -> Result<Vec<(usize, i128)>, NodeError> {
-    regions.iter().try_for_each(Node::freeze)?;
-    let lines = regions.iter().map(|sales| sales.read(|sales| (sales.orders.len(), sales.total.value())));
-    let lines = lines.collect();
+    for sales in regions {
+        sales.freeze()?;
+    }
+    // A failed read is returned only after the loop below, so that no region stays frozen.
+    let lines =
+        regions.iter().map(|sales| sales.read(|sales| (sales.orders.len(), sales.total.value()))).collect();
     for sales in regions {
         sales.thaw().await?;
     }

@@ -44,17 +44,17 @@ impl Balancer {
     }
 }
 
+async fn start(name: &str, secret: &str, peers: &[SocketAddr]) -> Result<Node<Registry>, Box<dyn Error>> {
+    let identity = Identity::from_secret("registry", name, secret)?;
+    Ok(Node::builder().listen("127.0.0.1:0".parse()?).identity(identity).peers(peers).start().await?)
+}
+
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
     let secret = Identity::new_secret();
-    let any = "127.0.0.1:0".parse()?;
-    let node = |name| {
-        Identity::from_secret("registry", name, &secret)
-            .map(|it| Node::<Registry>::builder().listen(any).identity(it))
-    };
-    let gateway = node("gateway")?.start().await?;
-    let one = node("one")?.peers([gateway.local_addr()]).start().await?;
-    let two = node("two")?.peers([gateway.local_addr()]).start().await?;
+    let gateway = start("gateway", &secret, &[]).await?;
+    let one = start("one", &secret, &[gateway.local_addr()]).await?;
+    let two = start("two", &secret, &[gateway.local_addr()]).await?;
     let mut balancer = Balancer { watch: gateway.watch(), routes: BTreeMap::new() };
 
     let first = "192.0.2.1:80".parse()?;

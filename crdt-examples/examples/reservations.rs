@@ -44,8 +44,10 @@ fn hold(show: &Node<Show>, order: &str, seats: u64, now: u64) -> Result<(), TryE
 /// Sells the held seats. Returns `false` if the hold has ended, or if another host made it.
 fn pay(show: &Node<Show>, order: &str, now: u64) -> Result<bool, NodeError> {
     let name = show.name();
-    let is_mine = |hold: &Hold| hold.by == name && now < hold.ends;
-    let is_held = show.read(|show| show.holds.get(order).and_then(|hold| hold.get()).is_some_and(is_mine))?;
+    let is_held = show.read(|show| {
+        let hold = show.holds.get(order).and_then(|hold| hold.get());
+        hold.is_some_and(|hold| hold.by == name && now < hold.ends)
+    })?;
     if is_held {
         show.update(|show| show.holds.remove(order))?;
     }
@@ -63,7 +65,9 @@ fn sweep(show: &Node<Show>, now: u64) -> Result<u64, NodeError> {
     if !ended.is_empty() {
         show.update(|show| {
             show.free.add(seats);
-            ended.iter().for_each(|(order, _)| _ = show.holds.remove(order));
+            for (order, _) in &ended {
+                show.holds.remove(order);
+            }
         })?;
     }
     Ok(seats)

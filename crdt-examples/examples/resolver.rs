@@ -45,7 +45,11 @@ fn pairwise(rounds: usize) -> usize {
     let mut london = by_user("from London");
     let mut agreed = 0;
     for _ in 0..rounds {
-        (tokyo, london) = (resolve_pair(&tokyo, &london), resolve_pair(&london, &tokyo));
+        // Both sides resolve at the same time, so each one sees the old version of the other.
+        let in_tokyo = resolve_pair(&tokyo, &london);
+        let in_london = resolve_pair(&london, &tokyo);
+        tokyo = in_tokyo;
+        london = in_london;
         agreed += usize::from(tokyo == london);
     }
     agreed
@@ -75,5 +79,7 @@ fn main() {
         "resolve(siblings):       both show {:?}, and both still hold",
         in_tokyo.get().map(|v| v.into_owned().text)
     );
-    in_tokyo.siblings().for_each(|version| println!("                         {:?}", version.text));
+    for version in in_tokyo.siblings() {
+        println!("                         {:?}", version.text);
+    }
 }

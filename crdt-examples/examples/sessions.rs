@@ -55,15 +55,19 @@ impl Sessions {
 
     /// Removes sessions that ended long ago. A removal affects only writes that this node has seen.
     fn sweep(&self, now: u64) -> Result<usize, NodeError> {
-        let is_over = |session: &Session| session.user.has_ended(now.saturating_sub(KEPT));
-        let over = |all: &Store| -> Vec<String> {
-            all.iter().filter(|(_, session)| is_over(session)).map(|(id, _)| id.clone()).collect()
-        };
-        let over = self.0.read(|all| over(all))?;
-        if !over.is_empty() {
-            self.0.update(|all| over.iter().for_each(|id| _ = all.remove(id)))?;
+        let cutoff = now.saturating_sub(KEPT);
+        let expired: Vec<String> = self.0.read(|all| {
+            let ended = all.iter().filter(|(_, session)| session.user.has_ended(cutoff));
+            ended.map(|(id, _)| id.clone()).collect()
+        })?;
+        if !expired.is_empty() {
+            self.0.update(|all| {
+                for id in &expired {
+                    all.remove(id);
+                }
+            })?;
         }
-        Ok(over.len())
+        Ok(expired.len())
     }
 }
 
@@ -79,8 +83,12 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let ca = Ca::generate("sessions")?;
     let any = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
     let oslo = Node::<Store>::builder().listen(any).identity(ca.issue("oslo")?).start().await?;
-    let lima = Node::<Store>::builder().listen(any).identity(ca.issue("lima")?);
-    let lima = lima.peers([oslo.local_addr()]).start().await?;
+    let lima = Node::<Store>::builder()
+        .listen(any)
+        .identity(ca.issue("lima")?)
+        .peers([oslo.local_addr()])
+        .start()
+        .await?;
     let oslo = Sessions(oslo);
     let lima = Sessions(lima);
 

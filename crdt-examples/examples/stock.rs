@@ -59,7 +59,7 @@ async fn sell_many(region: &Region, units: u32) -> Outcome<u32> {
     let mut last = Instant::now();
     while sold < units && last.elapsed() < 3 * SECOND {
         if sell(region)? {
-            sold = sold + 1;
+            sold += 1;
             last = Instant::now();
         } else {
             sleep(SECOND / 100).await;

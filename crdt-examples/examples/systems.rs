@@ -77,17 +77,20 @@ fn main() -> Result<(), Failed> {
     let dir = env::temp_dir().join(format!("systems-{}", std::process::id()));
     fs::create_dir_all(&dir)?;
     let secret = Identity::new_secret();
-    let start = |command: &[String]| -> Result<Process, Failed> {
-        let (program, args) = command.split_first().ok_or("a command is empty")?;
-        Ok(Process::spawn(
-            Command::new(program).args(args).arg(AS_MEMBER).env(SECRET, &secret).current_dir(&dir),
-        )?)
-    };
-    let mut processes = args.split(|arg| arg == "--").map(start).collect::<Result<Vec<_>, _>>()?;
+    let mut processes = Vec::new();
+    for command in args.split(|arg| arg == "--") {
+        processes.push(spawn_member(command, &secret, &dir)?);
+    }
     let view = write_together(&mut processes)?;
     exchange_files(&mut processes, &dir, &view)?;
     drop(processes);
     Ok(fs::remove_dir_all(dir)?)
+}
+
+/// Starts the process of one node in `dir`. `command` is a program with its arguments.
+fn spawn_member(command: &[String], secret: &str, dir: &Path) -> Result<Process, Failed> {
+    let (program, args) = command.split_first().ok_or("a command is empty")?;
+    Ok(Process::spawn(Command::new(program).args(args).arg(AS_MEMBER).env(SECRET, secret).current_dir(dir))?)
 }
 
 /// Returns the state on which all nodes agree, and leaves the store and the backup of each.

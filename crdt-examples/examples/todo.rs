@@ -34,6 +34,13 @@ struct Todo {
     place: LwwRegister<f64>,
 }
 
+impl Todo {
+    /// Returns the key for sorting. A task without a place comes last.
+    fn position(&self) -> f64 {
+        self.place.get().copied().unwrap_or(f64::MAX)
+    }
+}
+
 struct Person {
     me: Replica,
     ids: IdGen,
@@ -57,7 +64,9 @@ impl Person {
         let bytes = self.todos.update(&mut self.me, edit).encode()?;
         self.save()?;
         // A person who has left gets nothing, and asks for the missing changes later: see `Doc::delta_since`.
-        self.others.iter().for_each(|other| drop(other.send(bytes.clone())));
+        for other in &self.others {
+            let _ = other.send(bytes.clone());
+        }
         Ok(())
     }
 
@@ -85,8 +94,7 @@ impl Person {
 
     fn lines(&self) -> Vec<String> {
         let mut todos: Vec<(&UniqueId, &Todo)> = self.todos.iter().collect();
-        let place = |todo: &Todo| todo.place.get().copied().unwrap_or(f64::MAX);
-        todos.sort_by(|(a, one), (b, other)| place(one).total_cmp(&place(other)).then(a.cmp(b)));
+        todos.sort_by(|(a, one), (b, other)| one.position().total_cmp(&other.position()).then(a.cmp(b)));
         todos.iter().map(|(_, todo)| line(todo)).collect()
     }
 }
@@ -140,7 +148,9 @@ fn main() -> Result<(), Failed> {
     assert!(lines == bob.lines() && lines == cy.lines());
     assert!(lines[0].contains(" <or> ") && lines[0].contains("oat milk") && lines[0].contains("whole milk"));
     assert_eq!(lines[1..], ["[ ] eggs", "[x] bread #bakery"]);
-    lines.iter().for_each(|line| println!("{line}"));
+    for line in &lines {
+        println!("{line}");
+    }
 
     // Finds all conflicts in the document, for a person to resolve.
     let conflicts = ana.todos.find_conflicts();

@@ -51,6 +51,11 @@ fn duplicates(accounts: &Accounts) -> Vec<UniqueId> {
     by_email.into_values().flat_map(|ids| ids.into_iter().skip(1)).collect()
 }
 
+/// Counts the accounts whose owners have to choose another email.
+fn marked(accounts: &Accounts) -> usize {
+    accounts.values().filter(|account| account.email_taken.is_enabled()).count()
+}
+
 fn main() {
     let mut tokyo = Region::new();
     let mut london = Region::new();
@@ -73,12 +78,13 @@ fn main() {
     // Both mark it at the same time. The result is one mark.
     for region in [&mut tokyo, &mut london] {
         let _ = region.accounts.update(&mut region.me, |all| {
-            found.iter().for_each(|id| all.entry(id).email_taken.enable());
+            for id in &found {
+                all.entry(id).email_taken.enable();
+            }
         });
     }
     tokyo.accounts.merge_from(&london.accounts);
     london.accounts.merge_from(&tokyo.accounts);
-    let marked = |accounts: &Accounts| accounts.values().filter(|one| one.email_taken.is_enabled()).count();
     assert_eq!((marked(&tokyo.accounts), marked(&london.accounts)), (1, 1));
     assert_eq!(tokyo.accounts.fingerprint(), london.accounts.fingerprint());
 
