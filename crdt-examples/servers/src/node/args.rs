@@ -124,14 +124,13 @@ struct Given {
 
 impl Given {
     fn complete(self) -> Result<Settings, Error> {
-        let lacking = |option: &str| Error::from(format!("{option} is missing"));
         Ok(Settings {
-            name: self.name.ok_or_else(|| lacking("--name"))?,
-            listen: self.listen.ok_or_else(|| lacking("--listen"))?,
+            name: self.name.ok_or_else(|| missing("--name"))?,
+            listen: self.listen.ok_or_else(|| missing("--listen"))?,
             peers: self.peers,
-            ca: self.ca.ok_or_else(|| lacking("--ca"))?,
-            cert: self.cert.ok_or_else(|| lacking("--cert"))?,
-            key: self.key.ok_or_else(|| lacking("--key"))?,
+            ca: self.ca.ok_or_else(|| missing("--ca"))?,
+            cert: self.cert.ok_or_else(|| missing("--cert"))?,
+            key: self.key.ok_or_else(|| missing("--key"))?,
             data: self.data,
             allow: self.allow,
             http: self.http,
@@ -193,6 +192,10 @@ fn peer(text: String) -> Result<String, Error> {
         Some(Ok(1..)) => Ok(text),
         _ => Err(format!("--peer takes HOST:PORT, not {text:?}").into()),
     }
+}
+
+fn missing(option: &str) -> Error {
+    Error::from(format!("{option} is missing"))
 }
 
 #[cfg(test)]

@@ -21,7 +21,9 @@ pub(crate) fn compare(one: &Path, other: &Path) -> Result<String, String> {
     let mut documents = here.compare(&mut there).map_err(|error| error.to_string())?;
     let mut said = String::new();
     let mut is_same = true;
-    if let (Some(here), Some(there)) = (shop(&mut here, one)?, shop(&mut there, other)?) {
+    let shop_here = shop(&mut here, one)?;
+    let shop_there = shop(&mut there, other)?;
+    if let (Some(here), Some(there)) = (shop_here, shop_there) {
         // The keys say more than the line for their document.
         documents.retain(|document| !document.name.is_empty());
         is_same = compare_shops(&mut said, (&here, &stem(one)), (&there, &stem(other)));

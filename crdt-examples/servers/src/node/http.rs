@@ -79,7 +79,6 @@ async fn answer(State((node, metrics)): State<(Node<Shop>, Figures)>, method: Me
 }
 
 fn page(node: &Node<Shop>, metrics: &Figures, path: &str) -> Response {
-    let typed = |kind: &'static str, text: String| ([(header::CONTENT_TYPE, kind)], text).into_response();
     match path {
         "/" => INDEX.into_response(),
         "/ready" => ready(&node.readiness()),
@@ -94,6 +93,10 @@ fn page(node: &Node<Shop>, metrics: &Figures, path: &str) -> Response {
         "/metrics" => typed("text/plain; version=0.0.4; charset=utf-8", metrics.text()),
         _ => (StatusCode::NOT_FOUND, INDEX).into_response(),
     }
+}
+
+fn typed(content_type: &'static str, text: String) -> Response {
+    ([(header::CONTENT_TYPE, content_type)], text).into_response()
 }
 
 fn ready(readiness: &Readiness) -> Response {

@@ -66,8 +66,9 @@ struct Pages {
 
 impl Pages {
     async fn prepare(address: SocketAddr) -> Result<Self, String> {
-        let listener = TcpListener::bind(address).await;
-        let listener = listener.map_err(|error| format!("cannot serve HTTP on {address}: {error}"))?;
+        let listener = TcpListener::bind(address)
+            .await
+            .map_err(|error| format!("cannot serve HTTP on {address}: {error}"))?;
         let metrics = Figures::default();
         metrics::set_global_recorder(metrics.clone()).map_err(text)?;
         Ok(Self { listener, metrics })
@@ -197,10 +198,13 @@ fn read_lines(lines: &mpsc::Sender<io::Result<String>>) {
     loop {
         let mut line = Vec::new();
         let read = stdin.by_ref().take(MAX_LINE).read_until(b'\n', &mut line);
-        let ended = matches!(read, Ok(0));
+        if matches!(read, Ok(0)) {
+            return;
+        }
         let line = read.map(|_| String::from_utf8_lossy(&line).into_owned());
         let failed = line.is_err();
-        if ended || lines.blocking_send(line).is_err() || failed {
+        let is_closed = lines.blocking_send(line).is_err();
+        if is_closed || failed {
             return;
         }
     }
@@ -231,7 +235,8 @@ fn status(node: &Node<Shop>) -> Result<String, String> {
 fn news(notice: &Notice, linked: &mut BTreeSet<String>) -> Option<String> {
     match notice {
         Notice::Event(Event::PeerUp { name, .. }) => {
-            linked.insert(name.to_string()).then(|| format!("* {name} is here\n"))
+            let is_new = linked.insert(name.to_string());
+            if is_new { Some(format!("* {name} is here\n")) } else { None }
         }
         Notice::Event(Event::PeerDown { name, .. }) => {
             linked.remove(&name.to_string());

@@ -13,7 +13,7 @@ use axum::extract::ws::WebSocketUpgrade;
 use axum::extract::{Path as Part, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use axum::routing::get;
+use axum::routing::{MethodRouter, get};
 use axum::{Json, Router};
 use crdt_core::ReplicaId;
 use crdt_examples::cli;
@@ -76,8 +76,8 @@ fn run(listen: SocketAddr, package: &Path) -> Result<(), String> {
     let runtime = tokio::runtime::Runtime::new().map_err(|error| error.to_string())?;
     runtime.block_on(async {
         let regions = Regions::start().await?;
-        let listener = TcpListener::bind(listen).await;
-        let listener = listener.map_err(|error| format!("cannot listen on {listen}: {error}"))?;
+        let listener =
+            TcpListener::bind(listen).await.map_err(|error| format!("cannot listen on {listen}: {error}"))?;
         let address = listener.local_addr().map_err(|error| error.to_string())?;
         let token = format!("{:032x}", ReplicaId::random().as_u128());
         println!("Open http://{address}/#{token} in a browser. Press Ctrl+C to stop.");
@@ -102,7 +102,6 @@ fn read_package(package: &Path) -> io::Result<BTreeMap<String, Vec<u8>>> {
 }
 
 fn routes(demo: Arc<Demo>) -> Router {
-    let page = |kind: &'static str, text: &'static str| get(async move || file(kind, text.into()));
     Router::new()
         .route("/", page("text/html; charset=utf-8", include_str!("index.html")))
         .route("/style.css", page("text/css; charset=utf-8", include_str!("style.css")))
@@ -115,6 +114,11 @@ fn routes(demo: Arc<Demo>) -> Router {
         .route("/regions/{name}", get(replica).post(switch))
         .route("/status", get(status))
         .with_state(demo)
+}
+
+/// Serves a file that is compiled into the program.
+fn page(kind: &'static str, text: &'static str) -> MethodRouter<Arc<Demo>> {
+    get(async move || file(kind, text.into()))
 }
 
 const SCRIPT: &str = "text/javascript; charset=utf-8";

@@ -8,6 +8,7 @@ use std::time::Duration;
 use crdt_core::Json;
 use crdt_core::json::Value;
 use crdt_sync::certs::Ca;
+use crdt_sync::status::NodeStatus;
 use crdt_sync::{NetConfig, Node, TryError};
 use serde::Serialize;
 
@@ -73,28 +74,28 @@ impl Regions {
     }
 
     pub(super) fn status(&self) -> Vec<Status> {
-        let all: Vec<_> = self.nodes.iter().filter_map(|node| node.status().ok()).collect();
-        let lag = |name: &str| {
-            let linked = all.iter().flat_map(|status| &status.engine.peers);
-            let linked = linked.filter(|peer| peer.name == name).filter_map(|peer| peer.lag_updates);
-            let absent = all.iter().flat_map(|status| &status.engine.absent);
-            linked.chain(absent.filter(|peer| peer.name == name).map(|peer| peer.lag_updates)).max()
-        };
+        let statuses: Vec<_> = self.nodes.iter().filter_map(|node| node.status().ok()).collect();
         let offline = self.offline.lock().unwrap_or_else(PoisonError::into_inner);
-        let regions = all.iter().map(|status| Status {
+        let regions = statuses.iter().map(|status| Status {
             name: status.name.clone(),
             is_offline: offline.contains(&status.name),
-            behind: lag(&status.name).unwrap_or(0),
+            behind: lag(&statuses, &status.name).unwrap_or(0),
             sent: status.traffic.bytes_sent,
         });
         regions.collect()
     }
 }
 
+/// Returns the largest lag in updates that any node reports for the region `name`, linked or absent.
+fn lag(statuses: &[NodeStatus], name: &str) -> Option<u64> {
+    let peers = statuses.iter().flat_map(|status| &status.engine.peers);
+    let linked = peers.filter(|peer| peer.name == name).filter_map(|peer| peer.lag_updates);
+    let absent = statuses.iter().flat_map(|status| &status.engine.absent);
+    linked.chain(absent.filter(|peer| peer.name == name).map(|peer| peer.lag_updates)).max()
+}
+
 /// Writes the first content.
 fn fill(node: &Node<Json>) -> Result<(), TryError<crdt_core::json::Error>> {
-    let card =
-        |title: &str, column: u8| Value::from([("title", Value::from(title)), ("column", column.into())]);
     let cards = vec![
         card("Print the posters", 0),
         card("Order the cake", 0),
@@ -107,6 +108,10 @@ fn fill(node: &Node<Json>) -> Result<(), TryError<crdt_core::json::Error>> {
         demo.entry("cards")?.set(cards)
     })?;
     Ok(())
+}
+
+fn card(title: &str, column: u8) -> Value {
+    Value::from([("title", Value::from(title)), ("column", column.into())])
 }
 
 fn text(error: impl ToString) -> String {
