@@ -122,17 +122,15 @@ pub struct View {
 
 impl From<&Shop> for View {
     fn from(shop: &Shop) -> Self {
-        let cart = |(name, items): (&String, &OrSet<String>)| (name.clone(), items.iter().cloned().collect());
-        let field = |name: &String| {
-            let values = shop.profile.siblings(name).flatten().cloned();
-            (name.clone(), values.collect())
-        };
-        Self {
-            likes: shop.likes.value(),
-            carts: shop.carts.iter().map(cart).collect(),
-            profile: shop.profile.keys().map(field).collect(),
-            orders: shop.orders.iter().copied().collect(),
+        let mut carts = BTreeMap::new();
+        for (name, items) in shop.carts.iter() {
+            carts.insert(name.clone(), items.iter().cloned().collect());
         }
+        let mut profile = BTreeMap::new();
+        for field in shop.profile.keys() {
+            profile.insert(field.clone(), shop.profile.siblings(field).flatten().cloned().collect());
+        }
+        Self { likes: shop.likes.value(), carts, profile, orders: shop.orders.iter().copied().collect() }
     }
 }
 

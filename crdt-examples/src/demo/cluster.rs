@@ -118,7 +118,7 @@ impl Cluster {
         let update = self.meet(&[writer, reader]).difference(&before);
         self.wait_for(&[reader], |pulses| {
             let has_update = pulses[&reader].applied.updates().is_superset(&update);
-            (!has_update).then(|| format!("{reader} lacks the update of {writer}"))
+            if has_update { None } else { Some(format!("{reader} lacks the update of {writer}")) }
         })
     }
 
@@ -138,18 +138,13 @@ impl Cluster {
         self.ask(places, &Order::Cut)?;
         self.apart.extend(places);
         let groups = self.groups();
-        let is_linked = |place: &Place, other: &Place| {
-            groups.iter().any(|group| group.contains(place) && group.contains(other))
-        };
-        let names = |place: &Place| {
-            place
+        let mut wanted = BTreeMap::<Place, BTreeSet<String>>::new();
+        for place in Place::ALL {
+            let linked = place
                 .others()
-                .filter(|other| is_linked(place, other))
-                .map(|other| other.name().to_owned())
-                .collect()
-        };
-        let wanted: BTreeMap<Place, BTreeSet<String>> =
-            Place::ALL.iter().map(|place| (*place, names(place))).collect();
+                .filter(|other| groups.iter().any(|group| group.contains(&place) && group.contains(other)));
+            wanted.insert(place, linked.map(|other| other.name().to_owned()).collect());
+        }
         self.wait_for(&Place::ALL, |pulses| {
             let wrong = pulses.iter().find(|(place, pulse)| pulse.linked != wanted[place]);
             wrong.map(|(place, pulse)| format!("{place} is still linked to {:?}", pulse.linked))
@@ -200,7 +195,10 @@ impl Cluster {
                 return Some(format!("{place} lacks {updates} updates"));
             }
             let prints: BTreeSet<u128> = pulses.values().map(|pulse| pulse.fingerprint).collect();
-            (prints.len() > 1).then(|| format!("equal updates gave {} different fingerprints", prints.len()))
+            if prints.len() > 1 {
+                return Some(format!("equal updates gave {} different fingerprints", prints.len()));
+            }
+            None
         })
     }
 
@@ -228,10 +226,13 @@ impl Cluster {
     pub(crate) fn since(&mut self, mark: &Mark) -> Result<Convergence, Failure> {
         let took = mark.begun.elapsed();
         let pulses = self.pulses(&Place::ALL)?;
-        // A process that started after the mark has sent nothing before it.
-        let before = |place: &Place| mark.sent.get(place).copied().unwrap_or_default();
-        let sent = pulses.iter().map(|(place, pulse)| pulse.sent - before(place));
-        Ok(Convergence { took, sent: sent.fold(Sent::default(), |sum, sent| sum + sent) })
+        let mut sent = Sent::default();
+        for (place, pulse) in &pulses {
+            // A process that started after the mark has sent nothing before it.
+            let before = mark.sent.get(place).copied().unwrap_or_default();
+            sent = sent + (pulse.sent - before);
+        }
+        Ok(Convergence { took, sent })
     }
 
     /// Starts a measurement.

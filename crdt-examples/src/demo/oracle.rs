@@ -52,8 +52,12 @@ impl Oracle {
         let mut view = View::default();
         for (subject, writes) in &self.writes {
             // If several values of a field are concurrent, the latest one shows.
-            let standing = writes.iter().rev().filter(|(number, _)| !self.undone.contains(number));
-            let standing: Vec<&Change> = standing.map(|(_, change)| change).collect();
+            let standing: Vec<&Change> = writes
+                .iter()
+                .rev()
+                .filter(|(number, _)| !self.undone.contains(number))
+                .map(|(_, change)| change)
+                .collect();
             if !standing.is_empty() {
                 show(subject, &standing, &mut view);
             }
@@ -76,20 +80,33 @@ impl Subject {
 }
 
 fn show(subject: &Subject, standing: &[&Change], view: &mut View) {
-    let amount = |change: &&Change| if let Change::Count(amount) = change { i128::from(*amount) } else { 0 };
-    let value =
-        |change: &&Change| if let Change::Set { value, .. } = change { Some(value.clone()) } else { None };
     match subject {
-        Subject::Likes => view.likes = standing.iter().map(amount).sum(),
+        Subject::Likes => view.likes = standing.iter().copied().map(amount).sum(),
         Subject::Item(cart, item) => {
             view.carts.entry(cart.clone()).or_default().insert(item.clone());
         }
         Subject::Field(field) => {
-            view.profile.insert(field.clone(), standing.iter().filter_map(value).collect());
+            view.profile.insert(field.clone(), standing.iter().copied().filter_map(value).collect());
         }
         Subject::Order(order) => {
             view.orders.insert(*order);
         }
+    }
+}
+
+/// Returns the amount that a change adds to the likes.
+fn amount(change: &Change) -> i128 {
+    match change {
+        Change::Count(amount) => i128::from(*amount),
+        _ => 0,
+    }
+}
+
+/// Returns the value that a change sets, if any.
+fn value(change: &Change) -> Option<String> {
+    match change {
+        Change::Set { value, .. } => Some(value.clone()),
+        _ => None,
     }
 }
 
@@ -108,9 +125,12 @@ pub(crate) fn mismatch(expected: &View, seen: &View) -> Option<String> {
 /// Lists the first three facts and their number.
 fn some_of<'a>(what: &str, facts: impl Iterator<Item = &'a String>) -> Option<String> {
     let facts: Vec<&str> = facts.map(String::as_str).collect();
+    if facts.is_empty() {
+        return None;
+    }
     let more = if facts.len() > 3 { ", …" } else { "" };
     let first = facts.iter().take(3).copied().collect::<Vec<_>>().join(", ");
-    (!facts.is_empty()).then(|| format!("{what} {} ({first}{more})", facts.len()))
+    Some(format!("{what} {} ({first}{more})", facts.len()))
 }
 
 #[cfg(test)]

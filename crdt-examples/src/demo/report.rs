@@ -28,9 +28,10 @@ fn introduce(out: &mut impl Write) -> Result<Cluster, Failure> {
     writeln!(out, "Three processes on loopback, mutual TLS, a secret made for this run.\n")?;
     let progress = Progress { shown: stderr().is_terminal() };
     let cluster = Cluster::start(progress)?;
-    let row =
-        |(place, id, address): (Place, u32, _)| [place.to_string(), format!("{id}"), format!("{address}")];
-    let rows: Vec<_> = cluster.processes().map(row).collect();
+    let mut rows = Vec::new();
+    for (place, id, address) in cluster.processes() {
+        rows.push([place.to_string(), id.to_string(), address.to_string()]);
+    }
     writeln!(out, "{}", table(["region", "process", "listens on"], &rows))?;
     Ok(cluster)
 }
@@ -97,16 +98,21 @@ fn or_none(text: String) -> String {
 
 /// Formats columns. Each is as wide as its longest cell.
 fn table<const N: usize>(head: [&str; N], rows: &[[String; N]]) -> String {
-    let len = |text: &str| text.chars().count();
-    let width: [usize; N] = std::array::from_fn(|column| {
-        rows.iter().map(|row| len(&row[column])).chain([len(head[column])]).max().unwrap_or(0)
+    let widths: [usize; N] = std::array::from_fn(|column| {
+        let cells = rows.iter().map(|row| row[column].as_str()).chain([head[column]]);
+        cells.map(|cell| cell.chars().count()).max().unwrap_or(0)
     });
-    let line = |cells: [&str; N]| {
-        let cells = cells.iter().zip(width).map(|(cell, width)| format!("{cell:width$}"));
-        format!("   {}", cells.collect::<Vec<_>>().join("   ")).trim_end().to_owned() + "\n"
-    };
-    let rows = rows.iter().map(|row| line(std::array::from_fn(|column| row[column].as_str())));
-    std::iter::once(line(head)).chain(rows).collect()
+    let mut table = table_line(&head, &widths);
+    for row in rows {
+        table += &table_line(row, &widths);
+    }
+    table
+}
+
+fn table_line(cells: &[impl AsRef<str>], widths: &[usize]) -> String {
+    let padded: Vec<String> =
+        cells.iter().zip(widths).map(|(cell, &width)| format!("{:width$}", cell.as_ref())).collect();
+    format!("   {}", padded.join("   ")).trim_end().to_owned() + "\n"
 }
 
 /// Formats a non-negative whole number in groups of three digits.

@@ -119,13 +119,10 @@ fn profile(cluster: &mut Cluster, _: usize) -> Result<Ending, Failure> {
     cluster.write(&[(SaoPaulo, vec![Change::set("email", "alice@example.org")])])?;
     cluster.converge(&Place::ALL)?;
     cluster.cut(&Place::ALL)?;
-    let edits = |field, value, region| {
-        vec![Change::set(field, value), Change::set("email", &format!("alice@{region}.example.org"))]
-    };
-    cluster.write(&[(Tokyo, edits("phone", "555-0100", Tokyo))])?;
+    cluster.write(&[(Tokyo, profile_edits("phone", "555-0100", Tokyo))])?;
     // The clocks count milliseconds. The pause makes this write the later one.
     sleep(Duration::from_millis(20));
-    cluster.write(&[(London, edits("city", "London", London))])?;
+    cluster.write(&[(London, profile_edits("city", "London", London))])?;
     let ending = reunite(cluster)?;
     let emails = ["alice@london.example.org", "alice@tokyo.example.org"];
     ensure(&ending.after, |view| {
@@ -134,6 +131,11 @@ fn profile(cluster: &mut Cluster, _: usize) -> Result<Ending, Failure> {
             && view.profile["email"] == emails
     })?;
     Ok(ending.because("both fields stay; the later email shows, the other is readable in every region"))
+}
+
+/// Sets `field`, and an email that names the region.
+fn profile_edits(field: &str, value: &str, region: Place) -> Vec<Change> {
+    vec![Change::set(field, value), Change::set("email", &format!("alice@{region}.example.org"))]
 }
 
 fn partition(cluster: &mut Cluster, updates: usize) -> Result<Ending, Failure> {
@@ -171,10 +173,9 @@ fn crash(cluster: &mut Cluster, updates: usize) -> Result<Ending, Failure> {
     let convergence = cluster.since(&mark)?;
     let after = cluster.views(&Place::ALL)?;
     ensure(&after, |view| {
-        let open = |mut orders: Range<u64>| orders.all(|order| view.orders.contains(&order));
-        open(closed.end..in_london.end)
-            && open(in_sao_paulo.clone())
-            && !view.orders.range(closed.clone()).any(|_| true)
+        let are_open = |mut orders: Range<u64>| orders.all(|order| view.orders.contains(&order));
+        let nothing_is_lost = are_open(closed.end..in_london.end) && are_open(in_sao_paulo.clone());
+        nothing_is_lost && view.orders.range(closed.clone()).next().is_none()
     })?;
     let holds = format!(
         "london has its {} acknowledged orders again, but for the {} closed meanwhile",
@@ -275,9 +276,9 @@ impl Plan {
             .changes()
             .filter_map(|change| if let Change::Open(order) = change { Some(*order) } else { None });
         let mut open: BTreeSet<u64> = self.shared.clone().chain(opened).collect();
-        self.closed().for_each(|order| {
+        for order in self.closed() {
             open.remove(&order);
-        });
+        }
         open.extend(self.reopened.clone());
         open
     }
@@ -289,14 +290,17 @@ fn busy(fresh: u64, count: usize, mut close: Range<u64>, mut reopen: Range<u64>)
     let mut opened = fresh..;
     let mut closed = fresh..;
     let mut open = |known: Option<u64>| Change::Open(known.or_else(|| opened.next()).unwrap_or(fresh));
-    let change = |n: usize| match n % 5 {
-        0 => open(None),
-        1 => open(reopen.next()),
-        2 => Change::Count(1),
-        3 => close.next().map_or(Change::Count(1), Change::Close),
-        _ => closed.next().map_or(Change::Count(1), Change::Close),
-    };
-    (0..count).map(change).collect()
+    let mut changes = Vec::with_capacity(count);
+    for n in 0..count {
+        changes.push(match n % 5 {
+            0 => open(None),
+            1 => open(reopen.next()),
+            2 => Change::Count(1),
+            3 => close.next().map_or(Change::Count(1), Change::Close),
+            _ => closed.next().map_or(Change::Count(1), Change::Close),
+        });
+    }
+    changes
 }
 
 fn likes(view: &View) -> String {
