@@ -57,7 +57,9 @@ impl Run {
         let cluster = Cluster::new(&NAMES)?;
         let dir = dir.to_owned();
         let mut run = Self { cluster, dir, addresses: [None; 3], copied: [false; 3], dice: seed | 1 << 63 };
-        (0..3).try_for_each(|node| run.start(node))?;
+        for node in 0..3 {
+            run.start(node)?;
+        }
         Ok(run)
     }
 

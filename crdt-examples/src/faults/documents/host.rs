@@ -98,8 +98,15 @@ async fn follow_orders(mut orders: Receiver<Order>) -> Result<(), String> {
     let begun = Instant::now();
     let identity = Identity::from_pem(&start.ca, &start.cert, &start.key).map_err(text)?;
     let store = RedbStore::open(&start.data).map_err(text)?;
-    let host = Host::builder().listen(start.listen).identity(identity).peers(&start.peers);
-    let host = host.keep_all().store(store).start().await.map_err(text)?;
+    let host = Host::builder()
+        .listen(start.listen)
+        .identity(identity)
+        .peers(&start.peers)
+        .keep_all()
+        .store(store)
+        .start()
+        .await
+        .map_err(text)?;
     report(&Report::Ready { after: begun.elapsed(), memory: memory(), evicted: host.resting() })?;
     let mut next = start.first;
     while let Some(mut order) = orders.recv().await {
@@ -191,8 +198,12 @@ async fn sell_out(host: &Host, documents: &[u64]) -> Result<(), String> {
     }
     let mut last = Instant::now();
     while last.elapsed() < Duration::from_secs(5) {
-        let sells = |(_, show): &&(u64, Node<Show>)| show.try_update(|show| show.seats.sub(1)).is_ok();
-        let sold: Vec<u64> = shows.iter().filter(sells).map(|(number, _)| *number).collect();
+        let mut sold = Vec::new();
+        for (number, show) in &shows {
+            if show.try_update(|show| show.seats.sub(1)).is_ok() {
+                sold.push(*number);
+            }
+        }
         if !sold.is_empty() {
             last = Instant::now();
             report(&Report::Wrote { notes: Vec::new(), sold })?;

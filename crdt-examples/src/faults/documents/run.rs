@@ -30,10 +30,12 @@ struct Record {
 impl Record {
     fn add(&mut self, report: Report) {
         if let Report::Wrote { notes, sold } = report {
-            notes
-                .into_iter()
-                .for_each(|(number, note)| _ = self.notes.entry(number).or_default().insert(note));
-            sold.into_iter().for_each(|number| *self.sold.entry(number).or_default() += 1);
+            for (number, note) in notes {
+                self.notes.entry(number).or_default().insert(note);
+            }
+            for number in sold {
+                *self.sold.entry(number).or_default() += 1;
+            }
         }
     }
 }
@@ -79,7 +81,9 @@ fn execute_in(plan: &Plan, place: PathBuf) -> Result<(), String> {
         sleep(Duration::from_millis(500 + 300 * (kill as u64 % 5)));
         let at = kill % NAMES.len();
         let last: Vec<Report> = hosts[at].kill().map_err(text)?;
-        last.into_iter().for_each(|report| run.record.add(report));
+        for report in last {
+            run.record.add(report);
+        }
         hosts[at] = run.start(at)?;
         hosts[at].send(&Order::Work).map_err(gone)?;
     }
@@ -143,10 +147,13 @@ impl Run {
     fn settle(&mut self, hosts: &mut [Process]) -> Result<View, String> {
         let begun = Instant::now();
         loop {
-            let views = hosts.iter_mut().map(|host| self.run(host, &Order::Show));
-            let mut views = views.collect::<Result<Vec<_>, _>>()?;
-            let differ = |number: &u64| views.iter().any(|view| view.get(number) != views[0].get(number));
-            let differing: Vec<u64> = (0..self.documents).filter(differ).collect();
+            let mut views = Vec::new();
+            for host in &mut *hosts {
+                views.push(self.run(host, &Order::Show)?);
+            }
+            let differing: Vec<u64> = (0..self.documents)
+                .filter(|number| views.iter().any(|view| view.get(number) != views[0].get(number)))
+                .collect();
             if differing.is_empty() {
                 println!("the hosts are equal after {:.1?}", begun.elapsed());
                 return Ok(views.remove(0));

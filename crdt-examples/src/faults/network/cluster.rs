@@ -38,13 +38,15 @@ pub(crate) struct Stage {
 impl Stage {
     /// Starts all nodes and waits until they are linked.
     pub(crate) fn set(number: usize, scene: &Scenario) -> Result<Self, String> {
-        let dir = format!("crdt-network-test-{}-{}", std::process::id(), scene.name);
-        let dir = std::env::temp_dir().join(dir);
+        let name = format!("crdt-network-test-{}-{}", std::process::id(), scene.name);
+        let dir = std::env::temp_dir().join(name);
         fs::create_dir_all(&dir).map_err(|error| format!("cannot make {}: {error}", dir.display()))?;
         let cluster = Cluster::new(&NAMES)?;
         let network = Network::new(number, NAMES.len())?;
         let mut stage = Self { cluster, network, dir, ballast: scene.ballast };
-        ALL.iter().try_for_each(|node| stage.start(*node))?;
+        for node in ALL {
+            stage.start(node)?;
+        }
         stage.is_whole()?;
         Ok(stage)
     }

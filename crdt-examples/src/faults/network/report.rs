@@ -54,17 +54,19 @@ pub(crate) fn play(scenes: &[&Scenario]) -> Result<(), String> {
 fn play_all(scenes: &[&Scenario]) -> Vec<Result<Played, String>> {
     let done = AtomicUsize::new(0);
     thread::scope(|scope| {
-        let act = |(number, scene)| {
-            let done = &done;
-            scope.spawn(move || {
+        let done = &done;
+        let mut threads = Vec::new();
+        for (number, &scene) in scenes.iter().enumerate() {
+            threads.push(scope.spawn(move || {
                 let played = act(number, scene);
                 show(done.fetch_add(1, Ordering::Relaxed) + 1, scenes.len());
                 played
-            })
-        };
-        let threads: Vec<_> = scenes.iter().copied().enumerate().map(act).collect();
-        let panicked = |_| Err("the test itself failed".to_owned());
-        threads.into_iter().map(|thread| thread.join().unwrap_or_else(panicked)).collect()
+            }));
+        }
+        threads
+            .into_iter()
+            .map(|thread| thread.join().unwrap_or_else(|_| Err("the test itself failed".to_owned())))
+            .collect()
     })
 }
 

@@ -163,7 +163,10 @@ fn renumber(stage: &Stage, from: [Ipv4Addr; 2], to: [Ipv4Addr; 2]) -> Result<(),
     for (host, new) in hosts.iter().zip(to) {
         host.ip(&[&format!("addr add {new}/24 dev eth0")])?;
     }
-    [TOKYO, OSAKA, LONDON].iter().try_for_each(|host| stage.network.host(*host).ip(&["neigh flush dev eth0"]))
+    for host in [TOKYO, OSAKA, LONDON] {
+        stage.network.host(host).ip(&["neigh flush dev eth0"])?;
+    }
+    Ok(())
 }
 
 /// The process that stops the node also resumes it, even if this test is killed.
@@ -172,11 +175,16 @@ fn paused(stage: &mut Stage) -> Result<(), String> {
     let script = format!("kill -STOP {london}; sleep {}; kill -CONT {london}", LONG.as_secs_f64());
     let mut pause =
         Command::new("sh").args(["-c", &script]).spawn().map_err(|error| format!("sh: {error}"))?;
-    let meanwhile =
-        [(TOKYO, OSAKA), (OSAKA, TOKYO)].iter().try_for_each(|(from, to)| stage.passes(*from, *to));
-    let alone = meanwhile.and_then(|()| stage.until(TOKYO, "linked to osaka alone", |view| view.links == 1));
+    let alone = check_without_london(stage);
     pause.wait().map_err(|error| error.to_string())?;
     alone
+}
+
+/// Checks that the other two nodes exchange writes, and that tokyo drops its link to london.
+fn check_without_london(stage: &mut Stage) -> Result<(), String> {
+    stage.passes(TOKYO, OSAKA)?;
+    stage.passes(OSAKA, TOKYO)?;
+    stage.until(TOKYO, "linked to osaka alone", |view| view.links == 1)
 }
 
 /// Its writes during the cut exist only in its own store.

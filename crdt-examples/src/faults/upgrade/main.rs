@@ -61,8 +61,13 @@ impl Cluster {
     /// Makes certificates with the program, and starts a node of it for each name.
     fn start(program: &Path) -> Result<Self, String> {
         let dir = std::env::temp_dir().join(format!("upgrade-test-{}", std::process::id()));
-        let made = Command::new(program).arg("certs").arg("--dir").arg(&dir).args(NAMES).output();
-        let made = made.map_err(|error| format!("{}: {error}", program.display()))?;
+        let made = Command::new(program)
+            .arg("certs")
+            .arg("--dir")
+            .arg(&dir)
+            .args(NAMES)
+            .output()
+            .map_err(|error| format!("{}: {error}", program.display()))?;
         if !made.status.success() {
             return Err(format!("no certificates: {}", String::from_utf8_lossy(&made.stderr)));
         }

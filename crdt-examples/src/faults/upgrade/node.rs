@@ -39,8 +39,11 @@ impl Process {
         let child = process::Process::spawn(&mut command).map_err(failed)?;
         let first = child.receive_line(PATIENCE).map_err(failed)?;
         // The line is "NAME listens on ADDRESS; type help".
-        let address = first.split([' ', ';']).nth(3).and_then(|address| address.parse().ok());
-        let address = address.ok_or_else(|| format!("{name} printed no address: {first}"))?;
+        let address = first
+            .split([' ', ';'])
+            .nth(3)
+            .and_then(|address| address.parse().ok())
+            .ok_or_else(|| format!("{name} printed no address: {first}"))?;
         Ok(Self { name, address, child })
     }
 
@@ -77,8 +80,10 @@ impl Process {
         let mut facts = BTreeSet::new();
         let mut ended = false;
         while !ended {
-            let line = self.child.receive_line(PATIENCE);
-            let line = line.map_err(|_| format!("{} does not answer, or has ended", self.name))?;
+            let line = self
+                .child
+                .receive_line(PATIENCE)
+                .map_err(|_| format!("{} does not answer, or has ended", self.name))?;
             ended = line.starts_with("  fingerprint ");
             if let Some(fact) = line.strip_prefix("  cart ") {
                 facts.insert(format!("cart {fact}"));

@@ -37,11 +37,11 @@ impl Cluster {
     /// If the certificates cannot be made.
     pub fn new(names: &[&str]) -> Result<Self, String> {
         let ca = Ca::generate("writers").map_err(text)?;
-        let member = |name: &&str| {
+        let mut members = Vec::new();
+        for name in names {
             let identity = ca.issue(name).map_err(text)?;
-            Ok::<_, String>(Member { identity, process: None, start: 0 })
-        };
-        let members = names.iter().map(member).collect::<Result<_, _>>()?;
+            members.push(Member { identity, process: None, start: 0 });
+        }
         Ok(Self { ca, members, record: Record::default() })
     }
 
@@ -72,7 +72,10 @@ impl Cluster {
         let Some(process) = self.members[node].process.take() else { return Ok(()) };
         let start = self.members[node].start;
         self.record.end(start);
-        process.kill()?.into_iter().try_for_each(|said| self.record.hear(start, said))
+        for said in process.kill()? {
+            self.record.hear(start, said)?;
+        }
+        Ok(())
     }
 
     /// Records the new messages of all nodes.
@@ -150,10 +153,14 @@ impl Cluster {
         }
         let begun = Instant::now();
         loop {
-            let views = (0..self.members.len()).map(|node| self.view(node));
-            let views = views.collect::<Result<Vec<_>, _>>()?;
+            let mut views = Vec::new();
+            for node in 0..self.members.len() {
+                views.push(self.view(node)?);
+            }
             if views.iter().all(|view| view.fingerprint == views[0].fingerprint) {
-                views.iter().try_for_each(|view| self.record.check(&view.elements))?;
+                for view in &views {
+                    self.record.check(&view.elements)?;
+                }
                 let equal = views.iter().all(|view| view.elements == views[0].elements);
                 return if equal {
                     Ok(views[0].elements.len())

@@ -107,7 +107,7 @@ async fn write(node: Node<Notes>, first: u64, place: Place, stopped: Arc<AtomicB
         }
         let added = first + count;
         // Every third write also removes an older element of this start.
-        let removed = (count > 30 && count % 3 == 0).then(|| added - 30);
+        let removed = if count > 30 && count % 3 == 0 { Some(added - 30) } else { None };
         if let Some(removed) = removed {
             // This report comes first, because a kill can come between a write and its report.
             say(&Said::Removes(removed))?;
@@ -121,7 +121,7 @@ async fn write(node: Node<Notes>, first: u64, place: Place, stopped: Arc<AtomicB
         });
         let written = edit.map_err(text)?;
         let number = written.update.ok_or("a write without a number")?;
-        let removed = removed.filter(|_| written.value);
+        let removed = if written.value { removed } else { None };
         let replica = format!("{:032x}", number.replica.as_u128());
         let seq = number.seq;
         say(&Said::Wrote(Update { replica, seq, added, removed }))?;

@@ -96,8 +96,10 @@ impl Record {
     /// acknowledged updates of killed ones.
     #[must_use]
     pub fn owed(&self) -> CausalContext {
-        let of = |start: &Start| if start.ended { start.acknowledged() } else { start.updates.len() };
-        let updates = self.starts.iter().flat_map(|start| start.updates.iter().take(of(start)));
+        let updates = self.starts.iter().flat_map(|start| {
+            let owed = if start.ended { start.acknowledged() } else { start.updates.len() };
+            start.updates.iter().take(owed)
+        });
         updates.filter_map(|update| number(update).ok()).collect()
     }
 
