@@ -27,11 +27,8 @@ fn main() -> ExitCode {
     let cases = if cases.is_empty() { CASES } else { &cases };
     let begun = Instant::now();
     let next = AtomicUsize::new(0);
-    let work = || {
-        std::iter::from_fn(|| cases.get(next.fetch_add(1, Ordering::Relaxed))).map(run).sum::<Option<u64>>()
-    };
     let states: Option<u64> = std::thread::scope(|scope| {
-        let threads = [(); THREADS].map(|()| scope.spawn(work));
+        let threads = [(); THREADS].map(|()| scope.spawn(|| run_remaining(cases, &next)));
         threads.map(|thread| thread.join().ok().flatten()).into_iter().sum()
     });
     let Some(states) = states else { return ExitCode::FAILURE };
@@ -41,6 +38,15 @@ fn main() -> ExitCode {
         begun.elapsed().as_secs_f64()
     );
     ExitCode::SUCCESS
+}
+
+/// Runs the cases that no other thread has taken. Returns the sum of their states, or `None` after a counterexample.
+fn run_remaining(cases: &[Case], next: &AtomicUsize) -> Option<u64> {
+    let mut states = 0;
+    while let Some(case) = cases.get(next.fetch_add(1, Ordering::Relaxed)) {
+        states += run(case)?;
+    }
+    Some(states)
 }
 
 /// Prints the result of a case. Returns its number of states, or `None` after a counterexample.

@@ -30,6 +30,11 @@ type State = Vec<u8>;
 /// A version vector for each node.
 type Matrix = [[u8; NODES]; NODES];
 
+/// Counts the versions that are not 0.
+fn size(versions: &[u8]) -> usize {
+    versions.iter().filter(|version| **version > 0).count()
+}
+
 enum Message<'a> {
     State(State),
     Delta(usize, State),
@@ -41,7 +46,6 @@ enum Message<'a> {
 impl Message<'_> {
     /// Returns the payload elements plus the metadata entries.
     fn entries(&self) -> usize {
-        let size = |versions: &[u8]| versions.iter().filter(|version| **version > 0).count();
         match self {
             Self::State(state) => size(state),
             Self::Delta(_, delta) => 1 + size(delta),

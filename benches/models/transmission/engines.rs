@@ -95,7 +95,9 @@ fn drive<T: Subject>(run: &Run, seed: u8) -> Result<Traffic, Failure> {
         handle(engine, event, time(at), &mut traffic)?;
         for peer in engine.ready(time(at)) {
             while let Some(event) = poll(engine, PeerId(node as u64), peer, time(at)) {
-                if let (BEGIN.., Event::Frame(_, bytes) | Event::Datagram(_, bytes)) = (at, &event) {
+                if at >= BEGIN
+                    && let Event::Frame(_, bytes) | Event::Datagram(_, bytes) = &event
+                {
                     traffic.count(bytes)?;
                 }
                 agenda.add(at + LATENCY, (peer.0 as usize, event));
@@ -125,8 +127,8 @@ fn handle<T: Subject>(
 ) -> Result<(), Failure> {
     match event {
         Event::Update(update) => {
-            let id = engine.update(now, |editor| T::write(editor, update))?.update;
-            let id = id.ok_or("a write changed nothing")?;
+            let written = engine.update(now, |editor| T::write(editor, update))?;
+            let id = written.update.ok_or("a write changed nothing")?;
             traffic.written(id, &engine.delta_of(id).ok_or("the log lacks a new update")?);
         }
         Event::Timer => engine.handle_timeout(now),

@@ -104,18 +104,22 @@ fn reproduce() -> Result<Vec<[f64; 6]>, Failure> {
 
 /// Prints the row of the engines, and returns their entries in the stricter count, which is that of the paper.
 fn measure(row: &Row, rivals: [f64; 6]) -> Result<f64, Failure> {
-    let runs = (0..RUNS).map(|seed| engines::simulate(row.workload, &Run::new(row, seed.into()), seed));
-    let runs = runs.collect::<Result<Vec<Traffic>, _>>()?;
+    let mut runs = Vec::new();
+    for seed in 0..RUNS {
+        runs.push(engines::simulate(row.workload, &Run::new(row, seed.into()), seed)?);
+    }
     let mean = |part: fn(&Traffic) -> u64| runs.iter().map(part).sum::<u64>() as f64 / f64::from(RUNS);
-    let [payload, ids, control] = [mean(|it| it.payload), mean(|it| it.ids), mean(|it| it.control)];
+    let payload = mean(|run| run.payload);
+    let ids = mean(|run| run.ids);
+    let control = mean(|run| run.control);
     let ours = payload + ids + control;
-    let with_single_dots = payload + mean(|it| it.single_ids) + control;
+    let with_single_dots = payload + mean(|run| run.single_ids) + control;
     let best = rivals.into_iter().zip(BASELINES).rev().min_by(|one, other| one.0.total_cmp(&other.0));
     let (best, (name, _)) = best.expect("there are baselines");
     println!(
         "| {} | {payload:.0} | {ids:.0} | {control:.0} | {ours:.0} | {:.0} | {name} | {:.2} | {} | {:.2} |",
         row.name(),
-        mean(|it| it.bytes),
+        mean(|run| run.bytes),
         ours / best,
         if ours < best { "won" } else { "lost" },
         with_single_dots / best,

@@ -82,14 +82,12 @@ pub(super) struct Value {
 
 /// Compares the value of a replica with the writes that have reached it.
 pub(super) fn check(found: &Value, writes: &[Write]) -> Result<(), String> {
-    let numbers = |set: u32| (0..24).filter(move |number| set >> number & 1 == 1);
     let live = left(writes, |write| write.replaces);
-    let is_last = |write: &&Write| of_start(writes, write.name).all(|it| it.name.index <= write.name.index);
     let expected = Value {
         is_in_set: live != 0,
         register: numbers(live).collect(),
         text: numbers(left(writes, |write| write.deletes)).flat_map(|number| [number; 2]).collect(),
-        counter: writes.iter().filter(is_last).map(|write| write.tally).sum(),
+        counter: writes.iter().filter(|write| is_last_of_start(write, writes)).map(|write| write.tally).sum(),
     };
     if *found == expected {
         return Ok(());
@@ -97,6 +95,16 @@ pub(super) fn check(found: &Value, writes: &[Write]) -> Result<(), String> {
     let has_more = found.register.iter().any(|number| !expected.register.contains(number));
     let property = if has_more { "removed data returns" } else { "wrong value" };
     Err(format!("{property}: found {found:?}, expected {expected:?}"))
+}
+
+/// Returns the numbers of the writes in a bit set, in ascending order.
+fn numbers(set: u32) -> impl Iterator<Item = u8> {
+    (0..24).filter(move |number| set >> number & 1 == 1)
+}
+
+/// Returns whether `writes` has no later write from the same start of a replica.
+fn is_last_of_start(write: &Write, writes: &[Write]) -> bool {
+    of_start(writes, write.name).all(|sibling| sibling.name.index <= write.name.index)
 }
 
 /// Returns the additions that none of the writes takes out.

@@ -69,8 +69,8 @@ impl Bounds {
 
 impl fmt::Display for Bounds {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let write = |(node, edit): &(u8, Edit)| format!("{} {edit}", NAMES[usize::from(*node)]);
-        let writes: Vec<String> = self.writes.iter().map(write).collect();
+        let writes: Vec<String> =
+            self.writes.iter().map(|(node, edit)| format!("{} {edit}", NAMES[usize::from(*node)])).collect();
         write!(f, "{}; ", writes.join(", "))?;
         for kinds in self.faults {
             let kinds: Vec<String> = kinds.iter().map(|kind| format!("{kind:?}")).collect();

@@ -114,7 +114,9 @@ impl Cluster {
             Action::Local(node, input) => {
                 self.input(state, node, input);
                 if input == Input::Restart {
-                    (0..3).for_each(|other| self.connect(state, (node, other)));
+                    for other in 0..3 {
+                        self.connect(state, (node, other));
+                    }
                 }
             }
             Action::Deliver(index) => {
@@ -192,6 +194,10 @@ impl Cluster {
         self.histories.packets[transit.packet].kind()
     }
 
+    fn describe_transit(&self, transit: &Transit) -> String {
+        format!("the frame *{}* from {} to {}", self.kind(transit), name(transit.from), name(transit.to))
+    }
+
     fn is_hello(&self, transit: &Transit) -> bool {
         self.histories.packets[transit.packet].is_hello()
     }
@@ -226,7 +232,9 @@ impl Model for Cluster {
         for node in 0..3 {
             let mut writes = (0..).zip(self.bounds.writes);
             let next = writes.find(|(index, write)| write.0 == node && state.written >> index & 1 == 0);
-            steps.extend(next.map(|(index, _)| (Action::Local(node, Input::Write(index)), 0)));
+            if let Some((index, _)) = next {
+                steps.push((Action::Local(node, Input::Write(index)), 0));
+            }
             // A timeout of a hello ends the connection, too.
             if state.timers < self.bounds.timers
                 && !state.transit.iter().any(|it| it.to == node && self.is_hello(it))
@@ -237,11 +245,11 @@ impl Model for Cluster {
         }
         steps.extend(heads(state).map(|index| (Action::Deliver(index), 0)));
         steps.extend(self.writing(state).map(|node| (Action::Local(node, STORED), 0)));
+        let is_unused = |index: usize| state.faults >> index & 1 == 0;
         for (index, kinds) in self.bounds.faults.iter().enumerate() {
             // Of two equal allowances, the first one goes first.
-            let waits =
-                index > 0 && self.bounds.faults[index - 1] == *kinds && state.faults >> (index - 1) & 1 == 0;
-            if state.faults >> index & 1 == 0 && !waits {
+            let waits = index > 0 && self.bounds.faults[index - 1] == *kinds && is_unused(index - 1);
+            if is_unused(index) && !waits {
                 let actions = kinds.iter().flat_map(|fault| self.faults(state, *fault));
                 steps.extend(actions.map(|action| (action, 1 << index)));
             }
@@ -278,11 +286,7 @@ impl Model for Cluster {
     }
 
     fn describe(&self, state: &State, (action, _): Step) -> String {
-        let name = |node: u8| NAMES[usize::from(node)];
-        let packet = |index: usize| {
-            let it = &state.transit[index];
-            format!("the frame *{}* from {} to {}", self.kind(it), name(it.from), name(it.to))
-        };
+        let packet = |index: usize| self.describe_transit(&state.transit[index]);
         match action {
             Action::Local(node, input) => format!("{} {}", name(node), describe(input, &self.bounds)),
             Action::Deliver(index) => format!("{} arrives", packet(index)),
@@ -297,6 +301,10 @@ impl Model for Cluster {
 /// Returns the index of the next packet of each link.
 fn heads(state: &State) -> impl Iterator<Item = usize> {
     (0..state.transit.len()).filter(|index| *index == 0 || !has_successor(state, index - 1))
+}
+
+fn name(node: u8) -> &'static str {
+    NAMES[usize::from(node)]
 }
 
 fn has_successor(state: &State, index: usize) -> bool {

@@ -190,8 +190,8 @@ impl Node {
         let (_, edit) = self.bounds.writes[usize::from(index)];
         let (Edit::Put(key) | Edit::Remove(key)) = edit;
         let replaces = self.engine.doc().get(&key).map_or(0, shown);
-        let value = char::from(b'0' + index).to_string();
-        let value = value.repeat(if self.bounds.has_short_log { LONG_VALUE } else { 1 });
+        let len = if self.bounds.has_short_log { LONG_VALUE } else { 1 };
+        let value = char::from(b'0' + index).to_string().repeat(len);
         let written = self.engine.update(self.now, |map| match edit {
             Edit::Put(_) => map.entry(&key).set(value),
             Edit::Remove(_) => _ = map.remove(&key),
