@@ -23,7 +23,9 @@ fn difference<T: Sample>(criterion: &mut Criterion) {
     for size in SIZES {
         let mut writer = Writer::<T>::new(0, size);
         let before = writer.doc().clone();
-        (0..size / 100).for_each(|_| drop(writer.rewrite()));
+        for _ in 0..size / 100 {
+            drop(writer.rewrite());
+        }
         group.bench_function(BenchmarkId::from_parameter(size), |bencher| {
             bencher.iter_with_large_drop(|| writer.doc().difference(&before));
         });
@@ -37,10 +39,6 @@ fn group_of_hundred<T: Sample>(criterion: &mut Criterion) {
         let mut writer = Writer::<T>::new(0, size);
         let deltas: Vec<_> = (0..100).map(|_| writer.rewrite()).collect();
         group.bench_function(BenchmarkId::from_parameter(size), |bencher| {
-            let join = |mut group: Delta<T>, delta| {
-                group.merge(delta);
-                group
-            };
             bencher.iter_batched(
                 || deltas.clone(),
                 |deltas| deltas.into_iter().fold(Delta::default(), join),
@@ -48,6 +46,11 @@ fn group_of_hundred<T: Sample>(criterion: &mut Criterion) {
             );
         });
     }
+}
+
+fn join<T: Sample>(mut group: Delta<T>, delta: Delta<T>) -> Delta<T> {
+    group.merge(delta);
+    group
 }
 
 fn delta(criterion: &mut Criterion) {

@@ -74,7 +74,9 @@ impl<T: Sample> Writer<T> {
     /// Writes new slots in one update.
     pub fn extend(&mut self, first: u64, count: u64) -> Delta<T> {
         self.doc.update(&mut self.me, |editor| {
-            (first..first + count).for_each(|number| T::write(&editor, number));
+            for number in first..first + count {
+                T::write(&editor, number);
+            }
         })
     }
 }

@@ -180,9 +180,9 @@ impl World {
 
     /// Checks that a node shows the last write of each key, and has the same state as the pod.
     fn check(&self, node: &Node, pod: &Node) -> Result<(), Failure> {
-        let shows = |write: u64| node.engine.doc().get(&(write % KEYS)) == Some(&write.to_string());
-        let is_right =
-            (self.writes - KEYS + 1..=self.writes).all(shows) && node.engine.vector().len() == self.writes;
+        let shows_last_writes = (self.writes - KEYS + 1..=self.writes)
+            .all(|write| node.engine.doc().get(&(write % KEYS)) == Some(&write.to_string()));
+        let is_right = shows_last_writes && node.engine.vector().len() == self.writes;
         let is_same = node.engine.fingerprint() == pod.engine.fingerprint();
         if is_right && is_same { Ok(()) } else { Err("a node lacks a write".into()) }
     }

@@ -43,13 +43,17 @@ impl Client {
     pub(crate) async fn add(&mut self, keys: &[usize]) -> Result<()> {
         match (self.protocol, keys) {
             (Protocol::Redis, _) => {
-                keys.iter().try_for_each(|key| self.command(&["INCR", &format!("counters/{key}")]))?;
+                for key in keys {
+                    self.command(&["INCR", &format!("counters/{key}")])?;
+                }
                 return self.exchange(keys.len()).await;
             }
             (Protocol::Http, [key]) => self.http(&format!("POST /documents/counters/{key}"), ADD)?,
             (Protocol::Http, _) => {
-                let change = |key| format!(r#"{{"method":"POST","name":"counters/{key}","body":{ADD}}}"#);
-                let changes: Vec<String> = keys.iter().map(change).collect();
+                let changes: Vec<String> = keys
+                    .iter()
+                    .map(|key| format!(r#"{{"method":"POST","name":"counters/{key}","body":{ADD}}}"#))
+                    .collect();
                 self.http("POST /batch", &format!("[{}]", changes.join(",")))?;
             }
         }
@@ -88,7 +92,10 @@ impl Client {
 
     fn command(&mut self, words: &[&str]) -> Result<()> {
         write!(self.request, "*{}\r\n", words.len())?;
-        words.iter().try_for_each(|word| write!(self.request, "${}\r\n{word}\r\n", word.len()))
+        for word in words {
+            write!(self.request, "${}\r\n{word}\r\n", word.len())?;
+        }
+        Ok(())
     }
 
     /// Sends the request, and reads this many answers. Each must be a success.

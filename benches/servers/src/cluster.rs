@@ -50,8 +50,7 @@ pub(crate) async fn measure(program: &Path, folder: &Path, count: usize, documen
 
 /// Sends one request for each key to the first host. The time counts until the documents rest again on all hosts.
 async fn cost(hosts: &[Server], documents: usize, request: Request, keys: &[usize]) -> Result<f64> {
-    let total = || hosts.iter().map(Server::processor_time).sum::<Result<f64>>();
-    let before = total()?;
+    let before = processor_time(hosts)?;
     let mut clients = JoinSet::new();
     for part in keys.chunks(keys.len().div_ceil(CLIENTS)) {
         clients.spawn(send(hosts[0].connect().await?, request, part.to_vec()));
@@ -60,7 +59,12 @@ async fn cost(hosts: &[Server], documents: usize, request: Request, keys: &[usiz
         done??;
     }
     wait_for_rest(hosts, documents).await?;
-    Ok((total()? - before) / keys.len() as f64)
+    Ok((processor_time(hosts)? - before) / keys.len() as f64)
+}
+
+/// Returns the processor time of all hosts together, in seconds.
+fn processor_time(hosts: &[Server]) -> Result<f64> {
+    hosts.iter().map(Server::processor_time).sum()
 }
 
 async fn send(mut client: Client, request: Request, keys: Vec<usize>) -> Result<()> {

@@ -89,24 +89,39 @@ async fn send(
     mut counters: Vec<u64>,
     end: Instant,
 ) -> Result<(Vec<Duration>, Vec<u64>)> {
-    let mut state = seed;
+    let mut random = RandomKeys::new(seed);
     let mut times = Vec::new();
-    let mut next_key = move || {
-        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(2 * seed + 1);
-        (state >> 33) as usize % KEYS
-    };
     loop {
-        let keys: Vec<usize> = (0..additions).map(|_| next_key()).collect();
+        let keys: Vec<usize> = (0..additions).map(|_| random.next_key()).collect();
         let begun = Instant::now();
         match additions {
-            0 => check(&mut client, next_key(), &counters).await?,
+            0 => check(&mut client, random.next_key(), &counters).await?,
             _ => client.add(&keys).await?,
         }
         times.push(begun.elapsed());
-        keys.into_iter().for_each(|key| counters[key] += 1);
+        for key in keys {
+            counters[key] += 1;
+        }
         if begun >= end {
             return Ok((times, counters));
         }
+    }
+}
+
+/// A linear congruential generator of the keys of one client.
+struct RandomKeys {
+    state: u64,
+    increment: u64,
+}
+
+impl RandomKeys {
+    fn new(seed: u64) -> Self {
+        Self { state: seed, increment: 2 * seed + 1 }
+    }
+
+    fn next_key(&mut self) -> usize {
+        self.state = self.state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(self.increment);
+        (self.state >> 33) as usize % KEYS
     }
 }
 

@@ -143,8 +143,8 @@ async fn compare_sizes(options: &Options) -> Result<(), Box<dyn Error>> {
 
 /// Returns the rounds by load and server. The servers take turns.
 async fn measure(options: &Options) -> std::io::Result<[[Vec<Measured>; 2]; 4]> {
-    let (count, time) =
-        if options.is_quick { (1, Duration::from_millis(500)) } else { (5, Duration::from_secs(3)) };
+    let count = if options.is_quick { 1 } else { 5 };
+    let time = if options.is_quick { Duration::from_millis(500) } else { Duration::from_secs(3) };
     let mut servers = Vec::new();
     for (protocol, program) in [(Protocol::Http, &options.host), (Protocol::Redis, &options.redis)] {
         servers.push(Counters::new(Server::start(protocol, program, &options.folder).await?).await?);
@@ -165,12 +165,16 @@ async fn measure(options: &Options) -> std::io::Result<[[Vec<Measured>; 2]; 4]> 
 }
 
 fn median(rounds: &[Measured], unit: Unit) -> f64 {
-    let value = |round: &Measured| match unit {
+    let mut values: Vec<f64> = rounds.iter().map(|round| figure(round, unit)).collect();
+    values.sort_unstable_by(f64::total_cmp);
+    values[values.len() / 2]
+}
+
+/// Returns one figure of a round. Times are in microseconds.
+fn figure(round: &Measured, unit: Unit) -> f64 {
+    match unit {
         Unit::Rate => round.rate,
         Unit::Latency => round.latency * 1e6,
         Unit::ProcessorTime => round.processor_time * 1e6,
-    };
-    let mut values: Vec<f64> = rounds.iter().map(value).collect();
-    values.sort_unstable_by(f64::total_cmp);
-    values[values.len() / 2]
+    }
 }

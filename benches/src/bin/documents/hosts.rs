@@ -108,8 +108,12 @@ pub(crate) async fn busy(quick: bool) -> Result<(), Failure> {
     let mut hosts = Vec::<Host>::new();
     let mut boards = Vec::new();
     for name in ["a", "b", "c"] {
-        let host = Host::builder().listen(FREE_PORT).identity(ca.issue(name)?);
-        let host = host.peers(hosts.iter().map(Host::local_addr)).start().await?;
+        let host = Host::builder()
+            .listen(FREE_PORT)
+            .identity(ca.issue(name)?)
+            .peers(hosts.iter().map(Host::local_addr))
+            .start()
+            .await?;
         let mut opened = Vec::new();
         for number in 0..documents {
             opened.push(open(&host, number).await?);

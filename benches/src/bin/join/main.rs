@@ -39,8 +39,12 @@ async fn start(name: &str, secret: &str, shared: Range<u64>) -> Outcome<Node<Map
     let mut config = Config::new("join");
     // The log is too short for the receiver.
     config.log_bytes = 1 << 20;
-    let node = Node::<Map>::builder().listen(([127, 0, 0, 1], 0).into()).config(config);
-    let node = node.identity(Identity::from_secret("join", name, secret)?).start().await?;
+    let node = Node::<Map>::builder()
+        .listen(([127, 0, 0, 1], 0).into())
+        .config(config)
+        .identity(Identity::from_secret("join", name, secret)?)
+        .start()
+        .await?;
     node.import(Delta::<Map>::initial(|map| {
         for key in shared.clone() {
             map.insert(key, value(key));

@@ -53,7 +53,10 @@ fn measure(program: &str, data: &Path, documents: usize) -> Outcome<()> {
     thread::scope(|scope| {
         let writers: Vec<_> =
             (0..CONNECTIONS).map(|first| scope.spawn(move || create(address, first, documents))).collect();
-        writers.into_iter().try_for_each(|writer| writer.join().map_err(|_| "a writer panicked")?)
+        for writer in writers {
+            writer.join().map_err(|_| "a writer panicked")??;
+        }
+        Outcome::Ok(())
     })?;
     host.report("creation", data)?;
     for signal in ["TERM", "KILL"] {
@@ -78,8 +81,11 @@ fn create(address: &str, first: usize, documents: usize) -> Outcome<()> {
     let mut client = Client::connect(address)?;
     let numbers: Vec<usize> = (first..documents).step_by(CONNECTIONS).collect();
     for batch in numbers.chunks(PIPELINED) {
-        let put = |&number| encode("PUT", &format!("{}?commit=gathered", path(number)), &value(number));
-        client.send(&batch.iter().map(put).collect::<String>())?;
+        let mut requests = String::new();
+        for &number in batch {
+            requests += &encode("PUT", &format!("{}?commit=gathered", path(number)), &value(number));
+        }
+        client.send(&requests)?;
         for &number in batch {
             let (status, answer) = client.answer()?;
             if !matches!(status, 200 | 202) {
@@ -88,6 +94,12 @@ fn create(address: &str, first: usize, documents: usize) -> Outcome<()> {
         }
     }
     Ok(())
+}
+
+/// Reads a memory size from the text of `/proc/PID/status`, which counts in units of 1,024 bytes.
+fn megabytes(status: &str, key: &str) -> Outcome<u64> {
+    let value = status.lines().find_map(|line| line.strip_prefix(key)?.split_whitespace().next());
+    Ok(value.ok_or("the status has no memory")?.parse::<u64>()? * 1024 / 1_000_000)
 }
 
 fn encode(method: &str, target: &str, body: &str) -> String {
@@ -142,17 +154,13 @@ impl Host {
     fn report(&self, row: &str, data: &Path) -> Outcome<()> {
         let seconds = self.begun.elapsed().as_secs_f64();
         let status = fs::read_to_string(format!("/proc/{}/status", self.process.id()))?;
-        let megabytes = |key: &str| -> Outcome<u64> {
-            let value = status.lines().find_map(|line| line.strip_prefix(key)?.split_whitespace().next());
-            Ok(value.ok_or("the status has no memory")?.parse::<u64>()? * 1024 / 1_000_000)
-        };
         let stat = fs::read_to_string(format!("/proc/{}/stat", self.process.id()))?;
         // The fields 14 and 15 count hundredths of a second. The second field is a name in parentheses.
         let fields = stat.rsplit(')').next().unwrap_or_default().split_whitespace();
         let used = fields.skip(11).take(2).map(str::parse::<f64>).sum::<Result<f64, _>>()? / 100.0;
         let files = fs::read_dir(data)?.map(|file| Ok(file?.metadata()?.len())).sum::<Outcome<u64>>()?;
-        let resident = megabytes("VmRSS:")?;
-        let peak = megabytes("VmHWM:")?;
+        let resident = megabytes(&status, "VmRSS:")?;
+        let peak = megabytes(&status, "VmHWM:")?;
         println!("| {row} | {seconds:.2} | {used:.2} | {resident} | {peak} | {} |", files / 1_000_000);
         Ok(())
     }
