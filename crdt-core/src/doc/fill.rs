@@ -5,7 +5,7 @@ use core::convert::Infallible;
 use core::ops::Range;
 
 use super::{Doc, ROOT};
-use crate::clock::Intervals;
+use crate::clock::{CausalContext, Intervals};
 use crate::dot::{Dot, ReplicaId};
 use crate::sort;
 use crate::view::{At, Crdt, Kept, LocalDot, runs};
@@ -131,6 +131,17 @@ impl<S> Default for Late<S> {
 }
 
 impl<T: Crdt> Doc<T> {
+    /// Marks dots as seen, and leaves the live ones among them.
+    pub(crate) fn see(&mut self, dots: &CausalContext) {
+        for (id, seqs) in dots.iter() {
+            let place = self.place(id);
+            seqs.iter().for_each(|(first, last)| _ = self.index.see(place, first, last));
+        }
+        if self.index.wants_repack() {
+            self.repack();
+        }
+    }
+
     /// Works like [`join_owned`](Self::join_owned), but [`index_late`](Self::index_late) has to follow. No dot may come
     /// twice until then.
     pub(crate) fn join_late(&mut self, (dot, entry): (Dot, T::Entry), Late(late): &mut Late<T::Slot>) {

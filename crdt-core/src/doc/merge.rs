@@ -1,19 +1,13 @@
-//! The merge, and its inverse, the difference.
+//! The merge.
 
 use alloc::vec::Vec;
 use core::hint::black_box;
 
-use super::digest::{Digest, Known};
-use super::index::ReplicaIndex;
-use super::news::{Knows, News};
-use super::unread::join_kept;
+use super::news::News;
 use super::{Delta, Doc, ROOT};
-use crate::clock::{BLOCK, Bits, CausalContext};
+use crate::clock::{BLOCK, CausalContext};
 use crate::dot::{Dot, ReplicaId};
 use crate::few::Few;
-use crate::sort;
-#[cfg(feature = "codec")]
-use crate::view::Look;
 use crate::view::{At, Crdt, LocalDot, runs};
 
 /// # Merging
@@ -141,18 +135,6 @@ impl<T: Crdt> Doc<T> {
         changed
     }
 
-    /// Marks dots as seen, and leaves the live ones among them.
-    #[cfg(feature = "codec")]
-    pub(crate) fn see(&mut self, dots: &CausalContext) {
-        for (id, seqs) in dots.iter() {
-            let place = self.place(id);
-            seqs.iter().for_each(|(first, last)| _ = self.index.see(place, first, last));
-        }
-        if self.index.wants_repack() {
-            self.repack();
-        }
-    }
-
     /// Merges another document into this one and returns whether anything changed.
     ///
     /// If both documents know the same about a replica, that replica costs one step per run. Otherwise it
@@ -196,198 +178,6 @@ impl<T: Crdt> Doc<T> {
     /// Call it as `Doc::sync(&mut laptop, &mut phone)`. A method could hide one of your struct.
     pub fn sync(one: &mut Self, other: &mut Self) -> bool {
         one.merge_from(other) | other.merge_from(one)
-    }
-
-    /// Returns the smallest delta that brings `other` up to date with `self`, removals included: other ⊔ d =
-    /// other ⊔ self.
-    pub fn difference(&self, other: &Self) -> Delta<T> {
-        self.copy_of(self.news_since(other))
-    }
-
-    /// Returns the part of a delta that would change this document.
-    pub fn news_in(&self, mut delta: Delta<T>) -> Delta<T> {
-        let seen = self.context();
-        let kept = join_kept(delta.take_kept(), Default::default(), [&seen; 2]);
-        let mut entries = Vec::new();
-        runs::extend_without::<T>(&mut entries, delta.entries.into_vec(), &|id| seen.get(id));
-        Delta::new(entries, self.news_among(&delta.dead, &seen)).with_kept(kept)
-    }
-
-    /// Returns those dead dots that can change this document. `seen` is its context.
-    pub(crate) fn news_among(&self, dead: &CausalContext, seen: &CausalContext) -> CausalContext {
-        if !self.unread.is_empty() {
-            return dead.clone();
-        }
-        let mut news = dead.difference(seen);
-        news.union_with(&self.entries_of(dead).live());
-        news
-    }
-
-    /// Returns the smallest delta that brings a state with this digest up to date with the document.
-    pub fn delta_since(&self, since: &Digest) -> Delta<T> {
-        self.copy_of(self.news_for(|id| since.get(id), None, |_, _| false))
-    }
-
-    /// Returns the whole document as a delta.
-    pub fn to_delta(&self) -> Delta<T> {
-        self.delta_since(&Digest::default())
-    }
-
-    /// Returns the live dots, and the dots that were seen and are gone.
-    #[cfg(feature = "codec")]
-    pub(crate) fn dots(&self) -> (CausalContext, CausalContext) {
-        let (mut live, mut dead) = (CausalContext::default(), CausalContext::default());
-        for (_, replica) in self.sorted_replicas() {
-            for (first, last) in replica.context.iter() {
-                let mut next = first;
-                replica.for_each_dead(first, last, |from, to| {
-                    live.insert_range(replica.id, next, from - 1);
-                    dead.insert_range(replica.id, from, to);
-                    next = to + 1;
-                });
-                live.insert_range(replica.id, next, last);
-            }
-        }
-        if let Some(ended) = self.index.ended().dots() {
-            dead.union_with(ended);
-        }
-        (live, dead)
-    }
-
-    /// Calls `each` for every readable live entry, in the order of dots, until a call fails.
-    #[cfg(feature = "codec")]
-    pub(crate) fn try_for_each_slot<E>(
-        &self,
-        mut each: impl FnMut(Look<'_>, LocalDot, T::Slot) -> Result<(), E>,
-    ) -> Result<(), E> {
-        for (place, replica) in self.sorted_replicas() {
-            replica.try_for_each_slot(|seq, slot| each(self.look(), LocalDot::new(place, seq), slot))?;
-        }
-        Ok(())
-    }
-
-    /// Returns whether this holds for the slots of all readable live entries.
-    #[cfg(feature = "codec")]
-    pub(crate) fn all_slots(&self, holds: impl Fn(T::Slot) -> bool) -> bool {
-        self.index.replicas().iter().all(|replica| {
-            replica.blocks().all(|(number, dots)| replica.runs(number, dots).all(|(.., slot)| holds(slot)))
-        })
-    }
-
-    /// Calls `each` with copies of all readable live entries, as runs, in the order of dots, until a call fails.
-    #[cfg(feature = "codec")]
-    pub(crate) fn try_for_each_run<E>(
-        &self,
-        mut each: impl FnMut(&(Dot, T::Entry)) -> Result<(), E>,
-    ) -> Result<(), E> {
-        let mut copies = Vec::new();
-        for (place, replica) in self.sorted_replicas() {
-            for (number, dots) in replica.blocks() {
-                copies.clear();
-                self.copy_entries((place, replica), number, dots, &mut copies);
-                copies.iter().try_for_each(&mut each)?;
-            }
-        }
-        Ok(())
-    }
-
-    /// Returns the index of each replica with its position in the id table, in the order of ids.
-    #[cfg(feature = "codec")]
-    fn sorted_replicas(&self) -> impl Iterator<Item = (u32, &ReplicaIndex<T::Slot>)> + '_ {
-        self.ids.sorted().into_iter().filter_map(|place| Some((place, self.index.replica(place)?)))
-    }
-
-    /// Returns the dots and entries that another document lacks. If both know the same about a replica, this
-    /// costs a comparison of two sums, without a look at the dots.
-    fn news_since(&self, other: &Self) -> News {
-        let is_comparable = self.index.key() == other.index.key();
-        self.news_for(
-            |id| other.replica_index(id),
-            other.index.ended().dots(),
-            |replica, known| is_comparable && replica.agrees_with(known),
-        )
-    }
-
-    /// Returns the dots and entries that another state lacks. `known` returns that state's knowledge of a
-    /// replica. If it has none, `ended` can have dots of that replica. Replicas for which `is_all` returns true are skipped.
-    fn news_for<'a, K: Knows + 'a>(
-        &self,
-        known: impl Fn(ReplicaId) -> Option<&'a K>,
-        ended: Option<&CausalContext>,
-        is_all: impl Fn(&ReplicaIndex<T::Slot>, &K) -> bool,
-    ) -> News {
-        let replicas =
-            (0..).zip(self.index.replicas()).map(|(place, replica)| (place, replica, known(replica.id)));
-        let is_news =
-            |replica: &ReplicaIndex<_>, known: Option<&K>| known.is_none_or(|known| !is_all(replica, known));
-        let mut replicas: Vec<_> = replicas.filter(|(_, replica, known)| is_news(replica, *known)).collect();
-        sort::by_key(&mut replicas, |(_, replica, _)| replica.id);
-        let gather = |news: &mut News, place, replica: &ReplicaIndex<T::Slot>, known: Option<&K>| match known
-        {
-            Some(known) => news.gather(place, replica, known),
-            None => {
-                let gone = ended.and_then(|ended| ended.get(replica.id)).cloned().unwrap_or_default();
-                news.gather(place, replica, &Known { context: gone, ..Known::default() });
-            }
-        };
-        let mut news = News::default();
-        for (place, replica, known) in replicas {
-            gather(&mut news, place, replica, known);
-        }
-        if let Some(own) = self.index.ended().dots() {
-            // These replicas have no live dots, so they need no position.
-            let mut gone = News::default();
-            for (id, seen) in own.iter() {
-                gather(&mut gone, u32::MAX, &ReplicaIndex::idle(id, seen.clone()), known(id));
-            }
-            news.dead.union_with(&gone.dead);
-        }
-        news
-    }
-
-    /// Builds the delta with these differences.
-    fn copy_of(&self, News { live, dead }: News) -> Delta<T> {
-        let unread = self.unread.among(&self.ids, &live);
-        let room = if T::HAS_RUNS { 0 } else { live.iter().map(|(.., dots)| dots.len()).sum() };
-        let mut entries = Vec::with_capacity(room);
-        for (place, number, dots) in live {
-            let Some(replica) = self.index.replica(place) else { continue };
-            self.copy_entries((place, replica), number, dots, &mut entries);
-        }
-        self.delta_of(entries, unread, dead)
-    }
-
-    /// Appends copies of the readable live entries among some dots of one block.
-    #[inline(never)]
-    pub(super) fn copy_entries(
-        &self,
-        (place, replica): (u32, &ReplicaIndex<T::Slot>),
-        number: u64,
-        dots: Bits,
-        to: &mut Vec<(Dot, T::Entry)>,
-    ) {
-        if !T::HAS_RUNS {
-            for (seq, slot) in replica.slots(number, dots) {
-                let entry = self.root.entry_at(self.look(), LocalDot::new(place, seq), slot);
-                to.push((Dot::new(replica.id, seq), entry));
-            }
-            return;
-        }
-        for (first, count, slot) in replica.runs(number, dots) {
-            let dot = LocalDot::new(place, first);
-            let one = match count {
-                1 => Some(self.root.entry_at(self.look(), dot, slot)),
-                _ => self.root.run_entry(self.look(), dot, count, slot),
-            };
-            if let Some(entry) = one {
-                to.push((Dot::new(replica.id, first), entry));
-                continue;
-            }
-            let mut seqs = first..;
-            self.root.run_at(self.look(), dot, count, slot, &mut |entry| {
-                to.extend(seqs.next().map(|seq| (Dot::new(replica.id, seq), entry)));
-            });
-        }
     }
 
     /// Returns the position of `id` in the id table, and adds the id if necessary.

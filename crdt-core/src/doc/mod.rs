@@ -4,11 +4,14 @@
 mod edit;
 mod merge;
 
+mod difference;
+
 mod blocks;
 mod compare;
 mod delta;
 mod digest;
 mod ended;
+mod entries;
 #[cfg(feature = "codec")]
 mod fill;
 mod index;
@@ -27,6 +30,7 @@ mod todo;
 mod unread;
 mod walk;
 
+#[cfg(feature = "codec")]
 use alloc::vec::Vec;
 use core::fmt;
 use core::ops::Deref;
@@ -46,20 +50,17 @@ pub(crate) use progress::Progress;
 pub(crate) use unread::UnreadEntries;
 pub use walk::{Walk, WalkOverflow};
 
-use crate::clock::{BLOCK, Bits, CausalContext, Intervals};
+use crate::clock::{CausalContext, Intervals};
 use crate::dot::{Dot, ReplicaId};
-use crate::few::Few;
 use crate::replica::Replica;
+#[cfg(feature = "codec")]
 use crate::sort;
-use crate::view::{Crdt, Ids, LocalDot, Look, Unknown};
+use crate::view::{Crdt, Ids, Look, Unknown};
 use index::{Index, ReplicaIndex};
 use unread::Unread;
 
 /// The holder number of the root value.
 const ROOT: u32 = 0;
-
-/// Takes a replica with its position in the id table, the number of a block, and dots in that block.
-type EachBlock<'a, S> = dyn FnMut((u32, &ReplicaIndex<S>), u64, Bits) + 'a;
 
 /// A replicated document. Every replica may write to its value of type `T` at any time.
 ///
@@ -245,72 +246,14 @@ impl<T: Crdt> Doc<T> {
         Look { ids: &self.ids, unknown: &self.unknown, holder: ROOT }
     }
 
-    fn slot(&self, dot: Dot) -> Option<T::Slot> {
-        self.replica_index(dot.replica)?.slot(dot.seq)
-    }
-
     /// Returns the index of one replica's dots, if the replica is in the id table.
     fn replica_index(&self, replica: ReplicaId) -> Option<&ReplicaIndex<T::Slot>> {
         self.index.replica(self.ids.place(replica)?)
     }
 
-    /// Returns a copy of a live entry, unless this build cannot read it.
-    #[inline(never)]
-    fn entry(&self, dot: Dot) -> Option<T::Entry> {
-        let place = self.ids.place(dot.replica)?;
-        let slot = self.index.replica(place)?.slot(dot.seq)?;
-        Some(self.root.entry_at(self.look(), LocalDot::new(place, dot.seq), slot))
-    }
-
-    /// Returns the run of several characters from a live dot on, as far as their dots are among these of its block.
-    fn run_from(&self, dot: Dot, among: Bits) -> Option<T::Entry> {
-        let place = self.ids.place(dot.replica)?;
-        let dots = among & Bits::range(dot.seq % BLOCK, BLOCK - 1);
-        let (first, count, slot) = self.index.replica(place)?.runs(dot.seq / BLOCK, dots).next()?;
-        let is_run = first == dot.seq && count > 1;
-        is_run.then(|| self.root.run_entry(self.look(), LocalDot::new(place, first), count, slot)).flatten()
-    }
-
-    /// Returns the readable live entries among these dots as a delta.
-    #[inline(never)]
-    pub(crate) fn entries_of(&self, dots: &CausalContext) -> Delta<T> {
-        let mut entries = Vec::new();
-        self.for_each_block(dots, &mut |replica, number, dots| {
-            self.copy_entries(replica, number, dots, &mut entries)
-        });
-        self.delta_of(entries, Vec::new(), CausalContext::default())
-    }
-
-    /// Calls `each` for the live ones among these dots, ascending.
-    #[inline(never)]
-    fn for_each_block(&self, dots: &CausalContext, each: &mut EachBlock<'_, T::Slot>) {
-        for (id, runs) in dots.iter() {
-            let Some(place) = self.ids.place(id) else { continue };
-            let Some(replica) = self.index.replica(place) else { continue };
-            for (first, last) in runs.iter() {
-                replica.for_each_block(first, last, &mut |base, dots| {
-                    each((place, replica), base / BLOCK, dots)
-                });
-            }
-        }
-    }
-
     /// Returns the replica ids of the document.
     pub(crate) fn ids(&self) -> &Ids {
         &self.ids
-    }
-
-    /// Returns the live dots with the same path as `dot`, ascending. The list is empty if `dot` is not live.
-    #[inline(never)]
-    pub(crate) fn siblings(&self, dot: Dot) -> Few<Dot> {
-        let Some((place, slot)) = self.ids.place(dot.replica).zip(self.slot(dot)) else {
-            return Few::default();
-        };
-        let mut dots = Few::default();
-        let local = LocalDot::new(place, dot.seq);
-        self.root.siblings(local, slot, &mut |sibling| dots.push(self.ids.dot(sibling)));
-        sort::ascending(&mut dots);
-        dots
     }
 }
 

@@ -1,0 +1,173 @@
+//! Reads live entries by their dots: the index gives the slot, and the view gives a copy of the entry.
+
+use alloc::vec::Vec;
+
+use super::index::ReplicaIndex;
+use super::{Delta, Doc};
+use crate::clock::{BLOCK, Bits, CausalContext};
+use crate::dot::Dot;
+use crate::few::Few;
+use crate::sort;
+#[cfg(feature = "codec")]
+use crate::view::Look;
+use crate::view::{Crdt, LocalDot};
+
+/// Takes a replica with its position in the id table, the number of a block, and dots in that block.
+type EachBlock<'a, S> = dyn FnMut((u32, &ReplicaIndex<S>), u64, Bits) + 'a;
+
+impl<T: Crdt> Doc<T> {
+    /// Returns a copy of a live entry, unless this build cannot read it.
+    #[inline(never)]
+    pub(super) fn entry(&self, dot: Dot) -> Option<T::Entry> {
+        let place = self.ids.place(dot.replica)?;
+        let slot = self.index.replica(place)?.slot(dot.seq)?;
+        Some(self.root.entry_at(self.look(), LocalDot::new(place, dot.seq), slot))
+    }
+
+    /// Returns the run of several characters from a live dot on, as far as their dots are among these of its block.
+    pub(super) fn run_from(&self, dot: Dot, among: Bits) -> Option<T::Entry> {
+        let place = self.ids.place(dot.replica)?;
+        let dots = among & Bits::range(dot.seq % BLOCK, BLOCK - 1);
+        let (first, count, slot) = self.index.replica(place)?.runs(dot.seq / BLOCK, dots).next()?;
+        let is_run = first == dot.seq && count > 1;
+        is_run.then(|| self.root.run_entry(self.look(), LocalDot::new(place, first), count, slot)).flatten()
+    }
+
+    /// Returns the readable live entries among these dots as a delta.
+    #[inline(never)]
+    pub(crate) fn entries_of(&self, dots: &CausalContext) -> Delta<T> {
+        let mut entries = Vec::new();
+        self.for_each_block(dots, &mut |replica, number, dots| {
+            self.copy_entries(replica, number, dots, &mut entries)
+        });
+        self.delta_of(entries, Vec::new(), CausalContext::default())
+    }
+
+    /// Calls `each` for the live ones among these dots, ascending.
+    #[inline(never)]
+    pub(super) fn for_each_block(&self, dots: &CausalContext, each: &mut EachBlock<'_, T::Slot>) {
+        for (id, runs) in dots.iter() {
+            let Some(place) = self.ids.place(id) else { continue };
+            let Some(replica) = self.index.replica(place) else { continue };
+            for (first, last) in runs.iter() {
+                replica.for_each_block(first, last, &mut |base, dots| {
+                    each((place, replica), base / BLOCK, dots)
+                });
+            }
+        }
+    }
+
+    /// Returns the live dots with the same path as `dot`, ascending. The list is empty if `dot` is not live.
+    #[inline(never)]
+    pub(crate) fn siblings(&self, dot: Dot) -> Few<Dot> {
+        let Some((place, slot)) = self.ids.place(dot.replica).zip(self.slot(dot)) else {
+            return Few::default();
+        };
+        let mut dots = Few::default();
+        let local = LocalDot::new(place, dot.seq);
+        self.root.siblings(local, slot, &mut |sibling| dots.push(self.ids.dot(sibling)));
+        sort::ascending(&mut dots);
+        dots
+    }
+
+    pub(super) fn slot(&self, dot: Dot) -> Option<T::Slot> {
+        self.replica_index(dot.replica)?.slot(dot.seq)
+    }
+
+    /// Appends copies of the readable live entries among some dots of one block.
+    #[inline(never)]
+    pub(super) fn copy_entries(
+        &self,
+        (place, replica): (u32, &ReplicaIndex<T::Slot>),
+        number: u64,
+        dots: Bits,
+        to: &mut Vec<(Dot, T::Entry)>,
+    ) {
+        if !T::HAS_RUNS {
+            for (seq, slot) in replica.slots(number, dots) {
+                let entry = self.root.entry_at(self.look(), LocalDot::new(place, seq), slot);
+                to.push((Dot::new(replica.id, seq), entry));
+            }
+            return;
+        }
+        for (first, count, slot) in replica.runs(number, dots) {
+            let dot = LocalDot::new(place, first);
+            let one = match count {
+                1 => Some(self.root.entry_at(self.look(), dot, slot)),
+                _ => self.root.run_entry(self.look(), dot, count, slot),
+            };
+            if let Some(entry) = one {
+                to.push((Dot::new(replica.id, first), entry));
+                continue;
+            }
+            let mut seqs = first..;
+            self.root.run_at(self.look(), dot, count, slot, &mut |entry| {
+                to.extend(seqs.next().map(|seq| (Dot::new(replica.id, seq), entry)));
+            });
+        }
+    }
+
+    /// Returns the live dots, and the dots that were seen and are gone.
+    #[cfg(feature = "codec")]
+    pub(crate) fn dots(&self) -> (CausalContext, CausalContext) {
+        let (mut live, mut dead) = (CausalContext::default(), CausalContext::default());
+        for (_, replica) in self.sorted_replicas() {
+            for (first, last) in replica.context.iter() {
+                let mut next = first;
+                replica.for_each_dead(first, last, |from, to| {
+                    live.insert_range(replica.id, next, from - 1);
+                    dead.insert_range(replica.id, from, to);
+                    next = to + 1;
+                });
+                live.insert_range(replica.id, next, last);
+            }
+        }
+        if let Some(ended) = self.index.ended().dots() {
+            dead.union_with(ended);
+        }
+        (live, dead)
+    }
+
+    /// Calls `each` for every readable live entry, in the order of dots, until a call fails.
+    #[cfg(feature = "codec")]
+    pub(crate) fn try_for_each_slot<E>(
+        &self,
+        mut each: impl FnMut(Look<'_>, LocalDot, T::Slot) -> Result<(), E>,
+    ) -> Result<(), E> {
+        for (place, replica) in self.sorted_replicas() {
+            replica.try_for_each_slot(|seq, slot| each(self.look(), LocalDot::new(place, seq), slot))?;
+        }
+        Ok(())
+    }
+
+    /// Returns whether this holds for the slots of all readable live entries.
+    #[cfg(feature = "codec")]
+    pub(crate) fn all_slots(&self, holds: impl Fn(T::Slot) -> bool) -> bool {
+        self.index.replicas().iter().all(|replica| {
+            replica.blocks().all(|(number, dots)| replica.runs(number, dots).all(|(.., slot)| holds(slot)))
+        })
+    }
+
+    /// Calls `each` with copies of all readable live entries, as runs, in the order of dots, until a call fails.
+    #[cfg(feature = "codec")]
+    pub(crate) fn try_for_each_run<E>(
+        &self,
+        mut each: impl FnMut(&(Dot, T::Entry)) -> Result<(), E>,
+    ) -> Result<(), E> {
+        let mut copies = Vec::new();
+        for (place, replica) in self.sorted_replicas() {
+            for (number, dots) in replica.blocks() {
+                copies.clear();
+                self.copy_entries((place, replica), number, dots, &mut copies);
+                copies.iter().try_for_each(&mut each)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the index of each replica with its position in the id table, in the order of ids.
+    #[cfg(feature = "codec")]
+    fn sorted_replicas(&self) -> impl Iterator<Item = (u32, &ReplicaIndex<T::Slot>)> + '_ {
+        self.ids.sorted().into_iter().filter_map(|place| Some((place, self.index.replica(place)?)))
+    }
+}
