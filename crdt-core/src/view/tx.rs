@@ -1,10 +1,15 @@
 //! The state of a running edit.
 
+#[cfg(feature = "derive")]
+mod json;
+
 use alloc::vec::Vec;
 use core::cell::{Cell, RefCell};
 use core::ops::RangeInclusive;
 use core::{fmt, mem};
 
+#[cfg(feature = "derive")]
+pub(crate) use self::json::{JsonRules, KeyedRun};
 use super::{Crdt, Ids, LocalDot};
 use crate::clock::{CausalContext, Hlc, Intervals, Stamp};
 use crate::dot::ReplicaId;
@@ -58,35 +63,6 @@ pub(crate) struct Progress {
     next: u64,
     hlc: Hlc,
     run_events: Vec<(u64, RunEvent)>,
-}
-
-/// The state of an edit that all nodes of a `Json` share.
-#[cfg(feature = "derive")]
-#[derive(Default)]
-pub(crate) struct JsonRules {
-    /// If the edit creates the document: the stamp of its values, and the number of its first dot.
-    pub(crate) creation: Cell<Option<(Stamp, u64)>>,
-    pub(crate) has_text: Cell<bool>,
-    /// Whether the writer is a page. Unlike a request to a host, its edit never runs on a second replica.
-    pub(crate) is_page: Cell<bool>,
-    /// The register entries of the places whose string became a text, each with the number of the next dot after that.
-    pub(crate) copied: RefCell<Vec<(crate::dot::Dot, u64)>>,
-    /// Whether all members have the rules of version 0.1.4 for keys and deliveries.
-    pub(crate) is_upgraded: Cell<bool>,
-}
-
-/// One run of a request that can run on several replicas.
-#[cfg(feature = "derive")]
-#[derive(Clone, Copy)]
-pub(crate) struct KeyedRun {
-    /// The names of the request and of its next step. They are equal in each run.
-    pub(crate) name: u64,
-    pub(crate) step: u64,
-    pub(crate) stamp: Stamp,
-    /// Whether delivered units of a stock wait for an agreement.
-    pub(crate) holds_units: bool,
-    /// If the run has written values or characters, the latest stamp of the values in their places before.
-    pub(crate) replaced: Option<Stamp>,
 }
 
 impl<'a> Tx<'a> {
