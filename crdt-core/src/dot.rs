@@ -1,4 +1,10 @@
-//! Replica ids and dots.
+//! Replica ids and dots, which name the writers and the entries of a document.
+//!
+//! A dot is a replica id and a sequence number. Each writer counts its own dots, so writers need no
+//! coordination. The merge compares only dots, and therefore relies on two rules:
+//!
+//! - No two writers have the same id, so a dot never names two entries (I7).
+//! - A valid sequence number is in `1..=Dot::MAX_SEQ`. Each way to parse a dot checks this.
 
 use alloc::string::String;
 use core::fmt;
@@ -6,6 +12,10 @@ use core::str::FromStr;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use uuid::Uuid;
+
+/// The replica id in the ids of [named](Dot::name) list items. It is no version 4 UUID, so no random id can
+/// equal it.
+const NAMED_ITEMS: ReplicaId = ReplicaId::from_bytes(*b"named list items");
 
 /// The id of one writer during one run of a program: 128 bits that are never used twice.
 ///
@@ -24,7 +34,10 @@ use uuid::Uuid;
 #[doc(alias("actor id", "client id"))]
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
-pub struct ReplicaId(#[serde(with = "id_bytes")] [u8; 16]);
+pub struct ReplicaId(
+    // The bytes are big-endian, so that the derived order is that of the numbers on every machine.
+    #[serde(with = "id_bytes")] [u8; 16],
+);
 
 impl ReplicaId {
     /// Creates a version 4 UUID from random numbers of the operating system, or of the browser with the feature
@@ -67,24 +80,6 @@ impl ReplicaId {
     }
 }
 
-/// `Uuid::new_v4` is no alternative here. Another crate can switch it to a generator in memory, which a fork
-/// copies.
-#[cfg(all(
-    feature = "std",
-    not(all(target_arch = "wasm32", any(target_os = "unknown", target_os = "none")))
-))]
-fn random_uuid() -> Uuid {
-    let mut bytes = [0; 16];
-    getrandom::fill(&mut bytes).expect("the operating system has random numbers");
-    uuid::Builder::from_random_bytes(bytes).into_uuid()
-}
-
-#[cfg(all(feature = "std", target_arch = "wasm32", any(target_os = "unknown", target_os = "none")))]
-#[expect(clippy::disallowed_methods, reason = "the one place that draws an id, on request")]
-fn random_uuid() -> Uuid {
-    Uuid::new_v4()
-}
-
 impl From<Uuid> for ReplicaId {
     fn from(uuid: Uuid) -> Self {
         Self(uuid.into_bytes())
@@ -115,47 +110,13 @@ impl FromStr for ReplicaId {
 /// Prints the first eight hexadecimal digits. They are enough to distinguish replicas in a log.
 impl fmt::Debug for ReplicaId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.as_u128() >> 64 == 0 {
-            return write!(f, "{:x}", self.as_u128());
+        let value = self.as_u128();
+        // Tests use small ids such as 1 and 2. Their first digits are all zero, so print such an id whole.
+        if value <= u128::from(u64::MAX) {
+            return write!(f, "{value:x}");
         }
-        write!(f, "{:08x}…", self.as_u128() >> 96)
-    }
-}
-
-/// Writes 16 bytes in formats that support bytes, so that an id has the smallest size.
-mod id_bytes {
-    use core::fmt;
-    use serde::de::{Error, SeqAccess, Visitor};
-    use serde::{Deserializer, Serializer};
-
-    pub(super) fn serialize<S: Serializer>(id: &[u8; 16], to: S) -> Result<S::Ok, S::Error> {
-        to.serialize_bytes(id)
-    }
-
-    pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<[u8; 16], D::Error> {
-        from.deserialize_bytes(Sixteen)
-    }
-
-    struct Sixteen;
-
-    impl<'de> Visitor<'de> for Sixteen {
-        type Value = [u8; 16];
-
-        fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-            f.write_str("the 16 bytes of a replica id")
-        }
-
-        fn visit_bytes<E: Error>(self, bytes: &[u8]) -> Result<Self::Value, E> {
-            bytes.try_into().map_err(|_| E::invalid_length(bytes.len(), &self))
-        }
-
-        fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<Self::Value, A::Error> {
-            let mut id = [0; 16];
-            for (at, byte) in id.iter_mut().enumerate() {
-                *byte = items.next_element()?.ok_or_else(|| A::Error::invalid_length(at, &self))?;
-            }
-            Ok(id)
-        }
+        let leading_digits = value >> (u128::BITS - u32::BITS);
+        write!(f, "{leading_digits:08x}…")
     }
 }
 
@@ -176,6 +137,7 @@ mod id_bytes {
 /// ```
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Dot {
+    // The derived order follows the order of these fields, and stored bytes depend on it (I9).
     /// The replica that created the dot.
     pub replica: ReplicaId,
     /// The sequence number. It is never 0 in a valid state.
@@ -198,16 +160,21 @@ impl Dot {
     /// Such an item has a move and content, but no insertion. Replicas that add an item of one name at the same time get one
     /// item. It is in the list while it has content.
     pub(crate) const fn name(number: u64) -> Self {
-        Self::new(ReplicaId::from_bytes(*b"named list items"), number)
+        Self::new(NAMED_ITEMS, number)
     }
 
+    /// Returns whether this is the id of a [named](Self::name) list item, and so not the dot of an entry.
     pub(crate) fn is_name(self) -> bool {
         self == Self::name(self.seq)
     }
 
     /// Returns the dot if a valid state can have it.
     fn checked(replica: ReplicaId, seq: u64) -> Result<Self, ParseDotError> {
-        if (1..=Self::MAX_SEQ).contains(&seq) { Ok(Self { replica, seq }) } else { Err(ParseDotError) }
+        // Sets of dots use 0 for "none". The upper limit leaves room to add to a number without an overflow.
+        if !(1..=Self::MAX_SEQ).contains(&seq) {
+            return Err(ParseDotError);
+        }
+        Ok(Self { replica, seq })
     }
 }
 
@@ -224,17 +191,21 @@ impl fmt::Display for Dot {
     }
 }
 
+/// Reads the text that `Display` writes.
 impl FromStr for Dot {
     type Err = ParseDotError;
 
     fn from_str(text: &str) -> Result<Self, ParseDotError> {
+        // A UUID contains no full stop, so the first one ends the id.
         let (replica, seq) = text.split_once('.').ok_or(ParseDotError)?;
         let replica = Uuid::try_parse(replica).map_err(|_| ParseDotError)?;
-        Self::checked(replica.into(), seq.parse().map_err(|_| ParseDotError)?)
+        let seq = seq.parse().map_err(|_| ParseDotError)?;
+        Self::checked(replica.into(), seq)
     }
 }
 
-/// As its text in formats for people, such as JSON. Other formats get the replica id and the number.
+/// Writes the text in formats for people, so that a dot can be a key in JSON. Other formats get the replica
+/// id and the number.
 impl Serialize for Dot {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
         if to.is_human_readable() { to.collect_str(self) } else { (self.replica, self.seq).serialize(to) }
@@ -243,6 +214,7 @@ impl Serialize for Dot {
 
 impl<'de> Deserialize<'de> for Dot {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        // The input can come from a peer, so both forms check the range of the number.
         let dot = if from.is_human_readable() {
             String::deserialize(from)?.parse()
         } else {
@@ -253,7 +225,7 @@ impl<'de> Deserialize<'de> for Dot {
     }
 }
 
-/// A text is not that of a [`Dot`].
+/// The error for a text that is not a valid [`Dot`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ParseDotError;
@@ -265,3 +237,63 @@ impl fmt::Display for ParseDotError {
 }
 
 impl core::error::Error for ParseDotError {}
+
+/// Returns a UUID from random numbers of the operating system (I30).
+///
+/// `Uuid::new_v4` is no alternative here. Another crate can switch it to a generator in memory, which a fork
+/// copies. Both processes would then draw the same ids.
+#[cfg(all(
+    feature = "std",
+    not(all(target_arch = "wasm32", any(target_os = "unknown", target_os = "none")))
+))]
+fn random_uuid() -> Uuid {
+    let mut bytes = [0; 16];
+    getrandom::fill(&mut bytes).expect("the operating system has random numbers");
+    uuid::Builder::from_random_bytes(bytes).into_uuid()
+}
+
+/// Returns a UUID from random numbers of the browser. WebAssembly has no operating system to ask, and no
+/// fork.
+#[cfg(all(feature = "std", target_arch = "wasm32", any(target_os = "unknown", target_os = "none")))]
+#[expect(clippy::disallowed_methods, reason = "the one place that draws an id, on request")]
+fn random_uuid() -> Uuid {
+    Uuid::new_v4()
+}
+
+/// Writes 16 bytes in formats that support bytes, so that an id has the smallest size.
+mod id_bytes {
+    use core::fmt;
+    use serde::de::{Error, SeqAccess, Visitor};
+    use serde::{Deserializer, Serializer};
+
+    pub(super) fn serialize<S: Serializer>(id: &[u8; 16], to: S) -> Result<S::Ok, S::Error> {
+        to.serialize_bytes(id)
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<[u8; 16], D::Error> {
+        from.deserialize_bytes(IdVisitor)
+    }
+
+    struct IdVisitor;
+
+    impl<'de> Visitor<'de> for IdVisitor {
+        type Value = [u8; 16];
+
+        fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+            f.write_str("the 16 bytes of a replica id")
+        }
+
+        fn visit_bytes<E: Error>(self, bytes: &[u8]) -> Result<Self::Value, E> {
+            bytes.try_into().map_err(|_| E::invalid_length(bytes.len(), &self))
+        }
+
+        fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<Self::Value, A::Error> {
+            // A format without byte strings, such as JSON, has written a list of numbers.
+            let mut id = [0; 16];
+            for (index, byte) in id.iter_mut().enumerate() {
+                *byte = items.next_element()?.ok_or_else(|| A::Error::invalid_length(index, &self))?;
+            }
+            Ok(id)
+        }
+    }
+}
