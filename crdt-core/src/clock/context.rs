@@ -1,11 +1,25 @@
 //! The causal context: the set of seen dots.
+//!
+//! A context has one set of sequence numbers for each replica, stored as *runs* of consecutive numbers.
+//! Operations work on whole runs and never dot by dot, so their cost does not depend on the number of dots
+//! (I5).
+//!
+//! Usually all sets are *loose*: the context owns them, in one list. An engine with many past writers can
+//! also *pack* their sets into an immutable part, which many contexts share. These invariants hold:
+//!
+//! - The loose sets ascend by replica id, and no id occurs twice.
+//! - No set is empty, and a packed part has at least one set.
+//! - If a replica has both sets, the loose one includes the packed one and replaces it. So a lookup needs
+//!   only one of them.
+//!
+//! Packing is invisible: equality, hashes and bytes depend only on the dots.
 
 use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use core::fmt;
 use core::hash::{Hash, Hasher};
 use core::ops::RangeInclusive;
+use core::{fmt, mem};
 
 use serde::de::{Error, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -38,7 +52,9 @@ use crate::sort;
 /// ```
 #[derive(Clone, Default)]
 pub struct CausalContext {
-    /// The loose sets, ascending by id and not empty. The carrier has the [packed](super::packed) ones.
+    /// The loose sets. One of them fits inline, so the context of a typical delta allocates nothing. If there
+    /// is a [packed](super::packed) part, the list has the form `Carried`, and its *carrier* holds that part
+    /// too.
     loose: Few<Set, Box<Layers>>,
 }
 
@@ -48,8 +64,9 @@ impl CausalContext {
     #[inline]
     pub fn is_empty(&self) -> bool {
         match &self.loose {
-            Few::One(one) => one.is_none(),
-            Few::Many(many) => many.is_empty(),
+            // No stored set is empty, so each one proves a dot.
+            Few::One(set) => set.is_none(),
+            Few::Many(sets) => sets.is_empty(),
             // A packed part is never empty.
             Few::Carried(_) => false,
         }
@@ -58,9 +75,14 @@ impl CausalContext {
     /// Returns the number of dots in the set, at most `u64::MAX`.
     #[must_use]
     pub fn len(&self) -> u64 {
-        let packed = self.packed().map_or(0, |packed| packed.dots);
-        let more = |(id, seen): &Set| u128::from(seen.len() - self.packed_set(*id).map_or(0, Intervals::len));
-        u64::try_from(packed + self.loose.iter().map(more).sum::<u128>()).unwrap_or(u64::MAX)
+        // Each replica can have nearly 2⁶⁴ dots, so the sum needs more bits.
+        let mut dots: u128 = self.packed().map_or(0, |packed| packed.dots);
+        for (id, seqs) in self.loose.iter() {
+            // A loose set includes the packed set of its replica, whose dots are already counted.
+            let counted = self.packed_set(*id).map_or(0, Intervals::len);
+            dots += u128::from(seqs.len() - counted);
+        }
+        u64::try_from(dots).unwrap_or(u64::MAX)
     }
 
     /// Returns the number of replicas with a dot in the set.
@@ -74,6 +96,7 @@ impl CausalContext {
     #[must_use]
     pub fn runs(&self) -> usize {
         let Some(packed) = self.packed() else { return self.loose_runs() };
+        // A packed set does not count if a loose one replaces it.
         let replaced = self.loose.iter().filter_map(|(id, _)| packed.get(*id)).map(Intervals::runs);
         packed.runs - replaced.sum::<usize>() + self.loose_runs()
     }
@@ -83,14 +106,18 @@ impl CausalContext {
     #[inline]
     pub fn get(&self, replica: ReplicaId) -> Option<&Intervals> {
         let loose = &*self.loose;
-        find(loose, replica).map_or_else(|_| self.packed_set(replica), |at| Some(&loose[at].1))
+        // The loose set goes first, because the packed one can lack newer dots.
+        match find(loose, replica) {
+            Ok(index) => Some(&loose[index].1),
+            Err(_) => self.packed_set(replica),
+        }
     }
 
     /// Returns whether the dot is in the set.
     #[must_use]
     #[inline]
     pub fn contains(&self, dot: Dot) -> bool {
-        self.get(dot.replica).is_some_and(|seen| seen.contains(dot.seq))
+        self.get(dot.replica).is_some_and(|seqs| seqs.contains(dot.seq))
     }
 
     /// Returns the largest sequence number of one replica in the set, or 0.
@@ -106,57 +133,66 @@ impl CausalContext {
 
     /// Adds the dots `first` to `last` of one replica and returns whether any was new.
     pub fn insert_range(&mut self, replica: ReplicaId, first: u64, last: u64) -> bool {
+        // Number 0 is no dot. An empty range must not leave an empty set behind.
         if first.max(1) > last {
             return false;
         }
         let loose = &mut *self.loose;
         match find(loose, replica) {
-            Ok(at) => loose[at].1.insert_range(first, last),
-            Err(at) => {
-                let new = self.loosen(replica, &Intervals::from_run(first.max(1), last));
-                new.map(|seen| self.loose.insert(at, (replica, seen))).is_some()
+            Ok(index) => loose[index].1.insert_range(first, last),
+            Err(index) => {
+                let range = Intervals::from_run(first.max(1), last);
+                let Some(seqs) = self.new_loose_set(replica, &range) else { return false };
+                self.loose.insert(index, (replica, seqs));
+                true
             }
         }
     }
 
     /// Adds every dot of `other` and returns whether any was new.
     pub fn union_with(&mut self, other: &Self) -> bool {
-        let packed_replicas = |context: &Self| context.packed().map_or(0, |packed| packed.replicas());
-        if packed_replicas(other) <= packed_replicas(self) {
-            return self.add(other.beside(self));
+        if other.packed_replicas() <= self.packed_replicas() {
+            return self.add_sets(other.sets_to_compare_with(self));
         }
-        // The result has all dots of the larger packed part, so it can share that part.
+        // `other` has the larger packed part, and the result has all its dots. So start from a clone, which
+        // shares that part, and add the own sets to it. The answer is about the old `self`, so it must come
+        // first.
         let grew = !self.is_superset(other);
-        let own = core::mem::replace(self, other.clone());
-        self.add(own.beside(other));
+        let old = mem::replace(self, other.clone());
+        self.add_sets(old.sets_to_compare_with(other));
         grew
     }
 
     /// Returns the dots of `self` that are not in `other`.
     #[must_use]
     pub fn difference(&self, other: &Self) -> Self {
-        let left = self.beside(other).map(|(id, seen)| match other.get(id) {
-            Some(known) => (id, seen.difference(known)),
-            None => (id, seen.clone()),
+        let remaining = self.sets_to_compare_with(other).map(|(id, seqs)| match other.get(id) {
+            Some(other_seqs) => (id, seqs.difference(other_seqs)),
+            None => (id, seqs.clone()),
         });
-        left.collect()
+        // Collecting drops the sets that have become empty.
+        remaining.collect()
     }
 
     /// Returns the dots that are in both sets.
     #[must_use]
     pub fn intersection(&self, other: &Self) -> Self {
-        let shared = self.packed().filter(|_| self.is_packed_in(other));
-        let mut both = shared.map_or_else(Self::default, |packed| Self::layered(Vec::new(), packed.clone()));
-        both.extend(
-            self.beside(other).filter_map(|(id, seen)| Some((id, seen.intersection(other.get(id)?)))),
-        );
-        both
+        // The comparison below skips a packed part that `other` has whole, so the result must start with that
+        // part.
+        let mut common = match self.packed() {
+            Some(packed) if self.is_packed_part_in(other) => Self::layered(Vec::new(), packed.clone()),
+            _ => Self::default(),
+        };
+        let sets = self.sets_to_compare_with(other);
+        common.extend(sets.filter_map(|(id, seqs)| Some((id, seqs.intersection(other.get(id)?)))));
+        common
     }
 
     /// Returns whether every dot of `other` is in `self`.
     #[must_use]
     pub fn is_superset(&self, other: &Self) -> bool {
-        self.replicas() >= other.replicas() && self.has_all(other.beside(self))
+        // No set is empty, so a context with fewer replicas must lack a dot.
+        self.replicas() >= other.replicas() && self.contains_sets(other.sets_to_compare_with(self))
     }
 
     /// Returns the sequence numbers of each replica, ascending by id.
@@ -182,66 +218,81 @@ impl CausalContext {
         self.sets().within(*ids.start(), *ids.end())
     }
 
+    /// Returns the set of each replica, loose or packed, ascending by id.
     #[inline]
     fn sets(&self) -> Sets<'_> {
         Sets::new(&self.loose, self.packed().map(Arc::as_ref))
     }
 
-    /// Returns the sets that `other` may lack.
-    fn beside(&self, other: &Self) -> Sets<'_> {
-        if self.is_packed_in(other) { Sets::new(&self.loose, None) } else { self.sets() }
+    /// Returns the sets of which `other` may lack a dot. It skips a packed part that `other` is known to
+    /// have, so contexts that share one are compared in the time for their loose sets.
+    fn sets_to_compare_with(&self, other: &Self) -> Sets<'_> {
+        if self.is_packed_part_in(other) { Sets::new(&self.loose, None) } else { self.sets() }
     }
 
-    fn has_all<'a>(&self, mut sets: impl Iterator<Item = (ReplicaId, &'a Intervals)>) -> bool {
-        sets.all(|(id, seen)| self.get(id).is_some_and(|known| known.is_superset(seen)))
+    /// Returns whether this context has all dots of these sets.
+    fn contains_sets<'a>(&self, mut sets: impl Iterator<Item = (ReplicaId, &'a Intervals)>) -> bool {
+        sets.all(|(id, seqs)| self.get(id).is_some_and(|own_seqs| own_seqs.is_superset(seqs)))
     }
 
     /// Adds the dots of these sets and returns whether any was new.
-    fn add(&mut self, sets: Sets<'_>) -> bool {
-        let (mut grew, mut lacking) = (false, <Few<_>>::default());
-        for (id, seen) in sets {
-            match find(&self.loose, id) {
-                Ok(at) => grew |= self.loose[at].1.union_with(seen),
-                Err(_) => lacking.extend(self.loosen(id, seen).map(|seen| (id, seen))),
+    fn add_sets(&mut self, sets: Sets<'_>) -> bool {
+        let mut grew = false;
+        // New loose sets wait until the end. Inserting each one in its place would take quadratic time.
+        let mut new_sets = <Few<_>>::default();
+        for (id, seqs) in sets {
+            if let Ok(index) = find(&self.loose, id) {
+                grew |= self.loose[index].1.union_with(seqs);
+            } else if let Some(loose_seqs) = self.new_loose_set(id, seqs) {
+                new_sets.push((id, loose_seqs));
             }
         }
-        grew |= !lacking.is_empty();
-        self.append(lacking);
+        grew |= !new_sets.is_empty();
+        self.append_loose(new_sets);
         grew
     }
 
-    /// Returns the loose set for a replica that has none and gets these dots. The caller must add it. Returns `None` if
-    /// the packed set has all of these dots.
-    fn loosen(&mut self, replica: ReplicaId, more: &Intervals) -> Option<Intervals> {
-        let Few::Carried(layers) = &mut self.loose else { return Some(more.clone()) };
-        let Some(mut seen) = layers.packed.get(replica).cloned() else {
+    /// Returns the loose set for a replica that has none and gets the dots `added`. The caller must store it.
+    /// Returns `None` if the packed set has all of these dots.
+    fn new_loose_set(&mut self, replica: ReplicaId, added: &Intervals) -> Option<Intervals> {
+        debug_assert!(!added.is_empty(), "a context stores no empty set");
+        let Few::Carried(layers) = &mut self.loose else { return Some(added.clone()) };
+        let Some(mut seqs) = layers.packed.get(replica).cloned() else {
+            // The replica is in neither part, so the stored count of both grows.
             layers.replicas += 1;
-            return Some(more.clone());
+            return Some(added.clone());
         };
-        seen.union_with(more).then_some(seen)
+        // The loose set will hide the packed one, so it must start with all dots of that set.
+        let grew = seqs.union_with(added);
+        grew.then_some(seqs)
     }
 
-    /// Adds loose sets in any order.
-    fn append(&mut self, sets: impl IntoIterator<Item = Set>) {
-        let known = self.loose.len();
-        self.loose.extend(sets.into_iter().filter(|(_, seen)| !seen.is_empty()));
-        self.sort_from(known.saturating_sub(1));
+    /// Adds loose sets in any order. If the context has a packed part, they must come from
+    /// [`new_loose_set`](Self::new_loose_set).
+    fn append_loose(&mut self, sets: impl IntoIterator<Item = Set>) {
+        let old_len = self.loose.len();
+        self.loose.extend(sets.into_iter().filter(|(_, seqs)| !seqs.is_empty()));
+        // Start at the last old set, because the first new one may belong before it or have the same id.
+        self.sort_from(old_len.saturating_sub(1));
     }
 
-    /// Sorts the loose sets by id in one pass, and merges those of equal ids. Does nothing if they are in
-    /// order from `known` on. The ones before `known` must be in order.
-    fn sort_from(&mut self, known: usize) {
-        if self.loose[known..].is_sorted_by(|(one, _), (next, _)| one < next) {
+    /// Sorts the loose sets by id, and merges those of equal ids. The sets up to position `start` must be in
+    /// order.
+    fn sort_from(&mut self, start: usize) {
+        // Sets usually arrive in order. The comparison is strict, because equal ids still need the merge
+        // below.
+        if self.loose[start..].is_sorted_by(|(id, _), (next_id, _)| id < next_id) {
             return;
         }
         let sets = self.loose.many();
-        sort::stable_by(sets, |one, two| one.0.cmp(&two.0));
-        sets.dedup_by(|(id, seen), (known, all)| {
-            let is_one = id == known;
-            if is_one {
-                all.union_with(seen);
+        sort::stable_by(sets, |left, right| left.0.cmp(&right.0));
+        // `dedup_by` drops its first argument, so the dots of that set must move to the second one.
+        sets.dedup_by(|(id, seqs), (kept_id, kept_seqs)| {
+            let is_duplicate = id == kept_id;
+            if is_duplicate {
+                kept_seqs.union_with(seqs);
             }
-            is_one
+            is_duplicate
         });
     }
 }
@@ -253,28 +304,36 @@ impl CausalContext {
     /// The call takes time for all replicas.
     pub fn pack(&mut self, is_quiet: &dyn Fn(ReplicaId, &Intervals) -> bool) {
         let (quiet, loose): (Vec<Set>, _) =
-            self.loose.iter().cloned().partition(|(id, seen)| is_quiet(*id, seen));
+            self.loose.iter().cloned().partition(|(id, seqs)| is_quiet(*id, seqs));
         if !quiet.is_empty() {
+            // Other contexts may share the old packed part, so build a new one from it and the quiet sets.
             *self = Self::layered(loose, Arc::new(Packed::new(self.packed(), &quiet)));
         }
     }
 
     /// Shares the packed sets of `other`, if this context has all their dots.
     pub fn share(&mut self, other: &Self) {
-        let Some(packed) = other.packed().filter(|packed| packed.replicas() <= self.replicas()) else {
-            return;
-        };
-        if self.packed().is_some_and(|own| Arc::ptr_eq(own, packed)) {
+        let Some(packed) = other.packed() else { return };
+        // A context with fewer replicas cannot have all dots of that part.
+        if packed.replicas() > self.replicas() {
             return;
         }
-        let has_all = match self.is_packed_in(other) {
-            true => self.has_all(packed.grown()),
-            false => self.has_all(Sets::new(&[], Some(packed))),
-        };
-        if has_all {
-            let loose = self.beside(other).filter(|(id, seen)| packed.get(*id) != Some(seen));
-            *self = Self::layered(loose.map(|(id, seen)| (id, seen.clone())).collect(), packed.clone());
+        if self.packed().is_some_and(|own_packed| Arc::ptr_eq(own_packed, packed)) {
+            return;
         }
+        // Sharing must add no dot. Otherwise the context would claim updates that it has never seen.
+        let has_all_dots = if self.is_packed_part_in(other) {
+            // That part was made from the own one, so only the sets that have grown since need a check.
+            self.contains_sets(packed.grown())
+        } else {
+            self.contains_sets(Sets::new(&[], Some(packed)))
+        };
+        if !has_all_dots {
+            return;
+        }
+        // Sharing must lose no dot either, so each set that differs from its packed one stays loose.
+        let loose = self.sets_to_compare_with(other).filter(|(id, seqs)| packed.get(*id) != Some(seqs));
+        *self = Self::layered(loose.map(|(id, seqs)| (id, seqs.clone())).collect(), packed.clone());
     }
 
     /// Returns the number of replicas whose sets are not packed.
@@ -287,16 +346,18 @@ impl CausalContext {
     /// Returns the number of runs that are not packed.
     #[must_use]
     pub fn loose_runs(&self) -> usize {
-        self.loose.iter().map(|(_, seen)| seen.runs()).sum()
+        self.loose.iter().map(|(_, seqs)| seqs.runs()).sum()
     }
 
     /// Returns the heap memory in bytes, including shared memory.
     pub(crate) fn heap_bytes(&self) -> usize {
-        let runs: usize = self.loose.iter().map(|(_, seen)| seen.heap_bytes()).sum();
+        let runs: usize = self.loose.iter().map(|(_, seqs)| seqs.heap_bytes()).sum();
         self.loose.heap_bytes() + runs + self.packed().map_or(0, |packed| packed.heap_bytes())
     }
 
+    /// Creates a context with a packed part. Each loose set must include the packed set of its replica.
     fn layered(loose: Vec<Set>, packed: Arc<Packed>) -> Self {
+        debug_assert!(packed.replicas() > 0, "a packed part is never empty");
         Self { loose: Few::Carried(Layers::new(loose, packed)) }
     }
 
@@ -305,19 +366,25 @@ impl CausalContext {
         self.loose.carrier().map(|layers| &layers.packed)
     }
 
+    fn packed_replicas(&self) -> usize {
+        self.packed().map_or(0, |packed| packed.replicas())
+    }
+
     fn packed_set(&self, replica: ReplicaId) -> Option<&Intervals> {
         self.packed()?.get(replica)
     }
 
-    /// Returns whether this context has packed sets, and `other` is known to have all their dots.
-    fn is_packed_in(&self, other: &Self) -> bool {
-        self.packed().zip(other.packed()).is_some_and(|(own, theirs)| theirs.includes(own))
+    /// Returns whether this context has packed sets, and `other` is known to have all their dots. It compares
+    /// only pointers, so false proves nothing.
+    fn is_packed_part_in(&self, other: &Self) -> bool {
+        self.packed().zip(other.packed()).is_some_and(|(packed, other_packed)| other_packed.includes(packed))
     }
 }
 
-/// Checks the last replica before the binary search, because dots usually arrive in order.
+/// Returns the position of a replica's set, or as an error the position at which to insert it.
 #[inline]
 fn find(sets: &[Set], replica: ReplicaId) -> Result<usize, usize> {
+    // Dots usually arrive in order, so check the last replica before the binary search.
     match sets.last() {
         Some((last, _)) if *last == replica => Ok(sets.len() - 1),
         Some((last, _)) if *last < replica => Err(sets.len()),
@@ -328,8 +395,10 @@ fn find(sets: &[Set], replica: ReplicaId) -> Result<usize, usize> {
 impl PartialEq for CausalContext {
     fn eq(&self, other: &Self) -> bool {
         if self.packed().is_none() && other.packed().is_none() {
+            // Loose sets are sorted and their runs are maximal, so equal dots give equal lists.
             return *self.loose == *other.loose;
         }
+        // The same dots can be packed in one context and loose in the other.
         self.is_superset(other) && other.is_superset(self)
     }
 }
@@ -338,6 +407,7 @@ impl Eq for CausalContext {}
 
 impl Hash for CausalContext {
     fn hash<H: Hasher>(&self, state: &mut H) {
+        // Equal contexts must have equal hashes, so hash the sets in a form that does not show the packing.
         state.write_usize(self.replicas());
         for set in self.iter() {
             set.hash(state);
@@ -349,7 +419,7 @@ impl Hash for CausalContext {
 impl FromIterator<(ReplicaId, Intervals)> for CausalContext {
     fn from_iter<I: IntoIterator<Item = (ReplicaId, Intervals)>>(sets: I) -> Self {
         let mut context = Self::default();
-        context.append(sets);
+        context.append_loose(sets);
         context
     }
 }
@@ -358,9 +428,10 @@ impl FromIterator<(ReplicaId, Intervals)> for CausalContext {
 impl Extend<(ReplicaId, Intervals)> for CausalContext {
     fn extend<I: IntoIterator<Item = (ReplicaId, Intervals)>>(&mut self, sets: I) {
         if self.packed().is_none() {
-            return self.append(sets);
+            return self.append_loose(sets);
         }
-        self.add(Self::from_iter(sets).sets());
+        // A plain append could hide a packed set behind a smaller loose one, and so lose dots.
+        self.add_sets(Self::from_iter(sets).sets());
     }
 }
 
@@ -368,8 +439,10 @@ impl FromIterator<Dot> for CausalContext {
     fn from_iter<I: IntoIterator<Item = Dot>>(dots: I) -> Self {
         let mut context = Self::default();
         for Dot { replica, seq } in dots.into_iter().filter(|dot| dot.seq > 0) {
+            // Neighbouring dots usually have the same replica. If a replica returns later, it gets a second
+            // set, and the sort below merges the two.
             match context.loose.last_mut() {
-                Some((last, seen)) if *last == replica => _ = seen.insert(seq),
+                Some((last, seqs)) if *last == replica => _ = seqs.insert(seq),
                 _ => context.loose.push_with(|| (replica, Intervals::from_run(seq, seq))),
             }
         }
@@ -387,8 +460,8 @@ impl fmt::Debug for CausalContext {
 /// Writes a sequence of (id, flat list of first and last numbers).
 impl Serialize for CausalContext {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        to.collect_seq(self.iter().map(|(id, seen)| {
-            let runs: Vec<u64> = seen.iter().flat_map(|(first, last)| [first, last]).collect();
+        to.collect_seq(self.iter().map(|(id, seqs)| {
+            let runs: Vec<u64> = seqs.iter().flat_map(|(first, last)| [first, last]).collect();
             (id, runs)
         }))
     }
@@ -397,13 +470,13 @@ impl Serialize for CausalContext {
 /// Rejects input that no context serialises to: ids or runs out of order, empty or adjacent runs, zero.
 impl<'de> Deserialize<'de> for CausalContext {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        from.deserialize_seq(Replicas)
+        from.deserialize_seq(ContextVisitor)
     }
 }
 
-struct Replicas;
+struct ContextVisitor;
 
-impl<'de> Visitor<'de> for Replicas {
+impl<'de> Visitor<'de> for ContextVisitor {
     type Value = CausalContext;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -413,26 +486,31 @@ impl<'de> Visitor<'de> for Replicas {
     fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<Self::Value, A::Error> {
         let mut context = CausalContext::default();
         while let Some((id, flat)) = items.next_element::<(ReplicaId, Vec<u64>)>()? {
+            // Lookups use a binary search, which would miss dots in an unsorted list or under a repeated id.
             if context.loose.last().is_some_and(|(last, _)| *last >= id) {
                 return Err(A::Error::custom("replica ids out of order"));
             }
-            let seen = runs(&flat).ok_or_else(|| A::Error::custom("runs not in canonical order"))?;
-            context.loose.push((id, seen));
+            let seqs = parse_runs(&flat).ok_or_else(|| A::Error::custom("runs not in canonical order"))?;
+            context.loose.push((id, seqs));
         }
         Ok(context)
     }
 }
 
-/// Builds a set from first and last numbers. Returns `None` unless the runs are maximal and ascending.
-fn runs(flat: &[u64]) -> Option<Intervals> {
-    let mut seen = Intervals::default();
+/// Builds a set from first and last numbers. Returns `None` unless there are runs, and they are maximal and
+/// ascending.
+fn parse_runs(flat: &[u64]) -> Option<Intervals> {
+    let mut seqs = Intervals::default();
     for pair in flat.chunks(2) {
         let &[first, last] = pair else { return None };
-        let apart = seen.is_empty() || first > seen.max().checked_add(1)?;
-        if first == 0 || first > last || !apart {
+        if first == 0 || first > last {
             return None;
         }
-        seen.insert_range(first, last);
+        // A run must leave a gap after the previous one. Otherwise one set would have several encodings (I9).
+        if !seqs.is_empty() && first <= seqs.max().checked_add(1)? {
+            return None;
+        }
+        seqs.insert_range(first, last);
     }
-    (!seen.is_empty()).then_some(seen)
+    (!seqs.is_empty()).then_some(seqs)
 }

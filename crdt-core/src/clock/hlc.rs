@@ -1,8 +1,21 @@
 //! Hybrid logical clocks: their stamps follow physical time and never decrease.
+//!
+//! A wall clock alone cannot order writes, because it can stand still, step back, or lag behind that of
+//! another machine. An [`Hlc`] therefore takes the physical time only if that is ahead of its last [`Stamp`],
+//! and otherwise counts up from this stamp. Each new stamp is thus larger than all that the clock has
+//! returned or observed, until [`Stamp::MAX`].
+//!
+//! The physical time is an argument (I11), and all arithmetic saturates, because a peer can send any stamp.
 
 use core::fmt;
 
 use serde::{Deserialize, Serialize};
+
+/// The low bits of a stamp, which count the events within one millisecond.
+const COUNTER_BITS: u32 = 16;
+const COUNTER_MASK: u64 = (1 << COUNTER_BITS) - 1;
+/// The largest time that fits into the other 48 bits.
+const MAX_MILLIS: u64 = u64::MAX >> COUNTER_BITS;
 
 /// A point in hybrid logical time: milliseconds since the Unix epoch, and a counter within the millisecond.
 ///
@@ -30,18 +43,24 @@ impl Stamp {
     /// [`Stamp::MAX`].
     #[must_use]
     pub const fn from_millis(millis: u64) -> Self {
-        if millis >> 48 == 0 { Self(millis << 16) } else { Self::MAX }
+        // The shift would drop the high bits of a larger time, and so turn it into an early one.
+        if millis > MAX_MILLIS {
+            return Self::MAX;
+        }
+        Self(millis << COUNTER_BITS)
     }
 
     /// Returns the milliseconds since the Unix epoch.
     #[must_use]
     pub const fn millis(self) -> u64 {
-        self.0 >> 16
+        self.0 >> COUNTER_BITS
     }
 
     /// Returns the next stamp, or the same one at [`Stamp::MAX`].
     #[must_use]
     pub const fn next(self) -> Self {
+        // A full counter carries into the milliseconds. A wrap to zero would make a new write lose against
+        // all others.
         Self(self.0.saturating_add(1))
     }
 
@@ -58,9 +77,54 @@ impl Stamp {
     }
 }
 
+/// Prints the milliseconds and the counter, as in `1700000000000ms+2`.
 impl fmt::Debug for Stamp {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}ms+{}", self.millis(), self.0 & 0xffff)
+        write!(f, "{}ms+{}", self.millis(), self.0 & COUNTER_MASK)
+    }
+}
+
+/// The state of a hybrid logical clock: the largest stamp that it returned or observed.
+///
+/// ```
+/// use crdt_core::clock::{Hlc, Stamp};
+///
+/// let mut clock = Hlc::default();
+/// let first = clock.tick(1_000);
+/// let second = clock.tick(400); // physical time stepped back
+/// assert!(second > first);
+/// clock.observe(Stamp::from_millis(5_000));
+/// assert!(clock.tick(1_001) > Stamp::from_millis(5_000));
+/// ```
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Hlc {
+    last: Stamp,
+}
+
+impl Hlc {
+    /// Returns a stamp for an event at physical time `now_millis`. It is larger than all earlier stamps, up
+    /// to [`Stamp::MAX`]. At that value the clock stops, and only dots break ties.
+    pub fn tick(&mut self, now_millis: u64) -> Stamp {
+        let physical = Stamp::from_millis(now_millis);
+        // Usually the physical time is ahead, and the counter starts again at zero. If that time has stood
+        // still or stepped back, or an observed stamp is ahead of it, the successor of the last stamp keeps
+        // the order.
+        let stamp = self.last.next().max(physical);
+        debug_assert!(stamp > self.last || stamp == Stamp::MAX, "stamps increase until the clock stops");
+        self.last = stamp;
+        stamp
+    }
+
+    /// Makes later stamps larger than `stamp`.
+    pub fn observe(&mut self, stamp: Stamp) {
+        // Stamps arrive in any order, and an old one must not set the clock back.
+        self.last = self.last.max(stamp);
+    }
+
+    /// Returns the largest stamp that the clock returned or observed.
+    #[must_use]
+    pub const fn last(&self) -> Stamp {
+        self.last
     }
 }
 
@@ -95,6 +159,7 @@ pub struct SystemClock;
 #[cfg(all(feature = "browser", target_arch = "wasm32", target_os = "unknown"))]
 impl Clock for SystemClock {
     fn now_millis(&mut self) -> u64 {
+        // `SystemTime::now` panics in a browser.
         js_sys::Date::now() as u64
     }
 }
@@ -106,44 +171,10 @@ impl Clock for SystemClock {
         reason = "the one place in the crate that reads a clock, on request"
     )]
     fn now_millis(&mut self) -> u64 {
-        let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
-        since.map_or(0, |since| u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
-    }
-}
-
-/// The state of a hybrid logical clock: the largest stamp that it returned or observed.
-///
-/// ```
-/// use crdt_core::clock::{Hlc, Stamp};
-///
-/// let mut clock = Hlc::default();
-/// let first = clock.tick(1_000);
-/// let second = clock.tick(400); // physical time stepped back
-/// assert!(second > first);
-/// clock.observe(Stamp::from_millis(5_000));
-/// assert!(clock.tick(1_001) > Stamp::from_millis(5_000));
-/// ```
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Hlc {
-    last: Stamp,
-}
-
-impl Hlc {
-    /// Returns a stamp for an event at physical time `now_millis`. It is larger than all earlier stamps, up
-    /// to [`Stamp::MAX`]. At that value the clock stops, and only dots break ties.
-    pub fn tick(&mut self, now_millis: u64) -> Stamp {
-        self.last = self.last.next().max(Stamp::from_millis(now_millis));
-        self.last
-    }
-
-    /// Makes later stamps larger than `stamp`.
-    pub fn observe(&mut self, stamp: Stamp) {
-        self.last = self.last.max(stamp);
-    }
-
-    /// Returns the largest stamp that the clock returned or observed.
-    #[must_use]
-    pub const fn last(&self) -> Stamp {
-        self.last
+        match std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH) {
+            Ok(since_epoch) => u64::try_from(since_epoch.as_millis()).unwrap_or(u64::MAX),
+            // The clock is set to a time before 1970. Writes must go on, and the counter alone orders them.
+            Err(_) => 0,
+        }
     }
 }
