@@ -1,4 +1,12 @@
-//! The right to write.
+//! The right to write: a replica id, its next sequence number, and its clock.
+//!
+//! A document is only data, and anyone may copy it. The state that must exist once is in the [`Replica`]:
+//!
+//! - Its sequence numbers only grow, across all documents that it edits. So no dot gets two meanings (I7).
+//! - Its logical clock only advances, with one exception: if the physical clock returns from far in the
+//!   future, it follows.
+//!
+//! An edit works on copies of both, and calls [`Replica::advance`] only if it succeeds.
 
 mod run_lengths;
 
@@ -10,6 +18,10 @@ pub(crate) use self::run_lengths::{RunEvent, RunLengths};
 use crate::clock::SystemClock;
 use crate::clock::{Clock, Hlc, Stamp};
 use crate::dot::{Dot, ReplicaId};
+
+/// Timestamps keep their order if the physical clock steps back by up to this many milliseconds. After a larger
+/// step the clock was wrong before, and timestamps follow it back.
+const LARGEST_CORRECTION: u64 = 60_000;
 
 /// The right to write under one replica id.
 ///
@@ -46,16 +58,22 @@ use crate::dot::{Dot, ReplicaId};
 #[doc(alias = "actor")]
 pub struct Replica {
     id: ReplicaId,
+    /// The lowest sequence number that no finished edit has used. It is at least 1.
     next: u64,
-    /// Counters continue no run that began at or before this sequence number.
+    /// Counters continue no run that began at or before this sequence number. A *run* is a series of this
+    /// replica's increments that share one running total. A fork closes the runs of a replica that it takes
+    /// over.
     pub(crate) closed: u64,
     /// The highest start of a counter run that this replica has [ended](RunEvent::Ended).
     pub(crate) last_ended: u64,
-    /// `None` until the replica edits a document that lacks one of its writes.
+    /// The lengths of its counter runs, so that only one copy of a document continues each. It is `None`
+    /// until the replica edits a document that lacks one of its writes.
     pub(crate) run_lengths: Option<Box<RunLengths>>,
     hlc: Hlc,
-    /// The largest timestamp that the caller trusts.
-    observed: Stamp,
+    /// The largest timestamp that the caller has passed to [`observe`](Self::observe). No reset of `hlc` goes
+    /// below it.
+    trusted: Stamp,
+    /// The source of physical time. Without one, timestamps are Lamport times.
     clock: Option<Box<dyn Clock + Send + Sync>>,
 }
 
@@ -90,12 +108,13 @@ impl Replica {
     pub fn new(id: ReplicaId) -> Self {
         Self {
             id,
+            // Sets of dots use 0 for "none".
             next: 1,
             closed: 0,
             last_ended: 0,
             run_lengths: None,
             hlc: Hlc::default(),
-            observed: Stamp::default(),
+            trusted: Stamp::default(),
             clock: None,
         }
     }
@@ -132,7 +151,8 @@ impl Replica {
     /// Merging does not do this, because the caller must first decide how far to trust a foreign clock. A
     /// write is always visible to its writer.
     pub fn observe(&mut self, stamp: Stamp) {
-        self.observed = self.observed.max(stamp);
+        // The clock alone cannot tell this stamp from its own ones, and a reset must keep it.
+        self.trusted = self.trusted.max(stamp);
         self.hlc.observe(stamp);
     }
 
@@ -141,27 +161,38 @@ impl Replica {
         self.hlc
     }
 
-    /// Returns the physical time. If the physical clock stepped back, later timestamps follow it again.
+    /// Returns the physical time, or 0 without a clock. If the physical clock has stepped far back, it also
+    /// resets the logical clock, so that later timestamps follow the physical one again.
     pub(crate) fn now_millis(&mut self) -> u64 {
         let Some(clock) = self.clock.as_mut() else { return 0 };
-        let now = clock.now_millis();
-        let trusted = self.observed.millis().max(now);
-        if self.hlc.last().millis() > trusted.saturating_add(LARGEST_CORRECTION) {
+        let now_millis = clock.now_millis();
+
+        // The logical clock has two good reasons for its value: the physical time, and a stamp that the
+        // caller trusts.
+        let justified_millis = self.trusted.millis().max(now_millis);
+        if self.hlc.last().millis() > justified_millis.saturating_add(LARGEST_CORRECTION) {
+            // It is far ahead of both, so an earlier reading was wrong. Without a reset, this replica would
+            // win all conflicts until the real time has caught up, which can take years.
             self.hlc = Hlc::default();
-            self.hlc.observe(self.observed);
+            self.hlc.observe(self.trusted);
         }
-        now
+        debug_assert!(self.hlc.last() >= self.trusted, "the clock never falls behind a trusted stamp");
+        now_millis
     }
 
-    /// Returns the next free sequence number. The state can contain dots of this id up to `seen`.
-    pub(crate) fn next_seq(&self, seen: u64) -> u64 {
-        // Decoding refuses larger numbers. An invented number in memory must not stop the writer.
-        let seen = if seen >= Dot::MAX_SEQ { 0 } else { seen };
-        self.next.max(seen + 1)
+    /// Returns the next free sequence number for a document that has dots of this id up to `last_seen`.
+    pub(crate) fn next_seq(&self, last_seen: u64) -> u64 {
+        // No real writer reaches the limit, so such a dot is invented. Decoding would refuse all numbers
+        // above it, and skipping past it would thus stop this writer forever.
+        let last_seen = if last_seen >= Dot::MAX_SEQ { 0 } else { last_seen };
+        // The replica is ahead if it has written to other documents. The document is ahead if another writer
+        // has used this id, and its merge would ignore a new entry under a seen dot.
+        self.next.max(last_seen + 1)
     }
 
     /// Marks sequence numbers below `next` and timestamps up to that of `hlc` as used.
     pub(crate) fn advance(&mut self, next: u64, hlc: Hlc) {
+        // A number must never become free again, because its dot may have reached other replicas.
         self.next = self.next.max(next);
         self.hlc.observe(hlc.last());
     }
@@ -172,10 +203,6 @@ impl fmt::Debug for Replica {
         f.debug_struct("Replica").field("id", &self.id).field("next", &self.next).finish_non_exhaustive()
     }
 }
-
-/// Timestamps keep their order if the physical clock steps back by up to this many milliseconds. After a larger
-/// step the clock was wrong before, and timestamps follow it back.
-const LARGEST_CORRECTION: u64 = 60_000;
 
 #[cfg(test)]
 mod tests {
