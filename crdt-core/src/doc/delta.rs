@@ -1,4 +1,16 @@
-//! Deltas: parts of a state to send.
+//! Deltas: the parts of a state that travel between replicas, and the merge of two of them.
+//!
+//! A delta has live entries and *dead* dots, whose entries were removed. Its causal context is the union of
+//! both, and is not stored. Each delta keeps two invariants:
+//!
+//! - The entries ascend by dot, and no dot occurs twice. Searches and the encoding rely on this order (I9).
+//! - No dot is both live and dead. If two deltas disagree about a dot, it is dead, because a removal is
+//!   final.
+//!
+//! One entry can stand for a *run* of characters with consecutive dots, and is then listed under its first
+//! dot (I43). So an operation on dots may have to cut an entry. A delta from a build with other types can
+//! also have *kept bytes*: whole entries that this build cannot read, and the originals of entries that it
+//! has read in part (I10).
 
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
@@ -35,35 +47,24 @@ use crate::view::{Crdt, runs};
 /// ```
 #[must_use = "a delta that reaches nobody leaves the other replicas behind"]
 pub struct Delta<T: Crdt> {
-    /// Ascending by dot, without duplicates. An entry can stand for a [run](runs) of characters. The carrier holds the
-    /// entries that this build cannot read.
+    /// The readable entries, ascending by dot and without duplicates. If the delta has kept bytes, the list
+    /// holds them too, in its *carrier*. So other deltas need no room for them.
     pub(crate) entries: Few<(Dot, T::Entry), ColdBox<Mixed<T>>>,
     /// Dots that were seen and are not live. It contains no dot of an entry.
     pub(crate) dead: CausalContext,
-    /// One entry for each dot, once a caller has asked for that. The list is empty if there is no run.
+    /// The cache of [`entries`](Self::entries): the same entries, with each run cut into single characters.
+    /// The list is empty if there is no run.
     singles: OnceBox<Vec<(Dot, T::Entry)>>,
 }
 
 impl<T: Crdt> Delta<T> {
+    /// Creates a delta. The entries must ascend by dot, and `dead` must have none of their dots.
     #[inline]
     pub(crate) fn new(
         entries: impl Into<Few<(Dot, T::Entry), ColdBox<Mixed<T>>>>,
         dead: CausalContext,
     ) -> Self {
         Self { entries: entries.into(), dead, singles: OnceBox::new() }
-    }
-
-    /// Returns a copy in which `rename` has replaced or dropped the dot of each entry.
-    #[cfg(feature = "codec")]
-    #[inline(never)]
-    pub(crate) fn renamed(&self, dead: CausalContext, rename: &dyn Fn(Dot) -> Option<Dot>) -> Self {
-        let mut entries = Vec::new();
-        for (dot, entry) in self.entries.iter() {
-            if let Some(dot) = rename(*dot) {
-                entries.push((dot, entry.clone()));
-            }
-        }
-        Self::new(entries, dead)
     }
 
     /// Returns whether merging the delta changes nothing in any state.
@@ -81,16 +82,8 @@ impl<T: Crdt> Delta<T> {
         if !T::HAS_RUNS {
             return &self.entries;
         }
-        let singles = self.singles.get_or_init(|| {
-            let mut singles = Vec::new();
-            if self.entries.iter().any(|(_, entry)| runs::span::<T>(entry) > 1) {
-                for entry in self.entries.iter() {
-                    let mut seqs = (entry.0.seq..=runs::last_seq::<T>(entry)).map(|seq| (seq, seq));
-                    runs::cut::<T>(entry, &mut seqs, &mut |single| singles.push(single));
-                }
-            }
-            Box::new(singles)
-        });
+        let singles = self.singles.get_or_init(|| Box::new(self.cut_into_singles()));
+        // An empty cache means that no entry is a run, so the stored list already has one entry for each dot.
         if singles.is_empty() { &self.entries } else { singles }
     }
 
@@ -119,10 +112,12 @@ impl<T: Crdt> Delta<T> {
     #[doc(hidden)]
     pub fn live(&self) -> CausalContext {
         let mut live: CausalContext = self.first_dots().collect();
-        for entry in self.entries.iter().filter(|(_, entry)| runs::span::<T>(entry) > 1) {
-            live.insert_range(entry.0.replica, entry.0.seq, runs::last_seq::<T>(entry));
+        // A run also has the dots after its first one.
+        for run in self.entries.iter().filter(|(_, entry)| runs::span::<T>(entry) > 1) {
+            live.insert_range(run.0.replica, run.0.seq, runs::last_seq::<T>(run));
         }
-        if self.entries.carrier().is_some() {
+        // Unreadable entries are as live as the others.
+        if self.has_kept_bytes() {
             live.union_with(&self.unread().iter().map(dot_of).collect());
         }
         live
@@ -138,8 +133,10 @@ impl<T: Crdt> Delta<T> {
 
     /// Returns the stamps of the entries.
     pub fn stamps(&self) -> impl Iterator<Item = Stamp> + '_ {
-        let unread = self.unread().iter().filter_map(|(_, kept)| kept.stamp);
-        self.entries.iter().filter_map(|(_, entry)| T::stamp(entry)).chain(unread)
+        // Unreadable entries count too, because their stamps decide conflicts on the builds that can read
+        // them.
+        let unread_stamps = self.unread().iter().filter_map(|(_, kept)| kept.stamp);
+        self.entries.iter().filter_map(|(_, entry)| T::stamp(entry)).chain(unread_stamps)
     }
 
     /// Merges another delta into this one. The result has the same effect as both.
@@ -147,21 +144,41 @@ impl<T: Crdt> Delta<T> {
     /// The cost is the size of the smaller delta, plus the part of the larger one from the first affected dot
     /// on. So merged updates that grow in the order of dots are not copied each time.
     pub fn merge(&mut self, mut other: Self) {
+        // The merge is commutative, so the larger delta can be the one that stays in place.
         if other.size() > self.size() {
             mem::swap(self, &mut other);
         }
-        let has_kept = self.entries.carrier().is_some() || other.entries.carrier().is_some();
-        let kept =
-            has_kept.then(|| join_kept(self.take_kept(), other.take_kept(), [&self.dead, &other.dead]));
+        // Kept bytes merge separately. They must come out first, because the list of entries drops them
+        // below.
+        let kept = if self.has_kept_bytes() || other.has_kept_bytes() {
+            Some(join_kept(self.take_kept(), other.take_kept(), [&self.dead, &other.dead]))
+        } else {
+            None
+        };
+
+        // The entries before the first affected one stay where they are. Only the tail is built again.
         let first_touched = self.first_touched_by(&other);
         let mut entries = mem::take(&mut self.entries).into_vec();
-        let old = entries.split_off(first_touched);
-        let mut tail = Vec::with_capacity(old.len() + other.entries.len());
-        runs::extend_without::<T>(&mut tail, old, &|id| other.dead.get(id));
+        let old_tail = entries.split_off(first_touched);
+
+        // Each side loses the entries that are dead on the other side. Otherwise a removed entry would come
+        // back.
+        let mut tail = Vec::with_capacity(old_tail.len() + other.entries.len());
+        runs::extend_without::<T>(&mut tail, old_tail, &|id| other.dead.get(id));
         runs::extend_without::<T>(&mut tail, other.entries.into_vec(), &|id| self.dead.get(id));
+
+        // Both sides can have the same dots. The sort makes such entries neighbours, and each dot is appended
+        // once.
         sort::by_dot(&mut tail);
-        tail.into_iter().for_each(|entry| append::<T>(&mut entries, entry));
-        (self.entries, self.singles) = (entries.into(), OnceBox::new());
+        for entry in tail {
+            append_new_part::<T>(&mut entries, entry);
+        }
+        self.entries = entries.into();
+        // The cache describes the old entries.
+        self.singles = OnceBox::new();
+
+        // A dead dot stays even if it has just cancelled an entry, because a receiver may have that entry
+        // already.
         self.dead.union_with(&other.dead);
         if let Some(kept) = kept {
             self.put_kept(kept);
@@ -171,28 +188,81 @@ impl<T: Crdt> Delta<T> {
     /// Returns this delta as if it had never seen these dots.
     #[doc(hidden)]
     pub fn without(mut self, dots: &CausalContext) -> Self {
+        // A merged removal cuts the entries of these dots out, also from runs and kept bytes.
         self.merge(Self::new(Few::default(), dots.clone()));
+        // The dots must not stay dead, or the result would remove their entries at a receiver.
         self.dead = self.dead.difference(dots);
         self
     }
 
+    /// Returns a copy in which `rename` has replaced or dropped the dot of each entry. The copy has the dead
+    /// dots `dead`, and no kept bytes.
+    #[cfg(feature = "codec")]
+    #[inline(never)]
+    pub(crate) fn renamed(&self, dead: CausalContext, rename: &dyn Fn(Dot) -> Option<Dot>) -> Self {
+        let mut entries = Vec::new();
+        for (dot, entry) in self.entries.iter() {
+            if let Some(dot) = rename(*dot) {
+                entries.push((dot, entry.clone()));
+            }
+        }
+        Self::new(entries, dead)
+    }
+
+    /// Returns whether the delta has unreadable entries, or the original bytes of entries that were read in
+    /// part.
+    #[inline]
+    pub(super) fn has_kept_bytes(&self) -> bool {
+        self.entries.carrier().is_some()
+    }
+
+    /// Returns one entry for each dot, or an empty list if no entry is a run.
+    fn cut_into_singles(&self) -> Vec<(Dot, T::Entry)> {
+        let mut singles = Vec::new();
+        if self.entries.iter().any(|(_, entry)| runs::span::<T>(entry) > 1) {
+            for entry in self.entries.iter() {
+                let mut ranges = (entry.0.seq..=runs::last_seq::<T>(entry)).map(|seq| (seq, seq));
+                runs::cut::<T>(entry, &mut ranges, &mut |single| singles.push(single));
+            }
+        }
+        singles
+    }
+
+    /// Returns a measure of the work to merge this delta into another one.
     fn size(&self) -> usize {
         self.entries.len() + self.dead.runs()
     }
 
-    /// Returns the position of the first entry that a merge of `other` removes, duplicates or moves.
+    /// Returns the position of the first entry that a merge of `other` removes, duplicates or moves. If there
+    /// is none, it returns the number of entries.
     fn first_touched_by(&self, other: &Self) -> usize {
-        let place = |dot| {
-            self.entries.partition_point(|mine| Dot::new(mine.0.replica, runs::last_seq::<T>(mine)) < dot)
-        };
-        let first_added = other.entries.first().map(|(dot, _)| place(*dot));
-        let runs = other.dead.iter().flat_map(|(id, dead)| dead.iter().map(move |run| (id, run)));
-        let mut removed = runs.filter_map(|(id, (first, last))| {
-            let at = place(Dot::new(id, first));
-            self.entries.get(at).filter(|(dot, _)| *dot <= Dot::new(id, last)).map(|_| at)
-        });
-        // Runs ascend, and so do the positions that they affect.
-        [first_added, removed.next()].into_iter().flatten().min().unwrap_or(self.entries.len())
+        let end = self.entries.len();
+        // The entries of `other` ascend, so its first one lands furthest to the front.
+        let first_added = other.entries.first().map_or(end, |(dot, _)| self.position_from(*dot));
+        let first_removed = self.first_position_among(&other.dead).unwrap_or(end);
+        first_added.min(first_removed)
+    }
+
+    /// Returns the position of the first entry that has one of these dots.
+    fn first_position_among(&self, dots: &CausalContext) -> Option<usize> {
+        // The ranges ascend like the entries, so the first hit is the lowest position.
+        for (id, seqs) in dots.iter() {
+            for (first, last) in seqs.iter() {
+                // This entry does not end before the range. So they overlap, unless it begins after the
+                // range.
+                let position = self.position_from(Dot::new(id, first));
+                if self.entries.get(position).is_some_and(|(start, _)| *start <= Dot::new(id, last)) {
+                    return Some(position);
+                }
+            }
+        }
+        None
+    }
+
+    /// Returns the position of the first entry that has this dot or a later one.
+    fn position_from(&self, dot: Dot) -> usize {
+        // Compare the last dot of each entry, because `dot` can be in the middle of a run.
+        self.entries.partition_point(|entry| Dot::new(entry.0.replica, runs::last_seq::<T>(entry)) < dot)
     }
 }
 
@@ -200,15 +270,20 @@ fn dot_of<E>((dot, _): &(Dot, E)) -> Dot {
     *dot
 }
 
-/// Appends the part of an entry that the last one does not have. No entry of the list begins after it.
-fn append<T: Crdt>(entries: &mut Vec<(Dot, T::Entry)>, entry: (Dot, T::Entry)) {
-    let last = entries.last().filter(|last| last.0.replica == entry.0.replica).map(runs::last_seq::<T>);
-    match last.filter(|last| *last >= entry.0.seq) {
-        Some(_) if !T::HAS_RUNS => {}
-        Some(last) => {
-            runs::cut_out::<T>(entry, Some(&Intervals::from_run(1, last)), &mut |part| entries.push(part))
+/// Appends the part of an entry whose dots the list does not have yet. No entry of the list may begin after
+/// this one.
+fn append_new_part<T: Crdt>(entries: &mut Vec<(Dot, T::Entry)>, entry: (Dot, T::Entry)) {
+    let previous = entries.last().filter(|previous| previous.0.replica == entry.0.replica);
+    match previous.map(runs::last_seq::<T>) {
+        Some(previous_end) if previous_end >= entry.0.seq => {
+            // Equal dots have equal content (I2), so the overlap is a duplicate. Only a run can reach beyond
+            // it.
+            if T::HAS_RUNS {
+                let covered = Intervals::from_run(1, previous_end);
+                runs::cut_out::<T>(entry, Some(&covered), &mut |part| entries.push(part));
+            }
         }
-        None => entries.push(entry),
+        _ => entries.push(entry),
     }
 }
 
@@ -228,7 +303,8 @@ impl<T: Crdt> Extend<Self> for Delta<T> {
 /// [Merges](Delta::merge) deltas into one.
 impl<T: Crdt> FromIterator<Self> for Delta<T> {
     fn from_iter<I: IntoIterator<Item = Self>>(deltas: I) -> Self {
-        // Merge in pairs. In a row, the deltas of many writers would take quadratic time.
+        // Merge in pairs, and put each result at the back, so that the deltas grow evenly. If one delta took
+        // in all others, many writers would cause quadratic time, because each merge would rebuild its tail.
         let mut queue: VecDeque<Self> = deltas.into_iter().collect();
         loop {
             let mut first = queue.pop_front().unwrap_or_default();
@@ -248,8 +324,10 @@ impl<T: Crdt> Clone for Delta<T> {
 /// Deltas are equal if they have the same live and dead dots, because a dot never has two meanings.
 impl<T: Crdt> PartialEq for Delta<T> {
     fn eq(&self, other: &Self) -> bool {
-        let unread = |delta: &Self| delta.unread().iter().map(dot_of).collect::<Vec<_>>();
-        self.dead == other.dead && self.live() == other.live() && unread(self) == unread(other)
+        // Compare dots and not entries, because equal deltas can divide their characters into different runs.
+        self.dead == other.dead
+            && self.live() == other.live()
+            && self.unread().iter().map(dot_of).eq(other.unread().iter().map(dot_of))
     }
 }
 

@@ -32,7 +32,7 @@ impl<'a, T: Crdt> Filling<'a, T> {
     pub(crate) fn new(live: &'a [(ReplicaId, Intervals)], entries: usize) -> Self {
         let mut doc = Doc::<T>::default();
         for (id, seqs) in live {
-            let place = doc.place(*id);
+            let place = doc.intern_replica(*id);
             seqs.iter().for_each(|(first, last)| _ = doc.index.see(place, first, last));
         }
         Self { doc, live, slots: Vec::with_capacity(entries), texts: Default::default() }
@@ -134,7 +134,7 @@ impl<T: Crdt> Doc<T> {
     /// Marks dots as seen, and leaves the live ones among them.
     pub(crate) fn see(&mut self, dots: &CausalContext) {
         for (id, seqs) in dots.iter() {
-            let place = self.place(id);
+            let place = self.intern_replica(id);
             seqs.iter().for_each(|(first, last)| _ = self.index.see(place, first, last));
         }
         if self.index.wants_repack() {
@@ -149,7 +149,7 @@ impl<T: Crdt> Doc<T> {
             self.join_owned((dot, entry));
             return;
         }
-        let dot = LocalDot::new(self.place(dot.replica), dot.seq);
+        let dot = LocalDot::new(self.intern_replica(dot.replica), dot.seq);
         if self.index.replica(dot.replica()).is_some_and(|replica| replica.context.contains(dot.seq())) {
             return;
         }

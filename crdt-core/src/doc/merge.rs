@@ -1,11 +1,40 @@
-//! The merge.
+//! The merge, which is the same for all types (I1).
+//!
+//! A state has live entries `L` and a causal context `C`, the set of all dots that it has seen. A dot is
+//! *dead* if it is in `C` and has no live entry. Two states merge as follows:
+//!
+//! ```text
+//! live    = (L₁ ∩ L₂) ∪ (L₁ \ C₂) ∪ (L₂ \ C₁)
+//! context = C₁ ∪ C₂
+//! ```
+//!
+//! A delta lists its live entries and its dead dots, so the formula becomes two rules:
+//!
+//! 1. **Add an entry, unless the context already has its dot.** A seen dot is live or was removed, and must
+//!    stay so.
+//! 2. **Remove the entries of the dead dots.**
+//!
+//! The context gets the dots of both kinds. So a removal that arrives before its entry still removes it, and
+//! neither the order nor a repetition of deltas affects the result.
+//!
+//! Each step keeps the two halves of a document consistent: the index lists a dot with a slot exactly if the
+//! view has its entry in that slot. In this file, a *place* is the position of a replica in the id table, and
+//! each `bool` result tells whether the document has changed, unless the function says otherwise.
+//!
+//! Two special cases follow the same rules:
+//!
+//! - A *run* is a series of characters with consecutive dots. It is added or removed at once, with the result
+//!   of single characters (I43). Only types with [`Crdt::HAS_RUNS`] have runs.
+//! - An *unreadable* entry has a key or value that this build cannot decode. It is live in the index, but its
+//!   bytes are kept outside the view (I10).
 
 use alloc::vec::Vec;
 use core::hint::black_box;
 
+use super::index::ReplicaIndex;
 use super::news::News;
 use super::{Delta, Doc, ROOT};
-use crate::clock::{BLOCK, CausalContext};
+use crate::clock::{BLOCK, Bits, CausalContext};
 use crate::dot::{Dot, ReplicaId};
 use crate::few::Few;
 use crate::view::{At, Crdt, LocalDot, runs};
@@ -20,118 +49,11 @@ impl<T: Crdt> Doc<T> {
     /// logarithm of the document's size.
     #[doc(alias("apply", "join"))]
     pub fn merge(&mut self, mut delta: Delta<T>) -> bool {
-        let mut changed = delta.entries.carrier().is_some() && self.join_unread_of(&mut delta);
-        if T::HAS_RUNS && delta.entries.windows(2).any(|pair| is_run::<T>(&pair[0], &pair[1])) {
-            return self.join_entries(&delta.entries) | self.join_dead(&delta.dead) | changed;
-        }
-        delta.entries.drain(|entry| changed |= self.join_owned(entry));
-        self.join_dead(&delta.dead) | changed
-    }
-
-    /// Merges the delta of an edit, which is sent afterwards. It therefore copies the new entries.
-    pub(crate) fn merge_ref(&mut self, delta: &Delta<T>) {
-        let has_all_causes = self.has_all_causes;
-        // An edit writes no entry that its own build cannot read.
-        self.join_entries(&delta.entries);
-        self.join_dead(&delta.dead);
-        self.has_all_causes = has_all_causes;
-    }
-
-    /// Adds copies of the entries whose dots have not been seen.
-    fn join_entries(&mut self, entries: &[(Dot, T::Entry)]) -> bool {
-        let mut changed = false;
-        for run in entries.chunk_by(is_run::<T>) {
-            if T::HAS_RUNS && run.len() > 1 && self.join_run(run) {
-                changed = true;
-                continue;
-            }
-            for entry in run {
-                changed |= if T::HAS_RUNS && runs::span::<T>(&entry.1) > 1 {
-                    self.join_characters(entry)
-                } else {
-                    self.join_entry(entry.0, |root, at, dot| root.take_in_copy(at, dot, &entry.1))
-                };
-            }
-        }
-        changed
-    }
-
-    /// Adds an entry, as far as its dots have not been seen.
-    #[inline]
-    pub(crate) fn join_owned(&mut self, entry: (Dot, T::Entry)) -> bool {
-        if T::HAS_RUNS && runs::span::<T>(&entry.1) > 1 {
-            return self.join_characters(&entry);
-        }
-        self.join_entry(entry.0, |root, at, dot| root.take_in(at, dot, entry.1))
-    }
-
-    /// Adds the parts of a run of characters whose dots have not been seen.
-    fn join_characters(&mut self, run: &(Dot, T::Entry)) -> bool {
-        let (place, mut unseen) = (self.place(run.0.replica), <Few<_>>::default());
-        let (first, last) = (run.0.seq, runs::last_seq::<T>(run));
-        if let Some(replica) = self.index.replica(place) {
-            replica.context.for_each_gap(first, last, |first, last| unseen.push((first, last)));
-        }
-        self.index.see(place, first, last);
-        let mut add = |(dot, entry): &(Dot, T::Entry)| {
-            let mut at = At::new(&self.ids, &mut self.unknown, ROOT);
-            let slot = self.root.take_in_copy(&mut at, LocalDot::new(place, dot.seq), entry);
-            self.index.add_run(place, (dot.seq, runs::span::<T>(entry)), slot, T::is_same_slot);
-        };
-        if *unseen == [(first, last)] {
-            add(run);
-        } else {
-            runs::cut::<T>(run, &mut unseen.iter().copied(), &mut |part| add(&part));
-        }
-        !unseen.is_empty()
-    }
-
-    /// Adds entries at once, if their dots come after all others of their replica.
-    fn join_run(&mut self, run: &[(Dot, T::Entry)]) -> bool {
-        let (first, count) = (run[0].0, run.len() as u64);
-        let place = self.place(first.replica);
-        if self.index.replica(place).is_some_and(|replica| replica.context.max() >= first.seq) {
-            return false;
-        }
-        self.index.see(place, first.seq, first.seq + (count - 1));
-        let mut at = At::new(&self.ids, &mut self.unknown, ROOT);
-        let entries = &mut run.iter().map(|(_, entry)| entry);
-        let slot = self.root.take_in_run(&mut at, LocalDot::new(place, first.seq), entries);
-        self.index.add_run(place, (first.seq, count), slot, T::is_same_slot);
-        true
-    }
-
-    /// Adds an entry, unless its dot has been seen.
-    pub(crate) fn join_entry(
-        &mut self,
-        dot: Dot,
-        insert: impl FnOnce(&mut T, &mut At<'_>, LocalDot) -> T::Slot,
-    ) -> bool {
-        let place = self.place(dot.replica);
-        self.insert_entry(place, dot.seq, insert)
-    }
-
-    /// Marks dots as seen and removes the live ones. If many entries are gone, it also frees their memory.
-    #[inline]
-    pub(crate) fn join_dead(&mut self, dead: &CausalContext) -> bool {
-        !dead.is_empty() && self.join_some_dead(dead)
-    }
-
-    fn join_some_dead(&mut self, dead: &CausalContext) -> bool {
-        let mut changed = false;
-        // Go backwards, because views find the newest entries fastest.
-        for (id, dead) in dead.iter().rev() {
-            if self.index.ended().get(id).is_some_and(|gone| gone.is_superset(dead)) {
-                continue;
-            }
-            let place = self.place(id);
-            for (first, last) in dead.iter().rev() {
-                changed |= self.remove_dots(place, first, last);
-            }
-        }
-        if self.index.wants_repack() {
-            self.repack();
-        }
+        // Rule 1: add the entries whose dots are new.
+        let mut changed = self.join_live(&mut delta);
+        // Rule 2: remove the entries of the dead dots. A delta can have news of both kinds, so both rules
+        // always run.
+        changed |= self.join_dead(&delta.dead);
         changed
     }
 
@@ -140,8 +62,15 @@ impl<T: Crdt> Doc<T> {
     /// If both documents know the same about a replica, that replica costs one step per run. Otherwise it
     /// costs a bitmap per 256 dots, plus the difference.
     pub fn merge_from(&mut self, other: &Self) -> bool {
+        // The steps below clear the flag. But a whole document brings the causes of its entries along, if it
+        // has them.
         let has_all_causes = self.has_all_causes && other.has_all_causes;
+        // These are the dots of the smallest delta from `other`. Its entries are copied straight from view to
+        // view.
         let News { live, dead } = other.news_since(self);
+
+        // Rule 1. Kept bytes go first, because the original bytes of an entry are accepted only while its dot
+        // is new.
         let mut changed = false;
         for (dot, kept) in other.unread.among(&other.ids, &live) {
             changed |= self.join_unread(dot, kept);
@@ -149,25 +78,13 @@ impl<T: Crdt> Doc<T> {
         if let Some(source) = other.source() {
             self.join_source(other, source, &live);
         }
-        let mut copies = Vec::new();
-        for (there, number, dots) in live {
-            let Some(replica) = other.index.replica(there) else { continue };
-            let here = self.place(replica.id);
-            let near = replica.slots(number, dots).map(|(_, slot)| self.root.look_ahead(&other.root, slot));
-            black_box(near.fold(0, |all, one| all ^ one));
-            if T::HAS_RUNS && replica.runs(number, dots).any(|(_, count, _)| count > 1) {
-                copies.clear();
-                other.copy_entries((there, replica), number, dots, &mut copies);
-                changed |= self.join_entries(&copies);
-                continue;
-            }
-            for (seq, slot) in replica.slots(number, dots) {
-                let from = (LocalDot::new(there, seq), slot);
-                changed |= self.insert_entry(here, seq, |root, at, dot| {
-                    root.take_in_from(at, dot, &other.root, other.look(), from)
-                });
-            }
+        let mut buffer = Vec::new();
+        for (other_place, block, dots) in live {
+            let Some(replica) = other.index.replica(other_place) else { continue };
+            changed |= self.join_block(other, (other_place, replica), block, dots, &mut buffer);
         }
+
+        // Rule 2.
         changed |= self.join_dead(&dead);
         self.has_all_causes = has_all_causes;
         changed
@@ -177,91 +94,320 @@ impl<T: Crdt> Doc<T> {
     ///
     /// Call it as `Doc::sync(&mut laptop, &mut phone)`. A method could hide one of your struct.
     pub fn sync(one: &mut Self, other: &mut Self) -> bool {
-        one.merge_from(other) | other.merge_from(one)
+        let mut changed = one.merge_from(other);
+        changed |= other.merge_from(one);
+        changed
     }
 
-    /// Returns the position of `id` in the id table, and adds the id if necessary.
-    pub(super) fn place(&mut self, id: ReplicaId) -> u32 {
-        // Each new dot passes here. A caller that knows its origin sets the flag again.
+    /// Merges the delta of a local edit. It copies the new entries, because the caller still has to send the
+    /// delta.
+    pub(crate) fn merge_ref(&mut self, delta: &Delta<T>) {
+        let has_all_causes = self.has_all_causes;
+        // An edit writes no entry that its own build cannot read, so there are no bytes to keep.
+        self.join_copies(&delta.entries);
+        self.join_dead(&delta.dead);
+        // The writer saw only this document, so the edit brings no entry whose causes are missing here.
+        self.has_all_causes = has_all_causes;
+    }
+}
+
+// Rule 1: additions.
+impl<T: Crdt> Doc<T> {
+    /// Adds those entries of a delta whose dots are new. It may move them out of the delta, and leaves the
+    /// dead dots.
+    #[inline]
+    fn join_live(&mut self, delta: &mut Delta<T>) -> bool {
+        // Bytes that this build cannot fully read go first. The original bytes of an entry are accepted only
+        // while its dot is new, so they would be lost after the entry itself.
+        let mut changed = delta.has_kept_bytes() && self.join_unread_of(delta);
+
+        if T::HAS_RUNS && delta.entries.windows(2).any(|pair| continues_run::<T>(&pair[0], &pair[1])) {
+            // A view takes a run faster than its single characters, but only by reference.
+            changed |= self.join_copies(&delta.entries);
+        } else {
+            delta.entries.drain(|entry| changed |= self.join_owned(entry));
+        }
+        changed
+    }
+
+    /// Moves an entry into the document, as far as its dots are new.
+    #[inline]
+    pub(crate) fn join_owned(&mut self, entry: (Dot, T::Entry)) -> bool {
+        if T::HAS_RUNS && runs::span::<T>(&entry.1) > 1 {
+            return self.join_characters(&entry);
+        }
+        let (dot, entry) = entry;
+        self.join_entry(dot, |view, at, dot| view.take_in(at, dot, entry))
+    }
+
+    /// Adds an entry with one dot, unless that dot has been seen. `take_in` puts the entry into the view.
+    fn join_entry(
+        &mut self,
+        dot: Dot,
+        take_in: impl FnOnce(&mut T, &mut At<'_>, LocalDot) -> T::Slot,
+    ) -> bool {
+        let place = self.intern_replica(dot.replica);
+        self.insert_entry(place, dot.seq, take_in)
+    }
+
+    /// Works like [`join_entry`](Self::join_entry), for a replica whose place is known.
+    fn insert_entry(
+        &mut self,
+        place: u32,
+        seq: u64,
+        take_in: impl FnOnce(&mut T, &mut At<'_>, LocalDot) -> T::Slot,
+    ) -> bool {
+        // `see` adds the dot to the context, and returns whether it was new.
+        if !self.index.see(place, seq, seq) {
+            // If the dot is live, the view already has this very entry (I2). If it is dead, a late duplicate
+            // must not revive the entry.
+            return false;
+        }
+        let mut at = At::new(&self.ids, &mut self.unknown, ROOT);
+        let slot = take_in(&mut self.root, &mut at, LocalDot::new(place, seq));
+        // A removal names only the dot. The index keeps the slot, so that rule 2 finds the entry in the view.
+        self.index.add(place, seq, slot, T::is_same_slot);
+        true
+    }
+
+    /// Adds copies of the entries whose dots are new.
+    fn join_copies(&mut self, entries: &[(Dot, T::Entry)]) -> bool {
+        let mut changed = false;
+        // In a type without runs, each chunk is one entry.
+        for run in entries.chunk_by(continues_run::<T>) {
+            if T::HAS_RUNS && run.len() > 1 && self.try_append_run(run) {
+                changed = true;
+                continue;
+            }
+            for entry in run {
+                changed |= if T::HAS_RUNS && runs::span::<T>(&entry.1) > 1 {
+                    self.join_characters(entry)
+                } else {
+                    self.join_entry(entry.0, |view, at, dot| view.take_in_copy(at, dot, &entry.1))
+                };
+            }
+        }
+        changed
+    }
+
+    /// Adds copies of the readable entries that `other` has under some `dots` of one block. A block is a
+    /// range of [`BLOCK`] sequence numbers of one replica. `buffer` only saves allocations between calls.
+    #[inline]
+    fn join_block(
+        &mut self,
+        other: &Self,
+        (other_place, replica): (u32, &ReplicaIndex<T::Slot>),
+        block: u64,
+        dots: Bits,
+        buffer: &mut Vec<(Dot, T::Entry)>,
+    ) -> bool {
+        // The two documents can have the same replica at different places.
+        let place = self.intern_replica(replica.id);
+
+        // Touch the memory of all insertions first, so that their cache misses overlap. The value means
+        // nothing, and `black_box` keeps the compiler from dropping the reads.
+        let reads = replica.slots(block, dots).map(|(_, slot)| self.root.look_ahead(&other.root, slot));
+        black_box(reads.fold(0, |sum, read| sum ^ read));
+
+        if T::HAS_RUNS && replica.runs(block, dots).any(|(_, count, _)| count > 1) {
+            // The entries of the previous block are already merged.
+            buffer.clear();
+            other.copy_entries((other_place, replica), block, dots, buffer);
+            return self.join_copies(buffer);
+        }
+        let mut changed = false;
+        for (seq, slot) in replica.slots(block, dots) {
+            let origin = (LocalDot::new(other_place, seq), slot);
+            changed |= self.insert_entry(place, seq, |view, at, dot| {
+                view.take_in_from(at, dot, &other.root, other.look(), origin)
+            });
+        }
+        changed
+    }
+
+    /// Returns the place of a replica, and adds the replica to the id table and the index if necessary.
+    pub(super) fn intern_replica(&mut self, id: ReplicaId) -> u32 {
+        // Each new dot passes here, and a delta does not name its causes. A caller that knows them restores
+        // the flag.
         self.has_all_causes = false;
         let place = self.ids.intern(id);
         if self.index.replica(place).is_none() {
             self.index.push_replica(id);
         }
+        debug_assert!(
+            self.index.replica(place).is_some_and(|replica| replica.id == id),
+            "the id table and the index have each replica at the same place"
+        );
         place
     }
+}
 
-    /// Adds an entry, unless its dot has been seen. A seen dot is already live, or gone.
-    fn insert_entry(
-        &mut self,
-        place: u32,
-        seq: u64,
-        insert: impl FnOnce(&mut T, &mut At<'_>, LocalDot) -> T::Slot,
-    ) -> bool {
-        if !self.index.see(place, seq, seq) {
-            return false;
-        }
-        let mut at = At::new(&self.ids, &mut self.unknown, ROOT);
-        let slot = insert(&mut self.root, &mut at, LocalDot::new(place, seq));
-        self.index.add(place, seq, slot, T::is_same_slot);
-        true
+// Rule 2: removals.
+impl<T: Crdt> Doc<T> {
+    /// Marks dots as seen and removes the live ones. If many entries are gone, it also frees their memory.
+    #[inline]
+    pub(crate) fn join_dead(&mut self, dead: &CausalContext) -> bool {
+        // Many deltas remove nothing, and this inlined test saves them a call.
+        !dead.is_empty() && self.join_nonempty_dead(dead)
     }
 
-    /// Marks dots as seen and removes the live ones.
-    fn remove_dots(&mut self, place: u32, first: u64, mut last: u64) -> bool {
-        let mut changed = self.index.see(place, first, last);
-        if let Some(source) = &mut self.unread.source {
-            source.remove(place, first, last);
-        }
-        while let Some(seq) = self.last_live(place, first, last) {
-            changed = true;
-            let from = self.remove_last(place, first, seq);
-            if from == first {
-                break;
+    fn join_nonempty_dead(&mut self, dead: &CausalContext) -> bool {
+        let mut changed = false;
+        // Go backwards, because views find the newest entries fastest.
+        for (id, dead_seqs) in dead.iter().rev() {
+            // A replica without live entries can leave the id table (I44). If all these dots were dead by
+            // then, they are no news, and must not bring the replica back into the table.
+            if self.index.ended().get(id).is_some_and(|ended| ended.is_superset(dead_seqs)) {
+                continue;
             }
-            last = from - 1;
+            let place = self.intern_replica(id);
+            for (first, last) in dead_seqs.iter().rev() {
+                changed |= self.remove_dots(place, first, last);
+            }
+        }
+        // A repack changes places and slots, so it waits until the loop holds none.
+        if self.index.wants_repack() {
+            self.repack();
         }
         changed
     }
 
-    /// Removes a live dot, and if the view can do this at once, others of its block from `first` on. Returns the number
-    /// of the first dot that is certainly gone.
-    fn remove_last(&mut self, place: u32, first: u64, seq: u64) -> u64 {
-        let dot = LocalDot::new(place, seq);
-        if !self.unread.is_empty() && self.remove_unread(dot) {
-            return seq;
+    /// Marks the dots `first..=last` of one replica as seen, and removes the live ones.
+    fn remove_dots(&mut self, place: u32, first: u64, mut last: u64) -> bool {
+        // A removal can overtake its entry. The context must get the dot now, so that rule 1 refuses the
+        // entry later. That is a change of the state, even if no entry goes.
+        let mut changed = self.index.see(place, first, last);
+        // An entry that this build has read only in part also has its original bytes here.
+        if let Some(source) = &mut self.unread.source {
+            source.remove(place, first, last);
         }
-        let mut at = At::new(&self.ids, &mut self.unknown, ROOT);
-        if !T::HAS_RUNS || seq == first || !self.unread.is_empty() {
-            if let Some(slot) = self.index.remove(place, seq) {
-                self.root.take_out(&mut at, dot, slot);
+        // Visit only live dots. A few bytes from a peer can name a range of 2⁶² dots (I5).
+        while let Some(seq) = self.last_live(place, first, last) {
+            changed = true;
+            let gone_from = self.remove_last(place, first, seq);
+            debug_assert!(
+                (first..=seq).contains(&gone_from),
+                "each step shrinks the range, and stays within it"
+            );
+            if gone_from == first {
+                break;
             }
-            return seq;
+            last = gone_from - 1;
         }
-        let first = first.max(seq / BLOCK * BLOCK);
-        for (first, count, slot) in self.index.remove_runs(place, first, seq).iter().rev() {
-            let first = LocalDot::new(place, *first);
-            if *count == 1 {
-                self.root.take_out(&mut at, first, *slot);
-            } else {
-                self.root.take_out_run(&mut at, first, *count, *slot);
-            }
-        }
-        first
+        changed
     }
 
-    /// Returns the highest live dot of a replica from `first` to `last`.
+    /// Returns the highest live dot of a replica in `first..=last`.
     fn last_live(&self, place: u32, first: u64, last: u64) -> Option<u64> {
         let replica = self.index.replica(place)?;
         if first == last {
+            // An overwrite supersedes a single dot, which needs no search through blocks.
             replica.is_live(first).then_some(first)
         } else {
             replica.last_live_in(first, last)
         }
     }
+
+    /// Removes the live dot `seq`. With runs, it can remove lower dots too, down to `first`. Returns the
+    /// number from which all dots up to `seq` are gone.
+    fn remove_last(&mut self, place: u32, first: u64, seq: u64) -> u64 {
+        let dot = LocalDot::new(place, seq);
+        // An unreadable entry has no slot in the view.
+        if !self.unread.is_empty() && self.remove_unread(dot) {
+            return seq;
+        }
+        // A removal of runs would skip the unreadable entries between them, and leave these alive.
+        if T::HAS_RUNS && seq != first && self.unread.is_empty() {
+            return self.remove_runs_in_block(place, first, seq);
+        }
+        if let Some(slot) = self.index.remove(place, seq) {
+            let mut at = At::new(&self.ids, &mut self.unknown, ROOT);
+            self.root.take_out(&mut at, dot, slot);
+        }
+        seq
+    }
 }
 
-/// Returns whether two entries are a part of one run.
-fn is_run<T: Crdt>((one, entry): &(Dot, T::Entry), (next, other): &(Dot, T::Entry)) -> bool {
-    T::HAS_RUNS && (one.replica, one.seq + 1) == (next.replica, next.seq) && T::joins(entry, other)
+// Both rules for runs of characters.
+impl<T: Crdt> Doc<T> {
+    /// Adds copies of single characters with consecutive dots at once, if they come after all seen dots of
+    /// their replica. Otherwise it adds nothing and returns false, and the caller must check each dot.
+    fn try_append_run(&mut self, run: &[(Dot, T::Entry)]) -> bool {
+        let first = run[0].0;
+        let count = run.len() as u64;
+        let place = self.intern_replica(first.replica);
+        if self.index.replica(place).is_some_and(|replica| replica.context.max() >= first.seq) {
+            // Some of the characters may be live or removed already.
+            return false;
+        }
+        let is_new = self.index.see(place, first.seq, first.seq + (count - 1));
+        debug_assert!(is_new, "dots above the largest seen one are new");
+
+        let mut at = At::new(&self.ids, &mut self.unknown, ROOT);
+        let entries = &mut run.iter().map(|(_, entry)| entry);
+        let slot = self.root.take_in_run(&mut at, LocalDot::new(place, first.seq), entries);
+        self.index.add_run(place, (first.seq, count), slot, T::is_same_slot);
+        true
+    }
+
+    /// Adds the new parts of one entry that stands for several characters, each with its own dot.
+    fn join_characters(&mut self, run: &(Dot, T::Entry)) -> bool {
+        let place = self.intern_replica(run.0.replica);
+        let first = run.0.seq;
+        let last = runs::last_seq::<T>(run);
+
+        // Find the new ranges before the context gets the dots, because all of them count as seen afterwards.
+        let mut unseen = <Few<_>>::default();
+        if let Some(replica) = self.index.replica(place) {
+            replica.context.for_each_gap(first, last, |from, to| unseen.push((from, to)));
+        }
+        self.index.see(place, first, last);
+
+        if *unseen == [(first, last)] {
+            self.insert_characters(place, run);
+        } else {
+            // Rule 1 holds for each character. The whole run would repeat the live ones, and revive the
+            // removed ones.
+            runs::cut::<T>(run, &mut unseen.iter().copied(), &mut |part| {
+                self.insert_characters(place, &part)
+            });
+        }
+        !unseen.is_empty()
+    }
+
+    /// Puts a copy of characters into the view and the index. The caller has just added their dots to the
+    /// context.
+    #[inline]
+    fn insert_characters(&mut self, place: u32, (first, entry): &(Dot, T::Entry)) {
+        let mut at = At::new(&self.ids, &mut self.unknown, ROOT);
+        let slot = self.root.take_in_copy(&mut at, LocalDot::new(place, first.seq), entry);
+        self.index.add_run(place, (first.seq, runs::span::<T>(entry)), slot, T::is_same_slot);
+    }
+
+    /// Removes those live dots of `first..=last` that are in the block of `last`. Returns the start of that
+    /// part.
+    #[inline]
+    fn remove_runs_in_block(&mut self, place: u32, first: u64, last: u64) -> u64 {
+        // The index removes runs from one block at a time. The caller comes back for the lower blocks.
+        let block_start = last / BLOCK * BLOCK;
+        let from = first.max(block_start);
+        let mut at = At::new(&self.ids, &mut self.unknown, ROOT);
+        for &(seq, count, slot) in self.index.remove_runs(place, from, last).iter().rev() {
+            let dot = LocalDot::new(place, seq);
+            if count == 1 {
+                self.root.take_out(&mut at, dot, slot);
+            } else {
+                self.root.take_out_run(&mut at, dot, count, slot);
+            }
+        }
+        from
+    }
+}
+
+/// Returns whether the second entry has the next dot of the same replica, and the view can take both as one
+/// run.
+fn continues_run<T: Crdt>((dot, entry): &(Dot, T::Entry), (next_dot, next_entry): &(Dot, T::Entry)) -> bool {
+    T::HAS_RUNS
+        && (dot.replica, dot.seq + 1) == (next_dot.replica, next_dot.seq)
+        && T::joins(entry, next_entry)
 }

@@ -1,4 +1,17 @@
-//! The document: entries, causal context, index, and the merge.
+//! The document: a typed view of the live entries, and an index of their dots.
+//!
+//! The two halves answer different questions. The *view* has the entries by path, for reads. The *index* has
+//! the seen and the live dots of each replica, for the merge. It also has the *slot* of each live dot, which
+//! is the view's handle for the entry. Between two calls, a document keeps these invariants:
+//!
+//! - Each live dot is in the causal context, and the context only grows. So a removed entry needs no
+//!   tombstone.
+//! - A live dot has either a slot in the view, or bytes among the unreadable entries (I10).
+//! - The id table and the index list the same replicas in the same order. A replica without live entries can
+//!   leave both, and its dots then stay in the index as *ended* ones (I44).
+//!
+//! This file has the type and the questions about its dots. `edit` makes deltas, `merge` applies them, and
+//! `difference` finds the delta that another state lacks.
 
 // Rustdoc lists the methods of `Doc` in the order of the modules, so the main ones come first.
 mod edit;
@@ -59,8 +72,12 @@ use crate::view::{Crdt, Ids, Look, Unknown};
 use index::{Index, ReplicaIndex};
 use unread::Unread;
 
-/// The holder number of the root value.
+/// The holder number of the root value. A *holder* is a value under which the entries of unknown fields are
+/// kept.
 const ROOT: u32 = 0;
+
+/// The default key of fingerprints. It must never change, because replicas compare their fingerprints.
+const PUBLIC_KEY: [u8; 16] = *b"crdt-core/public";
 
 /// A replicated document. Every replica may write to its value of type `T` at any time.
 ///
@@ -104,13 +121,19 @@ const ROOT: u32 = 0;
 /// assert_eq!((doc.len(), delta.entries().len()), (2, 2), "one update, one delta");
 /// ```
 pub struct Doc<T: Crdt> {
+    /// The view of the live entries that this build can read.
     root: T,
+    /// The entries of struct fields that this build does not know. Views store them here, by holder.
     unknown: Unknown,
+    /// The entries with a key or value that this build cannot decode, as bytes.
     unread: Unread,
+    /// The id table. Views and the index name a replica by its position here, which is shorter than its id.
     ids: Ids,
+    /// The causal context, the live dots, and their slots in `root`.
     index: Index<T::Slot>,
-    /// Whether the document certainly has all that the writers of its entries had seen. Own edits and merges of such documents
-    /// keep that. Deltas and files do not name their causes.
+    /// Whether the document certainly has all entries that its writers had seen. Only then can an edit tell
+    /// the rest of a removed value from a change that has arrived before its value. Own edits and merges of
+    /// such documents keep the flag. Deltas and files clear it, because they do not name their causes.
     has_all_causes: bool,
 }
 
@@ -120,12 +143,6 @@ impl<T: Crdt> Doc<T> {
     #[must_use]
     pub fn new() -> Self {
         Self::default()
-    }
-
-    /// Says whether each edit has arrived after the value that it edits. It holds until the next merge of a delta.
-    #[doc(hidden)]
-    pub fn assume_order(&mut self, is_ordered: bool) {
-        self.has_all_causes = is_ordered;
     }
 
     /// Creates an empty document whose fingerprints are keyed with `key`.
@@ -140,6 +157,7 @@ impl<T: Crdt> Doc<T> {
             unread: Unread::default(),
             ids: Ids::default(),
             index: Index::with_key(key),
+            // A document without entries lacks no cause.
             has_all_causes: true,
         }
     }
@@ -162,39 +180,6 @@ impl<T: Crdt> Doc<T> {
         self.seen_of(replica).map_or(0, Intervals::max)
     }
 
-    /// Returns the numbers of the seen dots of a replica.
-    #[inline(never)]
-    pub(crate) fn seen_of(&self, replica: ReplicaId) -> Option<&Intervals> {
-        let in_table = self.replica_index(replica).map(|replica| &replica.context);
-        in_table.or_else(|| self.index.ended().get(replica))
-    }
-
-    /// Returns the ids in the context that pass a test, ascending.
-    #[cfg(feature = "codec")]
-    pub(crate) fn replicas_where(&self, is_wanted: impl Fn(ReplicaId) -> bool) -> Vec<ReplicaId> {
-        let in_table = self.index.replicas().iter().map(|replica| (replica.id, &replica.context));
-        let all = in_table.chain(self.index.ended().dots().into_iter().flat_map(CausalContext::iter));
-        let mut ids: Vec<_> =
-            all.filter(|(id, seen)| is_wanted(*id) && !seen.is_empty()).map(|(id, _)| id).collect();
-        sort::ascending(&mut ids);
-        ids.dedup();
-        ids
-    }
-
-    /// Returns whether a replica has a live entry, readable or not.
-    #[cfg(feature = "codec")]
-    pub(crate) fn has_entries_of(&self, replica: ReplicaId) -> bool {
-        self.replica_index(replica).is_some_and(|replica| replica.blocks().next().is_some())
-    }
-
-    /// Returns whether a replica holds rights of a stock.
-    #[cfg(feature = "std")]
-    pub(crate) fn has_rights_of(&self, replica: ReplicaId) -> bool {
-        let mut has_rights = false;
-        self.root.rights_of(replica, &mut |_| has_rights = true);
-        has_rights
-    }
-
     /// Returns whether this replica has written something that the document has not seen. The write went into
     /// another clone of the document, into another document, or into a [staged](Doc::stage) delta that is not
     /// merged.
@@ -215,12 +200,15 @@ impl<T: Crdt> Doc<T> {
     /// ```
     #[must_use]
     pub fn lacks_writes_of(&self, replica: &Replica) -> bool {
-        self.seen_of(replica.id()).map_or(0, Intervals::prefix) < replica.last()
+        // The largest seen number is not enough, because a gap below it is a missing write too.
+        let seen_without_gap = self.seen_of(replica.id()).map_or(0, Intervals::prefix);
+        seen_without_gap < replica.last()
     }
 
     /// Returns whether the dot is live.
     #[must_use]
     pub fn is_live(&self, dot: Dot) -> bool {
+        // A replica outside the id table has no live dots, so the ended ones need no lookup.
         self.replica_index(dot.replica).is_some_and(|replica| replica.is_live(dot.seq))
     }
 
@@ -242,21 +230,74 @@ impl<T: Crdt> Doc<T> {
         self.index.digest()
     }
 
+    /// Declares whether each edit has arrived after the value that it edits, for engines that deliver in
+    /// causal order. The declaration holds until the next merge of a delta.
+    #[doc(hidden)]
+    pub fn assume_order(&mut self, is_ordered: bool) {
+        self.has_all_causes = is_ordered;
+    }
+
+    /// Returns the numbers of the seen dots of a replica.
+    #[inline(never)]
+    pub(crate) fn seen_of(&self, replica: ReplicaId) -> Option<&Intervals> {
+        // The table goes first. A replica that has returned to it is still among the ended ones, but with its
+        // old dots only.
+        match self.replica_index(replica) {
+            Some(in_table) => Some(&in_table.context),
+            None => self.index.ended().get(replica),
+        }
+    }
+
+    /// Returns the ids in the context that pass a test, ascending.
+    #[cfg(feature = "codec")]
+    pub(crate) fn replicas_where(&self, is_wanted: impl Fn(ReplicaId) -> bool) -> Vec<ReplicaId> {
+        let in_table = self.index.replicas().iter().map(|replica| (replica.id, &replica.context));
+        let ended = self.index.ended().dots().into_iter().flat_map(CausalContext::iter);
+        let mut ids: Vec<_> = in_table
+            .chain(ended)
+            .filter(|(id, seen)| is_wanted(*id) && !seen.is_empty())
+            .map(|(id, _)| id)
+            .collect();
+        // The table is in the order of arrival, and a replica that has returned to it is in both lists.
+        sort::ascending(&mut ids);
+        ids.dedup();
+        ids
+    }
+
+    /// Returns whether a replica has a live entry, readable or not.
+    #[cfg(feature = "codec")]
+    pub(crate) fn has_entries_of(&self, replica: ReplicaId) -> bool {
+        // The index keeps a block of dots only while one of them is live.
+        self.replica_index(replica).is_some_and(|replica| replica.blocks().next().is_some())
+    }
+
+    /// Returns whether a replica holds rights, which are units of a bounded counter that only it may use.
+    #[cfg(feature = "std")]
+    pub(crate) fn has_rights_of(&self, replica: ReplicaId) -> bool {
+        let mut has_rights = false;
+        self.root.rights_of(replica, &mut |_| has_rights = true);
+        has_rights
+    }
+
+    /// Returns the id table of the document.
+    pub(crate) fn ids(&self) -> &Ids {
+        &self.ids
+    }
+
+    /// Returns the data outside the view that the root value needs to copy its entries.
     pub(crate) fn look(&self) -> Look<'_> {
         Look { ids: &self.ids, unknown: &self.unknown, holder: ROOT }
     }
 
     /// Returns the index of one replica's dots, if the replica is in the id table.
     fn replica_index(&self, replica: ReplicaId) -> Option<&ReplicaIndex<T::Slot>> {
-        self.index.replica(self.ids.place(replica)?)
-    }
-
-    /// Returns the replica ids of the document.
-    pub(crate) fn ids(&self) -> &Ids {
-        &self.ids
+        let place = self.ids.place(replica)?;
+        self.index.replica(place)
     }
 }
 
+/// Gives access to the reads of the type. There is no `DerefMut`, because only a merge may change the view
+/// (I6).
 impl<T: Crdt> Deref for Doc<T> {
     type Target = T;
 
@@ -280,7 +321,7 @@ where
 
 impl<T: Crdt> Default for Doc<T> {
     fn default() -> Self {
-        Self::with_key(*b"crdt-core/public")
+        Self::with_key(PUBLIC_KEY)
     }
 }
 
@@ -300,6 +341,8 @@ impl<T: Crdt + Clone> Clone for Doc<T> {
 /// Documents are equal if their live dots and contexts are equal. The order of merges does not matter.
 impl<T: Crdt> PartialEq for Doc<T> {
     fn eq(&self, other: &Self) -> bool {
+        // Equal dots have equal entries (I2), so the values need no comparison. But equal contexts are not
+        // enough, because a removal creates no dot (I8). The count only saves building the digests.
         self.live_len() == other.live_len() && self.digest() == other.digest()
     }
 }

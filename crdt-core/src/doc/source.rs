@@ -76,7 +76,7 @@ impl<T: Crdt> Doc<T> {
     #[cold]
     pub(crate) fn join_original(&mut self, dot: Dot, original: Kept) {
         if !self.seen_of(dot.replica).is_some_and(|seen| seen.contains(dot.seq)) {
-            let dot = LocalDot::new(self.place(dot.replica), dot.seq);
+            let dot = LocalDot::new(self.intern_replica(dot.replica), dot.seq);
             self.source_mut().originals.insert(dot, original);
         }
     }

@@ -140,7 +140,7 @@ impl<T: Crdt> Doc<T> {
     /// Adds an unreadable entry, unless its dot has been seen.
     #[inline(never)]
     pub(crate) fn join_unread(&mut self, dot: Dot, kept: Kept) -> bool {
-        let place = self.place(dot.replica);
+        let place = self.intern_replica(dot.replica);
         if !self.index.see(place, dot.seq, dot.seq) {
             return false;
         }
