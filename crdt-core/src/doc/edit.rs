@@ -1,16 +1,30 @@
-//! Edits: a scratch becomes a delta, or is dropped.
+//! Local edits: a closure writes to a scratch, and the scratch becomes a delta.
+//!
+//! Each edit takes the same steps, in [`Doc::stage_if`]:
+//!
+//! 1. Find the writer's next free sequence number, and begin a [`Tx`].
+//! 2. Run the closure. Its editor reads the document, puts new entries into the *scratch*, and records the
+//!    dots that they supersede in the `Tx`.
+//! 3. Turn the scratch and these dots into a delta.
+//! 4. Mark the sequence numbers and timestamps of the edit as used in the [`Replica`].
+//!
+//! The delta is then *staged*. The `update` methods also merge it, and that merge is the only change of the
+//! document (I6). So a closure that fails or panics needs no rollback, and the writer applies the same delta
+//! as all other replicas.
 
 use super::{Delta, Doc, Observed};
 use crate::clock::{CausalContext, Intervals};
 use crate::dot::Dot;
 use crate::replica::Replica;
 use crate::sort;
-use crate::view::{Crdt, Tx};
+use crate::view::{Crdt, Tx, TxStart};
 
-/// The most entries for which a delta gets room at once. An edit can create more dots than entries.
-const AT_ONCE: u64 = 64;
-/// A delta with this many entries gets room for all others. Growing step by step would take its memory three times.
-const LARGE: usize = 4096;
+/// The most entries for which a delta gets room in advance. The number of new dots is only an upper bound,
+/// because an edit can supersede its own entries.
+const MAX_RESERVED_ENTRIES: u64 = 64;
+/// A delta with runs gets room for all further entries when it has this many. Growing step by step would take
+/// its memory three times.
+const LARGE_DELTA_ENTRIES: usize = 4096;
 
 /// # Writing
 /// Start with an empty document from [`Doc::new`], or load one with `Doc::decode`.
@@ -87,6 +101,8 @@ impl<T: Crdt> Doc<T> {
     /// Returns whether the document never had an entry.
     #[must_use]
     pub fn is_new(&self) -> bool {
+        // A document whose entries were all removed still has their dots. The count goes first, because it is
+        // cheaper.
         self.live_len() == 0 && self.context().is_empty()
     }
 
@@ -103,6 +119,7 @@ impl<T: Crdt> Doc<T> {
     #[must_use]
     pub fn observe_live(&self) -> Observed {
         let mut context = CausalContext::default();
+        // The index has a block only for live dots, and an edit can see or remove no others.
         let writers = self.index.replicas().iter().filter(|replica| replica.blocks().next().is_some());
         context.extend(writers.map(|replica| (replica.id, replica.context.clone())));
         Observed { context }
@@ -172,34 +189,6 @@ impl<T: Crdt> Doc<T> {
         self.try_update_with(me, Some(observed), edit)
     }
 
-    fn try_update_with<R, E>(
-        &mut self,
-        me: &mut Replica,
-        observed: Option<&Observed>,
-        edit: impl FnOnce(T::Editor<'_>) -> Result<R, E>,
-    ) -> Result<(R, Delta<T>), E> {
-        let (result, delta) = self.stage_with(me, observed, edit)?;
-        self.merge_ref(&delta);
-        Ok((result, delta))
-    }
-
-    fn update_with<R>(
-        &mut self,
-        me: &mut Replica,
-        observed: Option<&Observed>,
-        edit: impl FnOnce(T::Editor<'_>) -> R,
-    ) -> Delta<T> {
-        let mut edit = Some(edit);
-        let mut delta = Delta::default();
-        self.stage_by(me, observed, &mut delta, &mut |_, _| {}, &mut |editor| {
-            edit.take().map(|edit| edit(editor)).is_some()
-        });
-        // An insertion looks up its key twice: once in the edit, and once in the merge. An edit never changes
-        // the state (I6), so the merge cannot use the position that the edit found.
-        self.merge_ref(&delta);
-        delta
-    }
-
     /// Combines [`stage`](Doc::stage) and [`update_observed`](Doc::update_observed).
     ///
     /// # Errors
@@ -226,17 +215,23 @@ impl<T: Crdt> Doc<T> {
         edit: impl FnOnce(T::Editor<'_>) -> Result<R, E>,
         drawn: &mut dyn FnMut(T::Entry, u64),
     ) -> Result<(R, Delta<T>), E> {
-        let (mut edit, mut result, mut delta) = (Some(edit), None, Delta::default());
+        // `stage_by` takes an `FnMut` with a fixed result type. So the closure goes in, and its result comes
+        // out, through an `Option`.
+        let mut edit = Some(edit);
+        let mut result = None;
+        let mut delta = Delta::default();
         self.stage_by(me, observed, &mut delta, drawn, &mut |editor| {
             result = edit.take().map(|edit| edit(editor));
+            // An error cancels the edit.
             matches!(result, Some(Ok(_)))
         });
-        result.expect("the closure of an edit runs once").map(|result| (result, delta))
+        let value = result.expect("the closure of an edit runs once")?;
+        Ok((value, delta))
     }
 
-    /// Performs all edits. It is not generic over the closure, so a program with many closures contains this
-    /// code once per type. Calls `edit` once and writes the changes to `delta`, which must be empty. If
-    /// `edit` returns false, `delta` stays empty.
+    /// Stages an edit for the generic methods. It is not generic over the closure, so a program with many
+    /// closures contains this code once per type. Calls `edit` once and writes the changes to `delta`, which
+    /// must be empty. If `edit` returns false, `delta` stays empty.
     #[doc(hidden)]
     pub fn stage_by(
         &self,
@@ -249,8 +244,8 @@ impl<T: Crdt> Doc<T> {
         self.stage_if(me, observed, delta, drawn, edit, &mut |_| true);
     }
 
-    /// Does the same, and empties `delta` again unless `accepts` returns true for it. A refused edit uses up no sequence
-    /// numbers, so it leaves no gap in the causal context.
+    /// Works like [`stage_by`](Doc::stage_by), and empties `delta` again unless `accepts` returns true for
+    /// it. A refused edit uses up no sequence numbers, so it leaves no gap in the causal context.
     #[doc(hidden)]
     pub fn stage_if(
         &self,
@@ -261,46 +256,124 @@ impl<T: Crdt> Doc<T> {
         edit: &mut dyn FnMut(T::Editor<'_>) -> bool,
         accepts: &mut dyn FnMut(&Delta<T>) -> bool,
     ) {
-        let id = me.id();
-        let place = self.ids.place(id).unwrap_or_else(|| self.ids.next());
-        let own = self.index.replica(place).map(|replica| &replica.context).or_else(|| self.seen_of(id));
-        let next = me.next_seq(own.map_or(0, Intervals::max));
-        if own.map_or(0, Intervals::prefix) < me.last() {
-            me.run_lengths.get_or_insert_default();
-        }
-
+        let start = self.prepare_edit(me, observed);
         let mut scratch = T::Scratch::default();
-        let seen = (observed.map(|observed| &observed.context), self.unread.latest());
-        let mut tx = Tx::new::<T>(&self.ids, place, me, next, seen);
-        tx.has_all_causes = self.has_all_causes;
-        tx.keeps_leftovers = self.source().is_some_and(|source| source.shape.is_some());
-        let is_made = edit(T::edit(Some(&self.root), &scratch, &tx));
+        let mut tx = Tx::new::<T>(start, me);
+
+        let has_succeeded = edit(T::edit(Some(&self.root), &scratch, &tx));
+        // Rights are the units of a bounded counter that a replica may use. Report them for a failed edit
+        // too: it may have failed for lack of rights, and the engine then asks its peers for more.
         if T::HAS_RIGHTS || T::GAINS_RIGHTS {
             T::rights_drawn(&scratch, drawn);
         }
-        if !is_made {
+        if !has_succeeded {
+            // No dot has left the scratch, so the next edit may use the same numbers.
             return;
         }
-        if !T::HAS_RUNS {
-            delta.entries.reserve(tx.minted().min(AT_ONCE) as usize);
+
+        Self::move_new_entries(&mut scratch, &tx, delta);
+        self.move_superseded_dots(&mut tx, delta);
+        if accepts(delta) {
+            // The delta can reach other replicas from now on, so its dots must never be used again (I7).
+            tx.finish().apply(me);
+        } else {
+            // The next edit uses the same numbers, so the caller must not keep entries with these dots.
+            *delta = Delta::default();
         }
-        T::drain_as(&mut scratch, T::HAS_RUNS, |seq, entry| {
-            if T::HAS_RUNS && delta.entries.len() == LARGE {
-                delta.entries.reserve(tx.entries().saturating_sub(LARGE));
-            }
-            delta.entries.push_with(|| (Dot::new(id, seq), entry))
+    }
+
+    /// Stages an edit that cannot fail, and merges it.
+    fn update_with<R>(
+        &mut self,
+        me: &mut Replica,
+        observed: Option<&Observed>,
+        edit: impl FnOnce(T::Editor<'_>) -> R,
+    ) -> Delta<T> {
+        // `stage_by` takes an `FnMut`, but calls it only once.
+        let mut edit = Some(edit);
+        let mut delta = Delta::default();
+        self.stage_by(me, observed, &mut delta, &mut |_, _| {}, &mut |editor| {
+            let Some(edit) = edit.take() else { return false };
+            edit(editor);
+            true
         });
+        // An insertion looks up its key twice: once in the edit, and once in the merge. An edit never changes
+        // the state (I6), so the merge cannot use the position that the edit found.
+        self.merge_ref(&delta);
+        delta
+    }
+
+    /// Stages an edit, and merges it if the closure succeeds.
+    fn try_update_with<R, E>(
+        &mut self,
+        me: &mut Replica,
+        observed: Option<&Observed>,
+        edit: impl FnOnce(T::Editor<'_>) -> Result<R, E>,
+    ) -> Result<(R, Delta<T>), E> {
+        let (result, delta) = self.stage_with(me, observed, edit)?;
+        self.merge_ref(&delta);
+        Ok((result, delta))
+    }
+
+    /// Returns the facts about this document with which an edit of `me` starts.
+    #[inline]
+    fn prepare_edit<'a>(&'a self, me: &mut Replica, observed: Option<&'a Observed>) -> TxStart<'a> {
+        let id = me.id();
+        // An edit must not change the id table. A writer that is not in it uses the first position after its
+        // end.
+        let place = self.ids.place(id).unwrap_or_else(|| self.ids.next());
+        // The document can also have dead dots of a writer that has left the table (I44).
+        let seen_seqs =
+            self.index.replica(place).map(|replica| &replica.context).or_else(|| self.seen_of(id));
+        // Start above all seen dots of this id. The merge would ignore an entry under one of them.
+        let first_seq = me.next_seq(seen_seqs.map_or(0, Intervals::max));
+
+        // If the document lacks a write of this replica, the replica edits several copies. From now on it
+        // tracks its counter entries, because two copies that continued the same total would lose increments
+        // in their merge.
+        if seen_seqs.map_or(0, Intervals::prefix) < me.last() {
+            me.run_lengths.get_or_insert_default();
+        }
+        TxStart {
+            ids: &self.ids,
+            place,
+            first_seq,
+            observed: observed.map(|observed| &observed.context),
+            latest_unread: self.unread.latest(),
+            has_all_causes: self.has_all_causes,
+            keeps_leftovers: self.source().is_some_and(|source| source.shape.is_some()),
+        }
+    }
+
+    /// Moves the new entries of an edit from its scratch into its delta, in the order of their dots.
+    #[inline]
+    fn move_new_entries(scratch: &mut T::Scratch, tx: &Tx<'_>, delta: &mut Delta<T>) {
+        let writer = tx.replica();
+        // With runs, the number of dots is no useful estimate, because one entry can hold a whole text.
+        if !T::HAS_RUNS {
+            delta.entries.reserve(tx.minted().min(MAX_RESERVED_ENTRIES) as usize);
+        }
+        T::drain_as(scratch, T::HAS_RUNS, |seq, entry| {
+            if T::HAS_RUNS && delta.entries.len() == LARGE_DELTA_ENTRIES {
+                delta.entries.reserve(tx.entries().saturating_sub(LARGE_DELTA_ENTRIES));
+            }
+            delta.entries.push_with(|| (Dot::new(writer, seq), entry))
+        });
+        // A scratch returns its entries in any order, for example field by field. A delta must ascend by dot.
         if !delta.entries.is_sorted_by_key(|(dot, _)| *dot) {
             sort::by_dot(&mut delta.entries);
         }
-        if let Some(superseded) = tx.take_superseded() {
-            let id_at = |at| if at == place { id } else { self.ids.id(at) };
-            delta.dead.extend(superseded.into_iter().map(|(at, dots)| (id_at(at), dots)));
-        }
-        if accepts(delta) {
-            tx.finish().apply(me);
-        } else {
-            *delta = Delta::default();
-        }
+    }
+
+    /// Makes the dots that an edit has superseded the dead dots of its delta.
+    #[inline]
+    fn move_superseded_dots(&self, tx: &mut Tx<'_>, delta: &mut Delta<T>) {
+        let Some(superseded) = tx.take_superseded() else { return };
+        // Positions in the id table mean nothing to other replicas, so the delta gets full ids.
+        delta.dead.extend(superseded.into_iter().map(|(place, seqs)| {
+            // A new writer can supersede its own new dots, and the id table does not have that writer yet.
+            let id = if place == tx.me() { tx.replica() } else { self.ids.id(place) };
+            (id, seqs)
+        }));
     }
 }

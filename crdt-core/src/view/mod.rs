@@ -6,6 +6,16 @@
 //! [`Doc`](crate::Doc) contains the whole merge, and it knows neither paths nor payloads. A view has no merge
 //! code, so it cannot make replicas diverge.
 //!
+//! An *entry* is the data under one dot. It has a *path*, such as the keys of nested maps, and a *payload*,
+//! such as the value of a register. Entries with the same path are *siblings*; concurrent writes create them.
+//! An entry passes these methods of [`Crdt`] in its life:
+//!
+//! 1. The editor from [`edit`](Crdt::edit) puts the entry into the *scratch*, the private store of one edit.
+//! 2. [`drain`](Crdt::drain) moves it from there into a delta.
+//! 3. Each document that merges the delta calls [`take_in`](Crdt::take_in), at most once for a dot. The view
+//!    returns a *slot*, its own handle for the entry, and the document keeps that slot.
+//! 4. When a later delta supersedes the dot, the document calls [`take_out`](Crdt::take_out) with the slot.
+//!
 //! Use this module to write a type by hand, as the example `leaderboard` of this repository does. For structs
 //! of CRDT fields, `#[derive(Crdt)]` writes the code.
 
@@ -47,6 +57,7 @@ pub(crate) use through::{take_back_through, view_through};
 #[cfg(feature = "derive")]
 pub(crate) use tx::KeyedRun;
 pub use tx::Tx;
+pub(crate) use tx::TxStart;
 #[cfg(feature = "codec")]
 pub(crate) use unknown::LEDGER_TAG;
 pub(crate) use unknown::Unknown;
@@ -161,8 +172,51 @@ pub trait Crdt: Default + 'static {
     /// Whether the type adds and removes several entries at once. If false, the methods for runs are not called.
     const HAS_RUNS: bool = false;
 
-    /// Adds an entry. Its dot must not be in the view.
+    // Required: the view.
+
+    /// Adds an entry and returns its slot. Its dot must not be in the view.
+    ///
+    /// The view must keep the entry even if a sibling hides it, because the sibling can be removed first. It
+    /// must not remove or refuse entries by itself: the document alone decides which ones are live.
     fn take_in(&mut self, at: &mut At<'_>, dot: LocalDot, entry: Self::Entry) -> Self::Slot;
+
+    /// Removes the entry that [`take_in`](Crdt::take_in) put in `slot` under `dot`. The slots of all other
+    /// entries stay valid.
+    fn take_out(&mut self, at: &mut At<'_>, dot: LocalDot, slot: Self::Slot);
+
+    /// Returns a copy of the entry in `slot`, with its whole path. The copy must equal the entry that was
+    /// taken in, because the document keeps no other one for its peers and its store.
+    fn entry_at(&self, at: Look<'_>, dot: LocalDot, slot: Self::Slot) -> Self::Entry;
+
+    /// Calls `each` for the dot of every entry with the path of `slot`, including the one in `slot`.
+    fn siblings(&self, dot: LocalDot, slot: Self::Slot, each: &mut dyn FnMut(LocalDot));
+
+    /// Returns the stamp of an entry, so that clocks can observe it.
+    fn stamp(entry: &Self::Entry) -> Option<Stamp>;
+
+    /// Returns whether the view has no entry at all.
+    fn is_bottom(&self) -> bool;
+
+    /// Returns whether the view reads like a new one. It may still have entries, such as tombstones.
+    fn is_empty(&self) -> bool;
+
+    // Required: the editor.
+
+    /// Creates an editor that reads `base` and the additions in `scratch`. `base` is `None` if the value has
+    /// no view yet, as under a new key of a map.
+    ///
+    /// The editor must skip the entries of `base` that [`Tx::is_superseded`] reports, so that an edit sees
+    /// its own removals.
+    fn edit<'a>(base: Option<&'a Self>, scratch: &'a Self::Scratch, tx: &'a Tx<'a>) -> Self::Editor<'a>;
+
+    /// Returns whether the editor reads like that of a new view.
+    fn reads_empty(editor: &Self::Editor<'_>) -> bool;
+
+    /// Moves the entries out of a scratch, in any order, with the sequence numbers of their dots. Do not use
+    /// the scratch afterwards.
+    fn drain(scratch: &mut Self::Scratch, out: impl FnMut(u64, Self::Entry));
+
+    // Optional: speed. An override must give the same view as the default.
 
     /// Adds a copy of an entry, as [`take_in`](Crdt::take_in) does. Override it if the view may already have
     /// a part of the entry, such as its key.
@@ -171,16 +225,18 @@ pub trait Crdt: Default + 'static {
     }
 
     /// Adds a copy of an entry of another view, as [`take_in`](Crdt::take_in) does. The last argument is the
-    /// dot and the slot there. Override it if the view may already have a part of the entry, such as its key.
+    /// dot and the slot in `other`. Override it if the view may already have a part of the entry, such as its
+    /// key.
     fn take_in_from(
         &mut self,
         at: &mut At<'_>,
         dot: LocalDot,
         other: &Self,
         look: Look<'_>,
-        (there, slot): (LocalDot, Self::Slot),
+        (other_dot, other_slot): (LocalDot, Self::Slot),
     ) -> Self::Slot {
-        self.take_in(at, dot, other.entry_at(look, there, slot))
+        // Each document numbers the replicas in its own way, so the same dot has two local forms.
+        self.take_in(at, dot, other.entry_at(look, other_dot, other_slot))
     }
 
     /// Reads the memory that [`take_in_from`](Crdt::take_in_from) will read. Returns a number that depends on
@@ -193,15 +249,13 @@ pub trait Crdt: Default + 'static {
         0
     }
 
-    /// Removes the entry that [`take_in`](Crdt::take_in) put in `slot` under `dot`.
-    fn take_out(&mut self, at: &mut At<'_>, dot: LocalDot, slot: Self::Slot);
-
-    /// Returns a copy of the entry in `slot`.
-    fn entry_at(&self, at: Look<'_>, dot: LocalDot, slot: Self::Slot) -> Self::Entry;
+    // Optional: runs, which are entries with consecutive dots and one slot. The result must be that of single
+    // entries (I43).
 
     /// Returns whether two slots are equal. The document then stores one slot for neighbouring dots.
     #[must_use]
     fn is_same_slot(one: Self::Slot, other: Self::Slot) -> bool {
+        // False is always safe. It only costs one stored slot for each dot.
         let _ = (one, other);
         false
     }
@@ -222,11 +276,12 @@ pub trait Crdt: Default + 'static {
         first: LocalDot,
         run: &mut dyn Iterator<Item = &Self::Entry>,
     ) -> Self::Slot {
-        let slots = run.zip(first.seq()..).map(|(entry, seq)| {
-            let dot = LocalDot::new(first.replica(), seq);
-            self.take_in_copy(at, dot, entry)
-        });
-        slots.last().expect("a run has an entry")
+        let mut run_slot = None;
+        for (entry, seq) in run.zip(first.seq()..) {
+            // Entries that join get the same slot, so the last one stands for all.
+            run_slot = Some(self.take_in_copy(at, LocalDot::new(first.replica(), seq), entry));
+        }
+        run_slot.expect("a run has an entry")
     }
 
     /// Removes `count` entries with consecutive dots and one slot.
@@ -253,14 +308,16 @@ pub trait Crdt: Default + 'static {
 
     /// Returns one entry for `count` characters with consecutive dots and one slot, if the type has such entries.
     ///
-    /// A type that overrides this or [`drain_as`](Crdt::drain_as) must override the next two methods too.
+    /// A type that overrides this or [`drain_as`](Crdt::drain_as) must override
+    /// [`positioned`](Crdt::positioned) and [`characters_mut`](Crdt::characters_mut) too. The document needs
+    /// them to count the dots of such an entry, and to cut it.
     #[doc(hidden)]
     fn run_entry(&self, at: Look<'_>, first: LocalDot, count: u64, slot: Self::Slot) -> Option<Self::Entry> {
         let _ = (at, first, count, slot);
         None
     }
 
-    /// Returns the part of an entry that has a position.
+    /// Returns the part of an entry that has a position in a text or a list.
     #[doc(hidden)]
     fn positioned(entry: &Self::Entry) -> Option<Positioned<'_>> {
         let _ = entry;
@@ -282,52 +339,33 @@ pub trait Crdt: Default + 'static {
         Self::drain(scratch, out);
     }
 
-    /// Calls `each` for the dot of every entry with the path of `slot`, including the one in `slot`.
-    fn siblings(&self, dot: LocalDot, slot: Self::Slot, each: &mut dyn FnMut(LocalDot));
+    // Optional: rights, which are the units of a bounded counter that one replica may use.
 
-    /// Returns whether the view has no entry at all.
-    fn is_bottom(&self) -> bool;
-
-    /// Returns whether the view reads like a new one. It may still have entries, such as tombstones.
-    fn is_empty(&self) -> bool;
-
-    /// Returns whether the view has the entries of an edit, but another replica removed the edited value at the same
-    /// time. Such a view [is empty](Crdt::is_empty). Maps and lists list it among their leftovers, and drop it with a removal.
-    fn is_leftover(&self) -> bool {
-        false
+    /// Returns whether the document has rights now. A type without [`HAS_RIGHTS`](Crdt::HAS_RIGHTS) can have some only with
+    /// [`GAINS_RIGHTS`](Crdt::GAINS_RIGHTS).
+    #[doc(hidden)]
+    fn has_rights(&self) -> bool {
+        Self::HAS_RIGHTS
     }
 
-    /// Returns the stamp of an entry, so that clocks can observe it.
-    fn stamp(entry: &Self::Entry) -> Option<Stamp>;
-
-    /// Creates an editor that reads `base` and the additions in `scratch`.
-    fn edit<'a>(base: Option<&'a Self>, scratch: &'a Self::Scratch, tx: &'a Tx<'a>) -> Self::Editor<'a>;
-
-    /// Returns whether the editor reads like that of a new view.
-    fn reads_empty(editor: &Self::Editor<'_>) -> bool;
-
-    /// Returns the heap memory of the view in bytes, without the heap memory of keys and values.
-    /// [Statistics](crate::Doc::stats) use it, and count 0 for a type that does not override it.
-    fn heap_bytes(&self) -> usize {
-        0
+    /// Calls `with` for the rights at the path of an entry, if that path can have any. The payload does not
+    /// matter.
+    fn rights(editor: &Self::Editor<'_>, at: &Self::Entry, with: &mut dyn FnMut(&dyn Rights)) {
+        let _ = (editor, at, with);
     }
 
-    /// Returns the dot of the shown entry if the entries with the path of `slot` conflict, so that a user can
-    /// choose. If concurrent entries of a type add up, they never conflict.
-    fn contest(&self, dot: LocalDot, slot: Self::Slot) -> Option<LocalDot> {
-        let _ = (dot, slot);
-        None
+    /// Calls `each` for every path where the replica holds rights, with an entry of that path.
+    fn rights_of(&self, holder: ReplicaId, each: &mut dyn FnMut(Self::Entry)) {
+        let _ = (holder, each);
     }
 
-    /// Calls `each` with the dots of every tombstone. A tombstone can be removed when no write can arrive any
-    /// more whose writer has not seen these dots.
-    fn tombstones(&self, each: &mut dyn FnMut(&[LocalDot])) {
-        let _ = each;
+    /// Calls `each` for every path where the edit took rights or tried to. The arguments are an entry of that
+    /// path and the number of missing rights.
+    fn rights_drawn(scratch: &Self::Scratch, each: &mut dyn FnMut(Self::Entry, u64)) {
+        let _ = (scratch, each);
     }
 
-    /// Moves the entries out of a scratch, with the sequence numbers of their dots. Do not use the scratch
-    /// afterwards.
-    fn drain(scratch: &mut Self::Scratch, out: impl FnMut(u64, Self::Entry));
+    // Optional: undo.
 
     /// Takes back a change, and leaves the work of others: see [`UndoLog`](crate::UndoLog). A type that does not
     /// override it keeps its changes.
@@ -356,6 +394,8 @@ pub trait Crdt: Default + 'static {
         let _ = (entry, dot, names);
     }
 
+    // Optional: guests, which are writers outside the cluster, such as browsers.
+
     /// Checks an entry that a guest adds or removes. A type whose entries name dots or amounts of other writers must
     /// override it. A type with nested values calls their methods. `dot` is the dot of the entry.
     ///
@@ -363,7 +403,35 @@ pub trait Crdt: Default + 'static {
     /// If the entry could hide a later write of another replica. By default, if the type has rights.
     fn vet(view: Option<&Self>, entry: &Self::Entry, dot: Dot, of: Vetting<'_>) -> Result<(), Flaw> {
         let _ = (view, entry, dot, of);
+        // A guest holds no rights (I36), so it must not touch the entries that record them.
         if Self::HAS_RIGHTS { Err(Flaw::Forbidden("change or remove a bounded counter")) } else { Ok(()) }
+    }
+
+    // Optional: inspection.
+
+    /// Returns whether the view has the entries of an edit, but another replica removed the edited value at the same
+    /// time. Such a view [is empty](Crdt::is_empty). Maps and lists list it among their leftovers, and drop it with a removal.
+    fn is_leftover(&self) -> bool {
+        false
+    }
+
+    /// Returns the heap memory of the view in bytes, without the heap memory of keys and values.
+    /// [Statistics](crate::Doc::stats) use it, and count 0 for a type that does not override it.
+    fn heap_bytes(&self) -> usize {
+        0
+    }
+
+    /// Returns the dot of the shown entry if the entries with the path of `slot` conflict, so that a user can
+    /// choose. If concurrent entries of a type add up, they never conflict.
+    fn contest(&self, dot: LocalDot, slot: Self::Slot) -> Option<LocalDot> {
+        let _ = (dot, slot);
+        None
+    }
+
+    /// Calls `each` with the dots of every tombstone. A tombstone can be removed when no write can arrive any
+    /// more whose writer has not seen these dots.
+    fn tombstones(&self, each: &mut dyn FnMut(&[LocalDot])) {
+        let _ = each;
     }
 
     /// Returns the content of an entry of a field that this struct does not know.
@@ -371,30 +439,6 @@ pub trait Crdt: Default + 'static {
     fn opaque(entry: &Self::Entry) -> Option<&Opaque> {
         let _ = entry;
         None
-    }
-
-    /// Calls `with` for the rights at the path of an entry, if that path can have any. The payload does not
-    /// matter.
-    fn rights(editor: &Self::Editor<'_>, at: &Self::Entry, with: &mut dyn FnMut(&dyn Rights)) {
-        let _ = (editor, at, with);
-    }
-
-    /// Returns whether the document has rights now. A type without [`HAS_RIGHTS`](Crdt::HAS_RIGHTS) can have some only with
-    /// [`GAINS_RIGHTS`](Crdt::GAINS_RIGHTS).
-    #[doc(hidden)]
-    fn has_rights(&self) -> bool {
-        Self::HAS_RIGHTS
-    }
-
-    /// Calls `each` for every path where the replica holds rights, with an entry of that path.
-    fn rights_of(&self, holder: ReplicaId, each: &mut dyn FnMut(Self::Entry)) {
-        let _ = (holder, each);
-    }
-
-    /// Calls `each` for every path where the edit took rights or tried to. The arguments are an entry of that
-    /// path and the number of missing rights.
-    fn rights_drawn(scratch: &Self::Scratch, each: &mut dyn FnMut(Self::Entry, u64)) {
-        let _ = (scratch, each);
     }
 }
 

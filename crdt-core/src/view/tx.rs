@@ -1,4 +1,16 @@
-//! The state of a running edit.
+//! The state of a running edit: it hands out new dots and stamps, and collects the dots that the edit
+//! removes.
+//!
+//! An entry never changes (I2). So an editor writes a value in two steps: it [supersedes](Tx::supersede) the
+//! dots of the entries that it replaces, and puts a new entry under a dot from [`mint`](Tx::mint). These
+//! rules hold for each edit:
+//!
+//! - Its new dots have consecutive numbers, above all earlier ones of the writer.
+//! - It supersedes only dots that it has seen. That is why a concurrent write survives a removal.
+//! - It does not change the document (I6). The [`Replica`] gets the used numbers and stamps only from a
+//!   finished edit.
+//!
+//! The editors of all fields of a struct share one `Tx`, so its state is in cells.
 
 #[cfg(feature = "derive")]
 mod json;
@@ -16,115 +28,122 @@ use crate::dot::ReplicaId;
 use crate::few::Few;
 use crate::replica::{Replica, RunEvent, RunLengths};
 
+/// A write beats the stamps of unreadable entries only up to this far ahead of the clock. Otherwise one entry
+/// from a wrong clock would move all writes to the document into the future.
+const MAX_UNREAD_LEAD_MILLIS: u64 = 60_000;
+
 /// The state that the editors of one update share: the next dot, and the dots superseded so far.
 ///
 /// To cancel the edit, drop this value. The replica's sequence numbers advance only when the edit is
 /// finished.
 pub struct Tx<'a> {
     ids: &'a Ids,
-    me: u32,
+    /// The writer's position in `ids`, or the first position after the end for a new writer.
+    place: u32,
     replica: ReplicaId,
+    /// A copy of the replica's clock, so that a cancelled edit uses up no stamps.
     hlc: Cell<Hlc>,
-    /// The physical time at the start of the edit, for types that use stamps. All writes of one update use
-    /// the same time.
+    /// The physical time at the start of the edit, or 0 if it is unknown. All writes of one update use the
+    /// same time.
     now_millis: u64,
-    next: Cell<u64>,
-    /// The first sequence number of the edit. The edit's own dots start here.
-    first: u64,
+    next_seq: Cell<u64>,
+    /// The edit's own dots are those of the writer in `first_seq..next_seq`.
+    first_seq: u64,
     /// The dots that the edit may see, or `None` for all.
     pub(crate) observed: Option<&'a CausalContext>,
-    /// The largest stamp of the unreadable entries. They may have any path.
-    unread: Stamp,
-    /// See [`Replica::run_lengths`]. The events change them only when the edit is finished.
+    /// The largest stamp of the entries that this build cannot read. They may have any path, so each write
+    /// must beat it.
+    latest_unread: Stamp,
+    /// See [`Replica::run_lengths`].
     pub(crate) run_lengths: Option<&'a RunLengths>,
+    /// The changes of the writer's counter runs, each with the first number of its run. They wait for the end
+    /// of the edit.
     run_events: RefCell<Vec<(u64, RunEvent)>>,
     /// See [`Replica::closed`].
     pub(crate) closed: u64,
     /// See [`Replica::last_ended`].
     pub(crate) last_ended: u64,
-    /// Whether leftovers may be records from before a required field.
+    /// See [`TxStart::keeps_leftovers`].
     pub(crate) keeps_leftovers: bool,
-    /// Whether no edit can have arrived before its value. A leftover then proves a removal.
+    /// See [`TxStart::has_all_causes`].
     pub(crate) has_all_causes: bool,
+    /// The superseded sequence numbers of each replica, ascending by its position in `ids`.
     superseded: RefCell<Few<(u32, Intervals)>>,
     /// How often the edit has superseded dots.
     removals: Cell<u64>,
-    /// The number of new dots that continue a run, and so need no entry of their own.
-    in_runs: Cell<u64>,
-    /// The request that the edit runs, if it has a key.
+    /// The number of new dots that continue a run of characters, and so need no entry of their own.
+    dots_in_runs: Cell<u64>,
+    /// The request that the edit executes, if the request has an idempotency key.
     #[cfg(feature = "derive")]
     pub(crate) run: Cell<Option<KeyedRun>>,
     #[cfg(feature = "derive")]
     pub(crate) json: JsonRules,
 }
 
-/// The changes that a finished edit makes to its replica.
-pub(crate) struct Progress {
-    next: u64,
+/// The facts about a document with which an edit starts.
+pub(crate) struct TxStart<'a> {
+    pub(crate) ids: &'a Ids,
+    /// The writer's position in `ids`, or the first position after the end for a new writer.
+    pub(crate) place: u32,
+    /// The number of the edit's first dot.
+    pub(crate) first_seq: u64,
+    /// The dots that the edit may see, or `None` for all.
+    pub(crate) observed: Option<&'a CausalContext>,
+    /// The largest stamp of the entries that this build cannot read.
+    pub(crate) latest_unread: Option<Stamp>,
+    /// Whether the edit must not drop *leftovers*, the hidden edits inside a value that was removed
+    /// concurrently. Records from before a required field look the same, and the document may have such
+    /// records.
+    pub(crate) keeps_leftovers: bool,
+    /// Whether no edit can have arrived before the value that it edits. A leftover then proves a removal.
+    pub(crate) has_all_causes: bool,
+}
+
+/// The changes that a finished edit makes to its replica. They are a value of their own, because the [`Tx`]
+/// borrows the replica.
+#[must_use = "a replica that does not advance can use the same dots again"]
+pub(crate) struct ReplicaChanges {
+    next_seq: u64,
     hlc: Hlc,
     run_events: Vec<(u64, RunEvent)>,
 }
 
 impl<'a> Tx<'a> {
+    /// Begins an edit of a document of type `T`.
     #[inline]
-    pub(crate) fn new<T: Crdt>(
-        ids: &'a Ids,
-        me: u32,
-        replica: &'a mut Replica,
-        first: u64,
-        (observed, unread): (Option<&'a CausalContext>, Option<Stamp>),
-    ) -> Self {
+    pub(crate) fn new<T: Crdt>(start: TxStart<'a>, replica: &'a mut Replica) -> Self {
+        debug_assert!(
+            start.first_seq > replica.last(),
+            "an edit starts above the numbers that its replica has used"
+        );
+        // Reading the time can take as long as the edit, so a type without stamps skips it.
         let now_millis = if T::HAS_STAMPS { replica.now_millis() } else { 0 };
-        let (hlc, next) = (Cell::new(replica.hlc()), Cell::new(first));
-        let unread = unread.filter(|unread| is_near(*unread, now_millis)).unwrap_or_default();
-        let closed = replica.closed;
-        let last_ended = replica.last_ended;
-        let run_lengths = replica.run_lengths.as_deref();
-        let (replica, superseded) = (replica.id(), RefCell::default());
+        // Copy the logical clock only now, because reading the time resets a clock that has run far ahead.
+        let hlc = replica.hlc();
+        let latest_unread = start.latest_unread.filter(|stamp| is_plausible(*stamp, now_millis));
         Self {
-            ids,
-            me,
-            replica,
-            hlc,
+            ids: start.ids,
+            place: start.place,
+            replica: replica.id(),
+            hlc: Cell::new(hlc),
             now_millis,
-            next,
-            first,
-            observed,
-            unread,
-            run_lengths,
+            next_seq: Cell::new(start.first_seq),
+            first_seq: start.first_seq,
+            observed: start.observed,
+            latest_unread: latest_unread.unwrap_or_default(),
+            run_lengths: replica.run_lengths.as_deref(),
             run_events: RefCell::default(),
-            closed,
-            last_ended,
-            keeps_leftovers: false,
-            has_all_causes: false,
-            superseded,
+            closed: replica.closed,
+            last_ended: replica.last_ended,
+            keeps_leftovers: start.keeps_leftovers,
+            has_all_causes: start.has_all_causes,
+            superseded: RefCell::default(),
             removals: Cell::new(0),
-            in_runs: Cell::new(0),
+            dots_in_runs: Cell::new(0),
             #[cfg(feature = "derive")]
             run: Cell::new(None),
             #[cfg(feature = "derive")]
             json: JsonRules::default(),
-        }
-    }
-
-    /// Returns the state of an edit that has changed nothing, and sees only these dots. It is for reads.
-    #[cfg(feature = "derive")]
-    pub(crate) fn observing<'b>(&self, observed: &'b CausalContext) -> Tx<'b>
-    where
-        'a: 'b,
-    {
-        let (hlc, next, run) = (self.hlc.clone(), self.next.clone(), Cell::new(None));
-        Tx {
-            observed: Some(observed),
-            run_events: RefCell::default(),
-            superseded: RefCell::default(),
-            removals: Cell::new(0),
-            in_runs: Cell::new(0),
-            hlc,
-            next,
-            run,
-            json: JsonRules::default(),
-            ..*self
         }
     }
 
@@ -137,7 +156,7 @@ impl<'a> Tx<'a> {
     /// Returns the writer's position in the id table. A new writer has the first position after the end.
     #[must_use]
     pub fn me(&self) -> u32 {
-        self.me
+        self.place
     }
 
     /// Returns the id of the writer.
@@ -153,19 +172,21 @@ impl<'a> Tx<'a> {
     #[must_use]
     #[inline]
     pub fn mint(&self) -> LocalDot {
-        let seq = self.next.get();
-        self.next.set(seq.checked_add(1).expect("a replica adds fewer than 2^64 entries"));
-        LocalDot::new(self.me, seq)
+        let seq = self.next_seq.get();
+        self.next_seq.set(seq.checked_add(1).expect("a replica adds fewer than 2^64 entries"));
+        LocalDot::new(self.place, seq)
     }
 
-    /// Creates this many dots with consecutive numbers, and returns the first number.
+    /// Creates the dots for a run of `count` characters, which have consecutive numbers, and returns the
+    /// first number.
     ///
     /// # Panics
     /// As [`mint`](Tx::mint).
     pub(crate) fn mint_run(&self, count: u64) -> u64 {
-        let first = self.next.get();
-        self.next.set(first.checked_add(count).expect("a replica does not live for 2^64 writes"));
-        self.in_runs.set(self.in_runs.get() + count.saturating_sub(1));
+        let first = self.next_seq.get();
+        self.next_seq.set(first.checked_add(count).expect("a replica does not live for 2^64 writes"));
+        // The whole run is one entry, under its first dot.
+        self.dots_in_runs.set(self.dots_in_runs.get() + count.saturating_sub(1));
         first
     }
 
@@ -181,20 +202,30 @@ impl<'a> Tx<'a> {
     #[must_use]
     pub fn stamp(&self, above: Option<Stamp>) -> Stamp {
         let mut hlc = self.hlc.get();
-        let stamp = hlc.tick(self.now_millis);
+        let ticked = hlc.tick(self.now_millis);
         self.hlc.set(hlc);
-        let above = above.unwrap_or_default().max(self.unread);
-        if above < stamp { stamp } else { above.next() }
+
+        // A write must beat the entries that it replaces, even if their writer's clock was ahead of this one.
+        // An equal stamp is not enough, because other criteria would then decide the tie.
+        let to_beat = above.unwrap_or_default().max(self.latest_unread);
+        let stamp = if to_beat < ticked { ticked } else { to_beat.next() };
+        debug_assert!(
+            stamp > to_beat || stamp == Stamp::MAX,
+            "a write is later than the entries that it replaces"
+        );
+        stamp
     }
 
     /// Marks a dot that the edit saw as gone. If the edit may not see the dot, the dot stays.
     pub fn supersede(&self, dot: LocalDot) {
+        // An edit from a stale screen must not remove an entry that its user never saw.
         if self.observes(dot) {
             self.supersede_total(dot);
         }
     }
 
-    /// Marks the dot of one of the writer's own totals as gone. The next total includes it.
+    /// Marks the dot of a counter record as gone, even if the edit may not see it. The caller must make sure
+    /// that no increment is lost, for example because the writer's next total includes the record.
     pub(crate) fn supersede_total(&self, dot: LocalDot) {
         self.supersede_run(dot, dot.seq());
     }
@@ -203,17 +234,19 @@ impl<'a> Tx<'a> {
     pub(crate) fn supersede_run(&self, first: LocalDot, last: u64) {
         self.removals.set(self.removals.get() + 1);
         let mut superseded = self.superseded.borrow_mut();
-        let at = match superseded.binary_search_by_key(&first.replica(), |(place, _)| *place) {
-            Ok(at) => at,
-            Err(at) => {
-                superseded.insert(at, (first.replica(), Intervals::default()));
-                at
+        let index = match superseded.binary_search_by_key(&first.replica(), |(place, _)| *place) {
+            Ok(index) => index,
+            Err(index) => {
+                // This is the first superseded dot of that replica. The list must stay sorted for the search.
+                superseded.insert(index, (first.replica(), Intervals::default()));
+                index
             }
         };
-        superseded[at].1.insert_range(first.seq(), last);
+        let (_, seqs) = &mut superseded[index];
+        seqs.insert_range(first.seq(), last);
     }
 
-    /// Returns whether the edit does not see the dot. The edit has superseded the dot, or may not see it.
+    /// Returns whether the dot is hidden from the edit, because the edit has superseded it or may not see it.
     #[must_use]
     pub fn is_superseded(&self, dot: LocalDot) -> bool {
         self.has_superseded(dot) || !self.observes(dot)
@@ -226,11 +259,14 @@ impl<'a> Tx<'a> {
 
     /// Returns whether this edit has created the writer's dot with this number.
     pub(crate) fn has_minted(&self, seq: u64) -> bool {
-        seq >= self.first
+        seq >= self.first_seq
     }
 
-    /// Notes a change of the writer's counter run that begins at this number.
+    /// Notes a change of the writer's counter run that begins at this number. Such a run is a series of
+    /// increments that share one running total.
     pub(crate) fn note_run(&self, run: u64, event: RunEvent) {
+        // Only a replica that edits several copies tracks lengths. Each replica needs the ends, for
+        // `last_ended`.
         if self.run_lengths.is_some() || matches!(event, RunEvent::Ended) {
             self.run_events.borrow_mut().push((run, event));
         }
@@ -238,27 +274,30 @@ impl<'a> Tx<'a> {
 
     /// Returns whether the dot is the edit's own, or among the dots that the edit may see.
     pub(crate) fn observes(&self, dot: LocalDot) -> bool {
-        let is_own = dot.replica() == self.me && dot.seq() >= self.first;
-        self.observed.is_none_or(|observed| is_own || observed.contains(self.ids.dot(dot)))
+        let Some(observed) = self.observed else { return true };
+        // Test the edit's own dots first. `observed` is older than they are, and the id table may lack their
+        // writer.
+        let is_own = dot.replica() == self.place && self.has_minted(dot.seq());
+        is_own || observed.contains(self.ids.dot(dot))
     }
 
     /// Returns whether the edit has marked the dot as gone.
     pub(crate) fn has_superseded(&self, dot: LocalDot) -> bool {
         let superseded = self.superseded.borrow();
-        let at = superseded.binary_search_by_key(&dot.replica(), |(place, _)| *place);
-        at.is_ok_and(|at| superseded[at].1.contains(dot.seq()))
+        let found = superseded.binary_search_by_key(&dot.replica(), |(place, _)| *place);
+        found.is_ok_and(|index| superseded[index].1.contains(dot.seq()))
     }
 
     /// Returns the number of ranges that [`each_superseded`](Self::each_superseded) passes on.
     pub(crate) fn superseded_runs(&self) -> usize {
-        self.superseded.borrow().iter().map(|(_, numbers)| numbers.runs()).sum()
+        self.superseded.borrow().iter().map(|(_, seqs)| seqs.runs()).sum()
     }
 
     /// Calls `each` with the ranges of dots that the edit has marked as gone.
     pub(crate) fn each_superseded(&self, mut each: impl FnMut(RangeInclusive<LocalDot>)) {
-        for (replica, numbers) in self.superseded.borrow().iter() {
-            for (first, last) in numbers.iter() {
-                each(LocalDot::new(*replica, first)..=LocalDot::new(*replica, last));
+        for (place, seqs) in self.superseded.borrow().iter() {
+            for (first, last) in seqs.iter() {
+                each(LocalDot::new(*place, first)..=LocalDot::new(*place, last));
             }
         }
     }
@@ -266,46 +305,78 @@ impl<'a> Tx<'a> {
     /// Returns the number of the next dot.
     #[cfg(feature = "derive")]
     pub(crate) fn next_seq(&self) -> u64 {
-        self.next.get()
+        self.next_seq.get()
     }
 
     /// Returns a number that grows with each change of the edit.
     #[cfg(feature = "derive")]
     pub(crate) fn version(&self) -> u64 {
+        // A removal creates no dot, so the new dots alone would miss it.
         self.minted() + self.removals.get()
     }
 
     /// Returns how many dots the edit has created.
     #[inline]
     pub(crate) fn minted(&self) -> u64 {
-        self.next.get() - self.first
+        self.next_seq.get() - self.first_seq
     }
 
     /// Returns about how many entries the edit has made, where a run of characters is one.
     pub(crate) fn entries(&self) -> usize {
-        (self.minted() - self.in_runs.get()) as usize
+        (self.minted() - self.dots_in_runs.get()) as usize
     }
 
-    /// Ends an edit that is not cancelled.
-    #[inline]
-    pub(crate) fn finish(self) -> Progress {
-        Progress { next: self.next.get(), hlc: self.hlc.get(), run_events: self.run_events.into_inner() }
+    /// Returns the state of an edit that has changed nothing, and sees only these dots. It is for reads: its
+    /// new dots would repeat those of this edit.
+    #[cfg(feature = "derive")]
+    pub(crate) fn observing<'b>(&self, observed: &'b CausalContext) -> Tx<'b>
+    where
+        'a: 'b,
+    {
+        Tx {
+            observed: Some(observed),
+            hlc: self.hlc.clone(),
+            next_seq: self.next_seq.clone(),
+            run_events: RefCell::default(),
+            superseded: RefCell::default(),
+            removals: Cell::new(0),
+            dots_in_runs: Cell::new(0),
+            run: Cell::new(None),
+            json: JsonRules::default(),
+            ..*self
+        }
     }
 
-    /// Returns the superseded dots by position in the id table. Returns `None` if the edit superseded
-    /// nothing.
+    /// Takes the superseded dots, by position in the id table. Returns `None` if the edit superseded nothing.
     #[inline]
     pub(crate) fn take_superseded(&mut self) -> Option<Few<(u32, Intervals)>> {
         let superseded = self.superseded.get_mut();
-        (!superseded.is_empty()).then(|| mem::take(superseded))
+        if superseded.is_empty() {
+            return None;
+        }
+        Some(mem::take(superseded))
+    }
+
+    /// Ends an edit that is not cancelled. The caller must [apply](ReplicaChanges::apply) the result to the
+    /// writer.
+    #[inline]
+    pub(crate) fn finish(self) -> ReplicaChanges {
+        ReplicaChanges {
+            next_seq: self.next_seq.get(),
+            hlc: self.hlc.get(),
+            run_events: self.run_events.into_inner(),
+        }
     }
 }
 
-impl Progress {
+impl ReplicaChanges {
+    /// Marks the dots and stamps of the edit as used, and records its changes of counter runs.
     #[inline]
     pub(crate) fn apply(self, me: &mut Replica) {
-        me.advance(self.next, self.hlc);
+        me.advance(self.next_seq, self.hlc);
         for (run, event) in self.run_events {
+            // The edit has dropped the record of this run's removal. If a later edit continued the run, the
+            // removed increments would come back.
             if matches!(event, RunEvent::Ended) {
                 me.last_ended = me.last_ended.max(run);
             }
@@ -316,14 +387,16 @@ impl Progress {
     }
 }
 
-/// Returns whether a stamp is at most a minute ahead of the clock. Without a clock, it returns true.
-fn is_near(stamp: Stamp, now_millis: u64) -> bool {
-    now_millis == 0 || stamp.millis() <= now_millis.saturating_add(60_000)
-}
-
 impl fmt::Debug for Tx<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut out = f.debug_struct("Tx");
-        out.field("replica", &self.replica).field("next", &self.next.get()).finish_non_exhaustive()
+        out.field("replica", &self.replica).field("next", &self.next_seq.get()).finish_non_exhaustive()
     }
+}
+
+/// Returns whether a stamp is at most [`MAX_UNREAD_LEAD_MILLIS`] ahead of the clock. Without a clock, it
+/// returns true.
+fn is_plausible(stamp: Stamp, now_millis: u64) -> bool {
+    let has_clock = now_millis != 0;
+    !has_clock || stamp.millis() <= now_millis.saturating_add(MAX_UNREAD_LEAD_MILLIS)
 }
