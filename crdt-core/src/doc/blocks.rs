@@ -86,8 +86,8 @@ impl<S: Copy> Blocks<S> {
     /// Adds an empty block. Its number must be larger than all others.
     pub(super) fn push(&mut self, number: u64) {
         // The block after a full block usually fills up too.
-        let is_full = |(_, last): &(u64, Block<S>)| last.slots.len() == BLOCK as usize;
-        let room = if self.last.as_ref().is_some_and(is_full) { BLOCK as usize } else { 0 };
+        let is_last_full = self.last.as_ref().is_some_and(|(_, last)| last.slots.len() == BLOCK as usize);
+        let room = if is_last_full { BLOCK as usize } else { 0 };
         let before = self.last.replace((number, Block::with_room(room)));
         self.earlier.extend(before);
     }
@@ -114,7 +114,8 @@ impl<S: Copy> Blocks<S> {
                 });
             }
             new.slots.shrink_to_fit();
-            (block.slots, block.starts) = (new.slots, new.starts);
+            block.slots = new.slots;
+            block.starts = new.starts;
         }
     }
 
@@ -142,7 +143,8 @@ impl<S: Copy> Blocks<S> {
 
 impl<S: Copy> Block<S> {
     fn with_room(dots: usize) -> Self {
-        let (bits, starts) = (Bits::default(), Bits::default());
+        let bits = Bits::default();
+        let starts = Bits::default();
         Self { bits, slots: Vec::with_capacity(dots), starts, unread: None, hash: 0 }
     }
 
@@ -250,7 +252,7 @@ impl<S: Copy> Block<S> {
 
     pub(super) fn get(&self, bit: u64) -> Option<S> {
         let has_slot = self.bits.contains(bit) && !self.is_unread(bit);
-        has_slot.then(|| self.slots[self.place(bit)])
+        if has_slot { Some(self.slots[self.place(bit)]) } else { None }
     }
 
     #[inline]
@@ -311,8 +313,9 @@ impl<S: Copy> Block<S> {
         let mut old = self.starts.iter().chain([BLOCK]).peekable();
         self.slots.retain(|_| {
             let run = old.next().zip(old.peek()).map(|(first, next)| Bits::range(first, next - 1));
-            let first = run.and_then(|run| (left & run).first_from(0));
-            first.inspect(|first| starts.set(*first)).is_some()
+            let Some(first) = run.and_then(|run| (left & run).first_from(0)) else { return false };
+            starts.set(first);
+            true
         });
         self.bits = self.bits & !(dots & self.read());
         self.starts = starts;

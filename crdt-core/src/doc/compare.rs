@@ -92,14 +92,17 @@ pub(super) trait Live {
 impl Live for Digest {
     fn live(&self, id: ReplicaId, blocks: RangeInclusive<u64>, each: &mut dyn FnMut(u64, Bits)) {
         let Some(known) = self.get(id) else { return };
-        known.live.range(blocks).for_each(|(&number, &bits)| each(number, bits));
+        for (&number, &bits) in known.live.range(blocks) {
+            each(number, bits);
+        }
     }
 }
 
 impl<T: Crdt> Live for Doc<T> {
     fn live(&self, id: ReplicaId, blocks: RangeInclusive<u64>, each: &mut dyn FnMut(u64, Bits)) {
         let Some(replica) = self.replica_index(id) else { return };
-        let (first, last) = (blocks.start() * BLOCK, blocks.end() * BLOCK + (BLOCK - 1));
+        let first = blocks.start() * BLOCK;
+        let last = blocks.end() * BLOCK + (BLOCK - 1);
         replica.for_each_block(first, last, &mut |base, bits| each(base / BLOCK, bits));
     }
 }
@@ -132,11 +135,14 @@ impl Past {
     pub fn new(dots: CausalContext, salt: u64) -> Self {
         let mut key = [0; 16];
         key[..8].copy_from_slice(&salt.to_le_bytes());
-        let (mut rows, mut beyond, mut len) = (Vec::new(), Vec::new(), 0u64);
+        let mut rows = Vec::new();
+        let mut beyond = Vec::new();
+        let mut len = 0u64;
         for mut row in rows_of(&dots) {
             match len.checked_add(row.last - row.first + 1) {
                 Some(sum) => {
-                    (row.at, len) = (len, sum);
+                    row.at = len;
+                    len = sum;
                     rows.push(row);
                 }
                 None => beyond.push(row),
@@ -175,7 +181,8 @@ impl Past {
 
     /// Returns the blocks of a range that have a live dot.
     fn hashed(&self, of: &dyn Live, span: &Span) -> Vec<Hashed> {
-        let (first, end) = (span.first, span.first.saturating_add(span.blocks).min(self.len));
+        let first = span.first;
+        let end = span.first.saturating_add(span.blocks).min(self.len);
         let mut hashed = Vec::new();
         for row in self.rows_in(first, end) {
             let Some(seen) = self.dots.get(row.id) else { continue };
@@ -205,7 +212,8 @@ impl Past {
     fn dots_of(&self, spans: &[Span]) -> CausalContext {
         let mut blocks = CausalContext::default();
         for span in spans {
-            let (first, end) = (span.first, span.first.saturating_add(span.blocks).min(self.len));
+            let first = span.first;
+            let end = span.first.saturating_add(span.blocks).min(self.len);
             let rows = self.rows_in(first, end);
             blocks.extend(rows.map(|row| row.dots(row.blocks_in(first, end))));
         }
@@ -312,7 +320,8 @@ impl Comparison {
             return Vec::new();
         }
         let mut chunks = live.chunks(live.len().div_ceil(pieces)).peekable();
-        let (mut first, end) = (span.first, span.first.saturating_add(span.blocks));
+        let mut first = span.first;
+        let end = span.first.saturating_add(span.blocks);
         let mut questions = Vec::new();
         while let Some(chunk) = chunks.next() {
             let next = chunks.peek().and_then(|next| next.first()).map_or(end, |(at, _)| *at);

@@ -68,29 +68,24 @@ impl<T: Crdt> Doc<T> {
         ended: Option<&CausalContext>,
         is_all: impl Fn(&ReplicaIndex<T::Slot>, &K) -> bool,
     ) -> News {
-        let replicas =
-            (0..).zip(self.index.replicas()).map(|(place, replica)| (place, replica, known(replica.id)));
-        let is_news =
-            |replica: &ReplicaIndex<_>, known: Option<&K>| known.is_none_or(|known| !is_all(replica, known));
-        let mut replicas: Vec<_> = replicas.filter(|(_, replica, known)| is_news(replica, *known)).collect();
-        sort::by_key(&mut replicas, |(_, replica, _)| replica.id);
-        let gather = |news: &mut News, place, replica: &ReplicaIndex<T::Slot>, known: Option<&K>| match known
-        {
-            Some(known) => news.gather(place, replica, known),
-            None => {
-                let gone = ended.and_then(|ended| ended.get(replica.id)).cloned().unwrap_or_default();
-                news.gather(place, replica, &Known { context: gone, ..Known::default() });
+        let mut replicas = Vec::new();
+        for (place, replica) in (0..).zip(self.index.replicas()) {
+            let known = known(replica.id);
+            if known.is_none_or(|known| !is_all(replica, known)) {
+                replicas.push((place, replica, known));
             }
-        };
+        }
+        sort::by_key(&mut replicas, |(_, replica, _)| replica.id);
         let mut news = News::default();
         for (place, replica, known) in replicas {
-            gather(&mut news, place, replica, known);
+            gather(&mut news, place, replica, known, ended);
         }
         if let Some(own) = self.index.ended().dots() {
             // These replicas have no live dots, so they need no position.
             let mut gone = News::default();
             for (id, seen) in own.iter() {
-                gather(&mut gone, u32::MAX, &ReplicaIndex::idle(id, seen.clone()), known(id));
+                let replica = ReplicaIndex::<T::Slot>::idle(id, seen.clone());
+                gather(&mut gone, u32::MAX, &replica, known(id), ended);
             }
             news.dead.union_with(&gone.dead);
         }
@@ -107,5 +102,23 @@ impl<T: Crdt> Doc<T> {
             self.copy_entries((place, replica), number, dots, &mut entries);
         }
         self.delta_of(entries, unread, dead)
+    }
+}
+
+/// Adds the dots of one replica that another state lacks. `known` is that state's knowledge of the replica. If
+/// it has none, `ended` can still have dots of the replica.
+fn gather<S: Copy>(
+    news: &mut News,
+    place: u32,
+    replica: &ReplicaIndex<S>,
+    known: Option<&impl Knows>,
+    ended: Option<&CausalContext>,
+) {
+    match known {
+        Some(known) => news.gather(place, replica, known),
+        None => {
+            let gone = ended.and_then(|ended| ended.get(replica.id)).cloned().unwrap_or_default();
+            news.gather(place, replica, &Known { context: gone, ..Known::default() });
+        }
     }
 }

@@ -44,11 +44,11 @@ impl Digest {
     pub(super) fn new(seen: &CausalContext, mut live: Vec<(ReplicaId, Vec<(u64, Bits)>)>) -> Self {
         sort::by_key(&mut live, |(id, _)| *id);
         let mut live = live.into_iter().peekable();
-        let known = |(id, seen): (ReplicaId, &Intervals)| {
+        let replicas = seen.iter().map(|(id, seen)| {
             let blocks = live.next_if(|(other, _)| *other == id).map(|(_, blocks)| blocks);
             (id, Known { context: seen.clone(), live: sort::map_of(blocks.unwrap_or_default().into_iter()) })
-        };
-        Self { replicas: seen.iter().map(known).collect() }
+        });
+        Self { replicas: replicas.collect() }
     }
 
     /// Returns every dot that the state has seen.
@@ -75,14 +75,14 @@ impl Digest {
     /// `dead`.
     #[cfg(feature = "codec")]
     pub(crate) fn of_dots(live: &[(ReplicaId, Intervals)], dead: &CausalContext) -> Self {
-        let known = |(id, live): &(ReplicaId, Intervals)| {
+        let replicas = live.iter().map(|(id, live)| {
             let mut context = live.clone();
-            dead.get(*id).into_iter().for_each(|gone| {
+            if let Some(gone) = dead.get(*id) {
                 context.union_with(gone);
-            });
+            }
             (*id, Known { context, live: blocks_of(live) })
-        };
-        Self { replicas: live.iter().map(known).collect() }
+        });
+        Self { replicas: replicas.collect() }
     }
 
     pub(super) fn get(&self, id: ReplicaId) -> Option<&Known> {
@@ -100,9 +100,9 @@ impl Known {
     fn live_runs(&self) -> Intervals {
         let mut runs = Intervals::default();
         for (number, bits) in &self.live {
-            bits.iter().for_each(|bit| {
+            for bit in bits.iter() {
                 runs.insert(number * BLOCK + bit);
-            });
+            }
         }
         runs
     }
@@ -124,7 +124,8 @@ fn blocks_of(live: &Intervals) -> BTreeMap<u64, Bits> {
     for (first, last) in live.iter() {
         for number in first / BLOCK..=last / BLOCK {
             let begin = number * BLOCK;
-            let (from, to) = (first.max(begin) - begin, last.min(begin + (BLOCK - 1)) - begin);
+            let from = first.max(begin) - begin;
+            let to = last.min(begin + (BLOCK - 1)) - begin;
             blocks.entry(number).or_default().set_range(from, to);
         }
     }

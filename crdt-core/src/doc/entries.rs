@@ -29,8 +29,10 @@ impl<T: Crdt> Doc<T> {
         let place = self.ids.place(dot.replica)?;
         let dots = among & Bits::range(dot.seq % BLOCK, BLOCK - 1);
         let (first, count, slot) = self.index.replica(place)?.runs(dot.seq / BLOCK, dots).next()?;
-        let is_run = first == dot.seq && count > 1;
-        is_run.then(|| self.root.run_entry(self.look(), LocalDot::new(place, first), count, slot)).flatten()
+        if first != dot.seq || count <= 1 {
+            return None;
+        }
+        self.root.run_entry(self.look(), LocalDot::new(place, first), count, slot)
     }
 
     /// Returns the readable live entries among these dots as a delta.
@@ -110,7 +112,8 @@ impl<T: Crdt> Doc<T> {
     /// Returns the live dots, and the dots that were seen and are gone.
     #[cfg(feature = "codec")]
     pub(crate) fn dots(&self) -> (CausalContext, CausalContext) {
-        let (mut live, mut dead) = (CausalContext::default(), CausalContext::default());
+        let mut live = CausalContext::default();
+        let mut dead = CausalContext::default();
         for (_, replica) in self.sorted_replicas() {
             for (first, last) in replica.context.iter() {
                 let mut next = first;

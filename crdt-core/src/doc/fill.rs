@@ -1,7 +1,8 @@
 //! Fills a document with entries in any order.
 
-use alloc::vec::Vec;
+use alloc::vec::{self, Vec};
 use core::convert::Infallible;
+use core::iter::Peekable;
 use core::ops::Range;
 
 use super::{Doc, ROOT};
@@ -33,7 +34,9 @@ impl<'a, T: Crdt> Filling<'a, T> {
         let mut doc = Doc::<T>::default();
         for (id, seqs) in live {
             let place = doc.intern_replica(*id);
-            seqs.iter().for_each(|(first, last)| _ = doc.index.see(place, first, last));
+            for (first, last) in seqs.iter() {
+                doc.index.see(place, first, last);
+            }
         }
         Self { doc, live, slots: Vec::with_capacity(entries), texts: Default::default() }
     }
@@ -135,7 +138,9 @@ impl<T: Crdt> Doc<T> {
     pub(crate) fn see(&mut self, dots: &CausalContext) {
         for (id, seqs) in dots.iter() {
             let place = self.intern_replica(id);
-            seqs.iter().for_each(|(first, last)| _ = self.index.see(place, first, last));
+            for (first, last) in seqs.iter() {
+                self.index.see(place, first, last);
+            }
         }
         if self.index.wants_repack() {
             self.repack();
@@ -180,23 +185,14 @@ impl<T: Crdt> Doc<T> {
 fn fill_with_gaps<T: Crdt>(
     doc: &mut Doc<T>,
     live: &[(ReplicaId, Intervals)],
-    slots: &[Option<T::Slot>],
+    mut slots: &[Option<T::Slot>],
     (mut texts, text_slots): (Vec<Run>, Vec<T::Slot>),
 ) {
     sort::by_key(&mut texts, start_of);
-    let (mut texts, mut slots) = (texts.into_iter().peekable(), slots);
-    let mut add_texts = |doc: &mut Doc<T>, before: (u32, u64)| {
-        while let Some((place, first, run)) = texts.next_if(|run| start_of(run) < before) {
-            let mut next = first;
-            for same in text_slots[run].chunk_by(|one, next| T::is_same_slot(*one, *next)) {
-                doc.index.add_run(place, (next, same.len() as u64), same[0], T::is_same_slot);
-                next += same.len() as u64;
-            }
-        }
-    };
+    let mut texts = texts.into_iter().peekable();
     for (place, (_, seqs)) in (0u32..).zip(live) {
         for (first, last) in seqs.iter() {
-            add_texts(doc, (place, first));
+            add_texts_before(doc, &mut texts, &text_slots, (place, first));
             let (run, rest) = slots.split_at((last - first) as usize + 1);
             for (seq, slot) in (first..=last).zip(run) {
                 match slot {
@@ -207,7 +203,23 @@ fn fill_with_gaps<T: Crdt>(
             slots = rest;
         }
     }
-    add_texts(doc, (u32::MAX, u64::MAX));
+    add_texts_before(doc, &mut texts, &text_slots, (u32::MAX, u64::MAX));
+}
+
+/// Adds the next runs of `texts` to the index, as far as they start before this position and number.
+fn add_texts_before<T: Crdt>(
+    doc: &mut Doc<T>,
+    texts: &mut Peekable<vec::IntoIter<Run>>,
+    text_slots: &[T::Slot],
+    before: (u32, u64),
+) {
+    while let Some((place, first, run)) = texts.next_if(|run| start_of(run) < before) {
+        let mut next = first;
+        for same in text_slots[run].chunk_by(|one, next| T::is_same_slot(*one, *next)) {
+            doc.index.add_run(place, (next, same.len() as u64), same[0], T::is_same_slot);
+            next += same.len() as u64;
+        }
+    }
 }
 
 fn start_of((place, first, _): &Run) -> (u32, u64) {

@@ -92,8 +92,11 @@ impl<S: Copy> Index<S> {
     pub(super) fn end_idle_replicas(&mut self) {
         let mut left = Vec::new();
         self.replicas.retain(|replica| {
-            left.extend(replica.is_idle().then(|| (replica.id, replica.context.clone())));
-            !replica.is_idle()
+            let is_idle = replica.is_idle();
+            if is_idle {
+                left.push((replica.id, replica.context.clone()));
+            }
+            !is_idle
         });
         self.replicas.shrink_to_fit();
         self.count_at = self.replicas.len() + IDLE;
@@ -124,7 +127,8 @@ impl<S: Copy> Index<S> {
         is_same: impl Fn(S, S) -> bool,
     ) {
         let replica = &mut self.replicas[place as usize];
-        let (mut next, end) = (first, first + count);
+        let mut next = first;
+        let end = first + count;
         while next < end {
             let count = (BLOCK - next % BLOCK).min(end - next);
             replica
@@ -162,12 +166,13 @@ impl<S: Copy> Index<S> {
     /// dot, their number, and the slot.
     pub(super) fn remove_runs(&mut self, place: u32, first: u64, last: u64) -> Few<(u64, u64, S)> {
         let replica = &mut self.replicas[place as usize];
-        let (base, dots) = (first / BLOCK * BLOCK, Bits::range(first % BLOCK, last % BLOCK));
+        let base = first / BLOCK * BLOCK;
+        let dots = Bits::range(first % BLOCK, last % BLOCK);
         let mut runs = Few::default();
         _ = replica.remove_by(&self.key, first, |block, _| {
             runs.extend(block.runs(dots).map(|(bit, count, slot)| (base + bit, count, slot)));
             block.remove_all(dots);
-            (!runs.is_empty()).then_some(())
+            if runs.is_empty() { None } else { Some(()) }
         });
         self.live -= runs.iter().map(|(_, count, _)| *count as usize).sum::<usize>();
         runs
@@ -207,11 +212,12 @@ impl<S: Copy> Index<S> {
     #[inline]
     pub(super) fn wants_repack(&mut self) -> bool {
         let is_thin = self.peak > THIN && self.live < self.peak / 4;
-        is_thin || self.replicas.len() >= self.count_at && self.has_many_idle()
+        is_thin || (self.replicas.len() >= self.count_at && self.has_many_idle())
     }
 
     fn has_many_idle(&mut self) -> bool {
-        let (len, many) = (self.replicas.len(), IDLE.max(self.live / 2));
+        let len = self.replicas.len();
+        let many = IDLE.max(self.live / 2);
         self.count_at = len + 1 + len / 8;
         self.replicas.iter().filter(|replica| replica.is_idle()).count() >= many
     }
@@ -308,7 +314,8 @@ impl<S: Copy> Live<S> {
         let number = seq / BLOCK;
         let block = self.blocks.get_mut(number)?;
         let taken = take(block, seq % BLOCK)?;
-        let (summed, is_empty) = (block.hash, block.bits.is_empty());
+        let summed = block.hash;
+        let is_empty = block.bits.is_empty();
         self.subtract_hash(key, number, summed);
         if is_empty {
             self.blocks.remove(number);
@@ -340,6 +347,11 @@ impl<S: Copy> Live<S> {
         self.blocks.last().into_iter().chain(self.pending_block)
     }
 
+    /// Returns the live dots of a block, if it has any.
+    fn bits(&self, number: u64) -> Option<Bits> {
+        self.blocks.get(number).map(|block| block.bits)
+    }
+
     /// Returns the live dots of a block and its part of the sum.
     fn summed(&self, number: u64) -> (Bits, u128) {
         let Some(block) = self.blocks.get(number) else { return (Bits::default(), 0) };
@@ -351,17 +363,19 @@ impl<S: Copy> Live<S> {
     /// compared by their bits.
     fn agrees_with(&self, other: &Self) -> bool {
         if (self.blocks.last(), self.pending_block) == (other.blocks.last(), other.pending_block) {
-            let bits = |of: &Self, number| of.blocks.get(number).map(|block| block.bits);
-            let is_same = |number| bits(self, number) == bits(other, number);
+            let is_same = |number| self.bits(number) == other.bits(number);
             let are_same = self.blocks.last().is_none_or(is_same) && self.pending_block.is_none_or(is_same);
             return are_same && self.hashed_sum == other.hashed_sum;
         }
-        let (mut here, mut there) = (self.hashed_sum, other.hashed_sum);
+        let mut here = self.hashed_sum;
+        let mut there = other.hashed_sum;
         let mut same = true;
         for number in self.unhashed().chain(other.unhashed()) {
-            let (one, two) = (self.summed(number), other.summed(number));
+            let one = self.summed(number);
+            let two = other.summed(number);
             same &= one.0 == two.0;
-            (here, there) = (here.wrapping_sub(one.1), there.wrapping_sub(two.1));
+            here = here.wrapping_sub(one.1);
+            there = there.wrapping_sub(two.1);
         }
         same && here == there
     }

@@ -181,12 +181,14 @@ impl<T: Crdt> Doc<T> {
     /// ```
     #[must_use]
     pub fn disagreements(&self, other: &Self) -> Vec<Disagreement<T::Entry>> {
-        let (here, there) = (self.digest(), other.digest());
+        let here = self.digest();
+        let there = other.digest();
         let ours = self.only_here(&there).into_iter().map(|found| (Holder::Here, found));
         let theirs = other.only_here(&here).into_iter().map(|found| (Holder::There, found));
-        let named =
-            |(holder, (dot, entry, seen_by_other))| Disagreement { dot, entry, holder, seen_by_other };
-        let mut found: Vec<_> = ours.chain(theirs).map(named).collect();
+        let mut found: Vec<_> = ours
+            .chain(theirs)
+            .map(|(holder, (dot, entry, seen_by_other))| Disagreement { dot, entry, holder, seen_by_other })
+            .collect();
         sort::by_key(&mut found, |found| found.dot);
         found
     }
@@ -280,8 +282,10 @@ impl<T: Crdt> Doc<T> {
     /// removal. Such a write has a later timestamp than the removal, or is a new increment. So it shows with or without
     /// the tombstone. A ban of an `RwSet` would win against the write, and must stay.
     pub fn collect_removed_keys(&self, stable: &CausalContext, most: usize) -> Delta<T> {
-        let yields = |dot, entry| T::stamp(&entry).is_some() || T::standing(None, &entry, dot).is_count;
-        self.collect(stable, most, |dot| self.entry(dot).is_some_and(|entry| yields(dot, entry)))
+        self.collect(stable, most, |dot| {
+            let Some(entry) = self.entry(dot) else { return false };
+            T::stamp(&entry).is_some() || T::standing(None, &entry, dot).is_count
+        })
     }
 
     /// Returns a delta that removes about `most` dots of stable tombstones. `takes` gets the first dot of each.
@@ -292,8 +296,10 @@ impl<T: Crdt> Doc<T> {
         }
         self.root.tombstones(&mut |group| {
             let group = group.iter().map(|dot| self.ids.dot(*dot));
-            let is_stable = || group.clone().all(|dot| stable.contains(dot));
-            if dots.len() < most && is_stable() && group.clone().next().is_some_and(&takes) {
+            if dots.len() >= most || !group.clone().all(|dot| stable.contains(dot)) {
+                return;
+            }
+            if group.clone().next().is_some_and(&takes) {
                 dots.extend(group);
             }
         });

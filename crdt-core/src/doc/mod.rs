@@ -296,8 +296,7 @@ impl<T: Crdt> Doc<T> {
     }
 }
 
-/// Gives access to the reads of the type. There is no `DerefMut`, because only a merge may change the view
-/// (I6).
+/// Gives access to the reads of the type. There is no `DerefMut`, because only a merge may change the view.
 impl<T: Crdt> Deref for Doc<T> {
     type Target = T;
 

@@ -71,7 +71,8 @@ impl Knows for Known {
 
 /// Returns the blocks whose live dots differ, ascending: the number, the dots here, the dots there.
 pub(super) fn differing(here: &impl Knows, there: &impl Knows) -> impl Iterator<Item = (u64, Bits, Bits)> {
-    let (mut here, mut there) = (here.live().peekable(), there.live().peekable());
+    let mut here = here.live().peekable();
+    let mut there = there.live().peekable();
     let mut pairs = from_fn(move || {
         let number = here.peek().into_iter().chain(there.peek()).map(|(number, _)| *number).min()?;
         let here = here.next_if(|(at, _)| *at == number).map_or_else(Bits::default, |(_, bits)| bits);

@@ -24,7 +24,7 @@ impl Progress {
             if *id == replica.id && *seen == replica.context {
                 continue;
             }
-            continues &= seen.is_empty() || *id == replica.id && replica.context.is_superset(seen);
+            continues &= seen.is_empty() || (*id == replica.id && replica.context.is_superset(seen));
             if continues {
                 for (first, last) in replica.context.difference(seen).iter() {
                     news.insert_range(replica.id, first, last);
@@ -33,6 +33,6 @@ impl Progress {
             *id = replica.id;
             seen.clone_from(&replica.context);
         }
-        continues.then(|| doc.entries_of(&news))
+        if continues { Some(doc.entries_of(&news)) } else { None }
     }
 }

@@ -11,16 +11,18 @@ impl<T: Crdt> Doc<T> {
     #[cold]
     pub(super) fn repack(&mut self) {
         let mut ids = Ids::default();
-        let stay =
-            self.index.replicas().iter().map(|replica| (!replica.is_idle()).then(|| ids.intern(replica.id)));
-        let places: Vec<Option<u32>> = stay.collect();
+        let mut places = Vec::with_capacity(self.index.replicas().len());
+        for replica in self.index.replicas() {
+            places.push(if replica.is_idle() { None } else { Some(ids.intern(replica.id)) });
+        }
         let moved = |dot: LocalDot| {
             let place = places[dot.replica() as usize].expect("the replica of a live dot stays");
             LocalDot::new(place, dot.seq())
         };
 
         let look = Look { ids: &self.ids, unknown: &self.unknown, holder: ROOT };
-        let (mut root, mut unknown) = (T::default(), Unknown::default());
+        let mut root = T::default();
+        let mut unknown = Unknown::default();
         let mut run = Vec::new();
         let mut slots = |first: LocalDot, count, slot, new: &mut dyn FnMut(u64, T::Slot)| {
             let mut at = At::new(&ids, &mut unknown, ROOT);
@@ -53,6 +55,8 @@ impl<T: Crdt> Doc<T> {
             (kept.mark)(&mut root, &mut at, dot, &kept.bytes, true);
         }
         self.index.end_idle_replicas();
-        (self.root, self.unknown, self.ids) = (root, unknown, ids);
+        self.root = root;
+        self.unknown = unknown;
+        self.ids = ids;
     }
 }

@@ -79,7 +79,10 @@ impl Unread {
     /// block, and dots in that block.
     pub(super) fn among(&self, ids: &Ids, live: &[(u32, u64, Bits)]) -> UnreadEntries {
         let mut found = Vec::new();
-        for &(place, number, dots) in live.iter().take_while(|_| !self.is_empty()) {
+        if self.is_empty() {
+            return found;
+        }
+        for &(place, number, dots) in live {
             let base = number * BLOCK;
             let block =
                 self.entries.range(LocalDot::new(place, base)..=LocalDot::new(place, base + (BLOCK - 1)));
@@ -94,7 +97,9 @@ impl Unread {
         for (dot, kept) in mem::take(&mut self.entries) {
             self.entries.insert(moved(dot), kept);
         }
-        self.source.iter_mut().for_each(|source| source.move_dots(moved));
+        if let Some(source) = &mut self.source {
+            source.move_dots(moved);
+        }
     }
 
     fn insert(&mut self, dot: LocalDot, kept: Kept) {
@@ -155,8 +160,14 @@ impl<T: Crdt> Doc<T> {
     #[inline(never)]
     pub(super) fn join_unread_of(&mut self, delta: &mut Delta<T>) -> bool {
         let [unread, originals] = delta.take_kept();
-        originals.into_iter().for_each(|(dot, original)| self.join_original(dot, original));
-        unread.into_iter().fold(false, |changed, (dot, kept)| self.join_unread(dot, kept) | changed)
+        for (dot, original) in originals {
+            self.join_original(dot, original);
+        }
+        let mut changed = false;
+        for (dot, kept) in unread {
+            changed |= self.join_unread(dot, kept);
+        }
+        changed
     }
 
     /// Keeps an unreadable entry. The caller adds its dot to the index.

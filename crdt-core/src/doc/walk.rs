@@ -141,8 +141,10 @@ impl<T: Crdt> Doc<T> {
 
 /// Returns the live dots of one replica that the receiver has not seen.
 fn unseen_of(known: &Known, receiver: &CausalContext, id: ReplicaId) -> BTreeMap<u64, Bits> {
-    let mask = |number| receiver.get(id).map_or_else(Bits::default, |seen| seen.mask(number));
-    let blocks = known.live.iter().map(|(&number, &bits)| (number, bits & !mask(number)));
+    let blocks = known.live.iter().map(|(&number, &bits)| {
+        let seen = receiver.get(id).map_or_else(Bits::default, |seen| seen.mask(number));
+        (number, bits & !seen)
+    });
     sort::map_of(blocks.filter(|(_, bits)| !bits.is_empty()))
 }
 
@@ -184,7 +186,7 @@ impl<T: Crdt> Walk<T> {
         }
         let dots = plan.known.dots.clone();
         let (comparison, questions) = Comparison::begin(dots, salt, &plan.start, pieces);
-        plan.comparison = Some(comparison).filter(|_| !questions.is_empty());
+        plan.comparison = if questions.is_empty() { None } else { Some(comparison) };
         questions
     }
 
@@ -224,15 +226,20 @@ impl<T: Crdt> Walk<T> {
         max_weight: usize,
         mut weigh: impl FnMut(&T::Entry) -> usize,
     ) -> Option<Delta<T>> {
-        let (max_entries, max_weight) = (max_entries.max(1), max_weight.max(1));
+        let max_entries = max_entries.max(1);
+        let max_weight = max_weight.max(1);
         let unread = self.plan.next_unread((&doc.unread, &doc.ids), max_entries, max_weight);
-        let (mut entries, mut looked_at, mut weight) = (Vec::new(), unread.len(), 0usize);
+        let mut entries = Vec::new();
+        let mut looked_at = unread.len();
+        let mut weight = 0usize;
         let mut originals = Vec::new();
         while unread.is_empty() && looked_at < max_entries && weight < max_weight {
             let Some((group, goes)) = self.next_group(doc) else { break };
             looked_at += group.len().max(1);
             if !goes {
-                group.iter().for_each(|(dot, _)| self.plan.todo[Part::Hiding as usize].insert(*dot));
+                for (dot, _) in group.iter() {
+                    self.plan.todo[Part::Hiding as usize].insert(*dot);
+                }
                 continue;
             }
             if doc.source().is_some() {
@@ -281,7 +288,8 @@ impl<T: Crdt> Walk<T> {
     /// Takes the entry of a dot and the unsent entries of its path. They count as sent.
     #[inline(never)]
     fn take_group(&mut self, doc: &Doc<T>, part: Part, dot: Dot) -> Group<T::Entry> {
-        let (in_runs, todo) = (self.plan.in_runs, &mut self.plan.todo[part as usize]);
+        let in_runs = self.plan.in_runs;
+        let todo = &mut self.plan.todo[part as usize];
         if T::HAS_RUNS
             && in_runs
             && let Some(run) = doc.run_from(dot, todo.block(dot))
@@ -316,7 +324,9 @@ impl<T: Crdt> Walk<T> {
         }
         let shows = !scratch_view.is_empty();
         // Go backwards, because views find the newest entries fastest.
-        slots.iter().rev().for_each(|(dot, slot)| scratch_view.take_out(&mut at, *dot, *slot));
+        for (dot, slot) in slots.iter().rev() {
+            scratch_view.take_out(&mut at, *dot, *slot);
+        }
         shows
     }
 }
@@ -336,7 +346,8 @@ impl Plan {
             }
         }
         let context = start.context();
-        (plan.news.dots, plan.known.dots) = (context.difference(receiver), context.intersection(receiver));
+        plan.news.dots = context.difference(receiver);
+        plan.known.dots = context.intersection(receiver);
         ColdBox::new(Self { todo: [todo, Todo::default()], start, ..plan })
     }
 
@@ -359,19 +370,26 @@ impl Plan {
         most: usize,
         max_weight: usize,
     ) -> UnreadEntries {
-        let (mut entries, mut weight) = (Vec::new(), 0);
+        let mut entries = Vec::new();
+        let mut weight = 0;
         while entries.len() < most && weight < max_weight {
-            let next = self.kept_unread.pop().inspect(|_| self.kept -= 1).or_else(|| {
-                let dot = self.unread.first()?;
-                self.unread.remove(dot);
-                unread.copy(ids, dot)
-            });
-            let Some((dot, kept)) = next else { break };
+            let Some((dot, kept)) = self.pop_unread(unread, ids) else { break };
             weight += kept.bytes.len();
             entries.push((dot, kept));
         }
         sort::by_dot(&mut entries);
         entries
+    }
+
+    /// Takes the next unreadable entry. Those that have died go first.
+    fn pop_unread(&mut self, unread: &Unread, ids: &Ids) -> Option<(Dot, Kept)> {
+        if let Some(entry) = self.kept_unread.pop() {
+            self.kept -= 1;
+            return Some(entry);
+        }
+        let dot = self.unread.first()?;
+        self.unread.remove(dot);
+        unread.copy(ids, dot)
     }
 
     /// Moves the original bytes of a run of dots to `to`, and returns their total length.
@@ -401,7 +419,8 @@ impl Dead {
 
     /// Returns up to `max_runs` of the next runs.
     pub(super) fn next(&mut self, start: &Digest, max_runs: usize) -> CausalContext {
-        let (mut dead, mut left) = (CausalContext::default(), max_runs);
+        let mut dead = CausalContext::default();
+        let mut left = max_runs;
         let from = self.up_to.map_or(ReplicaId::from_u128(0), |(id, _)| id);
         for (id, dots) in self.dots.range(from..=ReplicaId::from_u128(u128::MAX)) {
             if left == 0 {
