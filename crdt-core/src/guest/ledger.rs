@@ -104,10 +104,9 @@ impl Ledger {
             }
             if let Some(index) = &mut self.index {
                 index.forked.union_with(&old.forked);
-                index
-                    .users
-                    .iter_mut()
-                    .for_each(|(name, user)| user.held = old.users.get(name).and_then(|it| it.held));
+                for (name, user) in &mut index.users {
+                    user.held = old.users.get(name).and_then(|old_user| old_user.held);
+                }
             }
         }
         self.index.as_deref_mut()
@@ -124,8 +123,8 @@ impl Ledger {
         own: &[ReplicaId],
     ) -> Result<(), Objection> {
         let Some(index) = self.index(doc.look()) else { return Ok(()) };
-        let is_theirs = |id: &ReplicaId| index.guests.contains(id) && !index.has(user, *id);
-        if own.iter().any(is_theirs) { Err("another user has made this change".into()) } else { Ok(()) }
+        let has_other_owner = own.iter().any(|id| index.guests.contains(id) && !index.has(user, *id));
+        if has_other_owner { Err("another user has made this change".into()) } else { Ok(()) }
     }
 
     /// Returns whether a receipt names this replica id as that of a guest.
@@ -259,12 +258,16 @@ impl Ledger {
     }
 
     fn spare_dots(root: Look<'_>, stable: &CausalContext, most: usize) -> CausalContext {
-        let (mut all, mut kept, mut spare) = (Index::default(), BTreeMap::new(), Vec::new());
+        let mut all = Index::default();
+        let mut kept = BTreeMap::new();
+        let mut spare = Vec::new();
         for (dot, receipt, _) in Receipt::all(root) {
             all.admit(&receipt);
             if stable.contains(dot) {
                 let highest = kept.entry((receipt.guest, receipt.user)).or_insert(dot);
-                spare.extend((*highest != dot).then(|| dot.min(*highest)));
+                if *highest != dot {
+                    spare.push(dot.min(*highest));
+                }
                 *highest = dot.max(*highest);
             }
         }
@@ -320,11 +323,16 @@ impl Index {
     fn void(&mut self, news: &CausalContext, most: usize) -> Option<(CausalContext, Vec<String>)> {
         let runs = news.iter().flat_map(|(id, seqs)| seqs.iter().map(move |run| (id, run)));
         let mut forked = CausalContext::default();
-        runs.take(most).for_each(|(id, (first, last))| _ = forked.insert_range(id, first, last));
+        for (id, (first, last)) in runs.take(most) {
+            forked.insert_range(id, first, last);
+        }
         self.forked = news.difference(&forked);
-        let has_forked = |user: &User| forked.iter().any(|(id, _)| user.guests.contains(&id));
-        let users =
-            self.users.iter().filter(|(_, user)| has_forked(user)).map(|(name, _)| name.clone()).collect();
+        let mut users = Vec::new();
+        for (name, user) in &self.users {
+            if forked.iter().any(|(id, _)| user.guests.contains(&id)) {
+                users.push(name.clone());
+            }
+        }
         (!forked.is_empty()).then_some((forked, users))
     }
 
@@ -334,7 +342,8 @@ impl Index {
             let earlier = self.admitted.range(Dot::new(*guest, 0)..=Dot::new(*guest, last)).rev();
             let mut common = Intervals::default();
             for (from, (to, other)) in earlier.take_while(|(_, (to, _))| *to >= first) {
-                let (from, to) = (from.seq.max(first), last.min(*to));
+                let from = from.seq.max(first);
+                let to = last.min(*to);
                 common.insert_range(from, to);
                 if other != digest {
                     self.forked.insert_range(*guest, from, to);

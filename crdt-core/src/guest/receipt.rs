@@ -36,12 +36,15 @@ impl<'a> Receipt<'a> {
             return None;
         }
         let mut from = Reader::new(&entry.bytes, &Limits::TRUSTED);
-        let (guest, digest) = (ReplicaId::from_bytes(from.array().ok()?), from.array().ok()?);
-        let (cost, len) = (from.number().ok()?, from.count().ok()?);
+        let guest = ReplicaId::from_bytes(from.array().ok()?);
+        let digest = from.array().ok()?;
+        let cost = from.number().ok()?;
+        let len = from.count().ok()?;
         let user = core::str::from_utf8(from.raw(len).ok()?).ok()?;
         let mut seqs = Intervals::default();
         while !from.is_empty() {
-            let (first, further) = (from.number().ok()?, from.number().ok()?);
+            let first = from.number().ok()?;
+            let further = from.number().ok()?;
             let last = first.checked_add(further).filter(|last| first > 0 && *last <= Dot::MAX_SEQ)?;
             seqs.insert_range(first, last);
         }
@@ -64,7 +67,8 @@ impl<'a> Receipt<'a> {
 
     /// Returns the bytes of a struct's entry with this receipt.
     pub(super) fn entry(&self) -> Vec<u8> {
-        let (mut to, bytes) = (Writer::default(), self.bytes());
+        let mut to = Writer::default();
+        let bytes = self.bytes();
         to.number(LEDGER_TAG);
         to.number(bytes.len() as u64);
         to.raw(&bytes);

@@ -89,9 +89,11 @@ impl<T: Wire> Doc<T> {
         let (mut guests, has_all) = add_unseen(&mut dead, &change.dead, &seen, of);
         let mut is_whole = has_all && !self.has_unread_among(&change.dead);
         let overtakes = !guests.is_empty();
-        let (mut unseen, mut entries) = (Vec::new(), Vec::new());
+        let mut unseen = Vec::new();
+        let mut entries = Vec::new();
         runs::extend_without::<T>(&mut unseen, change.entries.into_vec(), &seen);
-        let (has_seen_removed, mut has_moot) = (is_whole, false);
+        let has_seen_removed = is_whole;
+        let mut has_moot = false;
         for (dot, entry) in unseen {
             match self.flaw(dot, &entry, of)? {
                 None => entries.push((dot, entry)),
@@ -101,7 +103,9 @@ impl<T: Wire> Doc<T> {
                     continue;
                 }
             }
-            guests.extend((guests.last() != Some(&dot.replica)).then_some(dot.replica));
+            if guests.last() != Some(&dot.replica) {
+                guests.push(dot.replica);
+            }
         }
         guests.sort_unstable();
         guests.dedup();
@@ -127,13 +131,16 @@ fn add_unseen(
     seen: &runs::SeqsOf<'_>,
     of: Vetting<'_>,
 ) -> (Vec<ReplicaId>, bool) {
-    let (mut guests, mut has_all) = (Vec::new(), true);
+    let mut guests = Vec::new();
+    let mut has_all = true;
     for (id, seqs) in dead.iter() {
         let unseen = seen(id).map_or_else(|| seqs.clone(), |seen| seqs.difference(seen));
         if !of.is_own(id) {
             has_all &= unseen.is_empty();
         } else if !unseen.is_empty() {
-            unseen.iter().for_each(|(first, last)| _ = to.insert_range(id, first, last));
+            for (first, last) in unseen.iter() {
+                to.insert_range(id, first, last);
+            }
             guests.push(id);
         }
     }

@@ -234,7 +234,8 @@ impl<T: Crdt> UndoLog<T> {
 
     fn would_write(&self, stack: &Stack<T>, doc: &Doc<T>, me: ReplicaId) -> bool {
         // The deltas are dropped, so their dots and positions do not matter.
-        let (mut me, waiting) = (Replica::with_clock(me, Stopped), Doc::default());
+        let mut me = Replica::with_clock(me, Stopped);
+        let waiting = Doc::default();
         stack.steps.iter().rev().any(|step| {
             let views = step.views(Some(doc), &self.lineage);
             !views.take_back(&waiting, |edit| stage(doc, &mut me, edit)).0.is_empty()
@@ -364,11 +365,15 @@ impl<T: Crdt> UndoLog<T> {
         entries.retain(|run| live.contains(run.new));
         for stack in [&mut self.past, &mut self.future] {
             if !items.is_empty() {
-                stack.steps.iter_mut().for_each(|step| step.rename(&ids));
+                for step in &mut stack.steps {
+                    step.rename(&ids);
+                }
                 stack.drop_index();
             }
             if !entries.is_empty() {
-                stack.steps.iter_mut().for_each(|step| step.renew(&entries, made));
+                for step in &mut stack.steps {
+                    step.renew(&entries, made);
+                }
             }
         }
     }
@@ -382,7 +387,8 @@ impl<T: Crdt> Default for UndoLog<T> {
 
 impl<T: Crdt> fmt::Debug for UndoLog<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (past, future) = (self.past.steps.len(), self.future.steps.len());
+        let past = self.past.steps.len();
+        let future = self.future.steps.len();
         f.debug_struct("UndoLog").field("past", &past).field("future", &future).finish_non_exhaustive()
     }
 }

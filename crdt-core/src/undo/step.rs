@@ -53,7 +53,8 @@ impl<T: Crdt> UndoStep<T> {
         // A loose item goes with its content. Until the step is observed, assume that the change took all of it.
         let loose = dots_where(&removed, Some(before), |standing| standing.firm < standing.shown);
         let cut = Standing { is_cut: true, ..Standing::default() };
-        let (mut firsts, mut reveals) = (CausalContext::default(), false);
+        let mut firsts = CausalContext::default();
+        let mut reveals = false;
         let mut creators = Vec::new();
         for entry in change.entries.iter() {
             let standing = T::standing(Some(before), &entry.1, entry.0);
@@ -121,7 +122,8 @@ impl<T: Crdt> UndoStep<T> {
         let least = later.least_standing();
         // A typed key removes nothing, and then costs no pass over the earlier ones.
         if !later.removed.is_empty() {
-            let (mine, gone) = (self.added.live(), later.removed.live());
+            let mine = self.added.live();
+            let gone = later.removed.live();
             self.added = without(mem::take(&mut self.added), &gone);
             self.removed.merge(without(later.removed, &mine));
         }
@@ -172,7 +174,7 @@ impl<T: Crdt> UndoStep<T> {
     fn least_standing(&self) -> Option<Standing> {
         let others =
             self.standings.iter().fold(self.removed.live(), |others, (_, dots)| others.difference(dots));
-        let none = (!others.is_empty()).then(Standing::default);
+        let none = if others.is_empty() { None } else { Some(Standing::default()) };
         self.standings.iter().map(|(standing, _)| *standing).chain(none).reduce(Standing::least)
     }
 
@@ -260,23 +262,32 @@ impl<T: Crdt> UndoStep<T> {
     /// Gives list items their new ids. A later step can still use an old id, if a concurrent edit keeps that item.
     pub(super) fn rename(&mut self, items: &Renames) {
         for delta in [&mut self.added, &mut self.removed] {
-            let (unread, originals) = (delta.unread().to_vec(), delta.originals().to_vec());
+            let unread = delta.unread().to_vec();
+            let originals = delta.originals().to_vec();
             let mut entries = mem::take(delta).entries.into_vec();
-            entries.iter_mut().for_each(|(dot, entry)| T::rename_items(entry, *dot, items));
+            for (dot, entry) in &mut entries {
+                T::rename_items(entry, *dot, items);
+            }
             *delta = Delta::new(entries, CausalContext::default()).with_kept([unread, originals]);
         }
     }
 
+    /// Returns whether a removed entry must stay away, because a container around it has gone since the change.
+    fn is_withheld(&self, doc: Option<&Doc<T>>, (dot, entry): &(Dot, T::Entry)) -> bool {
+        let then = self.standings.iter().find(|(_, dots)| dots.contains(*dot));
+        doc.zip(then).is_some_and(|(doc, (then, _))| T::standing(Some(doc), entry, *dot).is_below(*then))
+    }
+
     /// Builds the views of the entries. Without the document, all removed entries can come back.
     pub(super) fn views<'a>(&'a self, doc: Option<&Doc<T>>, lineage: &'a Lineage) -> Views<'a, T> {
-        let is_withheld = |(dot, entry): &(Dot, T::Entry)| {
-            let then = self.standings.iter().find(|(_, dots)| dots.contains(*dot));
-            doc.zip(then).is_some_and(|(doc, (then, _))| T::standing(Some(doc), entry, *dot).is_below(*then))
-        };
-        let (withheld, removed) = self.removed.entries.iter().cloned().partition(is_withheld);
-        let (added, mut tombstones) = (view_of::<T>(self.added.entries.to_vec()), CausalContext::default());
+        let (withheld, removed) =
+            self.removed.entries.iter().cloned().partition(|entry| self.is_withheld(doc, entry));
+        let added = view_of::<T>(self.added.entries.to_vec());
+        let mut tombstones = CausalContext::default();
         T::tombstones(&added, &mut |dots| {
-            dots.iter().for_each(|dot| _ = tombstones.insert(added.ids().dot(*dot)))
+            for dot in dots {
+                tombstones.insert(added.ids().dot(*dot));
+            }
         });
         Views {
             step: self,
@@ -386,13 +397,16 @@ fn dots_with<K: PartialEq>(groups: &mut Vec<(K, CausalContext)>, key: K) -> &mut
 
 /// Returns those of the dots that were renewed, and their new dots.
 fn renewed(dots: &CausalContext, renewals: &[Renewal]) -> (CausalContext, CausalContext) {
-    let (mut old, mut new) = (CausalContext::default(), CausalContext::default());
+    let mut old = CausalContext::default();
+    let mut new = CausalContext::default();
     for run in renewals {
-        let (begin, end) = (run.old.seq, run.old.seq + run.len - 1);
+        let begin = run.old.seq;
+        let end = run.old.seq + run.len - 1;
         for (first, last) in
             dots.get(run.old.replica).into_iter().flat_map(|seqs| seqs.overlapping(begin, end))
         {
-            let (first, last) = (first.max(begin), last.min(end));
+            let first = first.max(begin);
+            let last = last.min(end);
             let from = run.new.seq + if run.is_reversed { end - last } else { first - begin };
             old.insert_range(run.old.replica, first, last);
             new.insert_range(run.new.replica, from, from + (last - first));
