@@ -38,7 +38,8 @@ equal! {
     [V: Ord] Max<V>: |one, other| one.get() == other.get();
     [V: Ord] Min<V>: |one, other| one.get() == other.get();
     [V: PartialEq] MvRegister<V>: |one, other| {
-        let (one, other) = (one.values(), other.values());
+        let one = one.values();
+        let other = other.values();
         one.len() == other.len() && one.iter().all(|value| other.contains(value))
     };
     [K: Hash + Eq] GSet<K>: |one, other| one.len() == other.len() && one.is_subset(other);

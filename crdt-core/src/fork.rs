@@ -61,7 +61,10 @@ impl<T: Crdt> Fork<T> {
     pub fn of(doc: &Doc<T>) -> Self {
         let mut copy = Doc::<T>::new();
         copy.merge_from(doc);
-        let writer = Lease::take(&|id| doc.seen_of(id).filter(|_| !doc.has_rights_of(id)));
+        let writer = Lease::take(&|id| {
+            let seen = doc.seen_of(id)?;
+            if doc.has_rights_of(id) { None } else { Some(seen) }
+        });
         Self { copy, edits: Delta::default(), writer }
     }
 
@@ -128,8 +131,8 @@ impl Lease {
         let process = if cfg!(unix) { std::process::id() } else { 0 };
         let mut pool = POOL.lock().unwrap_or_else(PoisonError::into_inner);
         let found = pool.iter().rposition(|(owner, replica)| {
-            let is_whole = |seen: &Intervals| seen.runs() == 1 && seen.prefix() == replica.last();
-            *owner == process && seen(replica.id()).is_some_and(is_whole)
+            *owner == process
+                && seen(replica.id()).is_some_and(|seen| seen.runs() == 1 && seen.prefix() == replica.last())
         });
         let mut replica = found.and_then(|at| pool.remove(at)).map_or_else(Replica::random, |spare| spare.1);
         // While this fork is open, nodes can remove a counter and free the tombstone. A continued run would bring it back.

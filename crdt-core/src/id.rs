@@ -109,7 +109,8 @@ impl Visitor<'_> for TextOrBytes {
     fn visit_bytes<E: Error>(self, bytes: &[u8]) -> Result<UniqueId, E> {
         let halves = bytes.split_first_chunk::<8>();
         let id = halves.and_then(|(stamp, by)| {
-            let (stamp, by) = (u64::from_be_bytes(*stamp), by.try_into().ok()?);
+            let stamp = u64::from_be_bytes(*stamp);
+            let by = by.try_into().ok()?;
             Some(UniqueId { stamp: Stamp::from_bits(stamp), by: ReplicaId::from_bytes(by) })
         });
         id.ok_or_else(|| E::invalid_length(bytes.len(), &self))

@@ -43,7 +43,8 @@ impl Bits {
     /// Sets the bits from `first` to `last`.
     pub(crate) fn set_range(&mut self, first: u64, last: u64) {
         for (word, bits) in (0u64..).zip(&mut self.0) {
-            let (low, high) = (word * 64, word * 64 + 63);
+            let low = word * 64;
+            let high = word * 64 + 63;
             if first <= high && last >= low {
                 let from = first.max(low) - low;
                 let to = last.min(high) - low;
@@ -75,17 +76,21 @@ impl Bits {
     /// Returns the first set bit that is not below `bit`.
     pub(crate) fn first_from(self, bit: u64) -> Option<u64> {
         let start = (bit / 64) as usize;
-        let skip = |word: usize| if word == start { bit % 64 } else { 0 };
         (start..4).find_map(|word| {
-            let bits = self.0[word] >> skip(word) << skip(word);
-            (bits != 0).then(|| word as u64 * 64 + u64::from(bits.trailing_zeros()))
+            let skip = if word == start { bit % 64 } else { 0 };
+            let bits = self.0[word] >> skip << skip;
+            if bits == 0 {
+                return None;
+            }
+            Some(word as u64 * 64 + u64::from(bits.trailing_zeros()))
         })
     }
 
     /// Iterates over the set bits in ascending order.
     #[inline]
     pub(crate) fn iter(self) -> impl Iterator<Item = u64> {
-        let (mut word, mut bits) = (0, self.0[0]);
+        let mut word = 0;
+        let mut bits = self.0[0];
         core::iter::from_fn(move || {
             while bits == 0 {
                 word += 1;

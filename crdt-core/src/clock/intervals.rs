@@ -218,10 +218,15 @@ impl Intervals {
 
     /// Returns the runs that have a number in `first..=last`.
     pub(crate) fn overlapping(&self, first: u64, last: u64) -> impl Iterator<Item = (u64, u64)> + '_ {
-        let head = (!self.is_empty() && self.head.1 >= first && self.head.0 <= last).then_some(self.head);
+        let head_overlaps = !self.is_empty() && self.head.1 >= first && self.head.0 <= last;
+        let head = head_overlaps.then_some(self.head);
         let start = self.rest().range(..=first).next_back().map_or(first, |(&from, _)| from);
-        let rest = (start <= last).then(|| self.rest().range(start..=last)).into_iter().flatten();
-        let rest = rest.map(|(&from, &to)| (from, to)).filter(move |&(_, to)| to >= first);
+        let candidates = if start <= last { Some(self.rest().range(start..=last)) } else { None };
+        let rest = candidates
+            .into_iter()
+            .flatten()
+            .map(|(&from, &to)| (from, to))
+            .filter(move |&(_, to)| to >= first);
         head.into_iter().chain(rest)
     }
 

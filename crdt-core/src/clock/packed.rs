@@ -58,10 +58,14 @@ impl Packed {
     pub(super) fn new(before: Option<&Arc<Self>>, more: &[Set]) -> Self {
         let all = Sets::new(more, before.map(Arc::as_ref));
         let len = all.len();
-        let (mut ids, mut kinds) = (Vec::with_capacity(len), Vec::with_capacity(len));
-        let (mut sets, mut grown) = (Vec::<Intervals>::new(), Vec::new());
-        let (mut known, hasher) = (HashTable::<u32>::new(), RandomState::default());
-        let (mut dots, mut runs) = (0, 0);
+        let mut ids = Vec::with_capacity(len);
+        let mut kinds = Vec::with_capacity(len);
+        let mut sets = Vec::<Intervals>::new();
+        let mut grown = Vec::new();
+        let mut known = HashTable::<u32>::new();
+        let hasher = RandomState::default();
+        let mut dots = 0;
+        let mut runs = 0;
         let mut more = more.iter().peekable();
         for (place, (id, seen)) in (0u32..).zip(all) {
             let hash = hasher.hash_one(seen);
