@@ -1,14 +1,30 @@
-//! The document: entries, causal context, index, and the merge.
+//! The document: a typed view of the live entries, and an index of their dots.
+//!
+//! The two halves answer different questions. The *view* has the entries by path, for reads. The *index* has
+//! the seen and the live dots of each replica, for the merge. It also has the *slot* of each live dot, which
+//! is the view's handle for the entry. Between two calls, a document keeps these invariants:
+//!
+//! - Each live dot is in the causal context, and the context only grows. So a removed entry needs no
+//!   tombstone.
+//! - A live dot has either a slot in the view, or bytes among the unreadable entries (I10).
+//! - The id table and the index list the same replicas in the same order. A replica without live entries can
+//!   leave both, and its dots then stay in the index as *ended* ones (I44).
+//!
+//! This file has the type and the questions about its dots. `edit` makes deltas, `merge` applies them, and
+//! `difference` finds the delta that another state lacks.
 
 // Rustdoc lists the methods of `Doc` in the order of the modules, so the main ones come first.
 mod edit;
 mod merge;
+
+mod difference;
 
 mod blocks;
 mod compare;
 mod delta;
 mod digest;
 mod ended;
+mod entries;
 #[cfg(feature = "codec")]
 mod fill;
 mod index;
@@ -27,6 +43,7 @@ mod todo;
 mod unread;
 mod walk;
 
+#[cfg(feature = "codec")]
 use alloc::vec::Vec;
 use core::fmt;
 use core::ops::Deref;
@@ -46,20 +63,21 @@ pub(crate) use progress::Progress;
 pub(crate) use unread::UnreadEntries;
 pub use walk::{Walk, WalkOverflow};
 
-use crate::clock::{BLOCK, Bits, CausalContext, Intervals};
+use crate::clock::{CausalContext, Intervals};
 use crate::dot::{Dot, ReplicaId};
-use crate::few::Few;
 use crate::replica::Replica;
+#[cfg(feature = "codec")]
 use crate::sort;
-use crate::view::{Crdt, Ids, LocalDot, Look, Unknown};
+use crate::view::{Crdt, Ids, Look, Unknown};
 use index::{Index, ReplicaIndex};
 use unread::Unread;
 
-/// The holder number of the root value.
+/// The holder number of the root value. A *holder* is a value under which the entries of unknown fields are
+/// kept.
 const ROOT: u32 = 0;
 
-/// Takes a replica with its position in the id table, the number of a block, and dots in that block.
-type EachBlock<'a, S> = dyn FnMut((u32, &ReplicaIndex<S>), u64, Bits) + 'a;
+/// The default key of fingerprints. It must never change, because replicas compare their fingerprints.
+const PUBLIC_KEY: [u8; 16] = *b"crdt-core/public";
 
 /// A replicated document. Every replica may write to its value of type `T` at any time.
 ///
@@ -103,13 +121,19 @@ type EachBlock<'a, S> = dyn FnMut((u32, &ReplicaIndex<S>), u64, Bits) + 'a;
 /// assert_eq!((doc.len(), delta.entries().len()), (2, 2), "one update, one delta");
 /// ```
 pub struct Doc<T: Crdt> {
+    /// The view of the live entries that this build can read.
     root: T,
+    /// The entries of struct fields that this build does not know. Views store them here, by holder.
     unknown: Unknown,
+    /// The entries with a key or value that this build cannot decode, as bytes.
     unread: Unread,
+    /// The id table. Views and the index name a replica by its position here, which is shorter than its id.
     ids: Ids,
+    /// The causal context, the live dots, and their slots in `root`.
     index: Index<T::Slot>,
-    /// Whether the document certainly has all that the writers of its entries had seen. Own edits and merges of such documents
-    /// keep that. Deltas and files do not name their causes.
+    /// Whether the document certainly has all entries that its writers had seen. Only then can an edit tell
+    /// the rest of a removed value from a change that has arrived before its value. Own edits and merges of
+    /// such documents keep the flag. Deltas and files clear it, because they do not name their causes.
     has_all_causes: bool,
 }
 
@@ -119,12 +143,6 @@ impl<T: Crdt> Doc<T> {
     #[must_use]
     pub fn new() -> Self {
         Self::default()
-    }
-
-    /// Says whether each edit has arrived after the value that it edits. It holds until the next merge of a delta.
-    #[doc(hidden)]
-    pub fn assume_order(&mut self, is_ordered: bool) {
-        self.has_all_causes = is_ordered;
     }
 
     /// Creates an empty document whose fingerprints are keyed with `key`.
@@ -139,6 +157,7 @@ impl<T: Crdt> Doc<T> {
             unread: Unread::default(),
             ids: Ids::default(),
             index: Index::with_key(key),
+            // A document without entries lacks no cause.
             has_all_causes: true,
         }
     }
@@ -161,39 +180,6 @@ impl<T: Crdt> Doc<T> {
         self.seen_of(replica).map_or(0, Intervals::max)
     }
 
-    /// Returns the numbers of the seen dots of a replica.
-    #[inline(never)]
-    pub(crate) fn seen_of(&self, replica: ReplicaId) -> Option<&Intervals> {
-        let in_table = self.replica_index(replica).map(|replica| &replica.context);
-        in_table.or_else(|| self.index.ended().get(replica))
-    }
-
-    /// Returns the ids in the context that pass a test, ascending.
-    #[cfg(feature = "codec")]
-    pub(crate) fn replicas_where(&self, is_wanted: impl Fn(ReplicaId) -> bool) -> Vec<ReplicaId> {
-        let in_table = self.index.replicas().iter().map(|replica| (replica.id, &replica.context));
-        let all = in_table.chain(self.index.ended().dots().into_iter().flat_map(CausalContext::iter));
-        let mut ids: Vec<_> =
-            all.filter(|(id, seen)| is_wanted(*id) && !seen.is_empty()).map(|(id, _)| id).collect();
-        sort::ascending(&mut ids);
-        ids.dedup();
-        ids
-    }
-
-    /// Returns whether a replica has a live entry, readable or not.
-    #[cfg(feature = "codec")]
-    pub(crate) fn has_entries_of(&self, replica: ReplicaId) -> bool {
-        self.replica_index(replica).is_some_and(|replica| replica.blocks().next().is_some())
-    }
-
-    /// Returns whether a replica holds rights of a stock.
-    #[cfg(feature = "std")]
-    pub(crate) fn has_rights_of(&self, replica: ReplicaId) -> bool {
-        let mut has_rights = false;
-        self.root.rights_of(replica, &mut |_| has_rights = true);
-        has_rights
-    }
-
     /// Returns whether this replica has written something that the document has not seen. The write went into
     /// another clone of the document, into another document, or into a [staged](Doc::stage) delta that is not
     /// merged.
@@ -214,12 +200,15 @@ impl<T: Crdt> Doc<T> {
     /// ```
     #[must_use]
     pub fn lacks_writes_of(&self, replica: &Replica) -> bool {
-        self.seen_of(replica.id()).map_or(0, Intervals::prefix) < replica.last()
+        // The largest seen number is not enough, because a gap below it is a missing write too.
+        let seen_without_gap = self.seen_of(replica.id()).map_or(0, Intervals::prefix);
+        seen_without_gap < replica.last()
     }
 
     /// Returns whether the dot is live.
     #[must_use]
     pub fn is_live(&self, dot: Dot) -> bool {
+        // A replica outside the id table has no live dots, so the ended ones need no lookup.
         self.replica_index(dot.replica).is_some_and(|replica| replica.is_live(dot.seq))
     }
 
@@ -241,79 +230,73 @@ impl<T: Crdt> Doc<T> {
         self.index.digest()
     }
 
-    pub(crate) fn look(&self) -> Look<'_> {
-        Look { ids: &self.ids, unknown: &self.unknown, holder: ROOT }
+    /// Declares whether each edit has arrived after the value that it edits, for engines that deliver in
+    /// causal order. The declaration holds until the next merge of a delta.
+    #[doc(hidden)]
+    pub fn assume_order(&mut self, is_ordered: bool) {
+        self.has_all_causes = is_ordered;
     }
 
-    fn slot(&self, dot: Dot) -> Option<T::Slot> {
-        self.replica_index(dot.replica)?.slot(dot.seq)
-    }
-
-    /// Returns the index of one replica's dots, if the replica is in the id table.
-    fn replica_index(&self, replica: ReplicaId) -> Option<&ReplicaIndex<T::Slot>> {
-        self.index.replica(self.ids.place(replica)?)
-    }
-
-    /// Returns a copy of a live entry, unless this build cannot read it.
+    /// Returns the numbers of the seen dots of a replica.
     #[inline(never)]
-    fn entry(&self, dot: Dot) -> Option<T::Entry> {
-        let place = self.ids.place(dot.replica)?;
-        let slot = self.index.replica(place)?.slot(dot.seq)?;
-        Some(self.root.entry_at(self.look(), LocalDot::new(place, dot.seq), slot))
-    }
-
-    /// Returns the run of several characters from a live dot on, as far as their dots are among these of its block.
-    fn run_from(&self, dot: Dot, among: Bits) -> Option<T::Entry> {
-        let place = self.ids.place(dot.replica)?;
-        let dots = among & Bits::range(dot.seq % BLOCK, BLOCK - 1);
-        let (first, count, slot) = self.index.replica(place)?.runs(dot.seq / BLOCK, dots).next()?;
-        let is_run = first == dot.seq && count > 1;
-        is_run.then(|| self.root.run_entry(self.look(), LocalDot::new(place, first), count, slot)).flatten()
-    }
-
-    /// Returns the readable live entries among these dots as a delta.
-    #[inline(never)]
-    pub(crate) fn entries_of(&self, dots: &CausalContext) -> Delta<T> {
-        let mut entries = Vec::new();
-        self.for_each_block(dots, &mut |replica, number, dots| {
-            self.copy_entries(replica, number, dots, &mut entries)
-        });
-        self.delta_of(entries, Vec::new(), CausalContext::default())
-    }
-
-    /// Calls `each` for the live ones among these dots, ascending.
-    #[inline(never)]
-    fn for_each_block(&self, dots: &CausalContext, each: &mut EachBlock<'_, T::Slot>) {
-        for (id, runs) in dots.iter() {
-            let Some(place) = self.ids.place(id) else { continue };
-            let Some(replica) = self.index.replica(place) else { continue };
-            for (first, last) in runs.iter() {
-                replica.for_each_block(first, last, &mut |base, dots| {
-                    each((place, replica), base / BLOCK, dots)
-                });
-            }
+    pub(crate) fn seen_of(&self, replica: ReplicaId) -> Option<&Intervals> {
+        // The table goes first. A replica that has returned to it is still among the ended ones, but with its
+        // old dots only.
+        match self.replica_index(replica) {
+            Some(in_table) => Some(&in_table.context),
+            None => self.index.ended().get(replica),
         }
     }
 
-    /// Returns the replica ids of the document.
+    /// Returns the ids in the context that pass a test, ascending.
+    #[cfg(feature = "codec")]
+    pub(crate) fn replicas_where(&self, is_wanted: impl Fn(ReplicaId) -> bool) -> Vec<ReplicaId> {
+        let in_table = self.index.replicas().iter().map(|replica| (replica.id, &replica.context));
+        let ended = self.index.ended().dots().into_iter().flat_map(CausalContext::iter);
+        let mut ids: Vec<_> = in_table
+            .chain(ended)
+            .filter(|(id, seen)| is_wanted(*id) && !seen.is_empty())
+            .map(|(id, _)| id)
+            .collect();
+        // The table is in the order of arrival, and a replica that has returned to it is in both lists.
+        sort::ascending(&mut ids);
+        ids.dedup();
+        ids
+    }
+
+    /// Returns whether a replica has a live entry, readable or not.
+    #[cfg(feature = "codec")]
+    pub(crate) fn has_entries_of(&self, replica: ReplicaId) -> bool {
+        // The index keeps a block of dots only while one of them is live.
+        self.replica_index(replica).is_some_and(|replica| replica.blocks().next().is_some())
+    }
+
+    /// Returns whether a replica holds rights, which are units of a bounded counter that only it may use.
+    #[cfg(feature = "std")]
+    pub(crate) fn has_rights_of(&self, replica: ReplicaId) -> bool {
+        let mut has_rights = false;
+        self.root.rights_of(replica, &mut |_| has_rights = true);
+        has_rights
+    }
+
+    /// Returns the id table of the document.
     pub(crate) fn ids(&self) -> &Ids {
         &self.ids
     }
 
-    /// Returns the live dots with the same path as `dot`, ascending. The list is empty if `dot` is not live.
-    #[inline(never)]
-    pub(crate) fn siblings(&self, dot: Dot) -> Few<Dot> {
-        let Some((place, slot)) = self.ids.place(dot.replica).zip(self.slot(dot)) else {
-            return Few::default();
-        };
-        let mut dots = Few::default();
-        let local = LocalDot::new(place, dot.seq);
-        self.root.siblings(local, slot, &mut |sibling| dots.push(self.ids.dot(sibling)));
-        sort::ascending(&mut dots);
-        dots
+    /// Returns the data outside the view that the root value needs to copy its entries.
+    pub(crate) fn look(&self) -> Look<'_> {
+        Look { ids: &self.ids, unknown: &self.unknown, holder: ROOT }
+    }
+
+    /// Returns the index of one replica's dots, if the replica is in the id table.
+    fn replica_index(&self, replica: ReplicaId) -> Option<&ReplicaIndex<T::Slot>> {
+        let place = self.ids.place(replica)?;
+        self.index.replica(place)
     }
 }
 
+/// Gives access to the reads of the type. There is no `DerefMut`, because only a merge may change the view.
 impl<T: Crdt> Deref for Doc<T> {
     type Target = T;
 
@@ -337,7 +320,7 @@ where
 
 impl<T: Crdt> Default for Doc<T> {
     fn default() -> Self {
-        Self::with_key(*b"crdt-core/public")
+        Self::with_key(PUBLIC_KEY)
     }
 }
 
@@ -357,6 +340,8 @@ impl<T: Crdt + Clone> Clone for Doc<T> {
 /// Documents are equal if their live dots and contexts are equal. The order of merges does not matter.
 impl<T: Crdt> PartialEq for Doc<T> {
     fn eq(&self, other: &Self) -> bool {
+        // Equal dots have equal entries (I2), so the values need no comparison. But equal contexts are not
+        // enough, because a removal creates no dot (I8). The count only saves building the digests.
         self.live_len() == other.live_len() && self.digest() == other.digest()
     }
 }
