@@ -58,6 +58,7 @@ mod digest;
 mod fragments;
 pub(super) mod group;
 mod hello;
+mod kind;
 mod packed;
 mod short_ids;
 mod spans;
@@ -79,6 +80,7 @@ pub(super) use self::hello::{
     PARKS, READ_ONLY, REWINDS, TAKES_BUCKETS, TAKES_GROUPS, VECTOR_FOLLOWS, compares_types, needs_shapes,
     reads_format, shape_features, tree_features,
 };
+pub(super) use self::kind::Kind;
 pub(super) use self::packed::Packed;
 pub(super) use self::short_ids::is_told_by_short;
 pub(super) use self::spans::max_spans;
@@ -94,135 +96,6 @@ use super::wire::{Reader, Writer};
 const VERSIONS: (u8, u8) = (1, 1);
 /// The top bit of the first byte. It marks a frame of updates, and no version uses it.
 const UPDATES: u8 = 0x80;
-
-/// The kind of a frame or datagram.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[repr(u8)]
-pub(super) enum Kind {
-    Hello = 1,
-    Updates = UPDATES,
-    Applied = 3,
-    Ask = 4,
-    Vector = 5,
-    Offer = 6,
-    Request = 7,
-    Begin = 8,
-    Chunk = 9,
-    End = 10,
-    Abort = 11,
-    Durable = 12,
-    Prune = 13,
-    Compare = 14,
-    Compared = 15,
-    Digest = 16,
-    Writer = 17,
-    Want = 18,
-    Group = 19,
-    Part = 20,
-    News = 21,
-    All = 22,
-    Limits = 23,
-    Members = 24,
-    Roster = 25,
-    Save = 26,
-    Buckets = 27,
-    Rest = 28,
-    Stem = 29,
-    Changes = 30,
-    Answers = 31,
-    Shape = 32,
-    Mesh = 33,
-    Confirm = 34,
-    After = 35,
-    Rewind = 36,
-    Rewound = 37,
-}
-
-impl Kind {
-    pub(super) fn name(self) -> &'static str {
-        match self {
-            Self::Hello => "hello",
-            Self::Updates => "updates",
-            Self::Applied => "applied",
-            Self::Ask => "ask",
-            Self::Vector => "vector",
-            Self::Offer => "offer",
-            Self::Request => "request",
-            Self::Begin => "begin",
-            Self::Chunk => "chunk",
-            Self::End => "end",
-            Self::Abort => "abort",
-            Self::Durable => "durable",
-            Self::Prune => "prune",
-            Self::Compare => "compare",
-            Self::Compared => "compared",
-            Self::Digest => "digest",
-            Self::Writer => "writer",
-            Self::Want => "want",
-            Self::Group => "group",
-            Self::Part => "part",
-            Self::News => "news",
-            Self::All => "all",
-            Self::Limits => "limits",
-            Self::Members => "members",
-            Self::Roster => "roll",
-            Self::Save => "save",
-            Self::Buckets => "buckets",
-            Self::Rest => "rest",
-            Self::Stem => "stem",
-            Self::Changes => "changes",
-            Self::Answers => "answers",
-            Self::Shape => "shape",
-            Self::Mesh => "mesh",
-            Self::Confirm => "confirm",
-            Self::After => "after",
-            Self::Rewind => "rewind",
-            Self::Rewound => "rewound",
-        }
-    }
-
-    fn from_byte(byte: u8) -> Result<Self, FrameError> {
-        Ok(match byte {
-            1 => Self::Hello,
-            3 => Self::Applied,
-            4 => Self::Ask,
-            5 => Self::Vector,
-            6 => Self::Offer,
-            7 => Self::Request,
-            8 => Self::Begin,
-            9 => Self::Chunk,
-            10 => Self::End,
-            11 => Self::Abort,
-            12 => Self::Durable,
-            13 => Self::Prune,
-            14 => Self::Compare,
-            15 => Self::Compared,
-            16 => Self::Digest,
-            17 => Self::Writer,
-            18 => Self::Want,
-            19 => Self::Group,
-            20 => Self::Part,
-            21 => Self::News,
-            22 => Self::All,
-            23 => Self::Limits,
-            24 => Self::Members,
-            25 => Self::Roster,
-            26 => Self::Save,
-            27 => Self::Buckets,
-            28 => Self::Rest,
-            29 => Self::Stem,
-            30 => Self::Changes,
-            31 => Self::Answers,
-            32 => Self::Shape,
-            33 => Self::Mesh,
-            34 => Self::Confirm,
-            35 => Self::After,
-            36 => Self::Rewind,
-            37 => Self::Rewound,
-            other => return Err(FrameError::Kind(other)),
-        })
-    }
-}
 
 /// Any frame except the hello, the shape, and the frames with updates, changes or answers.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -3,38 +3,37 @@
 pub(in crate::proto) mod compaction;
 mod deferred;
 mod recover;
+mod transfers;
+mod writer;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use crdt_core::clock::{CausalContext, Clock, Intervals, Stamp};
+use crdt_core::clock::{CausalContext, Stamp};
 use crdt_core::codec::{DecodeError, Limits};
-use crdt_core::{Dot, Replica, ReplicaId, Span};
+use crdt_core::{Dot, Replica, ReplicaId};
 
 use self::deferred::Frozen;
 pub(super) use self::recover::Loaded;
+use self::writer::Wall;
+pub(crate) use self::writer::Writer;
 use super::config::CAN_BE_MEMBER;
 use super::config::Config;
-use super::document::{Document, MaxChunk, is_tree};
+use super::document::{Document, is_tree};
 use super::error::UpdateError;
 use super::log::{Log, Position, Update};
 use super::peer::Peer;
 use super::peer::disconnected::Own;
 use super::peer_id::PeerId;
-use super::persist::Head;
-use super::persist::snapshot::{Saved, Saving};
+use super::persist::snapshot::Saving;
 use super::state::compaction::Compaction;
 use super::time::{Now, Steps};
 use super::transfer::receiver::DonorState;
-use super::transfer::sender::{OutgoingTransfer, Start};
+use super::transfer::sender::OutgoingTransfer;
 use super::wire::vector::{self, Packing};
 
 /// The size in bytes above which a write is merged from its bytes.
 const LARGE_UPDATE: usize = 64 << 10;
-
-/// Passes timestamps of a document to a function.
-type Stamps<'a> = &'a mut dyn FnMut(&mut dyn Document, &mut dyn FnMut(Stamp));
 
 /// The state of one node.
 ///
@@ -78,25 +77,6 @@ pub(super) struct State<D: ?Sized = dyn Document> {
     /// This must be the last field. A state with a document of a known type then coerces to one of any type
     /// in place.
     doc: D,
-}
-
-/// The right to write under one replica id: the replica, and the number of its next update. It is moved, and never
-/// copied or stored (I7).
-pub(crate) struct Writer {
-    replica: Replica,
-    next: u64,
-    /// The number of the last dot before the wall clock stepped back.
-    given: u64,
-}
-
-/// The wall time of the last input.
-#[derive(Clone, Default)]
-struct Wall(Arc<AtomicU64>);
-
-impl Clock for Wall {
-    fn now_millis(&mut self) -> u64 {
-        self.0.load(Ordering::Relaxed)
-    }
 }
 
 impl<D> State<D> {
@@ -145,78 +125,8 @@ impl<D: ?Sized> State<D> {
 }
 
 impl State {
-    /// Starts to save the current state to the store.
-    pub(super) fn save(&mut self, config: &Config) {
-        let (updates, parts) = (CausalContext::clone(&self.applied), self.parts.clone());
-        let head = Head { end: self.applied_end(), updates, parts, is_compact: self.doc.is_compact() };
-        self.stop_saving();
-        let encoded = self.take_only_update();
-        self.saving = Some(Saving::begin(&mut self.doc, (head, encoded), self.claims, config));
-    }
-
-    /// Returns whether the updates in the log alone give this state.
-    pub(super) fn is_all_in_log(&self) -> bool {
-        let has_all = self.log.start_as_came() == 0 && self.lost.is_empty() && self.parts.is_empty();
-        has_all && self.claims == 0 && self.frozen.is_none()
-    }
-
-    /// Starts to save the state before the first update. The log then follows it as records.
-    pub(super) fn save_empty(&mut self, config: &Config) {
-        debug_assert!(self.is_all_in_log());
-        let nothing = CausalContext::default;
-        let head = Head { end: 0, updates: nothing(), parts: nothing(), is_compact: self.doc.is_compact() };
-        self.stop_saving();
-        self.take_only_update();
-        self.saving = Some(Saving::begin(&mut self.doc, (head, Some(Vec::new())), self.claims, config));
-    }
-
     fn take_only_update(&mut self) -> Option<Vec<u8>> {
         if CAN_BE_MEMBER { self.only_update.take() } else { None }
-    }
-
-    pub(super) fn is_saving(&self) -> bool {
-        self.saving.is_some()
-    }
-
-    /// Returns the next piece of the state for the store. Any other result ends the saving.
-    pub(super) fn next_saved(&mut self, config: &Config) -> Saved {
-        if let Some(piece) = self.saving.as_mut().and_then(|saving| saving.next(&mut self.doc, config)) {
-            return Saved::Piece(piece);
-        }
-        self.stop_saving()
-    }
-
-    pub(super) fn stop_saving(&mut self) -> Saved {
-        self.saving.take().map_or(Saved::Missed, |saving| saving.end(&mut self.doc))
-    }
-
-    /// Makes sure that there is a replica id for writes. `id` is called before the first write. It is also
-    /// called if a member claims to know updates of the current id that this node has not written. New
-    /// updates under that id would count as known, and they would be lost.
-    pub(super) fn ready_writer(&mut self, id: impl FnOnce() -> ReplicaId, now: Now, config: &Config) {
-        self.read_clock(now, config);
-        self.wall.0.store(now.wall_ms, Ordering::Relaxed);
-        self.writer.take_if(|writer| writer.is_claimed(&self.doc));
-        self.writer.get_or_insert_with(|| Writer::new(id(), self.wall.clone(), self.highest));
-    }
-
-    /// Takes the right to write out of a state that leaves memory.
-    pub(super) fn take_writer(&mut self) -> Option<Writer> {
-        self.writer.take()
-    }
-
-    /// Continues to write under an earlier id, if the document has everything that was written under it. A
-    /// document that lost a part would give the same dots to other data. Returns whether it has everything.
-    pub(super) fn resume(&mut self, mut writer: Writer) -> bool {
-        let id = writer.replica.id();
-        let last = self.applied.get(id).map_or(0, Intervals::max);
-        let has_all =
-            last + 1 == writer.next && self.doc.last_seen(id) == writer.replica.last().max(writer.given);
-        if has_all {
-            writer.restart_clock(self.wall.clone(), self.highest);
-            self.writer = Some(writer);
-        }
-        has_all
     }
 
     /// Applies the staged edit under the next update id. On an error, nothing changes. An edit without
@@ -347,127 +257,6 @@ impl State {
         self.compaction.run(&mut self.log, before, &self.doc, config)
     }
 
-    /// Advances the clock of later writes to the staged timestamps, except those too far ahead of the wall
-    /// clock. Returns how far the worst of these is ahead.
-    pub(super) fn observe(&mut self, now: Now, config: &Config) -> Option<Duration> {
-        self.observe_by(now, config, &mut |doc, each| doc.staged_stamps(each))
-    }
-
-    /// Does the same for the timestamps that `stamps` passes on.
-    pub(super) fn observe_by(&mut self, now: Now, config: &Config, stamps: Stamps<'_>) -> Option<Duration> {
-        self.read_clock(now, config);
-        let drift = u64::try_from(config.max_drift.as_millis()).unwrap_or(u64::MAX);
-        let bound = now.wall_ms.saturating_add(drift);
-        let (mut worst, highest) = (None, &mut self.highest);
-        stamps(&mut self.doc, &mut |stamp| {
-            if stamp.millis() > bound {
-                worst = worst.max(Some(stamp.millis() - now.wall_ms));
-            } else {
-                *highest = stamp.max(*highest);
-            }
-        });
-        if let Some(writer) = &mut self.writer {
-            writer.replica.observe(self.highest);
-        }
-        worst.map(Duration::from_millis)
-    }
-
-    /// Follows the wall clock if it stepped back by more than a stamp may run ahead of it. Otherwise all later
-    /// writes would continue from the time before the step. A write still gets a larger stamp than every value
-    /// that it replaces.
-    pub(super) fn read_clock(&mut self, now: Now, config: &Config) {
-        let Some(back) = self.steps.read(now, config.max_drift) else { return };
-        self.stepped = self.stepped.max(Some(back));
-        self.highest = self.highest.min(Stamp::from_millis(now.wall_ms));
-        if let Some(writer) = &mut self.writer {
-            writer.restart_clock(self.wall.clone(), self.highest);
-        }
-    }
-
-    /// Returns by how much the wall clock stepped back since the last call.
-    pub(super) fn take_step(&mut self) -> Option<Duration> {
-        self.stepped.take()
-    }
-
-    /// Starts a state transfer to a peer. An earlier one to the same peer is dropped.
-    pub(super) fn give(
-        &mut self,
-        peer: PeerId,
-        id: u64,
-        (receiver, most): (&CausalContext, MaxChunk),
-        now: Now,
-        config: &Config,
-    ) {
-        self.stop_giving(peer);
-        let start = Start {
-            updates: CausalContext::clone(&self.applied),
-            parts: self.parts.clone(),
-            unseen: receiver.difference(&self.doc.context()),
-            most,
-        };
-        let deadline = now.mono + config.walk_timeout;
-        let pin = self.applied_end();
-        let outgoing = OutgoingTransfer::begin(&mut self.doc, receiver, id, start, pin, deadline, config);
-        self.outgoing_transfers.push((peer, outgoing));
-    }
-
-    pub(super) fn stop_giving(&mut self, peer: PeerId) -> Option<OutgoingTransfer> {
-        let at = self.outgoing_transfers.iter().position(|(to, _)| *to == peer)?;
-        let (_, outgoing) = self.outgoing_transfers.remove(at);
-        outgoing.end(&mut self.doc);
-        Some(outgoing)
-    }
-
-    pub(super) fn outgoing_transfers(&self) -> &[(PeerId, OutgoingTransfer)] {
-        &self.outgoing_transfers
-    }
-
-    pub(super) fn largest_chunk(&self) -> usize {
-        self.largest_chunk
-    }
-
-    pub(super) fn outgoing(&self, peer: PeerId) -> Option<&OutgoingTransfer> {
-        self.outgoing_transfers.iter().find(|(to, _)| *to == peer).map(|(_, outgoing)| outgoing)
-    }
-
-    /// Sets a later deadline for a state transfer to this peer.
-    pub(super) fn extend_outgoing(&mut self, peer: PeerId, deadline: Duration) {
-        if let Some((_, outgoing)) = self.outgoing_transfers.iter_mut().find(|(to, _)| *to == peer) {
-            outgoing.deadline = deadline;
-        }
-    }
-
-    /// Returns the next frame of the state transfer to this peer.
-    pub(super) fn next_piece(
-        &mut self,
-        peer: PeerId,
-        budget: usize,
-        first_chunk: usize,
-        now: Now,
-        config: &Config,
-    ) -> Option<Vec<u8>> {
-        let (_, outgoing) = self.outgoing_transfers.iter_mut().find(|(to, _)| *to == peer)?;
-        let frame = outgoing.next_frame(&mut self.doc, budget, first_chunk, config)?;
-        self.largest_chunk = self.largest_chunk.max(outgoing.largest);
-        outgoing.deadline = now.mono + config.walk_timeout;
-        Some(frame)
-    }
-
-    /// Handles the answer of a peer to a question of its state transfer.
-    pub(super) fn answered(
-        &mut self,
-        (peer, id): (PeerId, u64),
-        answer: (u64, &[Span]),
-        now: Now,
-        config: &Config,
-    ) {
-        let mut given = self.outgoing_transfers.iter_mut();
-        if let Some((_, outgoing)) = given.find(|(to, outgoing)| *to == peer && outgoing.id == id) {
-            outgoing.deadline = now.mono + config.walk_timeout;
-            outgoing.answered(&mut self.doc, answer, config);
-        }
-    }
-
     pub(super) fn applied(&self) -> &Arc<CausalContext> {
         &self.applied
     }
@@ -541,27 +330,6 @@ impl State {
     }
 }
 
-impl Writer {
-    fn new(id: ReplicaId, wall: Wall, highest: Stamp) -> Self {
-        let mut replica = Replica::with_clock(id, wall);
-        replica.observe(highest);
-        Self { replica, next: 1, given: 0 }
-    }
-
-    /// Forgets all timestamps except `highest`. The replica id and its update numbers stay. The document has
-    /// every dot of this replica.
-    fn restart_clock(&mut self, wall: Wall, highest: Stamp) {
-        self.given = self.given.max(self.replica.last());
-        self.replica = Replica::with_clock(self.replica.id(), wall);
-        self.replica.observe(highest);
-    }
-
-    /// Returns whether the document has seen dots of this replica that it never created.
-    fn is_claimed(&self, doc: &dyn Document) -> bool {
-        doc.last_seen(self.replica.id()) > self.replica.last().max(self.given)
-    }
-}
-
 /// Returns the staged edit as an update. Every node must be able to decode it, or else would never get its content.
 fn encode_update(doc: &dyn Document, allowed: usize, config: &Config) -> Result<Vec<u8>, UpdateError> {
     let refused = |reason: String| UpdateError::Unencodable { reason };
@@ -579,30 +347,5 @@ fn encode_update(doc: &dyn Document, allowed: usize, config: &Config) -> Result<
         Ok(()) => Ok(bytes),
         Err(DecodeError::TooLarge { limit: "max_bytes" }) => Err(too_long()),
         Err(error) => Err(refused(error.to_string())),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use crdt_core::OrSet;
-
-    use super::*;
-    use crate::proto::document::Typed;
-
-    #[test]
-    fn a_transfer_ends_with_its_peer_or_its_snapshot() {
-        let (config, peer, nothing) = (Config::new("c"), PeerId(1), CausalContext::default());
-        let mut typed = State::new(Typed::<OrSet<u64>>::new([0; 16], config.store_format));
-        let state: &mut State = &mut typed;
-        let most = MaxChunk { bytes: 1024, entries: 1024, is_compact: false, is_for_guest: false };
-        for id in [1, 2] {
-            state.give(peer, id, (&nothing, most), Now::default(), &config);
-            state.save(&config);
-        }
-        assert_eq!(typed.doc().transfers(), 2, "one to the peer and one to the store");
-        let state: &mut State = &mut typed;
-        assert!(state.stop_giving(peer).is_some());
-        while let Saved::Piece(_) = state.next_saved(&config) {}
-        assert_eq!(typed.doc().transfers(), 0);
     }
 }

@@ -1,0 +1,166 @@
+//! State transfers out of the document: to peers, and to the store as a snapshot.
+
+use std::time::Duration;
+
+use crdt_core::Span;
+use crdt_core::clock::CausalContext;
+
+use super::State;
+use crate::proto::config::Config;
+use crate::proto::document::MaxChunk;
+use crate::proto::peer_id::PeerId;
+use crate::proto::persist::Head;
+use crate::proto::persist::snapshot::{Saved, Saving};
+use crate::proto::time::Now;
+use crate::proto::transfer::sender::{OutgoingTransfer, Start};
+
+/// Transfers to peers.
+impl State {
+    /// Starts a state transfer to a peer. An earlier one to the same peer is dropped.
+    pub(in crate::proto) fn give(
+        &mut self,
+        peer: PeerId,
+        id: u64,
+        (receiver, most): (&CausalContext, MaxChunk),
+        now: Now,
+        config: &Config,
+    ) {
+        self.stop_giving(peer);
+        let start = Start {
+            updates: CausalContext::clone(&self.applied),
+            parts: self.parts.clone(),
+            unseen: receiver.difference(&self.doc.context()),
+            most,
+        };
+        let deadline = now.mono + config.walk_timeout;
+        let pin = self.applied_end();
+        let outgoing = OutgoingTransfer::begin(&mut self.doc, receiver, id, start, pin, deadline, config);
+        self.outgoing_transfers.push((peer, outgoing));
+    }
+
+    pub(in crate::proto) fn stop_giving(&mut self, peer: PeerId) -> Option<OutgoingTransfer> {
+        let at = self.outgoing_transfers.iter().position(|(to, _)| *to == peer)?;
+        let (_, outgoing) = self.outgoing_transfers.remove(at);
+        outgoing.end(&mut self.doc);
+        Some(outgoing)
+    }
+
+    pub(in crate::proto) fn outgoing_transfers(&self) -> &[(PeerId, OutgoingTransfer)] {
+        &self.outgoing_transfers
+    }
+
+    pub(in crate::proto) fn largest_chunk(&self) -> usize {
+        self.largest_chunk
+    }
+
+    pub(in crate::proto) fn outgoing(&self, peer: PeerId) -> Option<&OutgoingTransfer> {
+        self.outgoing_transfers.iter().find(|(to, _)| *to == peer).map(|(_, outgoing)| outgoing)
+    }
+
+    /// Sets a later deadline for a state transfer to this peer.
+    pub(in crate::proto) fn extend_outgoing(&mut self, peer: PeerId, deadline: Duration) {
+        if let Some((_, outgoing)) = self.outgoing_transfers.iter_mut().find(|(to, _)| *to == peer) {
+            outgoing.deadline = deadline;
+        }
+    }
+
+    /// Returns the next frame of the state transfer to this peer.
+    pub(in crate::proto) fn next_piece(
+        &mut self,
+        peer: PeerId,
+        budget: usize,
+        first_chunk: usize,
+        now: Now,
+        config: &Config,
+    ) -> Option<Vec<u8>> {
+        let (_, outgoing) = self.outgoing_transfers.iter_mut().find(|(to, _)| *to == peer)?;
+        let frame = outgoing.next_frame(&mut self.doc, budget, first_chunk, config)?;
+        self.largest_chunk = self.largest_chunk.max(outgoing.largest);
+        outgoing.deadline = now.mono + config.walk_timeout;
+        Some(frame)
+    }
+
+    /// Handles the answer of a peer to a question of its state transfer.
+    pub(in crate::proto) fn answered(
+        &mut self,
+        (peer, id): (PeerId, u64),
+        answer: (u64, &[Span]),
+        now: Now,
+        config: &Config,
+    ) {
+        let mut given = self.outgoing_transfers.iter_mut();
+        if let Some((_, outgoing)) = given.find(|(to, outgoing)| *to == peer && outgoing.id == id) {
+            outgoing.deadline = now.mono + config.walk_timeout;
+            outgoing.answered(&mut self.doc, answer, config);
+        }
+    }
+}
+
+/// Snapshots for the store.
+impl State {
+    /// Starts to save the current state to the store.
+    pub(in crate::proto) fn save(&mut self, config: &Config) {
+        let (updates, parts) = (CausalContext::clone(&self.applied), self.parts.clone());
+        let head = Head { end: self.applied_end(), updates, parts, is_compact: self.doc.is_compact() };
+        self.stop_saving();
+        let encoded = self.take_only_update();
+        self.saving = Some(Saving::begin(&mut self.doc, (head, encoded), self.claims, config));
+    }
+
+    /// Returns whether the updates in the log alone give this state.
+    pub(in crate::proto) fn is_all_in_log(&self) -> bool {
+        let has_all = self.log.start_as_came() == 0 && self.lost.is_empty() && self.parts.is_empty();
+        has_all && self.claims == 0 && self.frozen.is_none()
+    }
+
+    /// Starts to save the state before the first update. The log then follows it as records.
+    pub(in crate::proto) fn save_empty(&mut self, config: &Config) {
+        debug_assert!(self.is_all_in_log());
+        let nothing = CausalContext::default;
+        let head = Head { end: 0, updates: nothing(), parts: nothing(), is_compact: self.doc.is_compact() };
+        self.stop_saving();
+        self.take_only_update();
+        self.saving = Some(Saving::begin(&mut self.doc, (head, Some(Vec::new())), self.claims, config));
+    }
+
+    pub(in crate::proto) fn is_saving(&self) -> bool {
+        self.saving.is_some()
+    }
+
+    /// Returns the next piece of the state for the store. Any other result ends the saving.
+    pub(in crate::proto) fn next_saved(&mut self, config: &Config) -> Saved {
+        if let Some(piece) = self.saving.as_mut().and_then(|saving| saving.next(&mut self.doc, config)) {
+            return Saved::Piece(piece);
+        }
+        self.stop_saving()
+    }
+
+    pub(in crate::proto) fn stop_saving(&mut self) -> Saved {
+        self.saving.take().map_or(Saved::Missed, |saving| saving.end(&mut self.doc))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crdt_core::OrSet;
+
+    use super::*;
+    use crate::proto::document::Typed;
+
+    #[test]
+    fn a_transfer_ends_with_its_peer_or_its_snapshot() {
+        let (config, peer, nothing) = (Config::new("c"), PeerId(1), CausalContext::default());
+        let mut typed = State::new(Typed::<OrSet<u64>>::new([0; 16], config.store_format));
+        let state: &mut State = &mut typed;
+        let most = MaxChunk { bytes: 1024, entries: 1024, is_compact: false, is_for_guest: false };
+        for id in [1, 2] {
+            state.give(peer, id, (&nothing, most), Now::default(), &config);
+            state.save(&config);
+        }
+        assert_eq!(typed.doc().transfers(), 2, "one to the peer and one to the store");
+        let state: &mut State = &mut typed;
+        assert!(state.stop_giving(peer).is_some());
+        while let Saved::Piece(_) = state.next_saved(&config) {}
+        assert_eq!(typed.doc().transfers(), 0);
+    }
+}

@@ -1,0 +1,139 @@
+//! The replica id under which a node writes, and the clock of its timestamps.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use crdt_core::clock::{Clock, Intervals, Stamp};
+use crdt_core::{Replica, ReplicaId};
+
+use super::State;
+use crate::proto::config::Config;
+use crate::proto::document::Document;
+use crate::proto::time::Now;
+
+/// Passes timestamps of a document to a function.
+type Stamps<'a> = &'a mut dyn FnMut(&mut dyn Document, &mut dyn FnMut(Stamp));
+
+/// The right to write under one replica id: the replica, and the number of its next update. It is moved, and never
+/// copied or stored (I7).
+pub(crate) struct Writer {
+    pub(super) replica: Replica,
+    pub(super) next: u64,
+    /// The number of the last dot before the wall clock stepped back.
+    given: u64,
+}
+
+/// The wall time of the last input.
+#[derive(Clone, Default)]
+pub(super) struct Wall(Arc<AtomicU64>);
+
+impl Clock for Wall {
+    fn now_millis(&mut self) -> u64 {
+        self.0.load(Ordering::Relaxed)
+    }
+}
+
+impl State {
+    /// Makes sure that there is a replica id for writes. `id` is called before the first write. It is also
+    /// called if a member claims to know updates of the current id that this node has not written. New
+    /// updates under that id would count as known, and they would be lost.
+    pub(in crate::proto) fn ready_writer(
+        &mut self,
+        id: impl FnOnce() -> ReplicaId,
+        now: Now,
+        config: &Config,
+    ) {
+        self.read_clock(now, config);
+        self.wall.0.store(now.wall_ms, Ordering::Relaxed);
+        self.writer.take_if(|writer| writer.is_claimed(&self.doc));
+        self.writer.get_or_insert_with(|| Writer::new(id(), self.wall.clone(), self.highest));
+    }
+
+    /// Takes the right to write out of a state that leaves memory.
+    pub(in crate::proto) fn take_writer(&mut self) -> Option<Writer> {
+        self.writer.take()
+    }
+
+    /// Continues to write under an earlier id, if the document has everything that was written under it. A
+    /// document that lost a part would give the same dots to other data. Returns whether it has everything.
+    pub(in crate::proto) fn resume(&mut self, mut writer: Writer) -> bool {
+        let id = writer.replica.id();
+        let last = self.applied.get(id).map_or(0, Intervals::max);
+        let has_all =
+            last + 1 == writer.next && self.doc.last_seen(id) == writer.replica.last().max(writer.given);
+        if has_all {
+            writer.restart_clock(self.wall.clone(), self.highest);
+            self.writer = Some(writer);
+        }
+        has_all
+    }
+
+    /// Advances the clock of later writes to the staged timestamps, except those too far ahead of the wall
+    /// clock. Returns how far the worst of these is ahead.
+    pub(in crate::proto) fn observe(&mut self, now: Now, config: &Config) -> Option<Duration> {
+        self.observe_by(now, config, &mut |doc, each| doc.staged_stamps(each))
+    }
+
+    /// Does the same for the timestamps that `stamps` passes on.
+    pub(in crate::proto) fn observe_by(
+        &mut self,
+        now: Now,
+        config: &Config,
+        stamps: Stamps<'_>,
+    ) -> Option<Duration> {
+        self.read_clock(now, config);
+        let drift = u64::try_from(config.max_drift.as_millis()).unwrap_or(u64::MAX);
+        let bound = now.wall_ms.saturating_add(drift);
+        let (mut worst, highest) = (None, &mut self.highest);
+        stamps(&mut self.doc, &mut |stamp| {
+            if stamp.millis() > bound {
+                worst = worst.max(Some(stamp.millis() - now.wall_ms));
+            } else {
+                *highest = stamp.max(*highest);
+            }
+        });
+        if let Some(writer) = &mut self.writer {
+            writer.replica.observe(self.highest);
+        }
+        worst.map(Duration::from_millis)
+    }
+
+    /// Follows the wall clock if it stepped back by more than a stamp may run ahead of it. Otherwise all later
+    /// writes would continue from the time before the step. A write still gets a larger stamp than every value
+    /// that it replaces.
+    pub(in crate::proto) fn read_clock(&mut self, now: Now, config: &Config) {
+        let Some(back) = self.steps.read(now, config.max_drift) else { return };
+        self.stepped = self.stepped.max(Some(back));
+        self.highest = self.highest.min(Stamp::from_millis(now.wall_ms));
+        if let Some(writer) = &mut self.writer {
+            writer.restart_clock(self.wall.clone(), self.highest);
+        }
+    }
+
+    /// Returns by how much the wall clock stepped back since the last call.
+    pub(in crate::proto) fn take_step(&mut self) -> Option<Duration> {
+        self.stepped.take()
+    }
+}
+
+impl Writer {
+    fn new(id: ReplicaId, wall: Wall, highest: Stamp) -> Self {
+        let mut replica = Replica::with_clock(id, wall);
+        replica.observe(highest);
+        Self { replica, next: 1, given: 0 }
+    }
+
+    /// Forgets all timestamps except `highest`. The replica id and its update numbers stay. The document has
+    /// every dot of this replica.
+    fn restart_clock(&mut self, wall: Wall, highest: Stamp) {
+        self.given = self.given.max(self.replica.last());
+        self.replica = Replica::with_clock(self.replica.id(), wall);
+        self.replica.observe(highest);
+    }
+
+    /// Returns whether the document has seen dots of this replica that it never created.
+    fn is_claimed(&self, doc: &dyn Document) -> bool {
+        doc.last_seen(self.replica.id()) > self.replica.last().max(self.given)
+    }
+}
