@@ -37,7 +37,7 @@ use crdt_core::clock::CausalContext;
 use crdt_core::codec::Shape;
 use siphasher::sip::SipHasher24;
 
-use super::{FrameError, Kind, VERSIONS};
+use super::{FrameError, Kind, OLDEST_VERSION, VERSION};
 use crate::proto::config::{Config, PeerLimits};
 use crate::proto::error::PeerError;
 use crate::proto::wire::vector;
@@ -168,9 +168,9 @@ impl Hello {
 
     pub(crate) fn encode(&self, config: &Config) -> Vec<u8> {
         let mut to = Writer::default();
-        to.u8(VERSIONS.0);
+        to.u8(OLDEST_VERSION);
         to.u8(Kind::Hello as u8);
-        to.u8(VERSIONS.1);
+        to.u8(VERSION);
         to.number(self.features);
         to.bytes(config.cluster.as_bytes());
         to.raw(&self.nonce);
@@ -235,8 +235,8 @@ fn agree_on_version(from: &mut Reader<'_>) -> Result<(), PeerError> {
     if oldest > newest {
         return Err(FrameError::Value.into());
     }
-    if oldest > VERSIONS.1 || newest < VERSIONS.0 {
-        return Err(PeerError::Version { ours: VERSIONS, theirs: (oldest, newest) });
+    if oldest > VERSION || newest < OLDEST_VERSION {
+        return Err(PeerError::Version { ours: (OLDEST_VERSION, VERSION), theirs: (oldest, newest) });
     }
     Ok(())
 }

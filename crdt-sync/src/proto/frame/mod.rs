@@ -1,9 +1,17 @@
-//! The format of frames and datagrams.
+//! The messages between two nodes, and their bytes.
 //!
-//! Each frame begins with the version and the kind. Only frames of updates do not: the top bit of their first
-//! byte is set, and no version will use this bit. Each value has exactly one encoding, so decoding and
-//! encoding gives the same bytes. Numbers are little-endian base 128 in the shortest form. Byte strings have
-//! a length prefix. Fixed-width fields are little-endian.
+//! A *frame* travels on the ordered stream of a link, which tells its length. A *datagram* can be lost. This file
+//! checks only the form of a message. The engine decides whether the peer may send it at that time.
+//!
+//! - Each frame begins with the version and the kind. Only frames of updates do not: the top bit of their first byte
+//!   is set, and no version will use this bit.
+//! - Each value has exactly one encoding, so decoding and encoding gives the same bytes. The decoder refuses all
+//!   other bytes with an error, and never panics.
+//! - Numbers are little-endian base 128 in the shortest form. Byte strings have a length prefix. Fixed-width fields are
+//!   little-endian.
+//! - Released nodes read these bytes, so the number of a kind and the order of its fields never change.
+//!
+//! A *version vector* is a set of update ids. The *donor* is the node that sends its state in a state transfer.
 //!
 //! | kind | frame | fields after version and kind |
 //! |---|---|---|
@@ -92,146 +100,138 @@ use super::rights::{Levels, MAX_WANTS};
 use super::wire::vector::{self, Buckets, Rest};
 use super::wire::{Reader, Writer};
 
-/// The oldest and newest protocol version that this program supports.
-const VERSIONS: (u8, u8) = (1, 1);
+/// The protocol version that this program sends, and the newest one that it supports.
+const VERSION: u8 = 1;
+/// The oldest protocol version that this program supports.
+const OLDEST_VERSION: u8 = 1;
 /// The top bit of the first byte. It marks a frame of updates, and no version uses it.
 const UPDATES: u8 = 0x80;
 
-/// Any frame except the hello, the shape, and the frames with updates, changes or answers.
+/// Any frame except the hello, the shape, and the frames with updates, changes or answers. Those have modules or
+/// functions of their own.
+///
+/// An answer repeats the `id` of its request, so that a late answer is not taken for that of a newer request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Frame<'a> {
+    // Reports and anti-entropy: which updates each side has.
     /// The sender has applied these updates.
     Applied(CausalContext),
-    /// A request for the updates that the receiver has applied. The answer includes all updates that were
-    /// sent before this frame.
-    Ask {
-        id: u64,
-    },
-    /// The answer to `Ask` or `All`: all updates that the sender has.
-    Vector {
-        id: u64,
-        updates: CausalContext,
-    },
-    /// The receiver seems to lack these updates and can get them only by a state transfer. It should request
-    /// one.
-    Offer(CausalContext),
-    /// A request for a state transfer. The document of the sender has this causal context.
-    Request {
-        id: u64,
-        context: CausalContext,
-    },
-    /// The start of a state transfer. The donor's state has this version vector, and may have parts of the
-    /// updates in `parts`. The donor has not seen the dots in `unseen`, which are in the context of the
-    /// request.
-    Begin {
-        id: u64,
-        updates: CausalContext,
-        parts: CausalContext,
-        unseen: CausalContext,
-    },
-    /// A piece of an encoded delta. `last` marks its end.
-    Chunk {
-        id: u64,
-        index: u64,
-        last: bool,
-        bytes: &'a [u8],
-    },
-    /// The end of the state transfer, with the number of `Chunk` and `Compare` frames.
-    End {
-        id: u64,
-        chunks: u64,
-    },
-    /// The donor cannot start or continue the state transfer.
-    Abort {
-        id: u64,
-        reason: AbortReason,
-    },
     /// The sender has these updates in its store.
     Durable(CausalContext),
-    /// The receiver forwards updates of these writers that the sender also gets from other nodes.
-    Prune(BTreeSet<ReplicaId>),
-    /// A request to compare these ranges with the receiver's state. `Chunk` and `Compare` frames share one
-    /// sequence of indices.
-    Compare {
-        id: u64,
-        index: u64,
-        spans: Vec<Span>,
-    },
-    /// The ranges that differ, with the hashes of the sender.
-    Compared {
-        id: u64,
-        index: u64,
-        spans: Vec<Span>,
-    },
-    /// The sender writes under this replica id. `leaving` says that it will stop.
-    Writer {
-        id: ReplicaId,
-        leaving: bool,
-    },
-    /// The sender needs more rights for these counters.
-    Want(Vec<(Levels, &'a [u8])>),
-    /// A part of a frame that exceeds the limit. `last` marks the last part.
-    Part {
-        last: bool,
-        bytes: &'a [u8],
-    },
-    /// The answer to `Ask`: the updates that the sender had not reported before, and the hash of all its
-    /// updates.
-    News {
-        id: u64,
-        hash: u64,
-        updates: CausalContext,
-    },
-    /// Like `Ask`, after an answer with an unexpected hash. The answer is `Vector`.
-    All {
-        id: u64,
-    },
-    /// The sender accepts more than it announced in its hello.
-    Limits(PeerLimits),
-    /// Rows of the sender's member list.
-    Members(&'a [u8]),
-    /// Lines of the sender's roster.
-    Roster(&'a [u8]),
     /// A caller waits until the receiver has these updates in its store.
     Save(CausalContext),
+    /// A request for the updates that the receiver has applied. The answer includes all updates that were
+    /// sent before this frame.
+    Ask { id: u64 },
+    /// The answer to `Ask`: the updates that the sender had not reported before, and the hash of all its
+    /// updates.
+    News { id: u64, hash: u64, updates: CausalContext },
+    /// Like `Ask`, after an answer with an unexpected hash. The answer is `Vector`.
+    All { id: u64 },
+    /// The answer to `Ask` or `All`: all updates that the sender has.
+    Vector { id: u64, updates: CausalContext },
     /// A request for the version vector that did not fit into the receiver's hello.
     Buckets(Buckets),
     /// The answer to `Buckets`.
     Rest(Rest),
+
+    // Push: which updates the receiver should send.
+    /// The receiver forwards updates of these writers that the sender also gets from other nodes.
+    Prune(BTreeSet<ReplicaId>),
     /// Whether the sender has links to most members of a large cluster, and whether it could not read the last `Confirm`.
-    Mesh {
-        is_inside: bool,
-        needs_reporters: bool,
-    },
+    Mesh { is_inside: bool, needs_reporters: bool },
+    /// A writer in such a mesh tells which members have its updates, so that these need not forward them.
     Confirm(Confirmation),
     /// The sender has only these updates, and drops further ones until the answer.
-    Rewind {
-        id: u64,
-        updates: CausalContext,
-    },
+    Rewind { id: u64, updates: CausalContext },
     /// The answer to `Rewind`. Later frames build on nothing that was sent before, unless the receiver has reported it.
-    Rewound {
+    Rewound { id: u64 },
+
+    // A state transfer, in the order of its frames. All after `Request` have its `id`.
+    /// The receiver seems to lack these updates and can get them only by a state transfer. It should request
+    /// one.
+    Offer(CausalContext),
+    /// A request for a state transfer. The document of the sender has this causal context.
+    Request { id: u64, context: CausalContext },
+    /// The start of a state transfer.
+    Begin {
         id: u64,
+        /// The version vector of the donor's state.
+        updates: CausalContext,
+        /// Further updates, of which that state may have parts.
+        parts: CausalContext,
+        /// The dots in the context of the request that the donor has not seen.
+        unseen: CausalContext,
     },
+    /// A request to compare these ranges with the receiver's state. `Chunk` and `Compare` frames share one
+    /// sequence of indices.
+    Compare { id: u64, index: u64, spans: Vec<Span> },
+    /// The answer to the `Compare` with this index: the ranges that differ, with the hashes of the sender.
+    Compared { id: u64, index: u64, spans: Vec<Span> },
+    /// A piece of an encoded delta. `last` marks the end of that delta, and not of the transfer.
+    Chunk { id: u64, index: u64, last: bool, bytes: &'a [u8] },
+    /// The end of the state transfer, with the number of `Chunk` and `Compare` frames.
+    End { id: u64, chunks: u64 },
+    /// The donor cannot start or continue the state transfer.
+    Abort { id: u64, reason: AbortReason },
+
+    // The rights to subtract from bounded counters.
+    /// The sender writes under this replica id. `leaving` says that it will stop.
+    Writer { id: ReplicaId, leaving: bool },
+    /// The sender needs more rights for these counters. Each is named by the bytes of an entry with its path.
+    Want(Vec<(Levels, &'a [u8])>),
+
+    // The link and the cluster.
+    /// A part of a frame that exceeds the limit. `last` marks the last part.
+    Part { last: bool, bytes: &'a [u8] },
+    /// The sender accepts more than it announced in its hello.
+    Limits(PeerLimits),
+    /// Rows of the sender's member list.
+    Members(&'a [u8]),
+    /// Lines of the sender's roster, which lists all members that were ever linked.
+    Roster(&'a [u8]),
 }
 
-/// The reason why a donor refuses or stops a state transfer.
+/// The reason why a donor refuses or stops a state transfer. The discriminant is its byte in the frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub(super) enum AbortReason {
+    /// The donor has no place for the transfer, or the request came too soon after the last one.
     Busy = 1,
+    /// The transfer has exceeded a limit: too much has changed since its start, or a chunk is too large.
     Overflow = 2,
+    /// The transfer has made no progress for too long.
     Standstill = 3,
 }
 
-/// Reads the version and the kind of a frame.
+/// Checks the size and the version of a received frame. Returns its kind, and a reader of its fields.
 pub(super) fn open<'a>(bytes: &'a [u8], config: &Config) -> Result<(Kind, Reader<'a>), PeerError> {
+    // The size comes first, because it limits the work and the memory of each decoder (I16).
     vector::limited(bytes.len() as u64, "max_frame", config.max_frame as u64)?;
     open_joined(bytes)
 }
 
+/// Like [`open`], but without the check of the size. A frame that arrived in parts may exceed `max_frame`.
+pub(super) fn open_joined(bytes: &[u8]) -> Result<(Kind, Reader<'_>), PeerError> {
+    let mut reader = Reader::new(bytes);
+    // The other bits of this byte are already data, so the reader must not skip it.
+    if bytes.first().is_some_and(|first| first & UPDATES != 0) {
+        return Ok((Kind::Updates, reader));
+    }
+
+    let version = reader.u8()?;
+    // An unknown kind is reported after the version, because another version would explain it.
+    let kind = Kind::from_byte(reader.u8()?);
+    // The first bytes of a hello are the same in all versions, so that it can report a version mismatch.
+    if kind != Ok(Kind::Hello) && version != VERSION {
+        return Err(FrameError::Version(version).into());
+    }
+    Ok((kind?, reader))
+}
+
 /// Returns whether these bytes are a datagram and not a frame.
 pub(super) fn is_datagram(bytes: &[u8]) -> bool {
+    // In a frame of updates, the second byte is no kind, and can have any value.
     matches!(bytes, [version, kind, ..] if version & UPDATES == 0 && *kind == Kind::Digest as u8)
 }
 
@@ -241,68 +241,60 @@ pub(super) fn is_confirmation(bytes: &[u8]) -> bool {
     open_joined(bytes).is_ok_and(|(kind, _)| kind == Kind::Confirm)
 }
 
-/// Like `open`, for a frame that arrived in parts.
-pub(super) fn open_joined(bytes: &[u8]) -> Result<(Kind, Reader<'_>), PeerError> {
-    let mut reader = Reader::new(bytes);
-    if bytes.first().is_some_and(|first| first & UPDATES != 0) {
-        return Ok((Kind::Updates, reader));
-    }
-    let version = reader.u8()?;
-    let kind = Kind::from_byte(reader.u8()?);
-    // The first bytes of a hello are the same in all versions, so that it can report a version mismatch.
-    if kind != Ok(Kind::Hello) && version != VERSIONS.1 {
-        return Err(FrameError::Version(version).into());
-    }
-    Ok((kind?, reader))
-}
-
-/// Returns the frame *shape*.
+/// Returns the frame *shape*, which describes the type of the sender's document.
 pub(super) fn shape(shape: &Shape) -> Vec<u8> {
     let mut to = start(Kind::Shape);
     to.raw(&shape.to_bytes());
     to.finish()
 }
 
+/// Returns a writer that has the version and the kind, and is ready for the fields.
 fn start(kind: Kind) -> Writer {
+    debug_assert_ne!(kind, Kind::Updates, "a frame of updates has no version and no kind");
     let mut writer = Writer::default();
-    writer.u8(VERSIONS.1);
+    writer.u8(VERSION);
     writer.u8(kind as u8);
     writer
 }
 
 impl<'a> Frame<'a> {
+    /// Returns the bytes of the frame. The caller divides them into parts if they exceed the peer's limit.
     pub(super) fn encode(&self) -> Vec<u8> {
         let mut to = start(self.kind());
         match self {
-            Self::Applied(updates) | Self::Offer(updates) | Self::Durable(updates) | Self::Save(updates) => {
+            Self::Applied(updates) | Self::Durable(updates) | Self::Save(updates) | Self::Offer(updates) => {
                 vector::encode(updates, &mut to);
             }
-            Self::Prune(origins) => {
-                to.count(origins.len());
-                origins.iter().for_each(|id| to.id(*id));
-            }
             Self::Ask { id } | Self::All { id } | Self::Rewound { id } => to.number(*id),
-            Self::Part { last, bytes } => {
-                to.flag(*last);
-                to.raw(bytes);
-            }
             Self::News { id, hash, updates } => {
                 to.number(*id);
+                // A hash uses all its bits, so a fixed width is shorter than base 128.
                 to.raw(&hash.to_le_bytes());
                 vector::encode(updates, &mut to);
             }
-            Self::Limits(accepts) => accepts.fields().iter().for_each(|(_, limit)| to.number(*limit)),
             Self::Vector { id, updates } | Self::Rewind { id, updates } => {
                 to.number(*id);
                 vector::encode(updates, &mut to);
             }
+            Self::Buckets(buckets) => buckets.encode(&mut to),
+            Self::Rest(rest) => rest.encode(&mut to),
+
+            Self::Prune(writers) => encode_writers(writers, &mut to),
+            Self::Mesh { is_inside, needs_reporters } => {
+                to.flag(*is_inside);
+                to.flag(*needs_reporters);
+            }
+            Self::Confirm(confirmation) => confirmation.encode(&mut to),
+
             Self::Request { id, context } => {
                 to.number(*id);
                 vector::encode(context, &mut to);
             }
             Self::Begin { id, updates, parts, unseen } => {
                 to.number(*id);
-                [updates, parts, unseen].into_iter().for_each(|seen| vector::encode(seen, &mut to));
+                vector::encode(updates, &mut to);
+                vector::encode(parts, &mut to);
+                vector::encode(unseen, &mut to);
             }
             Self::Compare { id, index, spans } | Self::Compared { id, index, spans } => {
                 to.number(*id);
@@ -313,6 +305,7 @@ impl<'a> Frame<'a> {
                 to.number(*id);
                 to.number(*index);
                 to.flag(*last);
+                // These bytes reach to the end of the frame, so they need no length and must come last.
                 to.raw(bytes);
             }
             Self::End { id, chunks } => {
@@ -323,32 +316,47 @@ impl<'a> Frame<'a> {
                 to.number(*id);
                 to.u8(*reason as u8);
             }
+
             Self::Writer { id, leaving } => {
                 to.id(*id);
                 to.flag(*leaving);
             }
-            Self::Members(body) | Self::Roster(body) => to.raw(body),
-            Self::Buckets(buckets) => buckets.encode(&mut to),
-            Self::Rest(rest) => rest.encode(&mut to),
-            Self::Mesh { is_inside, needs_reporters } => {
-                to.flag(*is_inside);
-                to.flag(*needs_reporters);
+            Self::Want(wants) => encode_wants(wants, &mut to),
+
+            Self::Part { last, bytes } => {
+                to.flag(*last);
+                to.raw(bytes);
             }
-            Self::Confirm(confirmation) => confirmation.encode(&mut to),
-            Self::Want(wants) => write_wants(wants, &mut to),
+            Self::Limits(limits) => encode_limits(limits, &mut to),
+            Self::Members(body) | Self::Roster(body) => to.raw(body),
         }
         to.finish()
     }
 
-    /// Decodes the fields after the kind.
+    /// Decodes the fields of a frame, with the kind and the reader from [`open`].
     pub(super) fn decode(kind: Kind, mut from: Reader<'a>) -> Result<Self, PeerError> {
+        // Rust evaluates fields in the order in which they are written, so each arm lists them as the bytes have them.
         let frame = match kind {
             Kind::Applied => Self::Applied(vector::read(&mut from)?),
             Kind::Durable => Self::Durable(vector::read(&mut from)?),
             Kind::Save => Self::Save(vector::read(&mut from)?),
-            Kind::Prune => Self::Prune(origins(&mut from)?),
             Kind::Ask => Self::Ask { id: from.number()? },
+            Kind::News => Self::News {
+                id: from.number()?,
+                hash: u64::from_le_bytes(from.array()?),
+                updates: vector::read(&mut from)?,
+            },
+            Kind::All => Self::All { id: from.number()? },
             Kind::Vector => Self::Vector { id: from.number()?, updates: vector::read(&mut from)? },
+            Kind::Buckets => Self::Buckets(Buckets::decode(&mut from)?),
+            Kind::Rest => Self::Rest(Rest::decode(&mut from)?),
+
+            Kind::Prune => Self::Prune(decode_writers(&mut from)?),
+            Kind::Mesh => Self::Mesh { is_inside: from.flag()?, needs_reporters: from.flag()? },
+            Kind::Confirm => Self::Confirm(Confirmation::decode(&mut from)?),
+            Kind::Rewind => Self::Rewind { id: from.number()?, updates: vector::read(&mut from)? },
+            Kind::Rewound => Self::Rewound { id: from.number()? },
+
             Kind::Offer => Self::Offer(vector::read(&mut from)?),
             Kind::Request => Self::Request { id: from.number()?, context: vector::read(&mut from)? },
             Kind::Begin => Self::Begin {
@@ -370,28 +378,19 @@ impl<'a> Frame<'a> {
                 bytes: from.rest(),
             },
             Kind::End => Self::End { id: from.number()?, chunks: from.number()? },
-            Kind::Abort => Self::Abort { id: from.number()?, reason: abort_reason(from.u8()?)? },
+            Kind::Abort => Self::Abort { id: from.number()?, reason: AbortReason::from_byte(from.u8()?)? },
+
             Kind::Writer => Self::Writer { id: from.id()?, leaving: from.flag()? },
-            Kind::Want => Self::Want(wants(&mut from)?),
+            Kind::Want => Self::Want(decode_wants(&mut from)?),
+
             Kind::Part => Self::Part { last: from.flag()?, bytes: from.rest() },
-            Kind::News => Self::News {
-                id: from.number()?,
-                hash: u64::from_le_bytes(from.array()?),
-                updates: vector::read(&mut from)?,
-            },
-            Kind::All => Self::All { id: from.number()? },
-            Kind::Limits => {
-                let limits = [from.number()?, from.number()?, from.number()?, from.number()?];
-                Self::Limits(PeerLimits::new(limits))
-            }
+            Kind::Limits => Self::Limits(decode_limits(&mut from)?),
+            // The member list and the roster decode these bytes themselves.
             Kind::Members => Self::Members(from.rest()),
             Kind::Roster => Self::Roster(from.rest()),
-            Kind::Buckets => Self::Buckets(Buckets::decode(&mut from)?),
-            Kind::Rest => Self::Rest(Rest::decode(&mut from)?),
-            Kind::Mesh => Self::Mesh { is_inside: from.flag()?, needs_reporters: from.flag()? },
-            Kind::Confirm => Self::Confirm(Confirmation::decode(&mut from)?),
-            Kind::Rewind => Self::Rewind { id: from.number()?, updates: vector::read(&mut from)? },
-            Kind::Rewound => Self::Rewound { id: from.number()? },
+
+            // The engine passes these kinds to their own decoders wherever it expects them. So this one is out of
+            // place, such as a second hello.
             Kind::Hello
             | Kind::Updates
             | Kind::Group
@@ -404,81 +403,113 @@ impl<'a> Frame<'a> {
                 return Err(PeerError::Unexpected { frame: kind.name() });
             }
         };
+
+        // Trailing bytes would give the same frame a second encoding.
         from.finish()?;
+        debug_assert_eq!(frame.kind(), kind, "a frame is encoded with the kind from which it was decoded");
         Ok(frame)
     }
 
     fn kind(&self) -> Kind {
         match self {
             Self::Applied(_) => Kind::Applied,
-            Self::Ask { .. } => Kind::Ask,
-            Self::Vector { .. } => Kind::Vector,
-            Self::Offer(_) => Kind::Offer,
-            Self::Request { .. } => Kind::Request,
-            Self::Begin { .. } => Kind::Begin,
-            Self::Chunk { .. } => Kind::Chunk,
-            Self::End { .. } => Kind::End,
-            Self::Abort { .. } => Kind::Abort,
             Self::Durable(_) => Kind::Durable,
-            Self::Prune(_) => Kind::Prune,
-            Self::Compare { .. } => Kind::Compare,
-            Self::Compared { .. } => Kind::Compared,
-            Self::Writer { .. } => Kind::Writer,
-            Self::Want(_) => Kind::Want,
-            Self::Part { .. } => Kind::Part,
+            Self::Save(_) => Kind::Save,
+            Self::Ask { .. } => Kind::Ask,
             Self::News { .. } => Kind::News,
             Self::All { .. } => Kind::All,
-            Self::Limits(_) => Kind::Limits,
-            Self::Members(_) => Kind::Members,
-            Self::Roster(_) => Kind::Roster,
-            Self::Save(_) => Kind::Save,
+            Self::Vector { .. } => Kind::Vector,
             Self::Buckets(_) => Kind::Buckets,
             Self::Rest(_) => Kind::Rest,
+            Self::Prune(_) => Kind::Prune,
             Self::Mesh { .. } => Kind::Mesh,
             Self::Confirm(_) => Kind::Confirm,
             Self::Rewind { .. } => Kind::Rewind,
             Self::Rewound { .. } => Kind::Rewound,
+            Self::Offer(_) => Kind::Offer,
+            Self::Request { .. } => Kind::Request,
+            Self::Begin { .. } => Kind::Begin,
+            Self::Compare { .. } => Kind::Compare,
+            Self::Compared { .. } => Kind::Compared,
+            Self::Chunk { .. } => Kind::Chunk,
+            Self::End { .. } => Kind::End,
+            Self::Abort { .. } => Kind::Abort,
+            Self::Writer { .. } => Kind::Writer,
+            Self::Want(_) => Kind::Want,
+            Self::Part { .. } => Kind::Part,
+            Self::Limits(_) => Kind::Limits,
+            Self::Members(_) => Kind::Members,
+            Self::Roster(_) => Kind::Roster,
         }
     }
 }
 
-fn origins(from: &mut Reader<'_>) -> Result<BTreeSet<ReplicaId>, PeerError> {
-    let mut origins = BTreeSet::new();
-    for _ in 0..from.number()? {
+impl AbortReason {
+    fn from_byte(byte: u8) -> Result<Self, FrameError> {
+        match byte {
+            1 => Ok(Self::Busy),
+            2 => Ok(Self::Overflow),
+            3 => Ok(Self::Standstill),
+            _ => Err(FrameError::Value),
+        }
+    }
+}
+
+fn encode_writers(writers: &BTreeSet<ReplicaId>, to: &mut Writer) {
+    to.count(writers.len());
+    for id in writers {
+        to.id(*id);
+    }
+}
+
+fn decode_writers(from: &mut Reader<'_>) -> Result<BTreeSet<ReplicaId>, PeerError> {
+    // The count needs no limit: nothing is reserved for it, and a false one fails at the end of the bytes.
+    let count = from.number()?;
+    let mut writers = BTreeSet::new();
+    for _ in 0..count {
         let id = from.id()?;
-        if origins.last().is_some_and(|last| *last >= id) {
+        // Another order or a repeated id would give the same set a second encoding.
+        if writers.last().is_some_and(|previous| *previous >= id) {
             return Err(FrameError::Order.into());
         }
-        origins.insert(id);
+        writers.insert(id);
     }
-    Ok(origins)
+    Ok(writers)
 }
 
-fn write_wants(wants: &[(Levels, &[u8])], to: &mut Writer) {
+fn encode_wants(wants: &[(Levels, &[u8])], to: &mut Writer) {
     to.count(wants.len());
-    for (levels, place) in wants {
+    for (levels, counter_path) in wants {
         to.number(levels.needed);
         to.number(levels.wished);
-        to.bytes(place);
+        to.bytes(counter_path);
     }
 }
 
-fn wants<'a>(from: &mut Reader<'a>) -> Result<Vec<(Levels, &'a [u8])>, PeerError> {
+fn decode_wants<'a>(from: &mut Reader<'a>) -> Result<Vec<(Levels, &'a [u8])>, PeerError> {
+    // The receiver decodes and keeps each path, so their number has a limit (I16).
     let count = vector::limited(from.number()?, "wants", MAX_WANTS as u64)?;
     if count == 0 {
         return Err(FrameError::Value.into());
     }
-    let want = |_| Ok((Levels { needed: from.number()?, wished: from.number()? }, from.bytes()?));
-    (0..count).map(want).collect()
+    let mut wants = Vec::new();
+    for _ in 0..count {
+        let levels = Levels { needed: from.number()?, wished: from.number()? };
+        let counter_path = from.bytes()?;
+        wants.push((levels, counter_path));
+    }
+    Ok(wants)
 }
 
-fn abort_reason(byte: u8) -> Result<AbortReason, FrameError> {
-    match byte {
-        1 => Ok(AbortReason::Busy),
-        2 => Ok(AbortReason::Overflow),
-        3 => Ok(AbortReason::Standstill),
-        _ => Err(FrameError::Value),
+fn encode_limits(limits: &PeerLimits, to: &mut Writer) {
+    for (_name, limit) in limits.fields() {
+        to.number(limit);
     }
+}
+
+/// Reads the limits in the order of [`PeerLimits::fields`].
+fn decode_limits(from: &mut Reader<'_>) -> Result<PeerLimits, FrameError> {
+    Ok(PeerLimits::new([from.number()?, from.number()?, from.number()?, from.number()?]))
 }
 
 #[cfg(test)]
