@@ -1,4 +1,19 @@
-//! The interface between the engine and a store, and the state of that store.
+//! Decides which data goes to the store next, and tracks which updates are durable.
+//!
+//! A store has one *snapshot* of the whole state, and *records* with single updates. The index of a record is its
+//! position in the log. So the store is one more reader of the log, and a slow disk costs only a position (I21).
+//!
+//! The driver writes one [`Batch`] at a time. [`Disk::begin`] takes its records, and [`Disk::written`] or
+//! [`Disk::failed`] reports the result. A snapshot comes in pieces, over one or more batches. [`Disk::finish`]
+//! completes the batch with its last piece.
+//!
+//! These invariants hold:
+//!
+//! - An update counts as durable only after the store has acknowledged its batch. A failed batch may or may not be in
+//!   the store, so its content is written again (I20).
+//! - The records continue the snapshot without a gap. If the log has dropped an update that the store lacks, or a
+//!   state transfer has brought updates past the log, further records wait for a new snapshot (I19).
+//! - An update that moves or uses rights of a bounded counter leaves the node only after it is durable (I18).
 
 mod batch;
 mod head;
@@ -6,6 +21,7 @@ mod head;
 mod outline;
 pub(in crate::proto) mod snapshot;
 
+use std::mem;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -17,71 +33,54 @@ use super::config::{CAN_BE_MEMBER, Config};
 use super::log::{Log, Position, Update};
 use super::wire::vector;
 
-/// A state whose pieces have all been produced.
-#[derive(Debug)]
-pub(super) struct Whole {
-    pub(super) head: Head,
-    /// The value of the state's `claims` when the saving began.
-    pub(super) claims: u64,
-    /// The size of its pieces in bytes.
-    pub(super) bytes: usize,
-}
-
-/// The content of a store at a start.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Content {
-    /// The size of the snapshot, and of the later records.
-    pub(super) state_bytes: usize,
-    pub(super) later_bytes: usize,
-    pub(super) is_compact: bool,
-}
-
 /// The largest number of runs of updates for which other nodes wait.
-const MAX_WANTED: usize = 1_024;
+const MAX_WANTED_RUNS: usize = 1_024;
 
 /// The number of latest updates that [`Disk::lacks_others`] examines after each input.
-const LAST: Position = 8;
+const EXAMINED_UPDATES: Position = 8;
 
-/// After this many updates, the engine retries to write a state that could not be written.
-const PATIENCE: Position = 4_096;
+/// After this many updates, the engine retries a snapshot that could not be encoded.
+const UPDATES_BEFORE_RETRY: Position = 4_096;
 
-/// Records from before a state may take [`Config::store_log_bytes`] divided by this.
+/// Records from before a snapshot may take [`Config::store_log_bytes`] divided by this.
 const OLD_RECORDS_SHARE: usize = 8;
 
 /// They may always take this many bytes. A store allocates whole pages, so a lower limit would save little.
 const MIN_OLD_RECORDS_BYTES: usize = 2 << 10;
 
-/// The state of the store, which is one more reader of the log.
+/// The engine's knowledge of its store.
 ///
-/// A slow or failing store only costs a position in the log. A snapshot contains updates that the log dropped
-/// before they were durable, and updates that a state transfer brought without the log.
+/// Several methods take `claims`, a number of the state that grows whenever a state transfer brings data that the log
+/// lacks. If it differs from that of the last snapshot, the store needs a new one.
 #[derive(Debug)]
 pub(super) struct Disk {
     /// Whether the store loses all its data with the process. Nothing in it then counts as durable.
-    volatile: bool,
+    is_volatile: bool,
+    /// The updates of all acknowledged batches.
     durable: Arc<CausalContext>,
     /// Everything in the log before this position is durable.
     cursor: Position,
     /// A caller waits until everything in the log before this position is durable.
-    awaited: Position,
-    /// Callers on other nodes wait until these updates are durable.
+    awaited_end: Position,
+    /// Callers on other nodes wait until these updates are durable. They may not have arrived yet.
     wanted: CausalContext,
-    /// The position of the first update that moved rights and is not durable, and the end of the last such
-    /// update.
-    awaiting_durable: (Position, Position),
-    /// The value of the state's `claims` at the last snapshot. `None` if the store needs a snapshot before any record.
-    claims: Option<u64>,
-    /// The size of the records since the last snapshot, and the size of that snapshot, in bytes.
-    logged: usize,
+    /// The positions from the first to the last update that must be durable before it leaves. The range has no
+    /// effect once `cursor` reaches its end.
+    held_back: Range<Position>,
+    /// The value of `claims` in the stored snapshot. `None` if the store needs a snapshot before any record.
+    snapshot_claims: Option<u64>,
+    /// The size of the stored snapshot.
     snapshot_bytes: usize,
+    /// The size of the records since that snapshot.
+    record_bytes: usize,
+    /// The value of `record_bytes` when the latest snapshot began.
+    record_bytes_before_snapshot: usize,
     /// The largest number of live entries since the last large removal.
-    most_live: usize,
-    /// Whether that snapshot permits version 6 of the document format.
+    peak_live_entries: usize,
+    /// Whether the stored snapshot permits the compact format, which is version 6 of the document format.
     is_compact: bool,
-    /// The value of `logged` when the current snapshot began.
-    logged_before: usize,
     next_snapshot: NextSnapshot,
-    flight: Option<Flight>,
+    in_flight: Option<BatchInFlight>,
 }
 
 /// The way in which the next snapshot is written.
@@ -91,283 +90,179 @@ enum NextSnapshot {
     InPieces,
     /// In one pass, because there were too many changes between the pieces of the last one.
     InOnePass,
-    /// In one pass, but later: that failed too, so a part of the state cannot be written. This is the end of the
-    /// log at that time.
-    Later(Position),
+    /// In one pass, but later: that failed too, so a part of the state cannot be written.
+    Later {
+        /// The end of the log at the last failure.
+        failed_at: Position,
+    },
 }
 
-/// A batch that the store is writing.
+/// The effects that a batch has when the store acknowledges it.
 #[derive(Debug)]
-struct Flight {
+struct BatchInFlight {
+    /// The updates that become durable.
     updates: CausalContext,
+    /// The next value of [`Disk::cursor`].
     cursor: Position,
-    /// The size of its records in bytes.
-    bytes: usize,
-    /// The `claims`, the size and the format of the state that this batch completes.
-    whole: Option<(u64, usize, bool)>,
-    /// Whether that state replaces records that are not durable yet.
+    /// The addition to [`Disk::record_bytes`].
+    record_bytes: usize,
+    /// Set if the batch has the last piece of a snapshot.
+    snapshot: Option<CompletedSnapshot>,
+    /// Whether that snapshot replaces records that are not durable yet.
     skips_records: bool,
 }
 
+/// The facts that [`Disk`] keeps of a snapshot.
+#[derive(Debug)]
+struct CompletedSnapshot {
+    claims: u64,
+    bytes: usize,
+    is_compact: bool,
+}
+
+/// A snapshot whose pieces have all been produced.
+#[derive(Debug)]
+pub(super) struct Whole {
+    pub(super) head: Head,
+    /// The value of `claims` when the snapshot began.
+    pub(super) claims: u64,
+    /// The size of its pieces in bytes.
+    pub(super) bytes: usize,
+}
+
+/// The content of a store at a start.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Content {
+    /// The size of the snapshot.
+    pub(super) state_bytes: usize,
+    /// The size of the records that are newer than the snapshot.
+    pub(super) later_bytes: usize,
+    pub(super) is_compact: bool,
+}
+
+/// The course of a batch.
 impl Disk {
-    /// Creates the state of a store. `durable` are its updates.
+    /// Starts to track a store that has the updates in `durable`, and the log up to `end`. `stored` is `None` for an
+    /// empty store.
     pub(super) fn new(durable: CausalContext, end: Position, stored: Option<Content>) -> Self {
-        let Content { state_bytes: snapshot_bytes, later_bytes: logged, is_compact } =
-            stored.unwrap_or_default();
+        let content = stored.unwrap_or_default();
         Self {
-            volatile: false,
+            is_volatile: false,
             durable: Arc::new(durable),
             cursor: end,
-            awaited: 0,
+            awaited_end: 0,
             wanted: CausalContext::default(),
-            awaiting_durable: (0, 0),
-            claims: stored.map(|_| 0),
-            logged,
-            snapshot_bytes,
-            most_live: 0,
-            is_compact,
-            logged_before: 0,
+            held_back: 0..0,
+            // Each start counts its claims from 0. An empty store needs a snapshot first.
+            snapshot_claims: stored.is_some().then_some(0),
+            snapshot_bytes: content.state_bytes,
+            record_bytes: content.later_bytes,
+            record_bytes_before_snapshot: 0,
+            peak_live_entries: 0,
+            is_compact: content.is_compact,
             next_snapshot: NextSnapshot::InPieces,
-            flight: None,
+            in_flight: None,
         }
     }
 
-    /// Returns the durable updates, or `None` if the store loses its data with the process.
-    pub(super) fn durable(&self) -> Option<&Arc<CausalContext>> {
-        (!self.volatile).then_some(&self.durable)
-    }
-
-    pub(super) fn holds(&self, updates: &CausalContext) -> bool {
-        self.durable.is_superset(updates)
-    }
-
-    /// Returns whether the last snapshot may lack the data of a state transfer.
-    pub(super) fn lacks_transfer(&self, claims: u64) -> bool {
-        self.claims.unwrap_or(0) != claims
-    }
-
-    /// Returns whether the store has all these updates when it has written the current batch.
-    pub(super) fn will_hold(&self, updates: &CausalContext) -> bool {
-        let lacking = updates.difference(&self.durable);
-        lacking.is_empty() || self.flight.as_ref().is_some_and(|flight| flight.updates.is_superset(&lacking))
-    }
-
-    /// Returns the end of the durable updates in the log.
-    pub(super) fn cursor(&self) -> Position {
-        self.cursor
-    }
-
-    /// Lets the durable updates share memory with the vector of this node.
-    pub(super) fn share(&mut self, own: &CausalContext) {
-        Arc::make_mut(&mut self.durable).share(own);
-    }
-
-    pub(super) fn set_volatile(&mut self) {
-        self.volatile = true;
-    }
-
-    /// Notes that a caller waits until everything in the log before `end` is durable.
-    pub(super) fn flush(&mut self, end: Position) {
-        self.awaited = self.awaited.max(end);
-    }
-
-    /// Notes that callers on another node wait until these updates are durable.
-    pub(super) fn flush_with(&mut self, updates: &CausalContext) {
-        self.wanted.union_with(&updates.difference(&self.durable));
-        if self.wanted.runs() > MAX_WANTED {
-            let most = MAX_WANTED as u64;
-            self.wanted = vector::shortened(std::mem::take(&mut self.wanted), most, most);
-        }
-    }
-
-    /// Notes that the update before `end` moved rights. It must be durable before a peer gets it. Otherwise a
-    /// crash would restore rights that a peer already has or has seen used.
-    pub(super) fn await_durable(&mut self, end: Position) {
-        if end > self.cursor {
-            let first = if self.awaiting_durable.1 > self.cursor { self.awaiting_durable.0 } else { end - 1 };
-            self.awaiting_durable = (first, end);
-            self.flush(end);
-        }
-    }
-
-    /// Returns the size of the snapshot and of the later records.
-    pub(super) fn bytes(&self) -> usize {
-        self.snapshot_bytes.saturating_add(self.logged)
-    }
-
-    /// Returns the position from which own updates wait for the store.
-    pub(super) fn undurable_from(&self) -> Position {
-        if self.awaiting_durable.1 > self.cursor {
-            self.awaiting_durable.0.max(self.cursor)
-        } else {
-            Position::MAX
-        }
-    }
-
-    /// Returns the position that the store must reach before a state that ends at `end` leaves, and asks for that write.
-    ///
-    /// If an update with rights waits, the state also waits for the later updates in it. Otherwise a peer could build on an own
-    /// update that the links still hold back, and its answer would pass that update (I15).
-    pub(super) fn hold_state(&mut self, end: Position) -> Position {
-        if self.undurable_from() == Position::MAX {
-            return 0;
-        }
-        self.flush(end);
-        end
-    }
-
-    /// Returns whether a caller waits for updates that are not durable yet. `held` are the updates of this node.
-    pub(super) fn is_awaited(&self, held: &CausalContext) -> bool {
-        let is_wanted = !self.wanted.is_empty() && !self.wanted.intersection(held).is_empty();
-        self.awaited > self.cursor || is_wanted
-    }
-
-    /// Returns whether the store lacks none of these updates, and none that another node has asked for.
-    pub(super) fn has_caught_up(&self, held: &CausalContext) -> bool {
-        self.wanted.is_empty() && self.holds(held)
-    }
-
-    /// Returns whether the store lacks one of the latest updates, and another node wrote it.
-    pub(super) fn lacks_others(&self, log: &Log) -> bool {
-        let last = log.end().saturating_sub(LAST).max(self.cursor);
-        log.since(last).any(|update| !update.own)
-    }
-
-    /// Returns whether the updates that the store lacks do not fill a batch. If `is_own_only`, this node must have
-    /// written all of them.
-    pub(super) fn may_gather(&self, log: &Log, is_own_only: bool, config: &Config) -> bool {
-        let mut left = config.store_batch_bytes;
-        let fits = |update: Update<'_>| {
-            left = left.saturating_sub(update.cost());
-            (update.own || !is_own_only) && left > 0
-        };
-        log.since(self.cursor).all(fits)
-    }
-
-    pub(super) fn is_compact(&self) -> bool {
-        self.is_compact
-    }
-
-    pub(super) fn is_writing(&self) -> bool {
-        self.flight.is_some()
-    }
-
-    /// Returns whether the store needs a snapshot. It needs one if records alone would be incomplete, or if
-    /// they have outgrown the last snapshot. A snapshot then costs no more than the records did.
-    pub(super) fn wants_snapshot(&self, log: &Log, claims: u64, config: &Config) -> bool {
-        let outgrown = self.logged > config.store_log_bytes.max(self.snapshot_bytes);
-        let due = self.claims != Some(claims) || self.cursor < log.start_as_came() || outgrown;
-        // Records wait for the snapshot of a transfer, and each new update can have removed the value that prevents it.
-        let patience = if self.lacks_transfer(claims) { 1 } else { PATIENCE };
-        let waits = matches!(self.next_snapshot, NextSnapshot::Later(then) if log.end() < then + patience);
-        due && !waits
-    }
-
-    /// Lets a snapshot in this format come before any further record, unless the store has the format.
-    pub(super) fn convert(&mut self, is_compact: bool) {
-        if self.is_compact != is_compact {
-            self.claims = None;
-        }
-    }
-
-    /// Notes the number of live entries. Asks for a snapshot if most of a large store is removed data.
-    pub(super) fn note_live(&mut self, live: usize, config: &Config) {
-        self.most_live = self.most_live.max(live);
-        if live < self.most_live / 2 && self.snapshot_bytes + self.logged > config.store_log_bytes {
-            (self.claims, self.most_live) = (None, live);
-        }
-    }
-
-    /// Returns whether the first state of this store can be the empty one, if the log has the whole history. The records
-    /// would stay beside a full state, which would then store the same content a second time.
-    pub(super) fn can_begin_empty(&self, log: &Log, config: &Config) -> bool {
-        let is_new = self.snapshot_bytes == 0 && self.cursor == 0;
-        is_new && keep_from(log, log.end(), config) == 0
-    }
-
-    /// Notes that a state starts to go to the store.
-    pub(super) fn begins_snapshot(&mut self) {
-        self.logged_before = self.logged;
-    }
-
-    /// Notes that the saving of a state failed.
-    pub(super) fn missed_snapshot(&mut self, log: &Log) {
-        self.next_snapshot = match self.next_snapshot {
-            NextSnapshot::InPieces => NextSnapshot::InOnePass,
-            NextSnapshot::InOnePass | NextSnapshot::Later(_) => NextSnapshot::Later(log.end()),
-        };
-    }
-
-    /// Returns whether to write the next state in a single pass.
-    pub(super) fn saves_in_one_pass(&self) -> bool {
-        self.next_snapshot != NextSnapshot::InPieces
-    }
-
-    /// Starts a batch with updates that the store lacks, as many as fit. It has no records if the store has
-    /// no snapshot before them, or if the log has dropped updates that the store lacks.
-    ///
-    /// Records also wait for the snapshot with the last state transfer. Otherwise a crash would leave later updates without the
-    /// state on which they build, such as a booking without its ledger (I15).
+    /// Starts a batch, and returns its records: the next updates that the store lacks, as many as fit. There are none
+    /// while the store needs a snapshot first.
     pub(super) fn begin(&mut self, log: &Log, claims: u64, config: &Config) -> Vec<Record> {
-        let goes_on = self.claims == Some(claims) && self.cursor >= log.start_as_came();
+        debug_assert!(self.in_flight.is_none(), "the store writes one batch at a time");
+
         let mut updates = CausalContext::default();
-        let (records, bytes) = match goes_on {
-            true => records(log, self.cursor..log.end(), config.store_batch_bytes, &mut updates),
-            false => Default::default(),
+        let (records, record_bytes) = if self.can_append(log, claims) {
+            read_records(log, self.cursor..log.end(), config.store_batch_bytes, &mut updates)
+        } else {
+            (Vec::new(), 0)
         };
+
+        // The cursor itself stays until the acknowledgement, so that the next batch repeats a failed one.
         let cursor = self.cursor + records.len() as u64;
-        self.flight = Some(Flight { updates, cursor, bytes, whole: None, skips_records: false });
+        debug_assert!(cursor <= log.end(), "the store is never ahead of the log");
+        self.in_flight =
+            Some(BatchInFlight { updates, cursor, record_bytes, snapshot: None, skips_records: false });
         records
     }
 
-    /// Cancels the batch, because there is nothing to write.
-    pub(super) fn cancel(&mut self) {
-        self.flight = None;
+    /// Returns whether the records from the cursor on would continue the content of the store without a gap.
+    fn can_append(&self, log: &Log, claims: u64) -> bool {
+        // Without the snapshot of the last state transfer, a crash would leave later updates without the state on
+        // which they build, such as a booking without its ledger (I15).
+        let has_base = self.snapshot_claims == Some(claims);
+        // Before `start_as_came`, the log has dropped or merged its updates, and so has no record for each index.
+        has_base && self.cursor >= log.start_as_came()
     }
 
-    /// Adds the rest of the log to the batch with the last piece of a state. Returns these records, and the
-    /// index of the first record that stays in the store. Returns `None` if there is a gap between the state
-    /// and the log.
+    /// Completes the batch that has the last piece of a snapshot. Returns further records for it, and the index of
+    /// the first record that stays in the store. Returns `None` if the snapshot is useless.
     pub(super) fn finish(
         &mut self,
-        state: &Whole,
+        snapshot: &Whole,
         log: &Log,
         claims: u64,
         config: &Config,
     ) -> Option<(Vec<Record>, u64)> {
-        let flight = self.flight.as_mut()?;
-        let covered = flight.cursor.max(state.head.end);
-        if log.start_as_came() > covered {
+        let batch = self.in_flight.as_mut()?;
+        let head = &snapshot.head;
+
+        // Writes went on while the pieces were produced. If the log has dropped one that is neither in the snapshot
+        // nor in a record, no later record could follow this snapshot.
+        let covered_end = batch.cursor.max(head.end);
+        if log.start_as_came() > covered_end {
             return None;
         }
-        // If a state transfer has ended meanwhile, the rest of the log waits for the next snapshot.
-        let end = if state.claims == claims { log.end() } else { covered };
-        let (records, bytes) = records(log, flight.cursor..end, usize::MAX, &mut flight.updates);
-        flight.updates.union_with(&state.head.updates);
-        (flight.cursor, flight.bytes) = (end, flight.bytes + bytes);
-        if CAN_BE_MEMBER && log.end() == state.head.end {
-            // The state includes these records, so they are no reason for the next one.
-            flight.bytes = 0;
+
+        // The batch takes the whole rest of the log, so that the store has caught up afterwards. But if a state
+        // transfer has ended meanwhile, the rest may build on it, and waits for the next snapshot.
+        let end = if snapshot.claims == claims { log.end() } else { covered_end };
+        let (records, record_bytes) = read_records(log, batch.cursor..end, usize::MAX, &mut batch.updates);
+        batch.updates.union_with(&head.updates);
+        batch.cursor = end;
+        batch.record_bytes += record_bytes;
+        if CAN_BE_MEMBER && log.end() == head.end {
+            // The snapshot includes these records, so they are no reason for the next one.
+            batch.record_bytes = 0;
         }
-        flight.whole = Some((state.claims, state.bytes, state.head.is_compact));
-        let changes_format = self.is_compact && !state.head.is_compact;
-        let keep_from = if changes_format { state.head.end } else { keep_from(log, state.head.end, config) };
-        flight.skips_records = keep_from > self.cursor;
+        batch.snapshot = Some(CompletedSnapshot {
+            claims: snapshot.claims,
+            bytes: snapshot.bytes,
+            is_compact: head.is_compact,
+        });
+
+        // After a return to the old format, no earlier record may stay, because it can be in the compact one.
+        let leaves_compact_format = self.is_compact && !head.is_compact;
+        let keep_from =
+            if leaves_compact_format { head.end } else { first_kept_record(log, head.end, config) };
+        debug_assert!(keep_from <= head.end, "each record that is newer than the snapshot stays");
+        batch.skips_records = keep_from > self.cursor;
         Some((records, keep_from))
+    }
+
+    /// Cancels the batch, because there is nothing to write.
+    pub(super) fn cancel(&mut self) {
+        self.in_flight = None;
     }
 
     /// Handles a successful write. Returns whether there was a batch.
     pub(super) fn written(&mut self) -> bool {
-        let Some(flight) = self.flight.take() else { return false };
-        Arc::make_mut(&mut self.durable).union_with(&flight.updates);
+        let Some(batch) = self.in_flight.take() else { return false };
+        debug_assert!(batch.cursor >= self.cursor, "durable updates stay durable");
+
+        Arc::make_mut(&mut self.durable).union_with(&batch.updates);
+        // A fulfilled request must go, or it would make each later batch urgent.
         if !self.wanted.is_empty() {
             self.wanted = self.wanted.difference(&self.durable);
         }
-        self.cursor = flight.cursor;
-        self.logged += flight.bytes;
-        if let Some((claims, bytes, is_compact)) = flight.whole {
-            self.logged -= self.logged_before;
-            (self.snapshot_bytes, self.claims, self.is_compact) = (bytes, Some(claims), is_compact);
+        self.cursor = batch.cursor;
+        self.record_bytes += batch.record_bytes;
+
+        if let Some(snapshot) = batch.snapshot {
+            // Records that were written between its pieces still count towards the next snapshot.
+            self.record_bytes -= self.record_bytes_before_snapshot;
+            self.snapshot_bytes = snapshot.bytes;
+            self.snapshot_claims = Some(snapshot.claims);
+            self.is_compact = snapshot.is_compact;
             self.next_snapshot = NextSnapshot::InPieces;
         }
         true
@@ -375,47 +270,257 @@ impl Disk {
 
     /// Handles a failed write. The result of the batch is unknown, so its content is written again.
     pub(super) fn failed(&mut self) {
-        if self.flight.take().is_some_and(|flight| flight.skips_records) {
-            // The store may have the new state. Records from the cursor on would leave a gap before its records.
-            self.claims = None;
+        let Some(batch) = self.in_flight.take() else { return };
+        if batch.skips_records {
+            // The store may have the new snapshot. Records from the cursor on would leave a gap before its records.
+            self.snapshot_claims = None;
         }
+    }
+
+    pub(super) fn is_writing(&self) -> bool {
+        self.in_flight.is_some()
     }
 }
 
-/// Returns the index of the first record that stays beside a new state, which ends at `end`.
+/// When and how a snapshot is written.
+impl Disk {
+    /// Returns whether to start a snapshot now.
+    pub(super) fn wants_snapshot(&self, log: &Log, claims: u64, config: &Config) -> bool {
+        // The records must also exceed the last snapshot, so that a snapshot costs no more than they did.
+        let is_outgrown = self.record_bytes > config.store_log_bytes.max(self.snapshot_bytes);
+        let is_due = !self.can_append(log, claims) || is_outgrown;
+        is_due && !self.delays_retry(log, claims)
+    }
+
+    /// Returns whether it is too early to repeat a snapshot that failed even in one pass.
+    fn delays_retry(&self, log: &Log, claims: u64) -> bool {
+        let NextSnapshot::Later { failed_at } = self.next_snapshot else { return false };
+        // Each attempt blocks the node. But after a state transfer, no update becomes durable without the snapshot,
+        // and each new update can have removed the value that prevents it.
+        let delay = if self.lacks_transfer(claims) { 1 } else { UPDATES_BEFORE_RETRY };
+        log.end() < failed_at + delay
+    }
+
+    /// Lets a snapshot in this format come before any further record, unless the store has the format.
+    pub(super) fn convert(&mut self, is_compact: bool) {
+        if self.is_compact != is_compact {
+            self.snapshot_claims = None;
+        }
+    }
+
+    /// Notes the number of live entries. Asks for a snapshot if most of a large store is removed data.
+    pub(super) fn note_live(&mut self, live_entries: usize, config: &Config) {
+        self.peak_live_entries = self.peak_live_entries.max(live_entries);
+        // The record of a large removal is small, so the size of the records would not bring a snapshot.
+        let has_halved = live_entries < self.peak_live_entries / 2;
+        if has_halved && self.snapshot_bytes + self.record_bytes > config.store_log_bytes {
+            self.snapshot_claims = None;
+            // Otherwise the same removal would ask for snapshots again and again.
+            self.peak_live_entries = live_entries;
+        }
+    }
+
+    /// Returns whether the first snapshot of this store can be the empty state, if the log has the whole history. The
+    /// records would stay beside a full snapshot, which would then store the same content a second time.
+    pub(super) fn can_begin_empty(&self, log: &Log, config: &Config) -> bool {
+        let is_new = self.snapshot_bytes == 0 && self.cursor == 0;
+        is_new && first_kept_record(log, log.end(), config) == 0
+    }
+
+    /// Notes that a snapshot starts.
+    pub(super) fn begins_snapshot(&mut self) {
+        self.record_bytes_before_snapshot = self.record_bytes;
+    }
+
+    /// Notes that a snapshot could not be completed.
+    pub(super) fn missed_snapshot(&mut self, log: &Log) {
+        self.next_snapshot = match self.next_snapshot {
+            // In one pass, no write comes between the pieces.
+            NextSnapshot::InPieces => NextSnapshot::InOnePass,
+            NextSnapshot::InOnePass | NextSnapshot::Later { .. } => {
+                NextSnapshot::Later { failed_at: log.end() }
+            }
+        };
+    }
+
+    /// Returns whether to write the next snapshot in a single pass.
+    pub(super) fn saves_in_one_pass(&self) -> bool {
+        self.next_snapshot != NextSnapshot::InPieces
+    }
+
+    /// Returns whether the stored snapshot may lack the data of a state transfer.
+    pub(super) fn lacks_transfer(&self, claims: u64) -> bool {
+        self.snapshot_claims.unwrap_or(0) != claims
+    }
+
+    pub(super) fn is_compact(&self) -> bool {
+        self.is_compact
+    }
+}
+
+/// Callers and updates that wait for the store. If none does, small updates may gather and share a commit.
+impl Disk {
+    /// Notes that a caller waits until everything in the log before `end` is durable.
+    pub(super) fn flush(&mut self, end: Position) {
+        self.awaited_end = self.awaited_end.max(end);
+    }
+
+    /// Notes that callers on another node wait until these updates are durable.
+    pub(super) fn flush_with(&mut self, updates: &CausalContext) {
+        self.wanted.union_with(&updates.difference(&self.durable));
+        // A peer can name any ids, so the set needs a limit (I16). A forgotten update is only stored a little later.
+        if self.wanted.runs() > MAX_WANTED_RUNS {
+            let limit = MAX_WANTED_RUNS as u64;
+            self.wanted = vector::shortened(mem::take(&mut self.wanted), limit, limit);
+        }
+    }
+
+    /// Notes that the update before `end` must be durable before a peer gets it. For example, a crash would
+    /// otherwise restore rights that a peer already has or has seen used.
+    pub(super) fn await_durable(&mut self, end: Position) {
+        if end <= self.cursor {
+            return;
+        }
+        // If an earlier update still waits, the range must keep its start, or that update could leave now.
+        let start = if self.holds_back() { self.held_back.start } else { end - 1 };
+        self.held_back = start..end;
+        self.flush(end);
+    }
+
+    /// Returns the position from which own updates wait for the store, or `Position::MAX` if none does.
+    pub(super) fn undurable_from(&self) -> Position {
+        // The store may have written a part of the range.
+        if self.holds_back() { self.held_back.start.max(self.cursor) } else { Position::MAX }
+    }
+
+    /// Returns the position that the store must reach before a state that ends at `end` leaves, and asks for that
+    /// write. Returns 0 if the state may leave at once.
+    pub(super) fn hold_state(&mut self, end: Position) -> Position {
+        if !self.holds_back() {
+            return 0;
+        }
+        // The state also waits for the updates after `held_back`. Otherwise a peer could build on an own update that
+        // the links still hold back, and its answer would pass that update (I15).
+        self.flush(end);
+        end
+    }
+
+    /// Returns whether an update that must be durable before it leaves is not durable yet.
+    fn holds_back(&self) -> bool {
+        self.held_back.end > self.cursor
+    }
+
+    /// Returns whether a caller waits for updates that are not durable yet. `held` are the updates of this node.
+    pub(super) fn is_awaited(&self, held: &CausalContext) -> bool {
+        // A write cannot help with a wanted update that has not arrived.
+        let is_wanted = !self.wanted.is_empty() && !self.wanted.intersection(held).is_empty();
+        self.awaited_end > self.cursor || is_wanted
+    }
+
+    /// Returns whether the store lacks one of the latest updates, and another node wrote it.
+    pub(super) fn lacks_others(&self, log: &Log) -> bool {
+        let first_examined = log.end().saturating_sub(EXAMINED_UPDATES).max(self.cursor);
+        log.since(first_examined).any(|update| !update.own)
+    }
+
+    /// Returns whether the updates that the store lacks do not fill a batch. If `is_own_only`, this node must have
+    /// written all of them.
+    pub(super) fn may_gather(&self, log: &Log, is_own_only: bool, config: &Config) -> bool {
+        let mut room = config.store_batch_bytes;
+        log.since(self.cursor).all(|update| {
+            room = room.saturating_sub(update.cost());
+            let may_wait = update.own || !is_own_only;
+            may_wait && room > 0
+        })
+    }
+}
+
+/// The content of the store.
+impl Disk {
+    pub(super) fn set_volatile(&mut self) {
+        self.is_volatile = true;
+    }
+
+    /// Lets the durable updates share memory with the version vector of this node.
+    pub(super) fn share(&mut self, vector: &CausalContext) {
+        Arc::make_mut(&mut self.durable).share(vector);
+    }
+
+    /// Returns the durable updates, or `None` if the store loses its data with the process.
+    pub(super) fn durable(&self) -> Option<&Arc<CausalContext>> {
+        (!self.is_volatile).then_some(&self.durable)
+    }
+
+    /// Returns whether the store has all these updates, even if it is volatile.
+    pub(super) fn holds(&self, updates: &CausalContext) -> bool {
+        self.durable.is_superset(updates)
+    }
+
+    /// Returns whether the store has all these updates when it has written the current batch.
+    pub(super) fn will_hold(&self, updates: &CausalContext) -> bool {
+        let lacking = updates.difference(&self.durable);
+        lacking.is_empty() || self.in_flight.as_ref().is_some_and(|batch| batch.updates.is_superset(&lacking))
+    }
+
+    /// Returns whether the store lacks none of these updates, and none that another node has asked for.
+    pub(super) fn has_caught_up(&self, held: &CausalContext) -> bool {
+        self.wanted.is_empty() && self.holds(held)
+    }
+
+    /// Returns the end of the durable updates in the log.
+    pub(super) fn cursor(&self) -> Position {
+        self.cursor
+    }
+
+    /// Returns the size of the snapshot and of the later records.
+    pub(super) fn bytes(&self) -> usize {
+        self.snapshot_bytes.saturating_add(self.record_bytes)
+    }
+}
+
+/// Returns the index of the first record that stays beside a new snapshot.
 ///
-/// Records from before the state only serve peers after a restart. The store keeps the latest few, for peers that
+/// Records from before the snapshot only serve peers after a restart. The store keeps the latest few, for peers that
 /// were just behind. Others get a state transfer.
-fn keep_from(log: &Log, end: Position, config: &Config) -> Position {
+fn first_kept_record(log: &Log, snapshot_end: Position, config: &Config) -> Position {
     let mut room = (config.store_log_bytes / OLD_RECORDS_SHARE).max(MIN_OLD_RECORDS_BYTES);
-    let mut first = end;
-    // Merged updates can reach back further. The store has or had their original updates.
+    let mut first = snapshot_end;
+    // Merged updates can reach back further, but the store has or had their original updates.
     while first > log.start_as_came()
-        && let Some(left) = log.get(first - 1).and_then(|(update, _)| room.checked_sub(update.cost()))
+        && let Some((previous, _)) = log.get(first - 1)
+        && previous.cost() <= room
     {
-        (room, first) = (left, first - 1);
+        room -= previous.cost();
+        first -= 1;
     }
     first
 }
 
-/// Returns a range of the log as records, and their size in bytes. The result has at least one update
-/// and about `limit` bytes. Adds the update ids to `numbers`.
-fn records(
+/// Returns the beginning of a range of the log as records, and their cost of about `max_bytes` at most. Adds their
+/// update ids to `ids`.
+fn read_records(
     log: &Log,
     range: Range<Position>,
-    limit: usize,
-    numbers: &mut CausalContext,
+    max_bytes: usize,
+    ids: &mut CausalContext,
 ) -> (Vec<Record>, usize) {
+    // If the log has dropped or merged the beginning of the range, the caller has a snapshot with those updates.
     let first = range.start.max(log.start_as_came());
     let count = usize::try_from(range.end.saturating_sub(first)).unwrap_or(usize::MAX);
+
+    let mut updates: Vec<Update<'_>> = Vec::new();
     let mut bytes = 0usize;
-    let fits = |update: &Update<'_>| {
-        let before = bytes;
-        bytes = bytes.saturating_add(update.cost());
-        before == 0 || bytes <= limit
-    };
-    let updates: Vec<Update<'_>> = log.since(first).take(count).take_while(fits).collect();
-    let bytes = updates.iter().map(Update::cost).sum();
-    updates.iter().for_each(|update| update.add_to(numbers));
-    ((first..).zip(&updates).map(|(index, update)| Record::new(index, update)).collect(), bytes)
+    for update in log.since(first).take(count) {
+        let with_update = bytes.saturating_add(update.cost());
+        // The first update always goes. Otherwise one that exceeds the limit would block the store forever.
+        if with_update > max_bytes && !updates.is_empty() {
+            break;
+        }
+        bytes = with_update;
+        update.add_to(ids);
+        updates.push(update);
+    }
+
+    let records = (first..).zip(&updates).map(|(index, update)| Record::new(index, update)).collect();
+    (records, bytes)
 }
