@@ -1,5 +1,19 @@
-//! The receiving side of a state transfer. A node receives at most one at a time.
+//! The receiver's side of state transfers: which frames count, and when a transfer is complete.
+//!
+//! A node that the logs of its peers cannot serve requests the state of one peer, the *donor*. The donor answers
+//! with *begin*, then with *chunk* and *compare* frames that share one sequence of indices, and then with *end*. A
+//! *chunk* is an encoded delta, which can take several frames. A *compare* frame is a question about the ranges of
+//! dots in which the two states differ.
+//!
+//! This file checks the order of the frames and joins the pieces. Its caller keeps the whole chunks *pending* beside
+//! the document, and merges them when the transfer is complete. These rules hold:
+//!
+//! - A node receives at most one transfer at a time. Frames of another peer or with another id have no effect.
+//! - A transfer is complete only if each frame has arrived in order. The node then marks the donor's updates as
+//!   applied, so a missing chunk would be lost for good (I14). A gap therefore *cuts* the transfer.
+//! - The size of a chunk and the number of questions are limited (I16).
 
+use std::mem;
 use std::time::Duration;
 
 use crdt_core::Past;
@@ -10,14 +24,31 @@ use crate::proto::config::Config;
 use crate::proto::error::PeerError;
 use crate::proto::peer_id::PeerId;
 
+/// The largest number of questions in one transfer. Each question divides the differing range by at least two,
+/// and no state has 2⁶⁴ blocks. More questions would be useless, and each one costs a scan of the document.
+const MAX_QUESTIONS: u32 = 64;
+
+/// After this many frames, a transfer that fails still counts as progress.
+pub(super) const MIN_PROGRESS_FRAMES: u64 = 16;
+
+/// Pending chunks wait this long for the next one. They take memory, and their donors may never return.
+const PENDING_LIFETIME: Duration = Duration::from_secs(600);
+
+/// Shorter pieces count as redundant traffic. All pieces fill a frame, except for the last one of a chunk.
+const MIN_PIECE_BYTES: usize = 256;
+
+/// Names the transfer to which a frame belongs: the peer that sent the frame, and the id in it.
+type TransferKey = (PeerId, u64);
+
 /// The receiving side of state transfers.
 ///
-/// A transfer belongs to one donor and has an id of its own. It is complete when all chunks have arrived in
-/// order. Until then they are *pending*: readers, writers, peers and the store have the previous state. Pending
-/// entries outlast a cut. The next request names them, so any donor continues.
+/// Until a transfer is complete, readers, writers, peers and the store have the previous state. Pending entries
+/// outlast a cut. The next request names them, so any donor continues.
 #[derive(Debug, Default)]
 pub(in crate::proto) struct Receiver {
+    /// The id of the latest request. Ids only grow, so a late frame never fits a newer transfer.
     last_id: u64,
+    /// The earliest time for the next request.
     not_before: Duration,
     /// Boxed, because most engines receive nothing at most times.
     transfer: Option<Box<Incoming>>,
@@ -25,74 +56,73 @@ pub(in crate::proto) struct Receiver {
     pub(in crate::proto) unfinished: Option<Box<Unfinished>>,
     /// The donor of the last transfer that was cut. Another one gets the next request.
     pub(in crate::proto) stalled_donor: Option<PeerId>,
-    /// The guests that want to receive from this node.
+    /// The guests, such as browsers, that want to receive from this node.
     pub(in crate::proto) guest_places: GuestPlaces,
-}
-
-/// The origin of the pending chunks.
-#[derive(Debug, Default)]
-pub(in crate::proto) struct Unfinished {
-    /// The new updates of their donors. If these arrive in another way, the chunks are useless.
-    pub(in crate::proto) updates: CausalContext,
-    pub(in crate::proto) last_chunk_at: Duration,
-    pub(in crate::proto) has_member_donor: bool,
-}
-
-impl Unfinished {
-    /// Returns the time at which the chunks are dropped, unless a transfer is under way.
-    pub(in crate::proto) fn expiry(&self) -> Duration {
-        self.last_chunk_at.saturating_add(PENDING_PATIENCE)
-    }
-}
-
-/// The updates of a donor at the start of its transfer.
-#[derive(Debug, Default, PartialEq, Eq)]
-pub(in crate::proto) struct DonorState {
-    pub(in crate::proto) updates: CausalContext,
-    /// Those of which it may have only a fragment.
-    pub(in crate::proto) parts: CausalContext,
 }
 
 /// A state transfer that was requested or is running.
 #[derive(Debug)]
 struct Incoming {
-    peer: PeerId,
+    donor: PeerId,
     id: u64,
     /// The time when the transfer counts as stalled.
     deadline: Duration,
     /// Replaces `walk_timeout`, if it is shorter.
-    timeout: Duration,
-    begun: bool,
-    /// The dots of the document and of the pending entries, as sent to the donor.
-    context: CausalContext,
-    progress: Option<Progress>,
+    short_timeout: Duration,
+    phase: Phase,
 }
 
-/// The progress of a transfer that has started.
+#[derive(Debug)]
+#[allow(clippy::large_enum_variant, reason = "the whole transfer is in one box")]
+enum Phase {
+    /// The node waits for *begin*.
+    Requested {
+        /// The dots of the document and of the pending entries, as sent to the donor.
+        context: CausalContext,
+    },
+    /// *Begin* has arrived.
+    Running(Progress),
+    /// *End* has arrived, and the caller is about to [stop](Receiver::stop) the transfer.
+    Ended,
+}
+
+/// The progress of a running transfer.
 #[derive(Debug)]
 struct Progress {
-    donor: DonorState,
-    past: Past,
+    donor_state: DonorState,
+    /// The dots that both nodes had seen at the start. The questions are about ranges of these.
+    common: Past,
+    /// The index that the next *chunk* or *compare* frame must have.
     next_index: u64,
+    /// The number of questions so far.
     questions: u32,
-    /// The received part of the current chunk.
-    bytes: Vec<u8>,
+    /// The received pieces of the current chunk. Empty between two chunks.
+    partial_chunk: Vec<u8>,
 }
 
-/// The largest number of questions in one transfer. Each question divides the differing range by at least two,
-/// and no state has 2⁶⁴ blocks. More questions would be useless, and each one costs a scan of the document.
-const MAX_QUESTIONS: u32 = 64;
-/// After this many frames, a transfer that is cut counts as progress.
-pub(in crate::proto) const PROGRESS: u64 = 16;
-/// Pending chunks wait this long for the next one.
-const PENDING_PATIENCE: Duration = Duration::from_secs(600);
-/// Shorter pieces count as redundant traffic. All pieces fill a frame, except for the last one of a chunk.
-const MIN_PART: usize = 256;
+/// The updates of a donor at the start of its transfer.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(in crate::proto) struct DonorState {
+    /// Its version vector.
+    pub(in crate::proto) updates: CausalContext,
+    /// The updates of which it may have only a fragment.
+    pub(in crate::proto) parts: CausalContext,
+}
 
-/// The result of a received piece.
+/// The origin of the pending chunks, which can be from several transfers.
+#[derive(Debug, Default)]
+pub(in crate::proto) struct Unfinished {
+    /// The new updates of their donors. If these arrive in another way, the chunks are useless.
+    pub(in crate::proto) updates: CausalContext,
+    pub(in crate::proto) last_chunk_at: Duration,
+    /// Whether a member of the cluster sent one of the chunks, and not only guests.
+    pub(in crate::proto) has_member_donor: bool,
+}
+
+/// The result of a received frame.
 #[derive(Debug, PartialEq, Eq)]
 pub(in crate::proto) enum Step {
-    /// The piece belongs to a finished transfer, is a duplicate, or is too short to count.
+    /// The frame belongs to another transfer, is a duplicate, or has a piece that is too short to count as useful.
     Nothing,
     /// The piece is valid, and the chunk is not complete yet.
     Part,
@@ -100,26 +130,213 @@ pub(in crate::proto) enum Step {
     Chunk(Vec<u8>),
     /// The transfer is complete.
     Complete(DonorState),
-    /// A piece is missing. The transfer is over.
+    /// A frame is missing, or the donor asks too many questions. The caller must stop the transfer.
     Cut,
 }
 
+/// The course of a transfer, from the request to the end.
 impl Receiver {
-    /// Returns the donor of the requested or running transfer.
-    pub(in crate::proto) fn donor(&self) -> Option<PeerId> {
-        self.transfer.as_ref().map(|transfer| transfer.peer)
+    /// Prepares the request of a transfer from `donor`. Returns the id of the transfer.
+    pub(in crate::proto) fn ask(&mut self, donor: PeerId, now: Duration, config: &Config) -> u64 {
+        debug_assert!(self.transfer.is_none(), "a node receives one transfer at a time");
+        self.last_id += 1;
+        self.transfer = Some(Box::new(Incoming {
+            donor,
+            id: self.last_id,
+            deadline: now + config.walk_timeout,
+            short_timeout: Duration::MAX,
+            // The document can change until the request leaves, so `requested` fills in the context.
+            phase: Phase::Requested { context: CausalContext::default() },
+        }));
+        self.last_id
     }
 
-    /// Returns the donor of the running transfer.
+    /// Notes that the request with this id was sent with this causal context.
+    pub(in crate::proto) fn requested(&mut self, id: u64, sent: &CausalContext) {
+        // The request may have waited for its link so long that a newer transfer has replaced it.
+        if let Some(transfer) = &mut self.transfer
+            && transfer.id == id
+            && let Phase::Requested { context } = &mut transfer.phase
+        {
+            *context = sent.clone();
+        }
+    }
+
+    /// Handles *begin*, in which `unseen` are the dots of the request that the donor lacks. Returns the dots that
+    /// both nodes have seen, or `None` if the frame is a duplicate or belongs to another transfer.
+    pub(in crate::proto) fn begin(
+        &mut self,
+        key: TransferKey,
+        (donor_state, unseen): (DonorState, &CausalContext),
+        now: Duration,
+        config: &Config,
+    ) -> Option<CausalContext> {
+        let transfer = self.current(key)?;
+        // A duplicate must not reset the index, or the next frame would look like a gap.
+        let Phase::Requested { context } = &mut transfer.phase else { return None };
+
+        // Hashes of ranges are comparable only if both nodes use the same dots and the same salt. So the dots
+        // come from the request and not from the present document, and the salt is the id.
+        let common = mem::take(context).difference(unseen);
+        transfer.phase = Phase::Running(Progress {
+            donor_state,
+            common: Past::new(common.clone(), transfer.id),
+            next_index: 0,
+            questions: 0,
+            partial_chunk: Vec::new(),
+        });
+        transfer.deadline = now + config.walk_timeout.min(transfer.short_timeout);
+        Some(common)
+    }
+
+    /// Handles a *chunk* frame, which has one piece of a chunk. Fails if the chunk exceeds `max_chunk_bytes`.
+    pub(in crate::proto) fn chunk(
+        &mut self,
+        key: TransferKey,
+        (index, is_last, piece): (u64, bool, &[u8]),
+        now: Duration,
+        config: &Config,
+    ) -> Result<Step, PeerError> {
+        let progress = match self.accept_frame(key, index, now, config) {
+            Ok(progress) => progress,
+            Err(step) => return Ok(step),
+        };
+
+        // The limit covers all pieces together. Otherwise a donor could fill the memory with a chunk that never ends.
+        let joined_len = progress.partial_chunk.len() + piece.len();
+        if joined_len > config.max_chunk_bytes {
+            return Err(PeerError::LimitExceeded {
+                limit: "max_chunk_bytes",
+                found: joined_len as u64,
+                allowed: config.max_chunk_bytes as u64,
+            });
+        }
+        progress.partial_chunk.extend_from_slice(piece);
+
+        if is_last {
+            return Ok(Step::Chunk(mem::take(&mut progress.partial_chunk)));
+        }
+        // A short piece is kept too, but it counts against the donor's limit for redundant traffic. Otherwise tiny
+        // pieces could keep the transfer open almost forever.
+        if piece.len() < MIN_PIECE_BYTES {
+            return Ok(Step::Nothing);
+        }
+        Ok(Step::Part)
+    }
+
+    /// Handles a *compare* frame. Returns the dots over which the caller computes its answer, or the step that
+    /// results instead.
+    pub(in crate::proto) fn question(
+        &mut self,
+        key: TransferKey,
+        index: u64,
+        now: Duration,
+        config: &Config,
+    ) -> Result<&Past, Step> {
+        let progress = self.accept_frame(key, index, now, config)?;
+        progress.questions += 1;
+        if progress.questions > MAX_QUESTIONS {
+            return Err(Step::Cut);
+        }
+        Ok(&progress.common)
+    }
+
+    /// Handles *end*, in which the donor says how many *chunk* and *compare* frames it has sent.
+    pub(in crate::proto) fn end(&mut self, key: TransferKey, sent_frames: u64) -> Step {
+        let Some(transfer) = self.current(key) else { return Step::Nothing };
+        let Some(progress) = transfer.take_progress() else { return Step::Cut };
+
+        // No later index reveals the loss of the last frames, so only their number does.
+        let has_all_frames = progress.next_index == sent_frames;
+        // Pieces without a last one were never decoded, so their entries are not among the pending ones.
+        let has_whole_chunks = progress.partial_chunk.is_empty();
+        if has_all_frames && has_whole_chunks { Step::Complete(progress.donor_state) } else { Step::Cut }
+    }
+
+    /// Forgets the transfer, but not the pending chunks. No other one is requested before `pause` has passed.
+    pub(in crate::proto) fn stop(&mut self, now: Duration, pause: Duration) {
+        self.transfer = None;
+        self.not_before = now + pause;
+    }
+
+    /// Counts a *chunk* or *compare* frame if it is the next one of the running transfer. Otherwise returns the
+    /// step that results from it.
+    fn accept_frame(
+        &mut self,
+        key: TransferKey,
+        index: u64,
+        now: Duration,
+        config: &Config,
+    ) -> Result<&mut Progress, Step> {
+        // Frames of a transfer that this node has given up can still be on their way.
+        let Some(transfer) = self.current(key) else { return Err(Step::Nothing) };
+        // If the transfer is not running yet, *begin* was lost, and with it the donor's version vector.
+        let Phase::Running(progress) = &mut transfer.phase else { return Err(Step::Cut) };
+
+        // A duplicate must not add its piece to the chunk a second time.
+        if index < progress.next_index {
+            return Err(Step::Nothing);
+        }
+        // The donor repeats no frame, so a gap never closes.
+        if index > progress.next_index {
+            return Err(Step::Cut);
+        }
+
+        // Only a new frame counts as progress, and so gives the donor more time.
+        progress.next_index += 1;
+        transfer.deadline = now + config.walk_timeout.min(transfer.short_timeout);
+        Ok(progress)
+    }
+
+    /// Returns the requested or running transfer, if it has this donor and this id.
+    fn current(&mut self, (peer, id): TransferKey) -> Option<&mut Incoming> {
+        self.transfer.as_deref_mut().filter(|transfer| transfer.donor == peer && transfer.id == id)
+    }
+}
+
+/// Deadlines and queries.
+impl Receiver {
+    /// Lets the requested transfer count as stalled after a shorter silence.
+    pub(in crate::proto) fn shorten_timeout(&mut self, timeout: Duration, now: Duration) {
+        if let Some(transfer) = &mut self.transfer {
+            transfer.short_timeout = timeout;
+            transfer.deadline = transfer.deadline.min(now.saturating_add(timeout));
+        }
+    }
+
+    /// Sets a later deadline for a transfer from this peer.
+    pub(in crate::proto) fn extend(&mut self, peer: PeerId, deadline: Duration) {
+        if let Some(transfer) = &mut self.transfer
+            && transfer.donor == peer
+        {
+            transfer.deadline = deadline;
+        }
+    }
+
+    /// Returns whether this is the requested or running transfer.
+    pub(in crate::proto) fn is_current(&mut self, key: TransferKey) -> bool {
+        self.current(key).is_some()
+    }
+
+    /// Returns the donor of the requested or running transfer.
+    pub(in crate::proto) fn donor(&self) -> Option<PeerId> {
+        self.transfer.as_ref().map(|transfer| transfer.donor)
+    }
+
+    /// Returns the donor of the transfer, if its *begin* has arrived.
     pub(in crate::proto) fn running(&self) -> Option<PeerId> {
-        self.transfer.as_ref().filter(|transfer| transfer.begun).map(|transfer| transfer.peer)
+        let transfer = self.transfer.as_ref()?;
+        match transfer.phase {
+            Phase::Requested { .. } => None,
+            Phase::Running(_) | Phase::Ended => Some(transfer.donor),
+        }
     }
 
     /// Returns whether the running transfer has made enough progress. The next one then continues from there
     /// and has less to do.
     pub(in crate::proto) fn made_progress(&self) -> bool {
-        let progress = self.transfer.as_ref().and_then(|transfer| transfer.progress.as_ref());
-        progress.is_some_and(|progress| progress.next_index >= PROGRESS)
+        let Some(transfer) = &self.transfer else { return false };
+        matches!(&transfer.phase, Phase::Running(progress) if progress.next_index >= MIN_PROGRESS_FRAMES)
     }
 
     /// Returns whether a transfer may be requested now.
@@ -132,147 +349,37 @@ impl Receiver {
         self.transfer.as_ref().map(|transfer| transfer.deadline)
     }
 
-    /// Sets a later deadline for a transfer from this peer.
-    pub(in crate::proto) fn extend(&mut self, peer: PeerId, deadline: Duration) {
-        if let Some(transfer) = self.transfer.as_mut().filter(|transfer| transfer.peer == peer) {
-            transfer.deadline = deadline;
-        }
-    }
-
     /// Returns the time of the next action that needs no input.
-    pub(in crate::proto) fn due(&self, wanted: impl FnOnce() -> bool) -> Option<Duration> {
-        let expiry = self.unfinished.as_deref().map(Unfinished::expiry);
-        self.deadline().or_else(|| wanted().then_some(self.not_before).or(expiry))
-    }
-
-    /// Prepares the request of a transfer from `peer`. Returns the id of the transfer.
-    pub(in crate::proto) fn ask(&mut self, peer: PeerId, now: Duration, config: &Config) -> u64 {
-        self.last_id += 1;
-        let deadline = now + config.walk_timeout;
-        self.transfer = Some(Box::new(Incoming {
-            peer,
-            id: self.last_id,
-            deadline,
-            timeout: Duration::MAX,
-            begun: false,
-            context: CausalContext::default(),
-            progress: None,
-        }));
-        self.last_id
-    }
-
-    /// Lets the requested transfer count as stalled after a shorter silence.
-    pub(in crate::proto) fn shorten_timeout(&mut self, timeout: Duration, now: Duration) {
-        if let Some(transfer) = &mut self.transfer {
-            transfer.timeout = timeout;
-            transfer.deadline = transfer.deadline.min(now.saturating_add(timeout));
+    pub(in crate::proto) fn due(&self, wants_transfer: impl FnOnce() -> bool) -> Option<Duration> {
+        // A transfer builds on the pending chunks, so they do not expire while it lasts.
+        if let Some(deadline) = self.deadline() {
+            return Some(deadline);
         }
-    }
-
-    /// Notes that the request was sent with this causal context.
-    pub(in crate::proto) fn requested(&mut self, id: u64, context: &CausalContext) {
-        if let Some(transfer) = self.transfer.as_mut().filter(|transfer| transfer.id == id) {
-            transfer.context = context.clone();
+        // The next request is due at the end of the pause.
+        if wants_transfer() {
+            return Some(self.not_before);
         }
+        self.unfinished.as_deref().map(Unfinished::expiry)
     }
+}
 
-    /// Handles the start of the transfer. `unseen` are the dots of the request that the donor lacks. Returns its other dots,
-    /// unless the frame is old.
-    pub(in crate::proto) fn begin(
-        &mut self,
-        from: (PeerId, u64),
-        (donor, unseen): (DonorState, &CausalContext),
-        now: Duration,
-        config: &Config,
-    ) -> Option<CausalContext> {
-        let transfer = self.current(from).filter(|transfer| !transfer.begun)?;
-        let common = std::mem::take(&mut transfer.context).difference(unseen);
-        let past = Past::new(common.clone(), transfer.id);
-        transfer.progress = Some(Progress { donor, past, next_index: 0, questions: 0, bytes: Vec::new() });
-        transfer.begun = true;
-        transfer.deadline = now + config.walk_timeout.min(transfer.timeout);
-        Some(common)
-    }
-
-    /// Handles a piece of a chunk.
-    pub(in crate::proto) fn chunk(
-        &mut self,
-        from: (PeerId, u64),
-        (index, last, bytes): (u64, bool, &[u8]),
-        now: Duration,
-        config: &Config,
-    ) -> Result<Step, PeerError> {
-        let progress = match self.next(from, index, now, config) {
-            Ok(progress) => progress,
-            Err(step) => return Ok(step),
-        };
-        let (found, allowed) = (progress.bytes.len() + bytes.len(), config.max_chunk_bytes);
-        if found > allowed {
-            let (found, allowed) = (found as u64, allowed as u64);
-            return Err(PeerError::LimitExceeded { limit: "max_chunk_bytes", found, allowed });
-        }
-        progress.bytes.extend_from_slice(bytes);
-        let part = if bytes.len() < MIN_PART { Step::Nothing } else { Step::Part };
-        Ok(if last { Step::Chunk(std::mem::take(&mut progress.bytes)) } else { part })
-    }
-
-    /// Handles a question. Returns the ranges to compare, or the step that results instead.
-    pub(in crate::proto) fn question(
-        &mut self,
-        from: (PeerId, u64),
-        index: u64,
-        now: Duration,
-        config: &Config,
-    ) -> Result<&Past, Step> {
-        let progress = self.next(from, index, now, config)?;
-        progress.questions += 1;
-        if progress.questions > MAX_QUESTIONS { Err(Step::Cut) } else { Ok(&progress.past) }
-    }
-
-    /// Returns the progress of the running transfer, if `index` is that of its next frame.
-    fn next(
-        &mut self,
-        from: (PeerId, u64),
-        index: u64,
-        now: Duration,
-        config: &Config,
-    ) -> Result<&mut Progress, Step> {
-        let transfer = self.current(from).ok_or(Step::Nothing)?;
-        match &mut transfer.progress {
-            Some(progress) if index < progress.next_index => Err(Step::Nothing),
-            Some(progress) if index == progress.next_index => {
-                progress.next_index += 1;
-                transfer.deadline = now + config.walk_timeout.min(transfer.timeout);
-                Ok(progress)
+impl Incoming {
+    /// Ends a running transfer and returns its progress. In any other phase, nothing changes.
+    fn take_progress(&mut self) -> Option<Progress> {
+        match mem::replace(&mut self.phase, Phase::Ended) {
+            Phase::Running(progress) => Some(progress),
+            unchanged => {
+                self.phase = unchanged;
+                None
             }
-            Some(_) | None => Err(Step::Cut),
         }
     }
+}
 
-    /// Handles the end of the transfer, as announced by the donor.
-    pub(in crate::proto) fn end(&mut self, from: (PeerId, u64), chunks: u64) -> Step {
-        let Some(transfer) = self.current(from) else { return Step::Nothing };
-        match transfer.progress.take() {
-            Some(progress) if progress.next_index == chunks && progress.bytes.is_empty() => {
-                Step::Complete(progress.donor)
-            }
-            _ => Step::Cut,
-        }
-    }
-
-    /// Returns whether this is the current transfer.
-    pub(in crate::proto) fn is_current(&mut self, from: (PeerId, u64)) -> bool {
-        self.current(from).is_some()
-    }
-
-    /// Forgets the transfer. No other one is requested before `pause` has passed.
-    pub(in crate::proto) fn stop(&mut self, now: Duration, pause: Duration) {
-        self.transfer = None;
-        self.not_before = now + pause;
-    }
-
-    fn current(&mut self, (peer, id): (PeerId, u64)) -> Option<&mut Incoming> {
-        self.transfer.as_deref_mut().filter(|transfer| transfer.peer == peer && transfer.id == id)
+impl Unfinished {
+    /// Returns the time at which the chunks are dropped, unless a transfer is under way.
+    pub(in crate::proto) fn expiry(&self) -> Duration {
+        self.last_chunk_at.saturating_add(PENDING_LIFETIME)
     }
 }
 
