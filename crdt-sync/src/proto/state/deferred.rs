@@ -87,7 +87,7 @@ impl State {
             frozen.bytes -= held.cost;
             frozen.senders.pop_front();
         }
-        self.grown();
+        self.vector_changed();
     }
 
     /// Returns all updates that this node has, applied or deferred.

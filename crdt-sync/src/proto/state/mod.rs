@@ -1,4 +1,22 @@
-//! The document and its version vector. Both change only in this module.
+//! The document of a node, with its version vector and its log. They change only in this module, and together.
+//!
+//! An *update* is an encoded delta with an id: the writer's replica id and a sequence number. The *version vector* is
+//! the set of the ids that a node has applied. Peers compare vectors to find the updates that they must send. So if a
+//! node had an id without its content, no peer would ever send that content.
+//!
+//! A change has two steps. First the caller *stages* a delta in the document, which can fail and has no effect. Then
+//! one of these functions merges it:
+//!
+//! - [`State::commit_edit`] for a write of this node
+//! - [`State::apply`] for an update of a peer
+//! - [`State::merge_transfer`] for the whole state of a peer, whose updates do not enter the log
+//!
+//! These invariants hold between calls:
+//!
+//! - An update is in `applied` only if `doc` has all of its content (I14).
+//! - An update in `applied` is in `log` or in `lost`, or in both. So the node knows how each one can reach a peer.
+//! - The updates that a frozen node has deferred are the end of `log`, and are never dropped (I26).
+//! - Each state transfer out of `doc` belongs to one of `outgoing_transfers` or to `saving`, and ends with it.
 
 pub(in crate::proto) mod compaction;
 mod deferred;
@@ -13,12 +31,12 @@ use crdt_core::clock::{CausalContext, Stamp};
 use crdt_core::codec::{DecodeError, Limits};
 use crdt_core::{Dot, Replica, ReplicaId};
 
+use self::compaction::Compaction;
 use self::deferred::Frozen;
 pub(super) use self::recover::Loaded;
 use self::writer::Wall;
 pub(crate) use self::writer::Writer;
-use super::config::CAN_BE_MEMBER;
-use super::config::Config;
+use super::config::{CAN_BE_MEMBER, Config};
 use super::document::{Document, is_tree};
 use super::error::UpdateError;
 use super::log::{Log, Position, Update};
@@ -26,7 +44,6 @@ use super::peer::Peer;
 use super::peer::disconnected::Own;
 use super::peer_id::PeerId;
 use super::persist::snapshot::Saving;
-use super::state::compaction::Compaction;
 use super::time::{Now, Steps};
 use super::transfer::receiver::DonorState;
 use super::transfer::sender::OutgoingTransfer;
@@ -35,45 +52,47 @@ use super::wire::vector::{self, Packing};
 /// The size in bytes above which a write is merged from its bytes.
 const LARGE_UPDATE: usize = 64 << 10;
 
-/// The state of one node.
-///
-/// It maintains four invariants:
-///
-/// - An update is in `applied` only if `doc` has all of its content.
-/// - An update in `applied` is in `log` or in `lost`, or in both.
-/// - A state transfer out of the document belongs to a donation or to the saving, and ends with it.
-/// - Deferred updates are the end of `log`.
+/// An edit is encoded up to this many times its limit, so that the error can usually tell its size.
+const MEASURED_EXCESS: usize = 16;
+
+/// The data of one node for one document.
 pub(super) struct State<D: ?Sized = dyn Document> {
+    /// The version vector. Tokens for the application share it, so a change may copy it first.
     applied: Arc<CausalContext>,
     packing: Packing,
-    /// The hash of `applied`. A change of `applied` clears it.
-    hash: Option<u64>,
+    /// The hash of `applied`, if it was computed since the last change.
+    cached_hash: Option<u64>,
     log: Log,
     compaction: Compaction,
-    /// Applied updates that the log has dropped or never had. Some may still be in the log, merged into a
-    /// group.
+    /// Applied updates that the log has dropped or never had. A peer that lacks one needs a state transfer. Some
+    /// may still be in the log, merged into a group.
     lost: CausalContext,
-    /// Grows when a state transfer brings data that the store needs and the log lacks.
+    /// Grows whenever a state transfer brings data that the log lacks. The store and the peers remember the value,
+    /// and so notice that the log no longer suffices for them.
     claims: u64,
-    /// Updates of which the document may have only parts. Only stores and peers up to version 0.1.4 create such fragments.
+    /// Updates of which the document may have only parts. Only stores and peers up to version 0.1.4 create such
+    /// *fragments*.
     parts: CausalContext,
     /// The state transfers to peers. There are only a few, in the order of their start.
     outgoing_transfers: Vec<(PeerId, OutgoingTransfer)>,
     /// The size of the largest chunk in a state transfer to a peer, in bytes.
     largest_chunk: usize,
+    /// The snapshot that is on its way to the store.
     saving: Option<Saving>,
     has_store: bool,
-    /// The bytes of a large first write, while they are the whole document and wait for their snapshot.
+    /// The bytes of a large first write, while they are the whole document. The next snapshot uses them in place of
+    /// the document, so any other merge must clear them.
     only_update: Option<Vec<u8>>,
-    /// Set while the node is frozen and applies nothing.
+    /// Set while the node is frozen: it then logs the updates of peers, and applies nothing.
     frozen: Option<Frozen>,
+    /// `None` until this start needs a replica id (I7).
     writer: Option<Writer>,
     wall: Wall,
-    steps: Steps,
+    clock_steps: Steps,
     /// How far the wall clock has stepped back, until this is reported.
-    stepped: Option<Duration>,
+    unreported_step: Option<Duration>,
     /// The largest timestamp seen that is within the allowed clock skew.
-    highest: Stamp,
+    highest_stamp: Stamp,
     /// This must be the last field. A state with a document of a known type then coerces to one of any type
     /// in place.
     doc: D,
@@ -85,7 +104,7 @@ impl<D> State<D> {
         Self {
             applied: Arc::default(),
             packing: Packing::default(),
-            hash: None,
+            cached_hash: None,
             log: Log::default(),
             compaction: Compaction::default(),
             lost: CausalContext::default(),
@@ -99,9 +118,9 @@ impl<D> State<D> {
             frozen: None,
             writer: None,
             wall: Wall::default(),
-            steps: Steps::default(),
-            stepped: None,
-            highest: Stamp::default(),
+            clock_steps: Steps::default(),
+            unreported_step: None,
+            highest_stamp: Stamp::default(),
             doc,
         }
     }
@@ -112,7 +131,7 @@ impl<D: ?Sized> State<D> {
         &self.doc
     }
 
-    /// Returns the document for settings that do not change its content.
+    /// Returns the document for staging and for settings. The caller must not change its content.
     pub(super) fn doc_mut(&mut self) -> &mut D {
         &mut self.doc
     }
@@ -124,13 +143,11 @@ impl<D: ?Sized> State<D> {
     }
 }
 
+/// Changes of the document.
 impl State {
-    fn take_only_update(&mut self) -> Option<Vec<u8>> {
-        if CAN_BE_MEMBER { self.only_update.take() } else { None }
-    }
-
-    /// Applies the staged edit under the next update id. On an error, nothing changes. An edit without
-    /// changes gets no id. The update may have `max_bytes`.
+    /// Applies the staged edit under the next update id, and returns that id. An edit without changes gets none.
+    ///
+    /// Fails if the update exceeds `max_bytes`, or if peers could not decode it. Nothing changes then.
     pub(super) fn commit_edit(
         &mut self,
         now: Now,
@@ -140,25 +157,101 @@ impl State {
         if self.doc.has_nothing_staged() {
             return Ok(None);
         }
+
+        // Only this step can fail, so it comes first. If a refused edit used up a number, the version vectors of
+        // all nodes would keep a gap there.
         let bytes = encode_update(&self.doc, max_bytes, config)?;
         let writer = self.writer.as_mut().expect("the node has a replica id to write with");
-        let number = Dot::new(writer.replica.id(), writer.next);
-        writer.next += 1;
+        let number = Dot::new(writer.replica.id(), writer.next_seq);
+        writer.next_seq += 1;
+
+        // A large update in the compact format, such as an import, has two shortcuts. The second one depends on the
+        // document before the merge.
         let is_large = CAN_BE_MEMBER && bytes.len() > LARGE_UPDATE && is_tree(&bytes);
-        let is_all = is_large && self.applied.is_empty() && self.doc.context().is_empty();
+        let is_whole_document = is_large && self.applied.is_empty() && self.doc.context().is_empty();
+
+        // First shortcut: the staged delta takes more memory than its part of the document, so the document may
+        // free it and read the bytes. That leaves an empty delta for `commit`.
         #[cfg(not(crdt_guest))]
         if is_large {
-            // The delta takes more memory than its part of the document. It leaves an empty one for `commit`.
             self.doc.merge_encoded(&bytes);
         }
         self.commit(Update { number, group: None, bytes: &bytes, at: now.mono, own: true });
-        if is_all && self.has_store && bytes.len() > config.store_log_bytes {
+
+        // Second shortcut: an update of this size makes a snapshot due, which need not encode the same content
+        // again. This must follow `commit`, which clears the field.
+        if is_whole_document && self.has_store && bytes.len() > config.store_log_bytes {
             self.only_update = Some(bytes);
         }
         Ok(Some(number))
     }
 
-    /// Merges the staged edit of a checked guest, without an update id. Returns its bytes, unless it is empty.
+    /// Decodes a delta of a peer, and stages it in place of the previous one.
+    pub(super) fn stage(&mut self, bytes: &[u8], limits: &Limits) -> Result<(), DecodeError> {
+        // An update goes to the log and the store as it came. So a node that keeps the old format must refuse the
+        // compact one, or an earlier release could no longer read its store.
+        if is_tree(bytes) && !self.doc.is_compact() {
+            return Err(DecodeError::Version { found: bytes[0] });
+        }
+        self.doc.stage(bytes, limits)
+    }
+
+    /// Applies the staged update of a peer, which must be new. If it is a group of merged updates, some of them may
+    /// already be applied.
+    pub(super) fn apply(&mut self, update: Update<'_>) {
+        debug_assert!(self.frozen.is_none(), "a frozen node defers updates");
+        debug_assert!(!update.is_in(&self.applied), "an update enters the log only if it is new");
+        self.commit(update);
+    }
+
+    /// Merges the staged delta, and records it as this update. No step can fail, so the document, the version vector
+    /// and the log always agree.
+    fn commit(&mut self, update: Update<'_>) {
+        self.take_only_update();
+        // The id counts even if the merge changes nothing. Otherwise peers would send the update forever.
+        self.doc.merge();
+        update.add_to(Arc::make_mut(&mut self.applied));
+        self.log.push(update);
+        self.vector_changed();
+    }
+
+    /// Merges the pending chunks of a complete state transfer, together with the donor's version vector (I14).
+    /// Returns whether the document has changed.
+    pub(super) fn merge_transfer(&mut self, donor: &DonorState) -> bool {
+        self.take_only_update();
+        let has_changed = self.doc.merge_pending();
+
+        // The donor's fragments are now in this document too, unless this node has the whole updates already.
+        self.parts.union_with(&donor.parts);
+        self.vector_changed();
+        self.claim(&donor.updates);
+
+        // A transfer that repairs a divergence brings entries and no new update, and these need a snapshot too. A
+        // mere fragment gets none: if its rest is lost, an eviction or a restart can then make the document whole
+        // again.
+        if has_changed && !self.has_old_fragment() {
+            self.claims += 1;
+        }
+        has_changed
+    }
+
+    /// Marks these updates as applied. The document must have got their content from a whole state.
+    pub(super) fn claim(&mut self, updates: &CausalContext) {
+        let new_updates = updates.difference(&self.applied);
+        if new_updates.is_empty() {
+            return;
+        }
+        Arc::make_mut(&mut self.applied).union_with(&new_updates);
+
+        // A state has no single updates for the log. So peers can get the new ones only by a state transfer, and
+        // the store only by a snapshot.
+        self.lost.union_with(&new_updates);
+        self.claims += 1;
+        self.vector_changed();
+    }
+
+    /// Merges the staged edit of a *checked guest*, and returns its bytes unless it is empty. Such a replica offers
+    /// its changes to a host, which can refuse them. So a change gets no update id, and stays out of the log.
     pub(super) fn commit_change(
         &mut self,
         max_bytes: usize,
@@ -172,77 +265,43 @@ impl State {
         Ok(Some(bytes))
     }
 
-    /// Decodes a delta of a peer into the staging area.
-    pub(super) fn stage(&mut self, bytes: &[u8], limits: &Limits) -> Result<(), DecodeError> {
-        if is_tree(bytes) && !self.doc.is_compact() {
-            return Err(DecodeError::Version { found: bytes[0] });
-        }
-        self.doc.stage(bytes, limits)
-    }
-
-    /// Applies the staged update, which must be new. If it consists of merged updates, some of them may
-    /// already be applied.
-    pub(super) fn apply(&mut self, update: Update<'_>) {
-        debug_assert!(self.frozen.is_none() && !update.is_in(&self.applied), "a number is new");
-        self.commit(update);
-    }
-
-    fn commit(&mut self, update: Update<'_>) {
-        self.take_only_update();
-        self.doc.merge();
-        update.add_to(Arc::make_mut(&mut self.applied));
-        self.log.push(update);
-        self.grown();
-    }
-
     /// Merges a staged delta of a checked guest. It has no update id, so no update is marked as applied.
     pub(super) fn merge_change(&mut self) {
         self.take_only_update();
         self.doc.merge();
     }
 
-    /// Merges the pending chunks of a complete state transfer, together with the donor's version vector (I14). Returns whether
-    /// the document has changed.
-    pub(super) fn merge_transfer(&mut self, donor: &DonorState) -> bool {
-        self.take_only_update();
-        let brought = self.doc.merge_pending();
-        self.parts.union_with(&donor.parts);
-        self.grown();
-        self.claim(&donor.updates);
-        // Entries that repair applied updates need a snapshot too. A mere fragment gets none: if its rest is lost, an eviction
-        // or a restart can then make the document whole again.
-        self.claims += u64::from(brought && !self.has_old_fragment());
-        brought
-    }
+    /// Renews the data that depends on `applied` and `parts`. Each change of their content must call this.
+    fn vector_changed(&mut self) {
+        // With a stale hash, anti-entropy would take different vectors for equal ones.
+        self.cached_hash = None;
 
-    /// Marks these updates as applied after a complete state transfer.
-    pub(super) fn claim(&mut self, updates: &CausalContext) {
-        let news = updates.difference(&self.applied);
-        if news.is_empty() {
-            return;
-        }
-        Arc::make_mut(&mut self.applied).union_with(&news);
-        self.lost.union_with(&news);
-        self.claims += 1;
-        self.grown();
-    }
-
-    fn grown(&mut self) {
-        self.hash = None;
+        // A fragment has become whole when all its updates are applied.
         if !self.parts.is_empty() && self.applied.is_superset(&self.parts) {
             self.parts = CausalContext::default();
         }
     }
 
-    /// Returns whether the log exceeds `limit` bytes and can drop something. Deferred updates cannot be
-    /// dropped, and the newest update stays.
+    /// Removes and returns `only_update`. The build for guests never sets it, and so needs no code for it.
+    fn take_only_update(&mut self) -> Option<Vec<u8>> {
+        if CAN_BE_MEMBER { self.only_update.take() } else { None }
+    }
+}
+
+/// The memory of the log and of the version vector.
+impl State {
+    /// Returns whether the log exceeds `limit` bytes and can drop something. The newest update always stays.
     pub(super) fn may_trim(&self, limit: usize) -> bool {
+        // The content of a deferred update is only in the log, so only an applied update may go.
         self.log.bytes() > limit && self.log.start() < self.applied_end() && self.log.len() > 1
     }
 
-    /// Drops the oldest updates of a log that exceeds `limit` bytes. Returns how many it dropped.
+    /// Drops the oldest update or group, and returns how many updates that is. Ask [`may_trim`](Self::may_trim)
+    /// first.
     pub(super) fn trim(&mut self, limit: usize) -> Option<u64> {
-        self.log.trim(limit, &mut self.lost)
+        let dropped = self.log.trim(limit, &mut self.lost);
+        debug_assert!(self.log.start() <= self.applied_end(), "deferred updates stay in the log");
+        dropped
     }
 
     /// Returns whether to merge old updates in the log.
@@ -251,39 +310,24 @@ impl State {
     }
 
     /// Merges the oldest updates in the log before a position, if that saves space. Returns how many updates
-    /// it merged. Deferred updates stay as they are.
+    /// it merged.
     pub(super) fn compact(&mut self, before: Position, config: &Config) -> u64 {
+        // Deferred updates stay as they are, because a thaw applies them position by position.
         let before = before.min(self.applied_end());
         self.compaction.run(&mut self.log, before, &self.doc, config)
     }
 
-    pub(super) fn applied(&self) -> &Arc<CausalContext> {
-        &self.applied
-    }
-
-    pub(super) fn hash(&mut self) -> u64 {
-        *self.hash.get_or_insert_with(|| vector::hash(&self.applied))
-    }
-
-    /// Returns the hash of all updates that this node has, including deferred ones.
-    pub(super) fn held_hash(&mut self) -> u64 {
-        if self.is_frozen() { vector::hash(self.held()) } else { self.hash() }
-    }
-
-    /// Returns the updates that this node has and a peer lacks.
-    pub(super) fn missing(&self, theirs: &CausalContext) -> CausalContext {
-        self.held().difference(theirs)
-    }
-
-    /// Occasionally packs the updates of quiet replicas. Returns whether it did.
+    /// Occasionally *packs* the ids of quiet replicas, so that other vectors can share their memory (I28). Returns
+    /// whether it did.
     pub(super) fn pack(&mut self) -> bool {
-        let is_due = self.packing.is_due(&self.applied);
-        if is_due {
-            self.packing.turn(Arc::make_mut(&mut self.applied));
-            self.pack_lost();
-            self.share_held();
+        if !self.packing.is_due(&self.applied) {
+            return false;
         }
-        is_due
+        // The set of ids stays the same, so its hash stays valid.
+        self.packing.turn(Arc::make_mut(&mut self.applied));
+        self.pack_lost();
+        self.share_held();
+        true
     }
 
     fn pack_lost(&mut self) {
@@ -291,31 +335,63 @@ impl State {
             self.lost.pack(&|_, _| true);
         }
     }
+}
+
+/// Queries. A node *holds* the updates that it has applied or deferred.
+impl State {
+    /// Returns the version vector.
+    pub(super) fn applied(&self) -> &Arc<CausalContext> {
+        &self.applied
+    }
+
+    /// Returns the hash of the version vector.
+    pub(super) fn hash(&mut self) -> u64 {
+        *self.cached_hash.get_or_insert_with(|| vector::hash(&self.applied))
+    }
+
+    /// Returns the hash of all updates that this node holds.
+    pub(super) fn held_hash(&mut self) -> u64 {
+        // The cache covers only applied updates.
+        if self.is_frozen() { vector::hash(self.held()) } else { self.hash() }
+    }
+
+    /// Returns the updates that this node holds, and that a peer with this vector lacks.
+    pub(super) fn missing(&self, peer_vector: &CausalContext) -> CausalContext {
+        self.held().difference(peer_vector)
+    }
+
+    /// Returns the updates that this peer can get only by a state transfer, if it lacks them.
+    pub(super) fn walked(&self, peer: &Peer) -> CausalContext {
+        let mut beyond_log = self.lost.clone();
+        // The log has these, but the node has chosen a state transfer for them.
+        beyond_log.union_with(&peer.skipped);
+
+        // A peer with lower limits refuses some updates of the log (I13). Other peers need no scan.
+        if peer.is_limited() {
+            for update in self.log.since(self.log.start()) {
+                if !peer.takes_update(&update) {
+                    update.add_to(&mut beyond_log);
+                }
+            }
+        }
+        beyond_log
+    }
+
+    /// Returns the data from which the lag of a disconnected peer is computed.
+    pub(super) fn own(&self) -> Own<'_> {
+        Own { held: self.held(), log: &self.log, lost: &self.lost, claims: self.claims }
+    }
 
     pub(super) fn log(&self) -> &Log {
         &self.log
     }
 
-    /// Returns the updates that a peer can only get by a state transfer. They include updates in the log that
-    /// the peer does not accept.
-    pub(super) fn walked(&self, peer: &Peer) -> CausalContext {
-        let mut walked = self.lost.clone();
-        walked.union_with(&peer.skipped);
-        if peer.is_limited() {
-            let refused = self.log.since(self.log.start()).filter(|update| !peer.takes_update(update));
-            refused.for_each(|update| update.add_to(&mut walked));
-        }
-        walked
-    }
-
-    pub(super) fn own(&self) -> Own<'_> {
-        Own { held: self.held(), log: &self.log, lost: &self.lost, claims: self.claims }
-    }
-
+    /// Returns the applied updates that the log has dropped or never had.
     pub(super) fn lost(&self) -> &CausalContext {
         &self.lost
     }
 
+    /// Returns a number that grows whenever a state transfer brings data that the log lacks.
     pub(super) fn claims(&self) -> u64 {
         self.claims
     }
@@ -325,27 +401,38 @@ impl State {
         !self.parts.is_empty()
     }
 
+    /// Returns the id under which this start writes, if it has one yet.
     pub(super) fn replica(&self) -> Option<ReplicaId> {
         self.writer.as_ref().map(|writer| writer.replica.id())
     }
 }
 
-/// Returns the staged edit as an update. Every node must be able to decode it, or else would never get its content.
+/// Returns the staged edit as an update of at most `allowed` bytes.
+///
+/// Only the writer can refuse an update (I13). If peers could not decode it, they would never get its content.
 fn encode_update(doc: &dyn Document, allowed: usize, config: &Config) -> Result<Vec<u8>, UpdateError> {
-    let refused = |reason: String| UpdateError::Unencodable { reason };
-    // The error has the size if it is known at a small cost.
-    let bytes = doc.encode_staged(allowed.saturating_mul(16)).map_err(|error| refused(error.to_string()))?;
-    let too_long = || {
-        let remedy = "raise that limit, or use the compact `store_format`";
-        refused(format!("its entries in full exceed the {allowed} bytes of `max_update_bytes`; {remedy}"))
+    let bytes = match doc.encode_staged(allowed.saturating_mul(MEASURED_EXCESS)) {
+        Ok(Some(bytes)) => bytes,
+        Ok(None) => return Err(entries_too_long(allowed)),
+        Err(error) => return Err(UpdateError::Unencodable { reason: error.to_string() }),
     };
-    let bytes = bytes.ok_or_else(too_long)?;
     if bytes.len() > allowed {
         return Err(UpdateError::TooLarge { size: bytes.len(), allowed });
     }
-    match doc.check(&bytes, &Limits { max_bytes: allowed, max_entries: allowed, ..config.update_limits() }) {
+
+    // Decode the bytes as a peer would. A value of the application may not come back from its own bytes, and short
+    // bytes can stand for entries that exceed the limit.
+    let limits = Limits { max_bytes: allowed, max_entries: allowed, ..config.update_limits() };
+    match doc.check(&bytes, &limits) {
         Ok(()) => Ok(bytes),
-        Err(DecodeError::TooLarge { limit: "max_bytes" }) => Err(too_long()),
-        Err(error) => Err(refused(error.to_string())),
+        Err(DecodeError::TooLarge { limit: "max_bytes" }) => Err(entries_too_long(allowed)),
+        Err(error) => Err(UpdateError::Unencodable { reason: error.to_string() }),
     }
+}
+
+/// Returns the error for an edit that exceeds `allowed` bytes by an unknown amount.
+fn entries_too_long(allowed: usize) -> UpdateError {
+    let remedy = "raise that limit, or use the compact `store_format`";
+    let reason = format!("its entries in full exceed the {allowed} bytes of `max_update_bytes`; {remedy}");
+    UpdateError::Unencodable { reason }
 }

@@ -1,4 +1,20 @@
-//! Loads the content of a store into a new state.
+//! The start from a store: rebuilds the document, its version vector and its log.
+//!
+//! A store has a *snapshot* and *records*. The snapshot is the state at one position of the log. Its first piece, the
+//! *head*, has that position and the version vector, and the other pieces are deltas. A record is one update, and
+//! its index is its position in the log.
+//!
+//! ```text
+//!                                 head.end
+//! snapshot   [ all updates before this ... )
+//! records               [ only for the log )[ merged, and for the log )
+//! ```
+//!
+//! Stored bytes can be damaged, so they are checked like those of a peer (I23). The records must have consecutive
+//! indices, or the node could show an update without those on which it builds (I15). They must not stop before
+//! `head.end`, or the node would give a position of the log to a second update.
+//!
+//! No replica id is read from the store, because each start writes under a new one (I22).
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -13,18 +29,25 @@ use crate::proto::log::{Log, Position, Update};
 use crate::proto::persist::{Content, Head, Record};
 use crate::proto::time::Now;
 
+/// Early records leave the log in batches of this many, so that the log can use its memory for a while.
+const EARLY_RECORDS_PER_DROP: usize = 1_024;
+
 /// The content of a store. Each owned piece and record is freed after it was read, so that the growing document can use
 /// this memory.
 pub(in crate::proto) struct Loaded<'a> {
+    /// The pieces of the snapshot, beginning with its head.
     pub(in crate::proto) pieces: &'a mut dyn Iterator<Item = Cow<'a, [u8]>>,
+    /// The records, in the order of their indices.
     pub(in crate::proto) records: &'a mut dyn Iterator<Item = Record>,
     /// The number of records at the beginning for which the log has no room.
     pub(in crate::proto) early: usize,
 }
 
 impl State {
-    /// Loads the content of a store. Afterwards exactly the stored updates are applied. Returns `None` if the store is
-    /// empty.
+    /// Loads the content of a store into a new state. Afterwards exactly the stored updates are applied. Returns
+    /// `None` if the store is empty.
+    ///
+    /// After an error, the state has a part of the content and must be dropped.
     pub(in crate::proto) fn recover(
         &mut self,
         Loaded { pieces, records, early }: Loaded<'_>,
@@ -33,73 +56,124 @@ impl State {
     ) -> Result<Option<Content>, RecoverError> {
         self.has_store = true;
         let mut records = records.peekable();
-        let start = records.peek().map(|record| record.index);
-        let Some(first) = pieces.next() else {
-            return if start.is_none() { Ok(None) } else { Err(corrupt("records without a state")) };
+        let first_index = records.peek().map(|record| record.index);
+
+        let Some(head_bytes) = pieces.next() else {
+            // A store gets no record without a snapshot, so records alone mean that data is missing.
+            if first_index.is_some() {
+                return Err(corrupt("records without a state"));
+            }
+            return Ok(None);
         };
-        let head = Head::open(&first, config)?;
-        let (mut state_bytes, mut later_bytes) = (first.len(), 0);
+
+        // The version and the cluster are checked before any piece, so that a foreign store is not called damaged.
+        let opened_head = Head::open(&head_bytes, config)?;
+        let mut state_bytes = head_bytes.len();
         for piece in pieces {
             self.merge_stored(&piece, now, config)?;
             state_bytes += piece.len();
         }
-        let head = head.read(&self.doc.context())?;
-        (self.applied, self.parts) = (Arc::new(head.updates), head.parts);
-        let start = start.unwrap_or(head.end);
-        if start > Dot::MAX_SEQ {
+
+        // The vectors in the head can refer to the replica ids of the document, so they are read after the pieces.
+        let head = opened_head.read(&self.doc.context())?;
+        self.applied = Arc::new(head.updates);
+        self.parts = head.parts;
+
+        // New updates must continue the indices of the store, so the log takes over its positions.
+        let log_start = first_index.unwrap_or(head.end);
+        // A damaged index near the end of the range would let later positions overflow.
+        if log_start > Dot::MAX_SEQ {
             return Err(corrupt("the index of a record is too large"));
         }
-        self.log = Log::starting_at(start);
+        self.log = Log::starting_at(log_start);
+
         // Pack before the replay: each new id would move half of a long unpacked vector.
         self.pack();
-        for (count, record) in (1..).zip(records) {
-            self.replay(&record, head.end, now, config)?;
-            self.pack();
-            if record.index >= head.end {
-                later_bytes += record.bytes.len();
-            }
-            if count <= early && (count == early || count % AT_ONCE == 0) {
-                self.log = Log::starting_at(self.log.end());
-            }
-        }
+        let later_bytes = self.replay_all(records, early, head.end, now, config)?;
+
+        // Otherwise new updates would get indices before the snapshot's end, and the next start would not merge them.
         if self.log.end() < head.end {
             return Err(corrupt("records are missing at the end"));
         }
+
         self.find_lost();
-        self.grown();
+        self.vector_changed();
         Ok(Some(Content { state_bytes, later_bytes, is_compact: head.is_compact }))
     }
 
-    /// Applies a record. If it is older than the snapshot, which ends at `end`, it only goes into the log for
-    /// peers.
+    /// Replays the records in their order, and keeps all except the first `early` ones in the log. Returns the size
+    /// in bytes of those that are newer than the snapshot.
+    fn replay_all(
+        &mut self,
+        records: impl Iterator<Item = Record>,
+        early: usize,
+        snapshot_end: Position,
+        now: Now,
+        config: &Config,
+    ) -> Result<usize, RecoverError> {
+        let mut later_bytes = 0;
+        for (replayed, record) in (1..).zip(records) {
+            self.replay(&record, snapshot_end, now, config)?;
+            self.pack();
+
+            // Older records are no reason for the next snapshot, because the last one includes them.
+            if record.index >= snapshot_end {
+                later_bytes += record.bytes.len();
+            }
+
+            // The records can be far larger than the log may be. If all stayed until the end, a start would need
+            // more memory than the running node. The emptied log keeps its position.
+            let is_last_early = replayed == early;
+            let ends_early_batch = replayed < early && replayed % EARLY_RECORDS_PER_DROP == 0;
+            if is_last_early || ends_early_batch {
+                self.log = Log::starting_at(self.log.end());
+            }
+        }
+        Ok(later_bytes)
+    }
+
+    /// Appends a record to the log, and applies it unless the snapshot includes it.
     fn replay(
         &mut self,
         record: &Record,
-        end: Position,
+        snapshot_end: Position,
         now: Now,
         config: &Config,
     ) -> Result<(), RecoverError> {
-        let group = record.group()?;
-        let (numbers, bytes) =
-            group.as_ref().map_or((None, &record.bytes[..]), |(all, bytes)| (Some(all), *bytes));
-        let update = Update { number: record.number, group: numbers, bytes, at: now.mono, own: false };
+        // The record of a group has the ids of its updates before the delta.
+        let decoded_group = record.group()?;
+        let (group, bytes) = match &decoded_group {
+            Some((numbers, delta)) => (Some(numbers), *delta),
+            None => (None, &record.bytes[..]),
+        };
+        // No stored update counts as an own one, because an earlier start was another writer.
+        let update = Update { number: record.number, group, bytes, at: now.mono, own: false };
+
         if record.index != self.log.end() {
             return Err(corrupt("records are missing"));
         }
-        if record.index >= end {
+
+        if record.index >= snapshot_end {
+            // `merge_stored` leaves nothing staged, so `commit` only adds the update to the vector and the log.
             self.merge_stored(bytes, now, config)?;
             self.commit(update);
         } else if update.is_in(&self.applied) {
+            // The document has its content. From the log, a peer that was just behind can get it without a
+            // state transfer.
             self.log.push(update);
         } else {
+            // The node would send peers an update that it has not applied itself.
             return Err(corrupt("a record is older than the state and not in it"));
         }
+        debug_assert_eq!(self.log.end(), record.index + 1, "each record takes one position");
         Ok(())
     }
 
+    /// Merges a piece or a record into the document.
     fn merge_stored(&mut self, bytes: &[u8], now: Now, config: &Config) -> Result<(), RecoverError> {
+        // The store has no clock. The new one sees each stored timestamp, so that later writes get larger ones.
         let mut merged = Ok(());
-        self.observe_by(now, config, &mut |doc, each| merged = doc.merge_stored(bytes, each));
+        self.observe_by(now, config, &mut |doc, each_stamp| merged = doc.merge_stored(bytes, each_stamp));
         merged.map_err(|error| {
             corrupt(format!(
                 "{error}; if fields of the struct have moved, give each its old number by `#[crdt(tag = N)]`"
@@ -107,24 +181,24 @@ impl State {
         })
     }
 
-    /// Computes which applied updates the log lacks.
+    /// Computes which applied updates the log lacks. Without them, the node would offer no state transfer to a peer
+    /// that needs one.
     fn find_lost(&mut self) {
         let mut logged = CausalContext::default();
-        let mut singles = Vec::new();
+        // Single ids are added at once, because each new replica would otherwise move a part of the vector.
+        let mut single_ids = Vec::new();
         for update in self.log.since(0) {
             match update.group {
                 Some(numbers) => _ = logged.union_with(numbers),
-                None => singles.push(update.number),
+                None => single_ids.push(update.number),
             }
         }
-        logged.union_with(&singles.into_iter().collect());
+        logged.union_with(&single_ids.into_iter().collect());
+
         self.lost = self.applied.difference(&logged);
         self.pack_lost();
     }
 }
-
-/// Early records leave the log after this many.
-const AT_ONCE: usize = 1_024;
 
 fn corrupt(reason: impl Into<String>) -> RecoverError {
     RecoverError::Corrupt { reason: reason.into() }

@@ -21,20 +21,21 @@ impl State {
         &mut self,
         peer: PeerId,
         id: u64,
-        (receiver, most): (&CausalContext, MaxChunk),
+        (receiver, limits): (&CausalContext, MaxChunk),
         now: Now,
         config: &Config,
     ) {
         self.stop_giving(peer);
         let start = Start {
+            id,
             updates: CausalContext::clone(&self.applied),
             parts: self.parts.clone(),
             unseen: receiver.difference(&self.doc.context()),
-            most,
+            deadline: now.mono + config.walk_timeout,
+            pin: self.applied_end(),
+            limits,
         };
-        let deadline = now.mono + config.walk_timeout;
-        let pin = self.applied_end();
-        let outgoing = OutgoingTransfer::begin(&mut self.doc, receiver, id, start, pin, deadline, config);
+        let outgoing = OutgoingTransfer::begin(&mut self.doc, receiver, start, config);
         self.outgoing_transfers.push((peer, outgoing));
     }
 
@@ -75,7 +76,7 @@ impl State {
     ) -> Option<Vec<u8>> {
         let (_, outgoing) = self.outgoing_transfers.iter_mut().find(|(to, _)| *to == peer)?;
         let frame = outgoing.next_frame(&mut self.doc, budget, first_chunk, config)?;
-        self.largest_chunk = self.largest_chunk.max(outgoing.largest);
+        self.largest_chunk = self.largest_chunk.max(outgoing.largest_chunk);
         outgoing.deadline = now.mono + config.walk_timeout;
         Some(frame)
     }
@@ -84,14 +85,14 @@ impl State {
     pub(in crate::proto) fn answered(
         &mut self,
         (peer, id): (PeerId, u64),
-        answer: (u64, &[Span]),
+        (index, differing): (u64, &[Span]),
         now: Now,
         config: &Config,
     ) {
         let mut given = self.outgoing_transfers.iter_mut();
         if let Some((_, outgoing)) = given.find(|(to, outgoing)| *to == peer && outgoing.id == id) {
             outgoing.deadline = now.mono + config.walk_timeout;
-            outgoing.answered(&mut self.doc, answer, config);
+            outgoing.handle_answer(&mut self.doc, index, differing, config);
         }
     }
 }
@@ -100,7 +101,8 @@ impl State {
 impl State {
     /// Starts to save the current state to the store.
     pub(in crate::proto) fn save(&mut self, config: &Config) {
-        let (updates, parts) = (CausalContext::clone(&self.applied), self.parts.clone());
+        let updates = CausalContext::clone(&self.applied);
+        let parts = self.parts.clone();
         let head = Head { end: self.applied_end(), updates, parts, is_compact: self.doc.is_compact() };
         self.stop_saving();
         let encoded = self.take_only_update();

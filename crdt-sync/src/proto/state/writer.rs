@@ -15,11 +15,11 @@ use crate::proto::time::Now;
 /// Passes timestamps of a document to a function.
 type Stamps<'a> = &'a mut dyn FnMut(&mut dyn Document, &mut dyn FnMut(Stamp));
 
-/// The right to write under one replica id: the replica, and the number of its next update. It is moved, and never
-/// copied or stored (I7).
+/// The right to write under one replica id. It is moved, and never copied or stored (I7).
 pub(crate) struct Writer {
     pub(super) replica: Replica,
-    pub(super) next: u64,
+    /// The sequence number of the next update.
+    pub(super) next_seq: u64,
     /// The number of the last dot before the wall clock stepped back.
     given: u64,
 }
@@ -47,7 +47,7 @@ impl State {
         self.read_clock(now, config);
         self.wall.0.store(now.wall_ms, Ordering::Relaxed);
         self.writer.take_if(|writer| writer.is_claimed(&self.doc));
-        self.writer.get_or_insert_with(|| Writer::new(id(), self.wall.clone(), self.highest));
+        self.writer.get_or_insert_with(|| Writer::new(id(), self.wall.clone(), self.highest_stamp));
     }
 
     /// Takes the right to write out of a state that leaves memory.
@@ -61,9 +61,9 @@ impl State {
         let id = writer.replica.id();
         let last = self.applied.get(id).map_or(0, Intervals::max);
         let has_all =
-            last + 1 == writer.next && self.doc.last_seen(id) == writer.replica.last().max(writer.given);
+            last + 1 == writer.next_seq && self.doc.last_seen(id) == writer.replica.last().max(writer.given);
         if has_all {
-            writer.restart_clock(self.wall.clone(), self.highest);
+            writer.restart_clock(self.wall.clone(), self.highest_stamp);
             self.writer = Some(writer);
         }
         has_all
@@ -85,7 +85,8 @@ impl State {
         self.read_clock(now, config);
         let drift = u64::try_from(config.max_drift.as_millis()).unwrap_or(u64::MAX);
         let bound = now.wall_ms.saturating_add(drift);
-        let (mut worst, highest) = (None, &mut self.highest);
+        let mut worst = None;
+        let highest = &mut self.highest_stamp;
         stamps(&mut self.doc, &mut |stamp| {
             if stamp.millis() > bound {
                 worst = worst.max(Some(stamp.millis() - now.wall_ms));
@@ -94,7 +95,7 @@ impl State {
             }
         });
         if let Some(writer) = &mut self.writer {
-            writer.replica.observe(self.highest);
+            writer.replica.observe(self.highest_stamp);
         }
         worst.map(Duration::from_millis)
     }
@@ -103,17 +104,17 @@ impl State {
     /// writes would continue from the time before the step. A write still gets a larger stamp than every value
     /// that it replaces.
     pub(in crate::proto) fn read_clock(&mut self, now: Now, config: &Config) {
-        let Some(back) = self.steps.read(now, config.max_drift) else { return };
-        self.stepped = self.stepped.max(Some(back));
-        self.highest = self.highest.min(Stamp::from_millis(now.wall_ms));
+        let Some(back) = self.clock_steps.read(now, config.max_drift) else { return };
+        self.unreported_step = self.unreported_step.max(Some(back));
+        self.highest_stamp = self.highest_stamp.min(Stamp::from_millis(now.wall_ms));
         if let Some(writer) = &mut self.writer {
-            writer.restart_clock(self.wall.clone(), self.highest);
+            writer.restart_clock(self.wall.clone(), self.highest_stamp);
         }
     }
 
     /// Returns by how much the wall clock stepped back since the last call.
     pub(in crate::proto) fn take_step(&mut self) -> Option<Duration> {
-        self.stepped.take()
+        self.unreported_step.take()
     }
 }
 
@@ -121,7 +122,7 @@ impl Writer {
     fn new(id: ReplicaId, wall: Wall, highest: Stamp) -> Self {
         let mut replica = Replica::with_clock(id, wall);
         replica.observe(highest);
-        Self { replica, next: 1, given: 0 }
+        Self { replica, next_seq: 1, given: 0 }
     }
 
     /// Forgets all timestamps except `highest`. The replica id and its update numbers stay. The document has

@@ -1,111 +1,203 @@
-//! An outgoing state transfer.
+//! The donor's side of one state transfer: which frame it sends next.
+//!
+//! The *donor* sends its state, as of the start of the transfer, to a receiver that the log cannot serve. The
+//! document divides that state into *chunks*, which are encoded deltas. This file turns them into frames:
+//!
+//! 1. *Begin* has the donor's version vector.
+//! 2. Each *chunk* frame has a piece of a chunk. A large chunk takes several frames.
+//! 3. *Compare* frames go between the pieces, if many entries were removed. Each is a question: it has hashes of
+//!    ranges of dots, and the receiver answers with the ranges that differ. The donor then sends the removed dots
+//!    of those ranges only.
+//! 4. *End* has the number of *chunk* and *compare* frames.
+//!
+//! At *end*, the receiver marks all updates of *begin* as applied, and never asks for them again (I14). So:
+//!
+//! - *Chunk* and *compare* frames share one sequence of indices from 0, in which the receiver sees any loss.
+//! - *End* follows only after the last piece of the last chunk, and after the last answer.
+//! - At most one question is open at a time.
 
+use std::mem;
 use std::time::Duration;
 
 use crdt_core::Span;
 use crdt_core::clock::CausalContext;
 
-use super::receiver::PROGRESS;
+use super::receiver::MIN_PROGRESS_FRAMES;
 use crate::proto::config::Config;
 use crate::proto::document::{Document, MaxChunk, TransferId};
 use crate::proto::frame::{Frame, max_spans};
 use crate::proto::log::Position;
 
+/// The largest header of a *chunk* frame: version and kind, the id, the index, and the flag `last`.
+const MAX_CHUNK_HEADER: usize = 2 + 10 + 10 + 1;
+
+/// A chunk with only removed dots may have this many times `walk_entries` items.
+const DOTS_PER_ENTRY: usize = 64;
+
 /// One state transfer to one peer.
+///
+/// Writes continue meanwhile, so the document keeps removed entries that are not sent yet. The owner must call
+/// [`end`](Self::end) to free them, also after a failure.
 pub(in crate::proto) struct OutgoingTransfer {
-    transfer: TransferId,
+    /// The document's handle for the state that is being sent.
+    handle: TransferId,
+    /// The id from the receiver's request. Each frame repeats it.
     pub(in crate::proto) id: u64,
     /// The updates applied at the start. The receiver adds them to its version vector at the end.
     pub(in crate::proto) updates: CausalContext,
     /// Updates of which the document may have had only a part at the start.
     parts: CausalContext,
-    /// Dots that the receiver had seen and the document had not.
+    /// Dots that the receiver had seen and the document had not. *Begin* takes them.
     unseen: CausalContext,
-    /// Ranges for the next question to the receiver.
-    questions: Vec<Span>,
+    /// The ranges for the next question. Empty while a question is open, and after the comparison.
+    next_question: Vec<Span>,
     /// The log keeps all updates from this position on. They are newer than the start and are sent after the
     /// transfer.
     pub(in crate::proto) pin: Position,
     /// The transfer counts as stalled at this time, unless it makes progress before.
     pub(in crate::proto) deadline: Duration,
-    most: MaxChunk,
-    /// The size in bytes of a chunk that exceeds the receiver's limit.
+    /// The chunks that the receiver accepts.
+    limits: MaxChunk,
+    /// The size in bytes of a chunk that exceeds `limits`, or `usize::MAX` if a chunk cannot be encoded. The
+    /// transfer has then failed.
     too_large: Option<usize>,
     /// Whether the last chunk had no entries. The rest is then mostly dots of removed entries.
-    is_bare: bool,
+    had_no_entries: bool,
     /// The size in bytes of the largest chunk so far.
-    pub(in crate::proto) largest: usize,
+    pub(in crate::proto) largest_chunk: usize,
     stage: Stage,
-    /// The chunk that is being sent, and how many bytes of it have been sent.
+    /// The chunk that is being sent.
     chunk: Vec<u8>,
-    out: usize,
-    /// The number of frames with chunks and questions sent so far.
-    frames: u64,
-    /// The index of the open question.
-    asked: Option<u64>,
+    /// The number of bytes of `chunk` that have been sent.
+    sent_bytes: usize,
+    /// The index of the next *chunk* or *compare* frame, which is also the number of those sent so far.
+    next_index: u64,
+    /// The index of the *compare* frame that the receiver has not answered yet.
+    open_question: Option<u64>,
 }
 
-/// The state of the donor at the start, and the receiver's limits.
+/// The state of the donor at the start, and the receiver's limits. [`OutgoingTransfer`] explains the fields.
 pub(in crate::proto) struct Start {
+    pub(in crate::proto) id: u64,
     pub(in crate::proto) updates: CausalContext,
     pub(in crate::proto) parts: CausalContext,
     pub(in crate::proto) unseen: CausalContext,
-    pub(in crate::proto) most: MaxChunk,
+    pub(in crate::proto) pin: Position,
+    pub(in crate::proto) deadline: Duration,
+    pub(in crate::proto) limits: MaxChunk,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
+    /// No frame was sent yet.
     Begin,
+    /// *Begin* was sent. Chunks and questions follow.
     Chunks,
+    /// *End* was sent.
     Ended,
 }
 
-/// A chunk without entries has this many times as many dots.
-const BARE: usize = 64;
-/// Bytes of a chunk frame, except the content.
-const HEAD: usize = 2 + 10 + 10 + 1;
-
 impl OutgoingTransfer {
+    /// Starts to send the present state of `doc` to a receiver that has seen the dots in `receiver_context`.
     pub(in crate::proto) fn begin(
         doc: &mut dyn Document,
-        receiver: &CausalContext,
-        id: u64,
+        receiver_context: &CausalContext,
         start: Start,
-        pin: Position,
-        deadline: Duration,
         config: &Config,
     ) -> Self {
-        let transfer = doc.begin_transfer(receiver, config.walk_stash, start.most);
+        let handle = doc.begin_transfer(receiver_context, config.walk_stash, start.limits);
+
+        // The id is the salt of the hashes, so that a collision does not repeat in the next transfer. The
+        // answer must fit into one frame, which limits the number of ranges.
+        let max_ranges = config.walk_ranges.min(max_spans(config));
+        let first_question = doc.compare(handle, start.id, max_ranges);
+
         Self {
-            transfer,
-            id,
+            handle,
+            id: start.id,
             updates: start.updates,
             parts: start.parts,
             unseen: start.unseen,
-            questions: doc.compare(transfer, id, config.walk_ranges.min(max_spans(config))),
-            pin,
-            deadline,
-            most: start.most,
+            next_question: first_question,
+            pin: start.pin,
+            deadline: start.deadline,
+            limits: start.limits,
             too_large: None,
-            is_bare: false,
-            largest: 0,
+            had_no_entries: false,
+            largest_chunk: 0,
             stage: Stage::Begin,
             chunk: Vec::new(),
-            out: 0,
-            frames: 0,
-            asked: None,
+            sent_bytes: 0,
+            next_index: 0,
+            open_question: None,
         }
+    }
+
+    /// Returns the next frame. A *chunk* frame has about `budget` bytes.
+    ///
+    /// Returns `None` if only the receiver's answer is missing, or if the transfer has failed. The caller tells
+    /// these apart by [`is_overflown`](Self::is_overflown). Chunks begin with `first_chunk_bytes`, and double up to
+    /// `batch_bytes`.
+    pub(in crate::proto) fn next_frame(
+        &mut self,
+        doc: &mut dyn Document,
+        budget: usize,
+        first_chunk_bytes: usize,
+        config: &Config,
+    ) -> Option<Vec<u8>> {
+        if self.stage == Stage::Begin {
+            return Some(self.begin_frame());
+        }
+
+        // A question goes before further chunks, so that these can travel during its round trip.
+        if !self.next_question.is_empty() {
+            return Some(self.compare_frame());
+        }
+
+        let is_chunk_sent = self.sent_bytes == self.chunk.len();
+        if is_chunk_sent && !self.load_chunk(doc, first_chunk_bytes, config) {
+            // The answer decides which removed dots are still to be sent. After an earlier *end*, the receiver
+            // would keep entries that the donor has removed.
+            if doc.is_comparing(self.handle) {
+                return None;
+            }
+            return Some(self.end_frame());
+        }
+
+        // This check follows the loading, because the new chunk may be the one that the receiver would refuse.
+        if self.is_overflown(doc) {
+            return None;
+        }
+        Some(self.chunk_frame(budget, config))
+    }
+
+    /// Processes the receiver's answer to the question with this index, and prepares the next question.
+    pub(in crate::proto) fn handle_answer(
+        &mut self,
+        doc: &mut dyn Document,
+        index: u64,
+        differing: &[Span],
+        config: &Config,
+    ) {
+        // A late duplicate would pass for the answer to a newer question, whose differences would then be missed.
+        if self.open_question != Some(index) {
+            return;
+        }
+        self.open_question = None;
+
+        // The result is empty if no range is divided further, which ends the comparison.
+        self.next_question = doc.narrow(self.handle, differing, config.transfer_pieces(), max_spans(config));
     }
 
     /// Ends the transfer in the document, which then frees its data.
     pub(in crate::proto) fn end(&self, doc: &mut dyn Document) {
-        doc.end_transfer(self.transfer);
+        doc.end_transfer(self.handle);
     }
 
-    /// Returns whether the transfer has failed: too many entries were removed, or a chunk is larger than the
-    /// receiver accepts.
+    /// Returns whether the transfer has failed: a chunk is larger than the receiver accepts, or more entries were
+    /// removed than the document may keep for it.
     pub(in crate::proto) fn is_overflown(&self, doc: &dyn Document) -> bool {
-        self.too_large.is_some() || doc.is_overflown(self.transfer)
+        self.too_large.is_some() || doc.is_overflown(self.handle)
     }
 
     /// Returns the size in bytes of a chunk that is larger than the receiver accepts.
@@ -115,12 +207,12 @@ impl OutgoingTransfer {
 
     /// Returns whether the transfer sent enough data for the next one to have less to do.
     pub(in crate::proto) fn made_progress(&self) -> bool {
-        self.frames >= PROGRESS
+        self.next_index >= MIN_PROGRESS_FRAMES
     }
 
     /// Returns whether the receiver has not answered the last question.
     pub(in crate::proto) fn awaits_answer(&self) -> bool {
-        self.asked.is_some()
+        self.open_question.is_some()
     }
 
     /// Returns whether the first frame was sent.
@@ -133,79 +225,92 @@ impl OutgoingTransfer {
         self.stage == Stage::Ended
     }
 
-    /// Returns the next frame, of about `budget` bytes. Returns `None` while it waits for the receiver's
-    /// answer, or if the transfer has failed. Chunks begin with `first_chunk` bytes, and double up to `batch_bytes`.
-    pub(in crate::proto) fn next_frame(
-        &mut self,
-        doc: &mut dyn Document,
-        budget: usize,
-        first_chunk: usize,
-        config: &Config,
-    ) -> Option<Vec<u8>> {
-        let id = self.id;
-        if self.stage == Stage::Begin {
-            self.stage = Stage::Chunks;
-            let (updates, parts) = (self.updates.clone(), self.parts.clone());
-            let unseen = std::mem::take(&mut self.unseen);
-            return Some(Frame::Begin { id, updates, parts, unseen }.encode());
-        }
-        if !self.questions.is_empty() {
-            return Some(self.ask());
-        }
-        if self.out == self.chunk.len() && !self.next_chunk(doc, first_chunk, config) {
-            if doc.is_comparing(self.transfer) {
-                return None;
+    fn begin_frame(&mut self) -> Vec<u8> {
+        debug_assert_eq!(self.next_index, 0, "no frame precedes *begin*");
+        self.stage = Stage::Chunks;
+
+        // `updates` stays here: after the transfer, the node records that the peer has them.
+        let updates = self.updates.clone();
+        let parts = self.parts.clone();
+        let unseen = mem::take(&mut self.unseen);
+        Frame::Begin { id: self.id, updates, parts, unseen }.encode()
+    }
+
+    /// Asks the receiver which of the prepared ranges differ.
+    fn compare_frame(&mut self) -> Vec<u8> {
+        debug_assert!(self.open_question.is_none(), "only an answer leads to a further question");
+        let index = self.take_index();
+        self.open_question = Some(index);
+        let spans = mem::take(&mut self.next_question);
+        Frame::Compare { id: self.id, index, spans }.encode()
+    }
+
+    /// Returns a frame with the next piece of the loaded chunk.
+    fn chunk_frame(&mut self, budget: usize, config: &Config) -> Vec<u8> {
+        debug_assert!(self.too_large.is_none(), "the receiver accepts the chunk");
+        let index = self.take_index();
+
+        // A piece has at least one byte. Otherwise a small budget would give empty frames forever.
+        let room = budget.min(config.max_frame).saturating_sub(MAX_CHUNK_HEADER).max(1);
+        let unsent = &self.chunk[self.sent_bytes..];
+        let piece = &unsent[..unsent.len().min(room)];
+        self.sent_bytes += piece.len();
+
+        // The receiver joins the pieces, and decodes the chunk when it sees this flag.
+        let last = piece.len() == unsent.len();
+        Frame::Chunk { id: self.id, index, last, bytes: piece }.encode()
+    }
+
+    fn end_frame(&mut self) -> Vec<u8> {
+        debug_assert!(self.next_question.is_empty(), "all questions were sent");
+        self.stage = Stage::Ended;
+
+        // No later index would reveal the loss of the last frames, so the receiver needs their number.
+        Frame::End { id: self.id, chunks: self.next_index }.encode()
+    }
+
+    /// Returns the index for a *chunk* or *compare* frame that is sent now.
+    fn take_index(&mut self) -> u64 {
+        let index = self.next_index;
+        self.next_index += 1;
+        index
+    }
+
+    /// Reads the next chunk from the document. Returns false if the document has none at present.
+    fn load_chunk(&mut self, doc: &mut dyn Document, first_chunk_bytes: usize, config: &Config) -> bool {
+        debug_assert_eq!(self.sent_bytes, self.chunk.len(), "the previous chunk was sent completely");
+
+        // The dot of a removed entry takes one or two bytes, and frames with only a few of them would be slow. For
+        // the compact format, the document raises the number itself.
+        let max_entries = if self.had_no_entries && !self.limits.is_compact {
+            config.walk_entries.saturating_mul(DOTS_PER_ENTRY)
+        } else {
+            config.walk_entries
+        };
+        // A receiver keeps only whole chunks. If they begin small, even a link that soon breaks brings progress.
+        let doubled = self.largest_chunk.saturating_mul(2);
+        let max_bytes = first_chunk_bytes.max(doubled).min(config.batch_bytes);
+
+        let Some(encoded) = doc.next_chunk(self.handle, max_entries, max_bytes) else { return false };
+        match encoded {
+            Ok(chunk) => {
+                self.had_no_entries = chunk.entries == 0;
+                // `max_bytes` is only a target, because the document cannot divide an entry.
+                if !self.limits.fits(&chunk) {
+                    self.too_large = Some(chunk.bytes.len());
+                }
+                self.chunk = chunk.bytes;
             }
-            self.stage = Stage::Ended;
-            return Some(Frame::End { id, chunks: self.frames }.encode());
+            Err(_) => {
+                // A value of the application cannot be encoded. The transfer must fail, because the other chunks
+                // alone would be a different state.
+                self.had_no_entries = false;
+                self.too_large = Some(usize::MAX);
+                self.chunk = Vec::new();
+            }
         }
-        if self.is_overflown(doc) {
-            return None;
-        }
-        let room = budget.min(config.max_frame).saturating_sub(HEAD).max(1);
-        let left = &self.chunk[self.out..];
-        let bytes = &left[..left.len().min(room)];
-        let last = bytes.len() == left.len();
-        let frame = Frame::Chunk { id, index: self.frames, last, bytes }.encode();
-        self.out += bytes.len();
-        self.frames += 1;
-        Some(frame)
-    }
-
-    /// Asks the receiver for differences in ranges. Chunks continue until it answers.
-    fn ask(&mut self) -> Vec<u8> {
-        let (id, index, spans) = (self.id, self.frames, std::mem::take(&mut self.questions));
-        self.frames += 1;
-        self.asked = Some(index);
-        Frame::Compare { id, index, spans }.encode()
-    }
-
-    /// Processes the receiver's answer to the question with this index.
-    pub(in crate::proto) fn answered(
-        &mut self,
-        doc: &mut dyn Document,
-        (index, spans): (u64, &[Span]),
-        config: &Config,
-    ) {
-        if self.asked.take_if(|asked| *asked == index).is_some() {
-            self.questions = doc.narrow(self.transfer, spans, config.transfer_pieces(), max_spans(config));
-        }
-    }
-
-    /// Reads the next chunk from the document. Returns false if there is no more data.
-    fn next_chunk(&mut self, doc: &mut dyn Document, first_chunk: usize, config: &Config) -> bool {
-        // The dot of a removed entry takes one or two bytes. Frames with only a few of them would be slow.
-        let is_bare = self.is_bare && !self.most.is_compact;
-        let most = if is_bare { config.walk_entries.saturating_mul(BARE) } else { config.walk_entries };
-        let bytes = first_chunk.max(self.largest.saturating_mul(2)).min(config.batch_bytes);
-        let next = doc.next_chunk(self.transfer, most, bytes);
-        let Some(chunk) = next else { return false };
-        self.is_bare = chunk.as_ref().is_ok_and(|chunk| chunk.entries == 0);
-        if !chunk.as_ref().is_ok_and(|chunk| self.most.fits(chunk)) {
-            self.too_large = Some(chunk.as_ref().map_or(usize::MAX, |chunk| chunk.bytes.len()));
-        }
-        (self.chunk, self.out) = (chunk.map_or_else(|_| Vec::new(), |chunk| chunk.bytes), 0);
-        self.largest = self.largest.max(self.chunk.len());
+        self.sent_bytes = 0;
+        self.largest_chunk = self.largest_chunk.max(self.chunk.len());
         true
     }
 }
