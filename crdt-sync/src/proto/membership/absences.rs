@@ -128,7 +128,9 @@ impl Absences {
             }
             if let Contact::Linked { is_heard } = contact {
                 record.linked = Some(now);
-                record.heard = is_heard.then_some(now).or(record.heard);
+                if is_heard {
+                    record.heard = Some(now);
+                }
             }
             record.has_stopped = contact == Contact::Stopped;
             self.members.insert(name.to_owned(), record);
@@ -141,9 +143,11 @@ impl Absences {
 
     /// Returns whether a member has stopped after a loss that is still open. Its retirement follows that of the lost member.
     fn is_needed_as_witness(&self, member: &Record, now: Duration) -> bool {
-        let is_lost = |other: &Record| other.present != Some(now) && !other.has_stopped;
-        member.has_stopped
-            && self.members.values().any(|other| is_lost(other) && other.linked < member.linked)
+        if !member.has_stopped {
+            return false;
+        }
+        let mut lost = self.members.values().filter(|other| other.present != Some(now) && !other.has_stopped);
+        lost.any(|other| other.linked < member.linked)
     }
 
     /// Returns whether this node and its supporters are enough to retire a member.

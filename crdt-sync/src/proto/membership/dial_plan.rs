@@ -112,8 +112,13 @@ impl Call {
     /// since the last call. So calls become rarer with the absence, and never end.
     fn rank(&self, now: Duration, patience: Duration) -> Option<(u128, Duration)> {
         let absence = now.saturating_sub(self.seen);
-        let tried = self.tried.filter(|_| self.is_missed || absence >= 4 * patience)?;
-        Some((((now.saturating_sub(tried).as_nanos() + 1) << 32) / (absence.as_nanos() + 1), self.seen))
+        let tried = self.tried?;
+        if !self.is_missed && absence < 4 * patience {
+            return None;
+        }
+        let untried = now.saturating_sub(tried);
+        let share = ((untried.as_nanos() + 1) << 32) / (absence.as_nanos() + 1);
+        Some((share, self.seen))
     }
 }
 
@@ -206,7 +211,8 @@ impl Calls {
         jitter: Jitter<'_>,
     ) -> Plan {
         let mut known = std::mem::take(&mut self.members);
-        let (mut due, mut then) = (Vec::new(), None);
+        let mut due = Vec::new();
+        let mut then = None;
         for member in members {
             let is_linked = links.contains(&member.name);
             let old = known.remove(&member.name);
@@ -226,11 +232,8 @@ impl Calls {
                 self.strangers.give_back();
             }
             call.is_linked = is_linked;
-            if !is_linked
-                && !call.is_under_way
-                && !member.addresses.is_empty()
-                && !barred.contains(&member.name)
-            {
+            let needs_call = !is_linked && !call.is_under_way;
+            if needs_call && !member.addresses.is_empty() && !barred.contains(&member.name) {
                 if call.due <= now {
                     call.is_under_way = true;
                     due.push((call.due, member.clone()));
@@ -275,7 +278,8 @@ impl Calls {
     /// Records a failed attempt or the end of its link.
     pub(crate) fn ended(&mut self, name: &str, was_linked: bool, now: Duration, jitter: Jitter<'_>) {
         let Some(call) = self.members.get_mut(name) else { return };
-        (call.is_under_way, call.is_linked) = (false, false);
+        call.is_under_way = false;
+        call.is_linked = false;
         if was_linked {
             call.backoff.reset();
         }

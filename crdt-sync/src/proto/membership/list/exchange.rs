@@ -105,7 +105,9 @@ impl Row {
         to.flag(self.is_missed());
         to.raw(&self.start);
         to.count(self.addresses.len());
-        self.addresses.iter().for_each(|address| to.bytes(address.as_bytes()));
+        for address in &self.addresses {
+            to.bytes(address.as_bytes());
+        }
         match self.mark {
             Mark::Here | Mark::Missed => {}
             Mark::Stopped => to.u8(1),
@@ -117,7 +119,10 @@ impl Row {
     /// Reads a line. Returns `None` if this version cannot use it.
     fn decode(bytes: &[u8]) -> Result<Option<(String, Self)>, FrameError> {
         let mut from = Reader::new(bytes);
-        let (name, version, mark, start) = (from.str()?, from.number()?, from.u8()?, from.array()?);
+        let name = from.str()?;
+        let version = from.number()?;
+        let mark = from.u8()?;
+        let start = from.array()?;
         let mut addresses = Vec::new();
         for _ in 0..from.number()? {
             let address = from.str()?;
@@ -133,7 +138,10 @@ impl Row {
             _ => return Ok(None),
         };
         let is_sound = is_text(name) && version < MAX_VERSION;
-        Ok(is_sound.then(|| (name.to_owned(), Self { version, mark, start, addresses })))
+        if !is_sound {
+            return Ok(None);
+        }
+        Ok(Some((name.to_owned(), Self { version, mark, start, addresses })))
     }
 }
 

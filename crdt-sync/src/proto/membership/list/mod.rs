@@ -250,10 +250,15 @@ impl Members {
             return;
         }
         let link = self.links.entry(peer).or_default();
-        (link.name, link.is_supported, link.greet) = (Some(name.to_owned()), is_supported, is_supported);
+        link.name = Some(name.to_owned());
+        link.is_supported = is_supported;
+        link.greet = is_supported;
         if let Some(known) = self.rows.get_mut(name) {
-            (known.links, known.was_linked) = (known.links + 1, true);
-            (known.lost, known.is_reported, known.is_silent) = (None, false, false);
+            known.links += 1;
+            known.was_linked = true;
+            known.lost = None;
+            known.is_reported = false;
+            known.is_silent = false;
             known.informant = None;
         }
         self.write_for(peer, now, config);
@@ -443,7 +448,9 @@ impl Members {
         // member is missing. If it has few links, only neighbours do.
         let is_watched = links == 0 && !config.few_links;
         let lost = is_watched.then(|| now.saturating_add(config.missed_after * NEW_PATIENCE));
-        lost.into_iter().for_each(|at| self.call_at(at.saturating_add(config.missed_after)));
+        if let Some(at) = lost {
+            self.call_at(at.saturating_add(config.missed_after));
+        }
         if config.few_links {
             self.rings.insert(&self.own, &name);
         }
@@ -454,10 +461,11 @@ impl Members {
     fn changed(&mut self, name: &str, from: Option<PeerId>, now: Duration, config: &Config) {
         if let Some(known) = self.rows.get_mut(name) {
             known.unreachable = known.row.is_missed().then_some(known.unreachable.unwrap_or(now));
-            let informant = from
-                .and_then(|peer| self.links.get(&peer))
-                .filter(|_| !known.was_linked && !config.few_links);
-            known.informant = informant.and_then(|link| link.name.clone());
+            known.informant = None;
+            if !known.was_linked && !config.few_links {
+                let link = from.and_then(|peer| self.links.get(&peer));
+                known.informant = link.and_then(|link| link.name.clone());
+            }
             self.news.push(known.member(name));
             if known.unreachable.is_some() {
                 self.call_at(now.saturating_add(config.missed_after.max(FORGET_AFTER)));
@@ -503,8 +511,8 @@ impl Members {
     }
 
     fn mark_unreachable(&mut self, now: Duration, config: &Config) {
-        let is_lost = |known: &&Known| !known.is_reported && known.lost.is_some_and(|lost| lost <= now);
-        let lost = self.rows.values().filter(is_lost).count();
+        let unreported = self.rows.values().filter(|known| !known.is_reported);
+        let lost = unreported.filter(|known| known.lost.is_some_and(|lost| lost <= now)).count();
         let linked = self.rows.values().filter(|known| known.links > 0).count();
         // After the loss of most links, this node probably has the fault. But most members can also have stopped.
         let is_suspect = lost + linked >= MANY_LINKS && lost > linked;
@@ -521,7 +529,10 @@ impl Members {
         let mut unreachable = Vec::new();
         for (name, known) in &mut self.rows {
             let is_watched = known.informant.as_ref().is_some_and(|peer| trusted.contains(peer));
-            let Some(lost) = known.lost.filter(|_| !known.is_reported && !is_watched) else { continue };
+            if known.is_reported || is_watched {
+                continue;
+            }
+            let Some(lost) = known.lost else { continue };
             let is_new = config.few_links && !known.was_linked;
             let due = lost.saturating_add(if is_new { patience * NEW_PATIENCE } else { patience });
             if due > now {
@@ -534,7 +545,9 @@ impl Members {
                 unreachable.push(name.clone());
             }
         }
-        unreachable.iter().for_each(|name| self.changed(name, None, now, config));
+        for name in &unreachable {
+            self.changed(name, None, now, config);
+        }
     }
 
     fn forget_unreachable(&mut self, now: Duration, config: &Config) {

@@ -29,14 +29,15 @@ impl Members {
         if !config.few_links {
             return Vec::new();
         }
-        let (near, mut spare) = (self.near(least), Vec::new());
-        let is_awaited = |name: &&str| self.rows.get(*name).is_some_and(|it| it.links == 0 && it.answers());
+        let near = self.near(least);
+        let mut spare = Vec::new();
+        let is_awaited =
+            |name: &&str| self.rows.get(*name).is_some_and(|row| row.links == 0 && row.answers());
         if self.links.len() <= config.max_peers / 2 && near.iter().any(is_awaited) {
             return spare;
         }
-        let is_spare = |name: &String| !near.contains(name.as_str());
         for (peer, link) in &self.links {
-            if link.has_few && link.name.as_ref().is_some_and(is_spare) {
+            if link.has_few && link.name.as_ref().is_some_and(|name| !near.contains(name.as_str())) {
                 spare.push(*peer);
             }
         }
@@ -92,7 +93,8 @@ impl Members {
         let interval = config.missed_after / 4;
         for (name, known) in self.rows.iter_mut().filter(|(_, known)| known.lost.is_some()) {
             if known.links > 0 || !near.contains(name) {
-                (known.lost, known.is_silent) = (None, false);
+                known.lost = None;
+                known.is_silent = false;
             }
         }
         for name in &near {

@@ -393,13 +393,17 @@ impl Roster {
         if self.facts != facts {
             self.facts = facts;
             self.changed();
-            self.links.values_mut().for_each(|link| link.greets = true);
+            for link in self.links.values_mut() {
+                link.greets = true;
+            }
         }
     }
 
     fn changed(&mut self) {
         self.is_unsaved = true;
-        self.links.values_mut().for_each(|link| link.agrees = false);
+        for link in self.links.values_mut() {
+            link.agrees = false;
+        }
     }
 }
 
@@ -432,7 +436,10 @@ impl Roster {
         if is_supported {
             // This member may be retired before the nodes have compared their rosters. Its heir needs the ids.
             let has_rights = self.rows.get(&self.own).is_some_and(|row| !row.ids.is_empty());
-            let rows = has_rights.then(|| self.own.clone()).into_iter().collect();
+            let mut rows = BTreeSet::new();
+            if has_rights {
+                rows.insert(self.own.clone());
+            }
             self.links.insert(peer, Link { greets: true, rows, ..Link::default() });
         }
     }
@@ -535,7 +542,8 @@ impl Roster {
             if needs_all {
                 link.rows = self.rows.keys().cloned().collect();
             }
-            (link.greets, link.sent) = (true, Some(own));
+            link.greets = true;
+            link.sent = Some(own);
         }
         if link.agrees && !self.former.is_empty() {
             self.former.clear();
@@ -554,7 +562,8 @@ impl Row {
     /// Returns the line with the content of both. The order of several calls does not matter.
     fn joined(mut self, other: Self) -> Self {
         if other.version > self.version {
-            (self.version, self.ids) = (other.version, other.ids);
+            self.version = other.version;
+            self.ids = other.ids;
         } else if other.version == self.version {
             unite(&mut self.ids, other.ids);
         }
@@ -603,7 +612,9 @@ impl Row {
 
     /// Reads a line. Returns `None` if no member writes such a line.
     fn decode(from: &mut Reader<'_>) -> Result<Option<(String, Self)>, FrameError> {
-        let (name, version, ids) = (from.str()?, from.number()?, read_ids(from)?);
+        let name = from.str()?;
+        let version = from.number()?;
+        let ids = read_ids(from)?;
         let mark = from.u8()?;
         let retired_rights = match mark & 1 {
             0 => None,
@@ -619,7 +630,10 @@ impl Row {
             && retired_rights.as_ref().is_none_or(|retired_rights| {
                 is_text(&retired_rights.heir) && retired_rights.transfer_ids.len() <= MAX_IDS
             });
-        Ok(is_sound.then(|| (name.to_owned(), Self { version, ids, retired_rights })))
+        if !is_sound {
+            return Ok(None);
+        }
+        Ok(Some((name.to_owned(), Self { version, ids, retired_rights })))
     }
 }
 

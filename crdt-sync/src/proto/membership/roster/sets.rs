@@ -9,7 +9,9 @@ use crate::proto::wire::{Reader, Writer};
 
 pub(super) fn write_ids(ids: &BTreeSet<ReplicaId>, to: &mut Writer) {
     to.count(ids.len());
-    ids.iter().for_each(|id| to.id(*id));
+    for id in ids {
+        to.id(*id);
+    }
 }
 
 pub(super) fn read_ids(from: &mut Reader<'_>) -> Result<BTreeSet<ReplicaId>, FrameError> {
@@ -18,7 +20,9 @@ pub(super) fn read_ids(from: &mut Reader<'_>) -> Result<BTreeSet<ReplicaId>, Fra
 
 pub(super) fn write_names<'a>(names: impl ExactSizeIterator<Item = &'a String>, to: &mut Writer) {
     to.count(names.len());
-    names.for_each(|name| to.bytes(name.as_bytes()));
+    for name in names {
+        to.bytes(name.as_bytes());
+    }
 }
 
 pub(super) fn read_names(from: &mut Reader<'_>) -> Result<Vec<String>, FrameError> {

@@ -51,7 +51,9 @@ impl Roster {
         if !self.is_unsaved() && !self.is_shape_unsaved {
             return None;
         }
-        (self.is_unsaved, self.is_shape_unsaved, self.is_saving) = (false, false, true);
+        self.is_unsaved = false;
+        self.is_shape_unsaved = false;
+        self.is_saving = true;
         self.addresses.is_changed = false;
         let mut to = Writer::default();
         to.u8(VERSION);
@@ -63,7 +65,8 @@ impl Roster {
         for (name, row) in &self.rows {
             let mut line = Writer::default();
             line.raw(&row.encode(name));
-            let (addresses, lag) = (self.addresses.by_name.get(name), self.lags.get(name));
+            let addresses = self.addresses.by_name.get(name);
+            let lag = self.lags.get(name);
             if addresses.is_some() || lag.is_some() {
                 write_names(addresses.map_or(&[][..], Vec::as_slice).iter(), &mut line);
             }
@@ -93,7 +96,8 @@ impl Roster {
     /// Stores the shape of the document's type with the next batch.
     pub(in crate::proto) fn keep_shape(&mut self, shape: &[u8]) {
         if *self.shape != *shape {
-            (self.shape, self.is_shape_unsaved) = (shape.into(), true);
+            self.shape = shape.into();
+            self.is_shape_unsaved = true;
         }
     }
 
