@@ -37,9 +37,10 @@ impl GroupRoom {
 
     /// Takes the room for a change. Returns whether it fits.
     pub fn take(&mut self, change: &[u8]) -> bool {
-        let weight = self.weight.checked_sub(change.len().clamp(64, 64 << 10));
-        let Some(left) = self.bytes.checked_sub(change.len() as u64).zip(weight) else { return false };
-        (self.bytes, self.weight) = left;
+        let Some(weight) = self.weight.checked_sub(change.len().clamp(64, 64 << 10)) else { return false };
+        let Some(bytes) = self.bytes.checked_sub(change.len() as u64) else { return false };
+        self.bytes = bytes;
+        self.weight = weight;
         true
     }
 }

@@ -21,7 +21,8 @@ const KEEP: Duration = Duration::from_secs(3600);
 
 /// Passes frames to a link until it refuses one. Only the engine of a running substream may get data.
 pub fn link(frames: &[&[u8]]) {
-    let (mut mux, mut running) = (Mux::new(true, true, 64), Vec::new());
+    let mut mux = Mux::new(true, true, 64);
+    let mut running = Vec::new();
     for frame in frames {
         let Ok(event) = mux.handle(frame) else { return };
         match event {
@@ -32,7 +33,9 @@ pub fn link(frames: &[&[u8]]) {
             MuxEvent::Asked(name, _) if name.starts_with('-') => drop(mux.close(&name, CloseReason::Later)),
             MuxEvent::Asked(name, terms) => {
                 assert!(!running.contains(&name), "a document has one substream");
-                running.extend(mux.begin(&name, terms, name.clone()).then_some(name));
+                if mux.begin(&name, terms, name.clone()) {
+                    running.push(name);
+                }
             }
             MuxEvent::Frame(name, _)
             | MuxEvent::Long(name, _)
@@ -58,7 +61,8 @@ pub fn link(frames: &[&[u8]]) {
 pub fn early(frame: &[u8]) {
     let mut typed =
         Machine::<Typed<Json>>::named(Config::new("fuzz"), [1; 32], NOW, false).expect("the defaults");
-    let (engine, peer) = (typed.any_mut(), PeerId(0));
+    let engine = typed.any_mut();
+    let peer = PeerId(0);
     engine.connected(peer, "peer", NOW);
     let head = [&[0][..], &vector::hash(engine.vector()).to_le_bytes()].concat();
     engine.handle_early(peer, &[&head, frame].concat(), NOW);
@@ -70,7 +74,8 @@ pub fn early(frame: &[u8]) {
 /// Reads the head of a table, and merges tombstones into it. The host must read all rows that it writes.
 pub fn tombstones(head: &[u8], records: &[&[u8]]) {
     let Ok(mut table) = Tombstones::recover(vec![(HEAD, head.to_vec())], KEEP) else { return };
-    let (key, purged_ms) = ([1; 16], table.purged_ms());
+    let key = [1; 16];
+    let purged_ms = table.purged_ms();
     for theirs in records.iter().filter_map(|bytes| Tombstone::decode(bytes).ok()) {
         assert_eq!(Tombstone::decode(&theirs.encode()).as_ref(), Ok(&theirs));
         if let Some(change) = table.update(key, |ours| ours.absorb(&theirs, purged_ms)) {
@@ -88,7 +93,8 @@ pub fn tombstones(head: &[u8], records: &[&[u8]]) {
 
 /// Reads a stored roster. The host must read it again after a save, and after a restore as a new host.
 pub fn roster(bytes: &[u8]) {
-    let (mut roster, config) = (Roster::default(), Config::new("fuzz"));
+    let mut roster = Roster::default();
+    let config = Config::new("fuzz");
     if roster.recall(bytes, &config).is_err() {
         return;
     }

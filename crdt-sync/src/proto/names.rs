@@ -9,6 +9,6 @@ pub(super) fn is_text(text: &str) -> bool {
 /// Returns whether the text can be an address `host:port`. It does not check whether the address is
 /// reachable.
 pub(super) fn is_address(text: &str) -> bool {
-    let is_port = |port: &str| port.parse::<u16>().is_ok_and(|port| port > 0);
-    is_text(text) && text.rsplit_once(':').is_some_and(|(host, port)| !host.is_empty() && is_port(port))
+    let Some((host, port)) = text.rsplit_once(':') else { return false };
+    is_text(text) && !host.is_empty() && port.parse::<u16>().is_ok_and(|port| port > 0)
 }

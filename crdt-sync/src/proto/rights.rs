@@ -69,7 +69,8 @@ pub(super) fn plan(mine: u128, lacking: u64, mut others: Vec<(PeerId, u128)>) ->
             break;
         }
         asked.push((peer, Levels { needed: clamped(needed), wished: clamped(wished) }));
-        (lacking, wished) = (lacking - part, 0);
+        lacking -= part;
+        wished = 0;
     }
     asked
 }
@@ -96,12 +97,14 @@ pub(super) fn shares(mine: u128, reserved: u128, theirs: &[u128]) -> Vec<u128> {
     let mut spare = u128::from(if is_uneven { clamped(mine.saturating_sub(even.max(reserved))) } else { 0 });
     let lacks = theirs.iter().map(|held| u128::from(clamped(even.saturating_sub(*held))));
     let mut all_lacks: u128 = lacks.clone().sum();
-    let part = |lack: u128| {
+    let mut parts = Vec::with_capacity(theirs.len());
+    for lack in lacks {
         let part = (spare * lack).div_ceil(all_lacks.max(1)).min(lack);
-        (spare, all_lacks) = (spare - part, all_lacks - lack);
-        part
-    };
-    lacks.map(part).collect()
+        spare -= part;
+        all_lacks -= lack;
+        parts.push(part);
+    }
+    parts
 }
 
 pub(super) fn clamped(rights: u128) -> u64 {

@@ -426,7 +426,8 @@ impl Config {
     }
 
     fn validate_times(&self) -> Result<(), ConfigError> {
-        let (tenth, hour) = (Duration::from_millis(100), Duration::from_secs(3600));
+        let tenth = Duration::from_millis(100);
+        let hour = Duration::from_secs(3600);
         let every = (tenth / 10..=hour).contains(&self.exchange_every);
         check("exchange_every", every, "takes 10 ms to 1 h")?;
         let idle = self.exchange_every_idle >= self.exchange_every && self.exchange_every_idle <= 24 * hour;

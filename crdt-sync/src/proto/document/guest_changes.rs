@@ -52,7 +52,8 @@ impl Offer<'_> {
         let mut all = CausalContext::default();
         for bytes in self.deltas {
             let share = |limit: usize| (limit as u128 * bytes.len() as u128 / total) as usize;
-            let (max_bytes, max_entries) = (share(self.limits.max_bytes), share(self.limits.max_entries));
+            let max_bytes = share(self.limits.max_bytes);
+            let max_entries = share(self.limits.max_entries);
             let added = decode(bytes, &Limits { max_bytes, max_entries, ..*self.limits })
                 .map_err(|error| format!("the change cannot be read: {error}"))?;
             if !added.intersection(&all).is_empty() {
@@ -120,7 +121,9 @@ impl<T: Wire> GuestChanges for Parts<T> {
             if !has_key && let Some((id, bytes)) = change.as_initial() {
                 ids.push(id);
                 *digest = sha256(&[&bytes]);
-                shared.extend((changes.len() > 1).then(|| change.clone()));
+                if changes.len() > 1 {
+                    shared.push(change.clone());
+                }
             }
         }
         own.extend(ids);
@@ -134,13 +137,16 @@ impl<T: Wire> GuestChanges for Parts<T> {
         }
         let is_whole = change.is_whole();
         // A change that removes or replaces something may be the remedy for the one that waits.
-        if let Some(reason) =
-            offer.held_back.filter(|_| !change.overtakes() && !change.offered().only_removes())
+        if let Some(reason) = offer.held_back
+            && !change.overtakes()
+            && !change.offered().only_removes()
         {
             return Err(Rejection { objection: Objection::Later(reason.to_owned()), is_of_rule: true });
         }
         let rule = terms.rule.as_ref().and_then(|rule| rule.downcast_ref::<Rule<T>>());
-        if let Some(rule) = rule.filter(|_| !change.is_empty()) {
+        if let Some(rule) = rule
+            && !change.is_empty()
+        {
             for part in shared_removal.iter().chain([&change]) {
                 rule(&part.offered(), &self.doc)
                     .map_err(|objection| Rejection { objection, is_of_rule: true })?;

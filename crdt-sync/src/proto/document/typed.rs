@@ -70,7 +70,8 @@ impl<T: Wire> Typed<T> {
     /// Returns an empty document. Its fingerprints are comparable with those of documents with the same key.
     #[inline(never)]
     pub(crate) fn new(key: [u8; 16], format: StoreFormat) -> Self {
-        let (doc, staged) = (Doc::with_key(key), Delta::default());
+        let doc = Doc::with_key(key);
+        let staged = Delta::default();
         let is_compact = T::SHARES_PATHS && format == StoreFormat::Compact;
         Self(ManuallyDrop::new(Some(Parts {
             form: Form::Short,
@@ -177,7 +178,9 @@ impl<T: Wire> Parts<T> {
         edit: &mut dyn FnMut(T::Editor<'_>) -> bool,
         accepts: &mut dyn FnMut(&Delta<T>, &Doc<T>) -> bool,
     ) -> Vec<Drawn> {
-        let (doc, mut drawn, mut is_refused) = (&self.doc, Vec::new(), false);
+        let doc = &self.doc;
+        let mut drawn = Vec::new();
+        let mut is_refused = false;
         let mut note = |at: T::Entry, lacking| drawn.extend(place::<T>(&at).map(|place| (place, lacking)));
         self.staged = Delta::default();
         doc.stage_if(writer, observed, &mut self.staged, &mut note, edit, &mut |delta| {
@@ -293,7 +296,10 @@ impl<T: Wire> Document for Typed<T> {
     fn delimited(&self, bytes: &[u8]) -> Option<Vec<u8>> {
         let is_short =
             self.form == Form::Delimited && bytes.first() != Some(&WITH_LENGTHS) && !is_tree(bytes);
-        is_short.then(|| self.encode_staged(usize::MAX).ok()?).flatten()
+        if !is_short {
+            return None;
+        }
+        self.encode_staged(usize::MAX).ok()?
     }
 
     fn encode_staged(&self, max_bytes: usize) -> Result<Option<Vec<u8>>, EncodeError> {
@@ -312,7 +318,10 @@ impl<T: Wire> Document for Typed<T> {
 
     fn in_old_format(&self, bytes: &[u8], max_bytes: usize) -> Option<Vec<u8>> {
         // Version 6 is not much longer than the old format. This saves decoding a large update for each old peer.
-        let delta = (bytes.len() / 4 <= max_bytes).then(|| self.decode(bytes, &Limits::TRUSTED).ok())??;
+        if bytes.len() / 4 > max_bytes {
+            return None;
+        }
+        let delta = self.decode(bytes, &Limits::TRUSTED).ok()?;
         self.encode(&delta, false, max_bytes).ok()?
     }
 
@@ -322,7 +331,11 @@ impl<T: Wire> Document for Typed<T> {
 
     fn staged_unreadable(&self) -> Option<(usize, Unreadable)> {
         let count = self.staged.unreadable_len();
-        (count > 0).then(|| Some((count, self.staged.unreadable().into_iter().next()?))).flatten()
+        if count == 0 {
+            return None;
+        }
+        let first = self.staged.unreadable().into_iter().next()?;
+        Some((count, first))
     }
 
     fn unreadable_len(&self) -> usize {
@@ -474,8 +487,9 @@ impl<T: Wire> Document for Typed<T> {
         let Parts { transfers, doc, .. } = &mut **self;
         let Passage { transfer, most, names, .. } = &mut transfers[at];
         let is_compact = T::SHARES_PATHS && most.is_compact;
-        let (mut scale, mut bytes, room) =
-            (is_compact.then(Scale::default), Writer::default(), most.bytes / 4);
+        let mut scale = is_compact.then(Scale::default);
+        let mut bytes = Writer::default();
+        let room = most.bytes / 4;
         let weigh = |entry: &T::Entry| {
             if T::SHARES_PATHS
                 && let Some(scale) = &mut scale
@@ -489,8 +503,8 @@ impl<T: Wire> Document for Typed<T> {
             bytes.len() - before
         };
         // With as much content as names, repeated paths cost a constant factor for any pattern of edits.
-        let compact = (compact_entries.min(room / 8), max_bytes.max(*names).min(room));
-        let (max_entries, max_bytes) = if is_compact { compact } else { (max_entries, max_bytes) };
+        let max_bytes = if is_compact { max_bytes.max(*names).min(room) } else { max_bytes };
+        let max_entries = if is_compact { compact_entries.min(room / 8) } else { max_entries };
         let delta = transfer.next_chunk(doc, max_entries, max_bytes, weigh)?;
         let bytes = match self.encode(&delta, is_compact, usize::MAX) {
             Ok(bytes) => bytes.unwrap_or_default(),
@@ -530,7 +544,9 @@ impl<T: Wire> Document for Typed<T> {
 
     fn stage_json(&mut self, change: &dyn Fn(&Doc<Json>) -> Delta<Json>) -> bool {
         let Some(delta) = self.json().map(change).filter(|delta| !delta.is_empty()) else { return false };
-        (&mut self.staged as &mut dyn Any).downcast_mut().map(|staged| *staged = delta).is_some()
+        let Some(staged) = (&mut self.staged as &mut dyn Any).downcast_mut() else { return false };
+        *staged = delta;
+        true
     }
 
     fn ledger(&self) -> Option<&Ledger> {

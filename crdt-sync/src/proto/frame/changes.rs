@@ -26,12 +26,16 @@ const MAX_REASON: usize = 1000;
 pub(in crate::proto) fn put_offer(frame: &mut Vec<u8>, keys: &[GuestKey], deltas: &[&[u8]]) {
     let mut to = if frame.is_empty() { start(Kind::Changes) } else { Writer::from(std::mem::take(frame)) };
     to.count(keys.len());
-    keys.iter().for_each(|key| to.raw(&key.0));
+    for key in keys {
+        to.raw(&key.0);
+    }
     if !matches!(deltas, [delta] if !delta.is_empty()) {
         to.bytes(&[]);
         to.count(deltas.len());
     }
-    deltas.iter().for_each(|delta| to.bytes(delta));
+    for delta in deltas {
+        to.bytes(delta);
+    }
     *frame = to.finish();
 }
 

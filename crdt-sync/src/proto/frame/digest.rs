@@ -40,7 +40,8 @@ impl Digest {
         if flags > 7 {
             return Err(FrameError::Value.into());
         }
-        let (vector, fingerprint) = (from.array()?, from.array()?);
+        let vector = from.array()?;
+        let fingerprint = from.array()?;
         from.finish()?;
         Ok(Self {
             answer: flags & 1 != 0,

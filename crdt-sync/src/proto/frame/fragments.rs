@@ -23,7 +23,8 @@ const HEAD: usize = 3;
 impl Parts {
     /// Starts to send a frame in parts. No other frame may be sent before the last part.
     pub(crate) fn begin(&mut self, frame: Vec<u8>) {
-        (self.out, self.done) = (frame, 0);
+        self.out = frame;
+        self.done = 0;
     }
 
     /// Returns the next part, of about `budget` bytes and at most `room`. Returns `None` if there is no
@@ -53,7 +54,8 @@ impl Parts {
         bytes: &[u8],
         most: usize,
     ) -> Result<Option<Vec<u8>>, PeerError> {
-        let (found, allowed) = ((self.come.len() + bytes.len()) as u64, most as u64);
+        let found = (self.come.len() + bytes.len()) as u64;
+        let allowed = most as u64;
         if found > allowed {
             return Err(PeerError::LimitExceeded { limit: "max_frame", found, allowed });
         }

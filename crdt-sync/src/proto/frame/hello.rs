@@ -203,7 +203,8 @@ impl Hello {
         let fingerprint = u128::from_le_bytes(from.array()?);
         let updates = vector::read(&mut from)?;
         from.finish()?;
-        let (volatile, partial) = (flags & 1 != 0, flags & 2 != 0);
+        let volatile = flags & 1 != 0;
+        let partial = flags & 2 != 0;
         Ok(Self { features, nonce, accepts, volatile, partial, fingerprint, updates })
     }
 
@@ -231,7 +232,9 @@ fn head<'a>(
 }
 
 fn agree_on_version(from: &mut Reader<'_>) -> Result<(), PeerError> {
-    let (oldest, _kind, newest) = (from.u8()?, from.u8()?, from.u8()?);
+    let oldest = from.u8()?;
+    let _kind = from.u8()?;
+    let newest = from.u8()?;
     if oldest > newest {
         return Err(FrameError::Value.into());
     }
@@ -251,7 +254,8 @@ fn agree_on_name(from: &mut Reader<'_>, authenticated: &str) -> Result<(), PeerE
     if announced.is_empty() || announced == authenticated {
         return Ok(());
     }
-    let (authenticated, announced) = (authenticated.to_owned(), announced.to_owned());
+    let authenticated = authenticated.to_owned();
+    let announced = announced.to_owned();
     Err(PeerError::Name { authenticated, announced })
 }
 

@@ -21,8 +21,10 @@ pub(super) fn short(id: ReplicaId) -> Short {
 
 /// Returns the id with these first bytes, if there is exactly one.
 pub(super) fn resolve(short: Short, ids: &CausalContext) -> Option<ReplicaId> {
-    let mut like = like(short, ids);
-    like.next().filter(|_| like.next().is_none())
+    let mut matches = like(short, ids);
+    let id = matches.next()?;
+    let is_unique = matches.next().is_none();
+    is_unique.then_some(id)
 }
 
 /// Returns whether the short form of `id` is unique for a peer that has reported `theirs`, as far as a node

@@ -31,7 +31,8 @@ pub(super) fn encode(spans: &[Span], to: &mut Writer) {
 /// Reads ranges. The allocation is limited by the size of the input. No range is empty and ranges do not
 /// overlap, so a comparison reads each block at most once.
 pub(super) fn decode(from: &mut Reader<'_>) -> Result<Vec<Span>, FrameError> {
-    let (mut spans, mut end) = (Vec::new(), 0u64);
+    let mut spans = Vec::new();
+    let mut end = 0u64;
     for _ in 0..from.number()? {
         let first = end.checked_add(from.number()?).ok_or(FrameError::Order)?;
         let blocks = from.number()?.checked_add(1).ok_or(FrameError::Order)?;

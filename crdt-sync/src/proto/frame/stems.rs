@@ -34,7 +34,8 @@ pub(crate) struct Stems {
 impl Stems {
     /// Returns the frame to send for a frame of updates with a stem and a route in these ranges.
     pub(crate) fn shorten(&mut self, mut frame: Vec<u8>, [stem, route]: [Range<usize>; 2]) -> Vec<u8> {
-        let (range, gap) = (stem.start..stem.end + route.len(), route.start - stem.end);
+        let range = stem.start..stem.end + route.len();
+        let gap = route.start - stem.end;
         if range.len() > MAX_BYTES {
             return frame;
         }
@@ -42,7 +43,10 @@ impl Stems {
         self.slots.resize_with(SLOTS, Default::default);
         self.sent += 1;
         let stem = &frame[range.clone()];
-        let (mut base, mut head, mut tail, mut oldest) = (0, 0, 0, 0);
+        let mut base = 0;
+        let mut head = 0;
+        let mut tail = 0;
+        let mut oldest = 0;
         for (slot, (serial, old)) in self.slots.iter().enumerate() {
             let first = old.iter().zip(stem).take_while(|(old, new)| old == new).count();
             let last = old[first..]
@@ -52,18 +56,23 @@ impl Stems {
                 .take_while(|(old, new)| old == new)
                 .count();
             if first + last > head + tail {
-                (base, head, tail) = (slot, first, last);
+                base = slot;
+                head = first;
+                tail = last;
             }
             if *serial < self.slots[oldest].0 {
                 oldest = slot;
             }
         }
-        let (is_new, between) = (head + tail == 0, stem.len() - head - tail);
+        let is_new = head + tail == 0;
+        let between = stem.len() - head - tail;
         let slot = if is_new || between > NEAR { oldest } else { base };
         let mut to = start(Kind::Stem);
         to.number(self.sent * SLOTS as u64 + slot as u64);
         to.number(if is_new { 0 } else { self.sent - self.slots[base].0 });
-        [range.start, route.len(), gap, head, tail, between].into_iter().for_each(|number| to.count(number));
+        for number in [range.start, route.len(), gap, head, tail, between] {
+            to.count(number);
+        }
         for part in [&frame[..range.start], &stem[head..head + between], &frame[range.end..]] {
             to.raw(part);
         }
@@ -78,11 +87,18 @@ impl Stems {
 
     /// Returns the frame of updates, or `None` if it needs a stem that did not arrive. `from` starts after the kind.
     pub(crate) fn restore(&mut self, mut from: Reader<'_>) -> Result<Option<Vec<u8>>, FrameError> {
-        let (id, ago) = (from.number()?, from.number()?);
-        let (serial, slot) = (id / SLOTS as u64, (id % SLOTS as u64) as usize);
-        let [at, route, gap] = [from.number()?, from.number()?, from.number()?];
-        let [head, tail, between] = [from.number()?, from.number()?, from.number()?];
-        let (before, between) = (from.take(at)?, from.take(between)?);
+        let id = from.number()?;
+        let ago = from.number()?;
+        let serial = id / SLOTS as u64;
+        let slot = (id % SLOTS as u64) as usize;
+        let at = from.number()?;
+        let route = from.number()?;
+        let gap = from.number()?;
+        let head = from.number()?;
+        let tail = from.number()?;
+        let between = from.number()?;
+        let before = from.take(at)?;
+        let between = from.take(between)?;
         self.slots.resize_with(SLOTS, Default::default);
         let base = serial.checked_sub(ago).filter(|base| *base > 0).ok_or(FrameError::Number)?;
         let old = match self.slots.iter().find(|(serial, _)| *serial == base) {
@@ -97,10 +113,8 @@ impl Stems {
             return Err(FrameError::Value);
         }
         let stem = [&old[..head as usize], between, &old[old.len() - tail as usize..]].concat();
-        let (start, route) = (stem.len() as u64)
-            .checked_sub(route)
-            .map(|end| stem.split_at(end as usize))
-            .ok_or(FrameError::Value)?;
+        let route_start = (stem.len() as u64).checked_sub(route).ok_or(FrameError::Value)?;
+        let (start, route) = stem.split_at(route_start as usize);
         let frame = [before, start, from.take(gap)?, route, from.rest()].concat();
         if serial > self.slots[slot].0 {
             self.slots[slot] = (serial, stem);

@@ -151,7 +151,8 @@ impl UpdatesWriter {
         packed: &Packed<'_>,
         is_told: impl FnOnce(ReplicaId) -> bool,
     ) -> Option<Range<usize>> {
-        let (len, step) = (packed.rest.len() as u64, zigzag(seq, origin.next));
+        let len = packed.rest.len() as u64;
+        let step = zigzag(seq, origin.next);
         let (form, skipped) = match packed.form {
             Form::Whole => (WHOLE, 0),
             Form::Own => (OWN, 0),
@@ -248,11 +249,14 @@ impl<'a> Updates<'a> {
         };
         if head & 1 == 0 {
             let place = self.current.ok_or(FrameError::Number)?;
-            let (Origin { next, .. }, rest) = (self.origins[place], self.from.take(head >> 1)?);
+            let next = self.origins[place].next;
+            let rest = self.from.take(head >> 1)?;
             let before = self.origins[place].expected(next);
             return self.passed(place, next, Form::Addition { before }, rest).map(Some);
         }
-        let (last, form, name) = (head & u64::from(LAST) != 0, head >> 2 & 3, head >> 4);
+        let last = head & u64::from(LAST) != 0;
+        let form = head >> 2 & 3;
+        let name = head >> 4;
         let Some(place) = self.place(name, ids)? else { return Ok(None) };
         let (seq, form) = self.number(place, name, form)?;
         let rest = if last { self.from.rest() } else { self.from.bytes()? };
@@ -264,7 +268,8 @@ impl<'a> Updates<'a> {
 
     /// Reads the sequence number and the form of an update with an odd head.
     fn number(&mut self, place: usize, name: u64, form: u64) -> Result<(u64, Form), PeerError> {
-        let (origin, step) = (self.origins[place], self.from.number()?);
+        let origin = self.origins[place];
+        let step = self.from.number()?;
         let seq = unzigzag(step, origin.next);
         if seq == 0 {
             return Err(FrameError::Number.into());
@@ -294,7 +299,8 @@ impl<'a> Updates<'a> {
         let id = self.origins[place].id;
         let packed = Packed { origin: id, form, rest };
         if packed.len() > self.max_update_bytes {
-            let (found, allowed) = (packed.len() as u64, self.max_update_bytes as u64);
+            let found = packed.len() as u64;
+            let allowed = self.max_update_bytes as u64;
             return Err(PeerError::LimitExceeded { limit: "max_update_bytes", found, allowed });
         }
         if seq > Dot::MAX_SEQ {

@@ -76,8 +76,10 @@ impl Groups {
 
     /// Returns the group at a position, and the position after it.
     pub(super) fn get(&self, position: Position) -> Option<(Update<'_>, Position)> {
-        let Placed { group, end, .. } =
-            self.list.get(self.place(position)).filter(|_| position >= self.start)?;
+        if position < self.start {
+            return None;
+        }
+        let Placed { group, end, .. } = self.list.get(self.place(position))?;
         Some((group.as_update(), *end))
     }
 

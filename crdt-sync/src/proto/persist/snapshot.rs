@@ -66,7 +66,11 @@ impl Saving {
         let piece = if self.whole.bytes == 0 {
             self.whole.head.encode(&std::mem::take(&mut self.seen), config)
         } else if CAN_BE_MEMBER && let Some(encoded) = &mut self.encoded {
-            Some(std::mem::take(encoded)).filter(|piece| !piece.is_empty())?
+            let piece = std::mem::take(encoded);
+            if piece.is_empty() {
+                return None;
+            }
+            piece
         } else {
             match doc.next_chunk(self.transfer, config.walk_entries, self.budget)? {
                 Ok(chunk) => {

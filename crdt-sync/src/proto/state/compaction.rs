@@ -48,7 +48,8 @@ impl Compaction {
         document: &dyn Document,
         config: &Config,
     ) -> u64 {
-        let (mut joined, mut bytes) = (0, 0);
+        let mut joined = 0;
+        let mut bytes = 0;
         while joined < MAX_NUMBERS && bytes < MAX_BYTES && self.is_due(log, config) {
             let before_step = log.bytes_as_came();
             let Some(group) = self.step(log, before, document, config) else { break };
@@ -90,17 +91,24 @@ impl Compaction {
 /// Returns the oldest single updates, as many as fit into one group and one run. A large update is returned
 /// alone, because a group with it would save almost nothing.
 fn oldest(log: &Log, most_bytes: usize) -> Vec<Update<'_>> {
-    let (mut numbers, mut bytes, most_bytes) = (0, 0, most_bytes.min(MAX_BYTES));
-    let mut follows_large = false;
-    let fits = |update: &Update<'_>| {
-        let (first, large) = (numbers == 0, update.cost() > most_bytes / 8);
+    let most_bytes = most_bytes.min(MAX_BYTES);
+    let mut members = Vec::new();
+    let mut numbers = 0;
+    let mut bytes = 0;
+    for update in log.since(log.start_as_came()) {
+        let is_large = update.cost() > most_bytes / 8;
         numbers += update.count();
         bytes += update.cost();
-        let fits = numbers <= MAX_NUMBERS && bytes <= most_bytes && !large && !follows_large;
-        follows_large |= large;
-        first || fits
-    };
-    log.since(log.start_as_came()).take_while(fits).collect()
+        let fits = numbers <= MAX_NUMBERS && bytes <= most_bytes && !is_large;
+        if !fits && !members.is_empty() {
+            break;
+        }
+        members.push(update);
+        if is_large {
+            break;
+        }
+    }
+    members
 }
 
 /// Returns a group with this update only.
@@ -116,7 +124,9 @@ fn join(members: &[Update<'_>], document: &dyn Document, config: &Config) -> Opt
     let deltas: Vec<&[u8]> = members.iter().map(|member| member.bytes).collect();
     let bytes = document.join(&deltas, &config.update_limits())?.into();
     let mut numbers = CausalContext::default();
-    members.iter().for_each(|member| member.add_to(&mut numbers));
+    for member in members {
+        member.add_to(&mut numbers);
+    }
     let own = members.iter().all(|member| member.own);
     let group = Group { numbers, bytes, at: members.first()?.at, own };
     let cost: usize = members.iter().map(Update::cost).sum();

@@ -38,9 +38,11 @@ pub(in crate::proto) struct DeferredUpdate {
 impl State {
     /// Starts to defer updates.
     pub(in crate::proto) fn freeze(&mut self) {
-        let (from, held) = (self.log.end(), self.applied.clone());
-        let new = || Frozen { from, held, senders: VecDeque::new(), bytes: 0, full: false };
-        self.frozen.get_or_insert_with(new);
+        if self.frozen.is_none() {
+            let from = self.log.end();
+            let held = self.applied.clone();
+            self.frozen = Some(Frozen { from, held, senders: VecDeque::new(), bytes: 0, full: false });
+        }
     }
 
     /// Ends the freeze if no deferred updates are left. Returns whether the node is no longer frozen.
@@ -67,10 +69,13 @@ impl State {
     /// Stages the oldest deferred update, if there is one.
     pub(in crate::proto) fn stage_deferred(&mut self, config: &Config) -> Option<DeferredUpdate> {
         let frozen = self.frozen.as_ref()?;
-        let (from, (update, _)) = (*frozen.senders.front()?, self.log.get(frozen.from)?);
+        let from = *frozen.senders.front()?;
+        let (update, _) = self.log.get(frozen.from)?;
         let staged = self.doc.stage(update.bytes, &config.update_limits());
         staged.expect("a deferred update was decoded when it arrived");
-        let (number, group, cost) = (update.number, update.group.cloned(), update.cost());
+        let number = update.number;
+        let group = update.group.cloned();
+        let cost = update.cost();
         Some(DeferredUpdate { number, group, from, cost })
     }
 

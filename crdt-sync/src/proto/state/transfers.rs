@@ -118,8 +118,12 @@ impl State {
     /// Starts to save the state before the first update. The log then follows it as records.
     pub(in crate::proto) fn save_empty(&mut self, config: &Config) {
         debug_assert!(self.is_all_in_log());
-        let nothing = CausalContext::default;
-        let head = Head { end: 0, updates: nothing(), parts: nothing(), is_compact: self.doc.is_compact() };
+        let head = Head {
+            end: 0,
+            updates: CausalContext::default(),
+            parts: CausalContext::default(),
+            is_compact: self.doc.is_compact(),
+        };
         self.stop_saving();
         self.take_only_update();
         self.saving = Some(Saving::begin(&mut self.doc, (head, Some(Vec::new())), self.claims, config));

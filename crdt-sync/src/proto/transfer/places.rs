@@ -41,6 +41,20 @@ struct Ticket {
     doublings: u32,
 }
 
+impl Ticket {
+    /// Returns whether the guest still asks for a place, and has waited for `walk_timeout`.
+    fn is_overdue(&self, now: Duration, config: &Config) -> bool {
+        let is_present =
+            self.refused.is_some_and(|at| now.saturating_sub(at) <= config.walk_retry * PRESENCE);
+        is_present && now.saturating_sub(self.since) >= config.walk_timeout
+    }
+
+    /// Returns the time from which a waiting guest may replace this running transfer.
+    fn end_of_turn(&self, config: &Config) -> Duration {
+        self.since.saturating_add(config.walk_timeout * (TURN << self.doublings))
+    }
+}
+
 impl GuestPlaces {
     /// Answers a request. `served` are the other guests with a running transfer.
     pub(in crate::proto) fn admit<'a>(
@@ -64,7 +78,8 @@ impl GuestPlaces {
         if admission != Admission::Wait
             && let Some(ticket) = self.tickets.get_mut(&guest)
         {
-            (ticket.since, ticket.refused) = (now, None);
+            ticket.since = now;
+            ticket.refused = None;
         }
         admission
     }
@@ -80,11 +95,7 @@ impl GuestPlaces {
         let places = config.max_donor_walks.max(2);
         let share = places / 2;
         let held = |guest| served.iter().filter(|other| name_of(**other) == name_of(guest)).count();
-        let is_overdue = |ticket: &Ticket| {
-            let is_present = |at: Duration| now.saturating_sub(at) <= config.walk_retry * PRESENCE;
-            ticket.refused.is_some_and(is_present) && now.saturating_sub(ticket.since) >= config.walk_timeout
-        };
-        let overdue = self.tickets.iter().filter(|(_, ticket)| is_overdue(ticket));
+        let overdue = self.tickets.iter().filter(|(_, ticket)| ticket.is_overdue(now, config));
         let first = overdue.min_by_key(|(id, ticket)| (held(**id), ticket.since)).map(|(id, _)| *id);
 
         let reserved = first.filter(|first| *first != guest && held(*first) < share);
@@ -96,12 +107,9 @@ impl GuestPlaces {
         if first != Some(guest) {
             return Admission::Wait;
         }
-        let end_of_turn = |other: &PeerId| {
-            let ticket = self.tickets.get(other)?;
-            Some((ticket.since.saturating_add(config.walk_timeout * (TURN << ticket.doublings)), *other))
-        };
         let rivals = served.iter().filter(|other| !has_share || is_namesake(**other));
-        match rivals.filter_map(end_of_turn).min() {
+        let turns = rivals.filter_map(|rival| Some((self.tickets.get(rival)?.end_of_turn(config), *rival)));
+        match turns.min() {
             Some((end, other)) if end <= now => Admission::Replace(other),
             _ => Admission::Wait,
         }

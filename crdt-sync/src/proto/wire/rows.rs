@@ -25,7 +25,8 @@ impl Rows {
         let shared = row.iter().zip(&self.last).take(MAX_SHARED).take_while(|(new, old)| new == old).count();
         self.bytes.count(shared);
         self.bytes.bytes(&row[shared..]);
-        (self.count, self.last) = (self.count + 1, row);
+        self.count += 1;
+        self.last = row;
     }
 
     /// Returns the size of the lines in bytes.
