@@ -37,7 +37,7 @@ use crdt_core::clock::CausalContext;
 use crdt_core::codec::Shape;
 use siphasher::sip::SipHasher24;
 
-use super::{FrameError, Kind, VERSIONS};
+use super::{FrameError, Kind, OLDEST_VERSION, VERSION};
 use crate::proto::config::{Config, PeerLimits};
 use crate::proto::error::PeerError;
 use crate::proto::wire::vector;
@@ -168,9 +168,9 @@ impl Hello {
 
     pub(crate) fn encode(&self, config: &Config) -> Vec<u8> {
         let mut to = Writer::default();
-        to.u8(VERSIONS.0);
+        to.u8(OLDEST_VERSION);
         to.u8(Kind::Hello as u8);
-        to.u8(VERSIONS.1);
+        to.u8(VERSION);
         to.number(self.features);
         to.bytes(config.cluster.as_bytes());
         to.raw(&self.nonce);
@@ -203,7 +203,8 @@ impl Hello {
         let fingerprint = u128::from_le_bytes(from.array()?);
         let updates = vector::read(&mut from)?;
         from.finish()?;
-        let (volatile, partial) = (flags & 1 != 0, flags & 2 != 0);
+        let volatile = flags & 1 != 0;
+        let partial = flags & 2 != 0;
         Ok(Self { features, nonce, accepts, volatile, partial, fingerprint, updates })
     }
 
@@ -231,12 +232,14 @@ fn head<'a>(
 }
 
 fn agree_on_version(from: &mut Reader<'_>) -> Result<(), PeerError> {
-    let (oldest, _kind, newest) = (from.u8()?, from.u8()?, from.u8()?);
+    let oldest = from.u8()?;
+    let _kind = from.u8()?;
+    let newest = from.u8()?;
     if oldest > newest {
         return Err(FrameError::Value.into());
     }
-    if oldest > VERSIONS.1 || newest < VERSIONS.0 {
-        return Err(PeerError::Version { ours: VERSIONS, theirs: (oldest, newest) });
+    if oldest > VERSION || newest < OLDEST_VERSION {
+        return Err(PeerError::Version { ours: (OLDEST_VERSION, VERSION), theirs: (oldest, newest) });
     }
     Ok(())
 }
@@ -251,7 +254,8 @@ fn agree_on_name(from: &mut Reader<'_>, authenticated: &str) -> Result<(), PeerE
     if announced.is_empty() || announced == authenticated {
         return Ok(());
     }
-    let (authenticated, announced) = (authenticated.to_owned(), announced.to_owned());
+    let authenticated = authenticated.to_owned();
+    let announced = announced.to_owned();
     Err(PeerError::Name { authenticated, announced })
 }
 
