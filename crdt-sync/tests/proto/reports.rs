@@ -5,6 +5,8 @@ use std::time::Duration;
 use crdt_core::{Json, OrSet};
 use crdt_sync::proto::{Config, Engine, Now, PeerId, Stored};
 
+use super::lab::Lab;
+
 type Set = Engine<OrSet<u8>>;
 
 /// A node with a store, and two guests.
@@ -132,4 +134,39 @@ fn a_large_first_write_is_its_own_snapshot_unless_another_write_follows() {
             (engine.doc().fingerprint(), engine.token())
         );
     }
+}
+
+#[test]
+fn the_snapshot_of_a_large_first_write_has_the_updates_of_a_freeze() {
+    let mut config = Config::new("c");
+    config.store_log_bytes = 1 << 10;
+    let mut stored = Stored::default();
+    let mut lab = Lab::<Json>::new(&["peer"], &config);
+    lab.recover("node", &config, &stored);
+    let now = Now::default();
+    let value = |key: usize| format!("{key:04} ").repeat(40);
+    let import = lab.engine("node").update(now, |json| {
+        for key in 0..1_000 {
+            json.entry(&key.to_string()).unwrap().set(value(key)).unwrap();
+        }
+    });
+    import.unwrap();
+
+    // The store is slow, and gets its first batch only after the freeze.
+    lab.engine("node").freeze(now);
+    lab.engine("peer").update(now, |json| json.entry("late").unwrap().set(true).unwrap()).unwrap();
+    lab.link("node", "peer");
+    lab.settle();
+    let node = lab.engine("node");
+    assert!(node.doc().get("late").is_none());
+    while !node.thaw(now) {}
+    while let Some(batch) = node.poll_persist() {
+        stored.apply(&batch);
+        node.persisted(now);
+    }
+
+    let loaded = Engine::<Json>::recover(config, [2; 32], now, &stored).unwrap();
+    assert_eq!(loaded.token().updates().len(), 2);
+    assert_eq!(loaded.doc().get("late").map(|late| late.value()), Some(true.into()));
+    assert_eq!(loaded.doc().get("999").unwrap().value(), crdt_core::json::Value::from(value(999)));
 }

@@ -81,7 +81,7 @@ impl State {
 
     /// Applies the oldest deferred update, which must be staged.
     pub(in crate::proto) fn apply_deferred(&mut self, held: &DeferredUpdate) {
-        self.doc.merge();
+        self.merge_staged();
         let applied = Arc::make_mut(&mut self.applied);
         match &held.group {
             Some(numbers) => applied.union_with(numbers),

@@ -207,9 +207,8 @@ impl State {
     /// Merges the staged delta, and records it as this update. No step can fail, so the document, the version vector
     /// and the log always agree.
     fn commit(&mut self, update: Update<'_>) {
-        self.take_only_update();
+        self.merge_staged();
         // The id counts even if the merge changes nothing. Otherwise peers would send the update forever.
-        self.doc.merge();
         update.add_to(Arc::make_mut(&mut self.applied));
         self.log.push(update);
         self.vector_changed();
@@ -261,12 +260,18 @@ impl State {
             return Ok(None);
         }
         let bytes = encode_update(&self.doc, max_bytes, config)?;
-        self.doc.merge();
+        self.merge_staged();
         Ok(Some(bytes))
     }
 
     /// Merges a staged delta of a checked guest. It has no update id, so no update is marked as applied.
     pub(super) fn merge_change(&mut self) {
+        self.merge_staged();
+    }
+
+    /// Merges the staged delta into the document. Every such merge goes through this function.
+    fn merge_staged(&mut self) {
+        // Otherwise the next snapshot would claim this delta, and contain only the first write.
         self.take_only_update();
         self.doc.merge();
     }
