@@ -75,7 +75,7 @@ impl JsonEditor<'_> {
     pub(super) fn write_receipt(&self, amount: i128) {
         if let Some(step) = self.next_step().filter(|_| amount != 0) {
             let stamp = self.stamp_of_run().unwrap_or_else(|| self.tx.stamp(None));
-            self.write_note(self.unused_topic((RECEIPT, step, 0)), stamp, amount);
+            self.write_note(self.unused_topic(notes::receipt_topic(step)), stamp, amount);
         }
     }
 
@@ -118,7 +118,7 @@ impl JsonEditor<'_> {
     pub(super) fn remove_number_notes(&self) {
         // The root of a map has no receipts, and many other notes.
         if !self.count.is_untouched() || !self.stocks.is_untouched() {
-            self.remove_notes(|topic| *topic == START || topic.0 == RECEIPT);
+            self.remove_notes(|topic| *topic == START || notes::subject(*topic) == RECEIPT);
         } else if !self.notes.is_untouched() {
             self.note(START).clear();
         }

@@ -3,9 +3,7 @@
 //! A replica that lacks a document cannot know whether another one has it. So the values of a creation get a *weak* stamp. It
 //! lies in 1970 and falls with time, so the ordinary merge of every version gives the right order.
 
-use core::hash::Hasher;
-
-use super::node::notes::{self, CLAIM, ORIGINAL, RUN, Topic};
+use super::node::notes::{self, CLAIM, RUN, Topic};
 use super::{Json, JsonEditor, Step};
 use crate::clock::Stamp;
 use crate::doc::Doc;
@@ -14,7 +12,7 @@ use crate::dot::ReplicaId;
 /// Weak stamps are below this one, and above its half.
 const WEAK: u64 = 1 << 48;
 /// The claim of each creation with a text. Its note [`RUN`] has the number of the first dot.
-pub(super) const CREATION: Topic = (CLAIM, 0, 0);
+pub(super) const CREATION: Topic = notes::request_topic(CLAIM, (0, 0));
 
 /// Returns the weak stamp for a time.
 pub(super) fn weak(time: Stamp) -> Stamp {
@@ -26,15 +24,11 @@ pub(super) fn strengthened(stamp: Stamp) -> Stamp {
     if (WEAK / 2..WEAK).contains(&stamp.to_bits()) { Stamp::from_bits(WEAK) } else { stamp }
 }
 
-fn original(text: &str) -> Topic {
-    (ORIGINAL, notes::hash(|hasher| hasher.write(text.as_bytes())), 0)
-}
-
 impl Doc<Json> {
     /// Returns whether an earlier creation than that of `writer` has put this text here. It can have been edited since.
     pub(super) fn has_original(&self, path: &[Step<'_>], text: &str, writer: ReplicaId) -> bool {
         let node = self.stored_below(path);
-        let notes = node.and_then(|node| node.note_place(original(text)));
+        let notes = node.and_then(|node| node.note_place(notes::original_topic(text)));
         let writers = notes.into_iter().flat_map(|notes| notes.dots()).map(|dot| self.ids().dot(dot).replica);
         writers.skip_while(|other| *other != writer).nth(1).is_some()
     }
@@ -53,7 +47,7 @@ impl JsonEditor<'_> {
             self.tx.json.has_text.set(true);
             // The repair of a request with a key must keep the same copy.
             let stamp = self.tx.run.get().map_or_else(|| self.tx.stamp(None), |run| run.stamp);
-            self.write_note(original(text), stamp, 0);
+            self.write_note(notes::original_topic(text), stamp, 0);
         }
     }
 
@@ -64,7 +58,7 @@ impl JsonEditor<'_> {
         if let Some((_, first)) = self.tx.json.creation.take().filter(|_| self.tx.json.has_text.get()) {
             let stamp = self.tx.stamp(None);
             self.write_note(CREATION, stamp, 0);
-            self.write_note((RUN, CREATION.1, CREATION.2), stamp, first.into());
+            self.write_note(notes::with_subject(CREATION, RUN), stamp, first.into());
         }
     }
 }

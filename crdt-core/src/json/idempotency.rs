@@ -17,12 +17,12 @@ use alloc::vec::Vec;
 use siphasher::sip128::SipHasher24;
 
 use super::creation::{CREATION, weak};
-use super::node::notes::{self, ANSWER, CLAIM, LASTING, Note, RUN, Topic};
+use super::node::notes::{self, ANSWER, CLAIM, Claim, Identity, LASTING, Note, RUN, Topic};
 use super::{Content, Error, Json, JsonEditor, Kind, Step, Value, Write};
 use crate::clock::{CausalContext, Stamp};
 use crate::doc::{Delta, Doc};
 use crate::dot::{Dot, ReplicaId};
-use crate::register::{Latest, Stamped};
+use crate::register::Latest;
 use crate::sort;
 use crate::view::{KeyedRun, LocalDot, Place};
 
@@ -94,7 +94,7 @@ impl Request {
     }
 
     fn topic(&self, subject: u8) -> Topic {
-        (subject, self.key.0, self.key.1)
+        notes::request_topic(subject, self.key)
     }
 }
 
@@ -196,7 +196,8 @@ impl JsonEditor<'_> {
             self.forget_keys(stamp, request.kept_millis);
         }
         let is_upgraded = self.tx.json.is_upgraded.get();
-        self.note(request.topic(CLAIM)).write(Stamped { stamp, value: (is_upgraded, hash) });
+        let identity = if is_upgraded { Identity::Key } else { Identity::KeyAndContent };
+        self.note(request.topic(CLAIM)).write(Claim { identity, content: hash }.stamped(stamp));
         if request.is_lasting {
             self.write_note(request.topic(LASTING), stamp, hash.into());
         }
@@ -251,7 +252,7 @@ impl JsonEditor<'_> {
         let Some(base) = self.base else { return };
         let millis = |place: &Place<Note, Latest>| place.first().map_or(0, |note| note.stamp.millis());
         let oldest_kept = |subject: u8, kept: usize| {
-            let notes = base.notes().filter(|(topic, _)| topic.0 == subject);
+            let notes = base.notes().filter(|(topic, _)| notes::subject(**topic) == subject);
             let mut times: Vec<u64> = notes.map(|(_, place)| millis(place)).collect();
             times.len().checked_sub(kept).map(|at| *times.select_nth_unstable(at).1)
         };
@@ -260,11 +261,13 @@ impl JsonEditor<'_> {
         let lasting_end =
             time.saturating_sub(LASTING_MILLIS).max(oldest_kept(LASTING, LASTING_KEYS).unwrap_or(0));
         let is_old = |topic: &Topic, place| {
-            let end = if topic.0 == LASTING { lasting_end } else { time.saturating_sub(kept_millis) };
-            [CLAIM, LASTING, RUN, ANSWER[0], ANSWER[1]].contains(&topic.0)
+            let subject = notes::subject(*topic);
+            let claim = notes::with_subject(*topic, CLAIM);
+            let end = if subject == LASTING { lasting_end } else { time.saturating_sub(kept_millis) };
+            [CLAIM, LASTING, RUN, ANSWER[0], ANSWER[1]].contains(&subject)
                 && millis(place) < end
-                && (CLAIM, topic.1, topic.2) != CREATION
-                && !base.is_reused((CLAIM, topic.1, topic.2))
+                && claim != CREATION
+                && !base.is_reused(claim)
         };
         let old = base.notes().filter(|(topic, place)| is_old(topic, place));
         let mut dots: Vec<_> = old.flat_map(|(_, place)| place.dots()).collect();
@@ -276,8 +279,8 @@ impl JsonEditor<'_> {
     /// Ends the conflicts of keys. Each then stands for its first request.
     pub(super) fn accept_reused_keys(&self) {
         for (topic, claims) in self.base.into_iter().flat_map(Json::reused_keys) {
-            let first = claims.iter().next_back().map(|claim| claim.value);
-            self.note(topic).retain(|claim| Some(claim.value) == first);
+            let first = claims.iter().next_back().map(Claim::of);
+            self.note(topic).retain(|claim| Some(Claim::of(claim)) == first);
         }
     }
 }
@@ -293,7 +296,7 @@ impl Json {
         match claims.peek() {
             None => Ok(false),
             Some(_) => claims
-                .any(|claim| request.hashes.contains(&claim.value.1))
+                .any(|claim| request.hashes.contains(&Claim::of(claim).content))
                 .then_some(true)
                 .ok_or(Error::KeyReused),
         }
@@ -303,7 +306,8 @@ impl Json {
     #[doc(hidden)]
     #[must_use]
     pub fn answer(&self, request: &Request) -> Option<u128> {
-        let half = |subject| Some(u128::from(self.notes_on(request.topic(subject)).last()?.value.1));
+        let half =
+            |subject| Some(u128::from(notes::magnitude(self.notes_on(request.topic(subject)).last()?)));
         Some(half(ANSWER[0])? << 64 | half(ANSWER[1])?)
     }
 
@@ -316,7 +320,7 @@ impl Json {
 
     /// Returns whether different requests have run with the key of this claim.
     pub(super) fn is_reused(&self, claim: Topic) -> bool {
-        let mut hashes = self.notes_on(claim).map(|claim| claim.value.1);
+        let mut hashes = self.notes_on(claim).map(|claim| Claim::of(claim).content);
         hashes.next().is_some_and(|first| hashes.any(|hash| hash != first))
     }
 
@@ -327,8 +331,11 @@ impl Json {
 
 /// Returns a value that is equal for those claims of a key that are runs of one request.
 fn request_of(claim: &Note) -> Option<u64> {
-    let (is_by_key, hash) = claim.value;
-    (!is_by_key).then_some(hash)
+    let claim = Claim::of(claim);
+    match claim.identity {
+        Identity::Key => None,
+        Identity::KeyAndContent => Some(claim.content),
+    }
 }
 
 /// The live entries of a run that has written values or characters.
@@ -387,7 +394,7 @@ impl Doc<Json> {
     }
 
     fn run_of(&self, topic: Topic, claim: LocalDot, stable: &CausalContext) -> Option<Run> {
-        let ends = self.note_place((RUN, topic.1, topic.2))?;
+        let ends = self.note_place(notes::with_subject(topic, RUN))?;
         let is_own = |dot: &LocalDot| dot.replica() == claim.replica() && dot.seq() > claim.seq();
         // One writer can run a request on several copies. Each run then ends before the writer's next claim.
         let (end, note) =
@@ -398,8 +405,8 @@ impl Doc<Json> {
         let (claim, mut dots) = (self.ids().dot(claim), CausalContext::default());
         let (first, doubtful) = match topic {
             // The stamps of its values decide already.
-            CREATION => (note.value.1.clamp(1, claim.seq), Some(u64::MAX)),
-            _ => (claim.seq, (!stable.contains(claim)).then_some(note.value.1)),
+            CREATION => (notes::magnitude(note).clamp(1, claim.seq), Some(u64::MAX)),
+            _ => (claim.seq, (!stable.contains(claim)).then_some(notes::magnitude(note))),
         };
         dots.insert_range(claim.replica, first, end.seq());
         Some(Run {

@@ -13,7 +13,7 @@ use alloc::vec::Vec;
 use core::convert::Infallible;
 use core::hash::Hasher;
 
-use super::node::notes::{self, BID, OPEN, SHARE, Topic, UNITS};
+use super::node::notes::{self, BID, BidKey, OPEN, SHARE, ShareKey, Topic, UNITS, Units, UnitsKey};
 use super::{Json, JsonEditor};
 use crate::clock::{CausalContext, Stamp};
 use crate::doc::{Delta, Doc};
@@ -45,7 +45,7 @@ impl Taker {
     }
 
     fn topic(&self, delivery: &Delivery<'_>) -> Topic {
-        (SHARE, delivery.id, self.name << 32 | u64::from(self.list()))
+        ShareKey { delivery: delivery.id, member: self.name as u32, list: self.list() }.topic()
     }
 
     fn is_due(&self, delivery: &Delivery<'_>) -> bool {
@@ -54,14 +54,19 @@ impl Taker {
 
     fn share(&self, delivery: &Delivery<'_>, document: u64) -> u64 {
         if self.list() == NO_LIST
-            || delivery.shares().any(|(key, units)| units > 0 && key as u32 != self.list())
+            || delivery.shares().any(|(key, units)| units > 0 && key.list != self.list())
         {
             return 0;
         }
         // With a fixed order, one keeper would get each delivery of a single unit.
         let order = |name: u64| notes::hash_of(&[document, delivery.id, name]);
         let rank = self.members.iter().filter(|name| order(**name) < order(self.name)).count();
-        delivery.topic.2.saturating_sub(rank as u64).div_ceil(self.members.len() as u64).min(delivery.rest())
+        delivery
+            .key
+            .units
+            .saturating_sub(rank as u64)
+            .div_ceil(self.members.len() as u64)
+            .min(delivery.rest())
     }
 }
 
@@ -72,8 +77,8 @@ fn hash(name: &str) -> u64 {
 /// An open delivery.
 struct Delivery<'a> {
     node: &'a Json,
-    /// The topic of its notes [`OPEN`].
-    topic: Topic,
+    /// The key of its notes [`OPEN`] and [`UNITS`].
+    key: UnitsKey,
     id: u64,
     counter: u64,
 }
@@ -87,17 +92,19 @@ impl Delivery<'_> {
     }
 
     /// Returns the key and the units of each share.
-    fn shares(&self) -> impl Iterator<Item = (u64, u64)> {
-        self.topics(SHARE)
-            .flat_map(|topic| self.node.notes_on(topic).map(move |note| (topic.2, note.value.1)))
+    fn shares(&self) -> impl Iterator<Item = (ShareKey, u64)> {
+        self.topics(SHARE).flat_map(|topic| {
+            self.node.notes_on(topic).map(move |note| (ShareKey::of(topic), notes::magnitude(note)))
+        })
     }
 
     fn rest(&self) -> u64 {
-        let (_, step, units) = self.topic;
         // A backup can bring a further run of a closed delivery.
-        let was_closed =
-            self.node.notes_on((UNITS, step, units)).count() > self.node.notes_on(self.topic).count();
-        if was_closed { 0 } else { self.shares().fold(units, |rest, (_, taken)| rest.saturating_sub(taken)) }
+        let runs = self.node.notes_on(self.key.topic(UNITS)).count();
+        if runs > self.node.notes_on(self.key.topic(OPEN)).count() {
+            return 0;
+        }
+        self.shares().fold(self.key.units, |rest, (_, taken)| rest.saturating_sub(taken))
     }
 
     fn has_shares_left(&self) -> bool {
@@ -119,7 +126,7 @@ impl Json {
     pub fn awaits_share_of(&self, member: &str) -> bool {
         let name = hash(member) as u32;
         self.has_delivery(&|it| {
-            it.topics(SHARE).all(|topic| (topic.2 >> 32) as u32 != name) && it.has_shares_left()
+            it.topics(SHARE).all(|topic| ShareKey::of(topic).member != name) && it.has_shares_left()
         })
     }
 
@@ -132,8 +139,10 @@ impl Json {
 
     fn deliveries(&self) -> impl Iterator<Item = Delivery<'_>> {
         self.indexed_notes(OPEN).filter_map(|(topic, runs)| {
-            let (id, counter) = (notes::hash_of(&[topic.1, topic.2]), runs.iter().next_back()?.value.1);
-            Some(Delivery { node: self, topic, id, counter })
+            let key = UnitsKey::of(topic);
+            let id = notes::hash_of(&[key.step, key.units]);
+            let counter = Units::of(runs.iter().next_back()?).counter;
+            Some(Delivery { node: self, key, id, counter })
         })
     }
 
@@ -191,18 +200,21 @@ impl Doc<Json> {
             let mut dots = delivery.node.note_place(topic).into_iter().flat_map(|place| place.dots());
             dots.all(|dot| stable.contains(self.ids().dot(dot)))
         };
-        let lowest =
-            |delivery: &Delivery<'_>| delivery.topics(BID).find(|bid| taker.members.contains(&bid.2));
+        let lowest = |delivery: &Delivery<'_>| {
+            delivery.topics(BID).map(BidKey::of).find(|bid| taker.members.contains(&bid.member))
+        };
         let is_due = |it: &Delivery<'_>| {
-            let has_won = |bid: Topic| bid.2 == taker.name && is_stable(it, bid);
-            is_stable(it, it.topic) && (it.rest() == 0 || lowest(it).map_or(taker.list() != NO_LIST, has_won))
+            let has_won = |bid: BidKey| bid.member == taker.name && is_stable(it, bid.topic());
+            is_stable(it, it.key.topic(OPEN))
+                && (it.rest() == 0 || lowest(it).map_or(taker.list() != NO_LIST, has_won))
         };
         self.stage_deliveries(taker, most, &is_due, &|json, delivery| {
             if delivery.rest() > 0 && lowest(delivery).is_none() {
-                return json.write_note((BID, delivery.id, taker.name), Stamp::default(), 0);
+                let bid = BidKey { delivery: delivery.id, member: taker.name };
+                return json.write_note(bid.topic(), Stamp::default(), 0);
             }
             json.stocks.open().entry(&delivery.counter).draw(taker.id, delivery.rest());
-            let topics = delivery.topics(SHARE).chain(delivery.topics(BID)).chain([delivery.topic]);
+            let topics = delivery.topics(SHARE).chain(delivery.topics(BID)).chain([delivery.key.topic(OPEN)]);
             topics.for_each(|topic| json.note(topic).clear());
         })
     }

@@ -10,14 +10,15 @@
 
 use alloc::vec::Vec;
 
-use super::node::notes::{self, ACCEPTED, BID, HOLD, OPEN, RECEIPT, SHARE, START, UNITS};
+use super::node::notes::{
+    self, ACCEPTED, BID, HOLD, Movement, OPEN, RECEIPT, SHARE, START, UNITS, Units, UnitsKey,
+};
 use super::node::register::Atom;
 use super::{Error, Json, JsonEditor, JsonEntry, Kind};
 use crate::clock::{CausalContext, Stamp};
 use crate::counter::{BoundedCounterEditor, Correction, POOL, PnCounter};
 use crate::doc::{Delta, Doc};
 use crate::dot::ReplicaId;
-use crate::register::Stamped;
 use crate::view::{Crdt, LocalDot, Place};
 
 /// The stamp of the notes of a delivery into the pool. The order of its runs does not matter.
@@ -65,19 +66,26 @@ impl Json {
     fn corrections(&self, stock: u64) -> Vec<Correction> {
         let Some(index) = self.note_index() else { return Vec::new() };
         let mut corrections = Vec::new();
-        for ((_, _, units), runs) in self.indexed_notes(UNITS) {
+        for (topic, runs) in self.indexed_notes(UNITS) {
+            let units = UnitsKey::of(topic).units;
             let later = runs.dots().zip(runs.iter()).take(runs.len() - 1);
-            corrections.extend(later.filter(|(_, run)| run.value.1 == stock).map(|(dot, run)| {
-                let void = if run.value.0 { Correction::VoidSale } else { Correction::VoidDelivery };
+            corrections.extend(later.filter(|(_, run)| Units::of(run).counter == stock).map(|(dot, run)| {
+                let void = match Units::of(run).movement {
+                    Movement::Sale => Correction::VoidSale,
+                    Movement::Delivery => Correction::VoidDelivery,
+                };
                 void(if run.stamp == POOLED { POOL } else { index.writer(dot) }, units)
             }));
         }
-        for ((_, step, units), holds) in self.indexed_notes(HOLD) {
-            let first = self.note_place((UNITS, step, units)).and_then(|runs| runs.dots().last());
+        for (topic, holds) in self.indexed_notes(HOLD) {
+            let key = UnitsKey::of(topic);
+            let first = self.note_place(key.topic(UNITS)).and_then(|runs| runs.dots().last());
             let counts = |dot: &LocalDot| first.is_none_or(|first| first.replica() == dot.replica());
-            let held =
-                holds.dots().zip(holds.iter()).filter(|(dot, hold)| hold.value.1 == stock && counts(dot));
-            corrections.extend(held.map(|(dot, _)| Correction::Hold(index.writer(dot), units)));
+            let held = holds
+                .dots()
+                .zip(holds.iter())
+                .filter(|(dot, hold)| Units::of(hold).counter == stock && counts(dot));
+            corrections.extend(held.map(|(dot, _)| Correction::Hold(index.writer(dot), key.units)));
         }
         corrections
     }
@@ -106,7 +114,7 @@ impl Json {
         let added = self.parts()?.count.get().map_or(0, PnCounter::value);
         let starts: i128 = self.notes_on(START).map(notes::number).sum();
         // A request counts once, and in the stock if one of its runs has found that.
-        let receipts = self.notes().filter(|(topic, _)| topic.0 == RECEIPT);
+        let receipts = self.notes().filter(|(topic, _)| notes::subject(**topic) == RECEIPT);
         let copies =
             receipts.flat_map(|(topic, runs)| runs.iter().skip(usize::from(!self.has_twin(*topic, runs))));
         Some(added.saturating_sub(starts + copies.map(notes::number).sum::<i128>()))
@@ -270,11 +278,13 @@ impl<'a> JsonEditor<'a> {
             return;
         }
         self.stocks.open().entry(&own.counter).pool(own.units, units);
-        let [old, new] = [own.units, units].map(|units| self.unused_topic((UNITS, own.step, units)).1);
+        let old = self.unused_units_key(UnitsKey { step: own.step, units: own.units });
+        let new = self.unused_units_key(UnitsKey { step: own.step, units });
+        let delivery = Units { movement: Movement::Delivery, counter: own.counter };
         for subject in [UNITS, OPEN] {
-            self.note((subject, old, own.units)).clear();
+            self.note(old.topic(subject)).clear();
             if units > 0 {
-                self.write_note((subject, new, units), POOLED, own.counter.into());
+                self.note(new.topic(subject)).write(delivery.stamped(POOLED));
             }
         }
         self.place.pooled.set(Some(Pooled { units, ..own }));
@@ -318,12 +328,13 @@ impl<'a> JsonEditor<'a> {
     /// Notes that a step of a request has changed the counter with this id, and holds the units of a delivery.
     fn note_units(&self, step: u64, id: u64, amount: i128) {
         let Some(run) = self.tx.run.get().filter(|_| amount != 0) else { return };
-        let (_, step, units) = self.unused_topic((UNITS, step, amount.unsigned_abs() as u64));
+        let key = self.unused_units_key(UnitsKey { step, units: amount.unsigned_abs() as u64 });
+        let movement = if amount < 0 { Movement::Sale } else { Movement::Delivery };
         // With the stamp of the claim, all steps have the same first run.
-        let note = Stamped { stamp: run.stamp, value: (amount < 0, id) };
-        self.note((UNITS, step, units)).write(note.clone());
+        let note = Units { movement, counter: id }.stamped(run.stamp);
+        self.note(key.topic(UNITS)).write(note.clone());
         if amount > 0 {
-            self.note((HOLD, step, units)).write(note);
+            self.note(key.topic(HOLD)).write(note);
             self.stocks.open().entry(&id).draw_attention();
         }
     }
@@ -333,7 +344,8 @@ impl<'a> JsonEditor<'a> {
         self.place.pooled.set(None);
         if !self.stocks.is_untouched() {
             self.stocks.open().iter().for_each(|(_, stock)| stock.discard());
-            self.remove_notes(|topic| [UNITS, HOLD, OPEN, SHARE, BID, ACCEPTED.0].contains(&topic.0));
+            let subjects = [UNITS, HOLD, OPEN, SHARE, BID, notes::subject(ACCEPTED)];
+            self.remove_notes(|topic| subjects.contains(&notes::subject(*topic)));
         }
     }
 }

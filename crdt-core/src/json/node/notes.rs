@@ -1,11 +1,14 @@
 //! Entries of a node that are no part of its value.
 //!
+//! A note has a [`Topic`], a stamp, a flag and a number. Topics and values are stored as tuples, whose parts have another
+//! meaning for each subject. Only this module takes them apart. Other modules use types such as [`UnitsKey`] and [`Claim`].
+//!
 //! Version 0.1.1 keeps them as entries of an unknown field. Later versions keep the notes of subjects that they do not know.
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
-use core::hash::Hash;
+use core::hash::{Hash, Hasher};
 
 use siphasher::sip::SipHasher13;
 
@@ -22,7 +25,7 @@ pub(in crate::json) type Notes = OrMap<Topic, Place<Note, Latest>>;
 /// A *subject*, which is one of the constants below, and a key of 128 bits.
 pub(in crate::json) type Topic = (u8, u64, u64);
 
-/// A number: whether it is negative, and its absolute value.
+/// A flag and a number. They are a [`Claim`], [`Units`], or else the sign and the absolute value of a [`number`].
 pub(in crate::json) type Note = Stamped<(bool, u64)>;
 
 /// At the root: removed values stay removed.
@@ -31,7 +34,7 @@ pub(in crate::json) const MARKER: Topic = (0, 0, 0);
 pub(in crate::json) const START: Topic = (1, 0, 0);
 /// At a counter or a stock: the amount of an addition, by the name of its step.
 pub(in crate::json) const RECEIPT: u8 = 2;
-/// At the root: the hash of a request that has run, by the hash of its key. The sign says that only the key names its steps.
+/// At the root: the [`Claim`] of a request that has run, by the hash of its key.
 pub(in crate::json) const CLAIM: u8 = 3;
 /// At the root: the number of an update, by its replica id.
 pub(in crate::json) const FLOOR: u8 = 4;
@@ -39,7 +42,7 @@ pub(in crate::json) const FLOOR: u8 = 4;
 pub(in crate::json) const RUN: u8 = 5;
 /// At the root: the two halves of the answer to a request, by the hash of its key.
 pub(in crate::json) const ANSWER: [u8; 2] = [6, 7];
-/// At a stock: whether a run has sold or delivered, and the id of the counter. The key is the name of the step and the units.
+/// At a stock: the [`Units`] that a run has sold or delivered, by their [`UnitsKey`].
 pub(in crate::json) const UNITS: u8 = 8;
 /// At a stock: a copy of the note [`UNITS`] of a delivery, until all members have it.
 pub(in crate::json) const HOLD: u8 = 9;
@@ -49,12 +52,145 @@ pub(in crate::json) const ACCEPTED: Topic = (10, 0, 0);
 pub(in crate::json) const LASTING: u8 = 11;
 /// At a stock: a copy of the note [`UNITS`] of a delivery, while its units are being divided.
 pub(in crate::json) const OPEN: u8 = 12;
-/// At a stock: the units that a member has taken. The key is the delivery, and hashes of the member and of its list of keepers.
+/// At a stock: the units that a member has taken, by their [`ShareKey`].
 pub(in crate::json) const SHARE: u8 = 13;
-/// At a stock: a member bids for the rest of a delivery. The key is the delivery, and a hash of the member.
+/// At a stock: a member bids for the rest of a delivery. The [`BidKey`] names both.
 pub(in crate::json) const BID: u8 = 14;
 /// At a text: the creation of the document has written the content with this hash.
 pub(in crate::json) const ORIGINAL: u8 = 15;
+
+pub(in crate::json) fn subject((subject, ..): Topic) -> u8 {
+    subject
+}
+
+/// Returns the topic of another subject with the same key, such as the [`RUN`] of a [`CLAIM`].
+pub(in crate::json) fn with_subject((_, high, low): Topic, subject: u8) -> Topic {
+    (subject, high, low)
+}
+
+/// Returns the topic of a note about a request, from the two halves of the hash of its idempotency key.
+pub(in crate::json) const fn request_topic(subject: u8, (high, low): (u64, u64)) -> Topic {
+    (subject, high, low)
+}
+
+/// Returns the topic of the [`RECEIPT`] of the step with this name.
+pub(in crate::json) fn receipt_topic(step: u64) -> Topic {
+    (RECEIPT, step, 0)
+}
+
+/// Returns the topic of the note [`ORIGINAL`] for a text with this content.
+pub(in crate::json) fn original_topic(text: &str) -> Topic {
+    (ORIGINAL, hash(|hasher| hasher.write(text.as_bytes())), 0)
+}
+
+/// The key of the notes [`UNITS`], [`HOLD`] and [`OPEN`]. Runs of a step that move equally many units have one key.
+#[derive(Clone, Copy)]
+pub(in crate::json) struct UnitsKey {
+    /// The name of the step, which is equal in each run of its request.
+    pub(in crate::json) step: u64,
+    pub(in crate::json) units: u64,
+}
+
+impl UnitsKey {
+    pub(in crate::json) fn of((_, step, units): Topic) -> Self {
+        Self { step, units }
+    }
+
+    pub(in crate::json) fn topic(self, subject: u8) -> Topic {
+        (subject, self.step, self.units)
+    }
+}
+
+/// The key of a note [`SHARE`].
+#[derive(Clone, Copy)]
+pub(in crate::json) struct ShareKey {
+    pub(in crate::json) delivery: u64,
+    /// The lower half of the hash of the member's name.
+    pub(in crate::json) member: u32,
+    /// A hash of the list of keepers from which the member has computed its share.
+    pub(in crate::json) list: u32,
+}
+
+impl ShareKey {
+    pub(in crate::json) fn of((_, delivery, taker): Topic) -> Self {
+        Self { delivery, member: (taker >> 32) as u32, list: taker as u32 }
+    }
+
+    pub(in crate::json) fn topic(self) -> Topic {
+        (SHARE, self.delivery, u64::from(self.member) << 32 | u64::from(self.list))
+    }
+}
+
+/// The key of a note [`BID`]. The topics of the bids for one delivery ascend with `member`.
+#[derive(Clone, Copy)]
+pub(in crate::json) struct BidKey {
+    pub(in crate::json) delivery: u64,
+    /// The hash of the member's name.
+    pub(in crate::json) member: u64,
+}
+
+impl BidKey {
+    pub(in crate::json) fn of((_, delivery, member): Topic) -> Self {
+        Self { delivery, member }
+    }
+
+    pub(in crate::json) fn topic(self) -> Topic {
+        (BID, self.delivery, self.member)
+    }
+}
+
+/// The value of the notes [`UNITS`], [`HOLD`] and [`OPEN`]. The number of units is in the [`UnitsKey`].
+#[derive(Clone, Copy)]
+pub(in crate::json) struct Units {
+    pub(in crate::json) movement: Movement,
+    /// The id of the counter that the run has changed.
+    pub(in crate::json) counter: u64,
+}
+
+/// The direction in which a run has changed a stock.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(in crate::json) enum Movement {
+    Delivery,
+    Sale,
+}
+
+impl Units {
+    pub(in crate::json) fn of(note: &Note) -> Self {
+        let (is_sale, counter) = note.value;
+        Self { movement: if is_sale { Movement::Sale } else { Movement::Delivery }, counter }
+    }
+
+    pub(in crate::json) fn stamped(self, stamp: Stamp) -> Note {
+        Stamped { stamp, value: (self.movement == Movement::Sale, self.counter) }
+    }
+}
+
+/// The value of the notes [`CLAIM`] and [`LASTING`].
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(in crate::json) struct Claim {
+    pub(in crate::json) identity: Identity,
+    /// The hash of the content of the request.
+    pub(in crate::json) content: u64,
+}
+
+/// The parts of a request that name its steps. Runs count once if these parts are equal.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(in crate::json) enum Identity {
+    KeyAndContent,
+    /// The rule of version 0.1.4.
+    Key,
+}
+
+impl Claim {
+    pub(in crate::json) fn of(note: &Note) -> Self {
+        let (is_by_key, content) = note.value;
+        Self { identity: if is_by_key { Identity::Key } else { Identity::KeyAndContent }, content }
+    }
+
+    pub(in crate::json) fn stamped(self, stamp: Stamp) -> Note {
+        Stamped { stamp, value: (self.identity == Identity::Key, self.content) }
+    }
+}
 
 /// The few notes of a node that reads need. A node can have one other note for each request of the last minutes.
 #[derive(Clone, Default)]
@@ -75,18 +211,18 @@ impl Index {
         topic: Topic,
         added: Option<(&Ids, LocalDot)>,
     ) {
-        let least = match topic.0 {
+        let least = match subject(topic) {
             FLOOR | HOLD | OPEN | SHARE | BID => 1,
             CLAIM | RECEIPT | UNITS => 2,
             _ => return,
         };
-        if let Some((ids, dot)) = added.filter(|_| [UNITS, HOLD].contains(&topic.0)) {
+        if let Some((ids, dot)) = added.filter(|_| [UNITS, HOLD].contains(&subject(topic))) {
             index.get_or_insert_default().writers.insert(dot.replica(), ids.id(dot.replica()));
         }
         if notes.and_then(|notes| notes.get(&topic)).is_some_and(|place| place.len() >= least) {
             let index = index.get_or_insert_default();
             index.topics.insert(topic);
-            index.repeats += u64::from(topic.0 == CLAIM);
+            index.repeats += u64::from(subject(topic) == CLAIM);
         } else if let Some(index) = index {
             index.topics.remove(&topic);
         }
@@ -122,16 +258,22 @@ pub(in crate::json) fn has_marker(notes: &Notes) -> bool {
     notes.contains_key(&MARKER)
 }
 
+/// Returns the signed number of a note such as [`START`] or [`RECEIPT`].
 pub(in crate::json) fn number(note: &Note) -> i128 {
     let (is_negative, amount) = note.value;
     if is_negative { -i128::from(amount) } else { amount.into() }
+}
+
+/// Returns the number of a note without its sign. A [`FLOOR`], [`RUN`], [`ANSWER`] or [`SHARE`] is never written with one.
+pub(in crate::json) fn magnitude(note: &Note) -> u64 {
+    note.value.1
 }
 
 /// Returns a hash that is equal on all machines and in all releases.
 pub(in crate::json) fn hash(write: impl FnOnce(&mut SipHasher13)) -> u64 {
     let mut hasher = SipHasher13::new();
     write(&mut hasher);
-    core::hash::Hasher::finish(&hasher)
+    hasher.finish()
 }
 
 /// Returns such a hash of numbers.
@@ -172,8 +314,9 @@ impl Json {
 
     /// Returns whether a step has changed a stock in one run, and a counter in another one.
     pub(in crate::json) fn has_twin(&self, (subject, step, _): Topic, runs: &Place<Note, Latest>) -> bool {
-        let units = runs.first().map_or(0, |run| run.value.1);
-        self.note_place(if subject == UNITS { (RECEIPT, step, 0) } else { (UNITS, step, units) }).is_some()
+        let units = runs.first().map_or(0, magnitude);
+        let twin = if subject == UNITS { receipt_topic(step) } else { UnitsKey { step, units }.topic(UNITS) };
+        self.note_place(twin).is_some()
     }
 
     /// Calls `each` for the notes that are useless when all replicas have them: holds, those of steps that ran once, and
@@ -198,8 +341,10 @@ impl Json {
     fn spare_notes_of(&self, steps: &[u8], each: &mut dyn FnMut(&[LocalDot])) {
         let has_open = self.indexed_notes(OPEN).next().is_some();
         for (topic, place) in self.notes() {
-            let ran_once = steps.contains(&topic.0) && place.len() == 1 && !self.has_twin(*topic, place);
-            if ran_once || topic.0 == HOLD || [SHARE, BID].contains(&topic.0) && !has_open {
+            let subject = subject(*topic);
+            let ran_once = steps.contains(&subject) && place.len() == 1 && !self.has_twin(*topic, place);
+            let is_of_closed_delivery = [SHARE, BID].contains(&subject) && !has_open;
+            if ran_once || subject == HOLD || is_of_closed_delivery {
                 each(&place.dots().collect::<Vec<_>>());
             }
         }
@@ -209,11 +354,11 @@ impl Json {
     #[doc(hidden)]
     #[must_use]
     pub fn floor(&self) -> Vec<(ReplicaId, u64)> {
-        let floors = self.indexed_notes(FLOOR);
-        let id = |topic: Topic| ReplicaId::from_u128(u128::from(topic.1) << 64 | u128::from(topic.2));
-        floors
-            .map(|(topic, place)| (id(topic), place.iter().map(|note| note.value.1).max().unwrap_or(0)))
-            .collect()
+        let floors = self.indexed_notes(FLOOR).map(|((_, high, low), place)| {
+            let replica = ReplicaId::from_u128(u128::from(high) << 64 | u128::from(low));
+            (replica, place.iter().map(magnitude).max().unwrap_or(0))
+        });
+        floors.collect()
     }
 }
 
@@ -252,7 +397,7 @@ impl<'a> JsonEditor<'a> {
     #[doc(hidden)]
     pub fn raise_floor(&self, replica: ReplicaId, number: u64) {
         let topic = (FLOOR, (replica.as_u128() >> 64) as u64, replica.as_u128() as u64);
-        if self.note(topic).read(|notes| notes.iter().all(|note| note.value.1 < number)) {
+        if self.note(topic).read(|notes| notes.iter().all(|note| magnitude(note) < number)) {
             self.write_note(topic, Stamp::default(), number.into());
         }
     }
@@ -262,12 +407,17 @@ impl<'a> JsonEditor<'a> {
     }
 
     /// Returns a topic for a step without notes. After its key has expired, a request runs again beside its old notes.
-    pub(in crate::json) fn unused_topic(&self, mut topic: Topic) -> Topic {
+    pub(in crate::json) fn unused_topic(&self, (subject, mut step, units): Topic) -> Topic {
         let is_used = |topic| self.base.is_some_and(|base| base.note_place(topic).is_some());
-        while is_used(topic) || topic.0 == UNITS && is_used((OPEN, topic.1, topic.2)) {
-            topic.1 = hash_of(&[topic.1, 0]);
+        while is_used((subject, step, units)) || subject == UNITS && is_used((OPEN, step, units)) {
+            step = hash_of(&[step, 0]);
         }
-        topic
+        (subject, step, units)
+    }
+
+    /// Works like [`unused_topic`](Self::unused_topic) for the notes about units.
+    pub(in crate::json) fn unused_units_key(&self, key: UnitsKey) -> UnitsKey {
+        UnitsKey::of(self.unused_topic(key.topic(UNITS)))
     }
 
     pub(in crate::json) fn remove_notes(&self, is_chosen: impl Fn(&Topic) -> bool) {

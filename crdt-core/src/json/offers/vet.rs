@@ -1,7 +1,9 @@
 //! The entries that a guest may add to a node, or remove from it.
 
 use crate::dot::Dot;
-use crate::json::node::notes::{ACCEPTED, BID, CLAIM, HOLD, MARKER, OPEN, RECEIPT, SHARE, START, UNITS};
+use crate::json::node::notes::{
+    self, ACCEPTED, BID, CLAIM, Claim, HOLD, MARKER, Note, OPEN, RECEIPT, SHARE, START, Topic, UNITS,
+};
 use crate::json::node::parts::Json as Parts;
 use crate::json::node::register::Atom;
 use crate::json::{Json, JsonEntry, Kind};
@@ -19,31 +21,39 @@ pub(in crate::json) fn vet(
         JsonEntry::Value(written) if matches!(written.value, Atom::Stock(_)) => Err(STOCK),
         JsonEntry::Stocks(_) => Err(STOCK),
         // A counter beside a stock changes its number.
-        JsonEntry::Count(_) | JsonEntry::Notes((START, _)) if stock.is_some() => Err(STOCK),
-        JsonEntry::Notes(((RECEIPT, ..), _)) if stock.is_some_and(|stock| stock.has(Kind::Counter)) => {
-            Err(STOCK)
-        }
-        JsonEntry::Notes(((UNITS | HOLD, ..), _)) => Err(STOCK),
-        JsonEntry::Notes(((OPEN | SHARE | BID, ..), _)) if stock.is_some() => Err(STOCK),
+        JsonEntry::Count(_) if stock.is_some() => Err(STOCK),
+        JsonEntry::Notes((topic, _)) if changes_stock(*topic, stock) => Err(STOCK),
         // A `set` ends conflicts. The first claim of a key stays.
         JsonEntry::Notes((ACCEPTED, _)) if stock.is_some() => Ok(()),
-        JsonEntry::Notes((topic @ (CLAIM, ..), claim))
-            if of.is_removal()
-                && node
-                    .and_then(|node| node.notes_on(*topic).last())
-                    .is_some_and(|first| first.value != claim.value) =>
-        {
-            Ok(())
-        }
+        JsonEntry::Notes((topic, note)) if of.is_removal() && is_rival_claim(node, *topic, note) => Ok(()),
         JsonEntry::Notes((topic, _)) => {
             let is_allowed = match of.is_removal() {
-                true => of.is_nested || *topic == START || topic.0 == RECEIPT,
+                true => of.is_nested || *topic == START || notes::subject(*topic) == RECEIPT,
                 false => *topic == START || *topic == MARKER,
             };
             if is_allowed { Ok(()) } else { Err(Flaw::Forbidden("change the notes of the server")) }
         }
         _ => Parts::vet(node.and_then(Json::expanded).as_deref(), entry, dot, of),
     }
+}
+
+/// Returns whether a note on this topic changes units or rights. `stock` is its node, if that shows a marked stock.
+fn changes_stock(topic: Topic, stock: Option<&Json>) -> bool {
+    match notes::subject(topic) {
+        UNITS | HOLD => true,
+        OPEN | SHARE | BID => stock.is_some(),
+        RECEIPT => stock.is_some_and(|stock| stock.has(Kind::Counter)),
+        _ => topic == START && stock.is_some(),
+    }
+}
+
+/// Returns whether a note is a claim that differs from the first claim of its key.
+fn is_rival_claim(node: Option<&Json>, topic: Topic, note: &Note) -> bool {
+    if notes::subject(topic) != CLAIM {
+        return false;
+    }
+    let first = node.and_then(|node| node.notes_on(topic).last());
+    first.is_some_and(|first| Claim::of(first) != Claim::of(note))
 }
 
 const STOCK: Flaw = Flaw::Forbidden("change or remove a stock");

@@ -8,8 +8,8 @@ use crate::counter::RunEntry;
 use crate::doc::Offered;
 use crate::dot::Dot;
 use crate::json::node::notes::{
-    ACCEPTED, ANSWER, BID, CLAIM, FLOOR, HOLD, LASTING, MARKER, OPEN, ORIGINAL, RECEIPT, RUN, SHARE, START,
-    UNITS,
+    self, ACCEPTED, ANSWER, BID, CLAIM, FLOOR, HOLD, LASTING, MARKER, OPEN, ORIGINAL, RECEIPT, RUN, SHARE,
+    START, UNITS,
 };
 use crate::json::path;
 use crate::json::{Json, JsonEntry, Kind, Value};
@@ -135,7 +135,7 @@ impl<'a> Content<'a> {
             JsonEntry::Count(RunEntry::Run { .. }) => Self::Amount,
             JsonEntry::Count(RunEntry::Taken { .. }) => Self::Reset,
             JsonEntry::Stocks(_) => Self::Units,
-            JsonEntry::Notes((topic, _)) => match topic.0 {
+            JsonEntry::Notes((topic, _)) => match notes::subject(*topic) {
                 _ if *topic == MARKER => Self::Marker,
                 _ if *topic == START => Self::Amount,
                 RECEIPT | UNITS | HOLD | OPEN | SHARE | BID | ORIGINAL => Self::Receipt,
