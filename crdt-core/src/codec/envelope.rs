@@ -5,11 +5,11 @@ use core::cell::Cell;
 
 use super::front::{Folder, unfold};
 use super::grouped::{Groups, Order};
-use super::head::{COMPACT, GROUPED, PLAIN, TEXTS, begin, decode_head, encode_dots, encode_head};
+use super::head::{FOLDED, GROUPED, PLAIN, TEXTS, begin, decode_head, encode_dots, encode_head};
 use super::hidden::HiddenRecords;
 use super::shape::named;
-use super::tree::{DEEP, TREE, Tree};
 use super::unread::Found;
+use super::v6::{DEEP, Tree, V6};
 use super::{DecodeError, EncodeError, Limits, Reader, Wire, Writer, unread};
 use crate::clock::{CausalContext, Intervals};
 use crate::doc::{Delta, Doc, Filling, UnreadEntries};
@@ -37,7 +37,7 @@ impl<T: Wire> Delta<T> {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn encode(&self) -> Result<Vec<u8>, EncodeError> {
-        if T::SHARES_PATHS && self.is_tree() { self.encode_tree() } else { self.encode_plain() }
+        if T::SHARES_PATHS && self.needs_v6() { self.encode_v6() } else { self.encode_plain() }
     }
 
     /// Encodes the delta for programs of the releases 0.1.0 and 0.1.1, which cannot read version 6 of the
@@ -87,8 +87,8 @@ impl<T: Wire> Delta<T> {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn encode_compact(&self) -> Result<Vec<u8>, EncodeError> {
-        if T::SHARES_PATHS && self.is_tree() {
-            return self.encode_tree();
+        if T::SHARES_PATHS && self.needs_v6() {
+            return self.encode_v6();
         }
         Ok(self.encode_folded(usize::MAX)?.unwrap_or_default())
     }
@@ -100,7 +100,7 @@ impl<T: Wire> Delta<T> {
     }
 
     /// Returns whether a type that shares paths writes this delta in version 6.
-    fn is_tree(&self) -> bool {
+    fn needs_v6(&self) -> bool {
         let is_deep =
             |(_, entry): &(Dot, T::Entry)| T::positioned(entry).is_some_and(|found| found.depth >= DEEP);
         self.has_several() || self.entries.iter().any(is_deep)
@@ -121,7 +121,7 @@ impl<T: Wire> Delta<T> {
 
     /// Writes version 2. Returns `None` if the entries in full take more than `room` bytes.
     fn encode_folded(&self, room: usize) -> Result<Option<Vec<u8>>, EncodeError> {
-        let (mut out, mut folder, mut result) = (self.encode_head(COMPACT), Folder::default(), Ok(()));
+        let (mut out, mut folder, mut result) = (self.encode_head(FOLDED), Folder::default(), Ok(()));
         let is_over = Cell::new(false);
         let mut add = |entry: Either<'_, T>| {
             if !is_over.get() {
@@ -142,7 +142,7 @@ impl<T: Wire> Delta<T> {
         result.map(|()| (!is_over.get()).then(|| out.into_bytes()))
     }
 
-    fn encode_tree(&self) -> Result<Vec<u8>, EncodeError> {
+    fn encode_v6(&self) -> Result<Vec<u8>, EncodeError> {
         let mut tree = Tree::with_room(self.entries.len());
         self.try_for_each(|dot, entry| match entry {
             Either::Read((_, entry)) => T::encode_part(entry, tree.begin(dot, runs::span::<T>(entry))),
@@ -228,8 +228,8 @@ impl<T: Wire> Delta<T> {
 
     /// Decodes a delta. Only with `is_strict` does it keep the bytes of values that are read in part.
     pub(super) fn decode_as(bytes: &[u8], limits: &Limits, is_strict: bool) -> Result<Self, DecodeError> {
-        if bytes.first() == Some(&TREE) {
-            return Self::decode_tree(bytes, limits);
+        if bytes.first() == Some(&V6) {
+            return Self::decode_v6(bytes, limits);
         }
         let (mut input, mut live, mut dead) =
             (Reader::new(bytes, limits).strict(is_strict), Few::default(), CausalContext::default());
@@ -443,7 +443,7 @@ impl<T: Wire> Doc<T> {
     }
 
     fn encode_folded(&self) -> Result<Vec<u8>, EncodeError> {
-        let mut out = self.encode_head(COMPACT);
+        let mut out = self.encode_head(FOLDED);
         let mut folder = Folder::default();
         self.try_for_each_slot(|at, dot, slot| {
             folder.entry::<T>(&mut out, |out| T::encode_slot(self, at, dot, slot, out))
@@ -488,8 +488,8 @@ impl<T: Wire> Doc<T> {
     /// [`encode_named`](Doc::encode_named) always show this.
     #[doc(alias("load", "from_bytes"))]
     pub fn decode(bytes: &[u8], limits: &Limits) -> Result<Self, DecodeError> {
-        if bytes.first() == Some(&TREE) {
-            let doc = Self::decode_tree(bytes, limits).map_err(DecodeError::of_document)?;
+        if bytes.first() == Some(&V6) {
+            let doc = Self::decode_v6(bytes, limits).map_err(DecodeError::of_document)?;
             return doc.check_type().map(|()| doc);
         }
         let (mut input, mut live, mut dead) =

@@ -93,7 +93,7 @@ impl DecodeError {
     #[cold]
     pub(super) fn of_document(self) -> Self {
         match self {
-            error if error == super::tree::COPIES => error,
+            error if error == super::v6::COPIES => error,
             Self::Truncated | Self::Malformed { .. } => Self::OtherType { reason: self.to_string() },
             error => error,
         }

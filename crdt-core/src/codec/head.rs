@@ -8,7 +8,7 @@ use crate::few::Few;
 /// The first byte of version 1: entries are written in full.
 pub(super) const PLAIN: u8 = 1;
 /// The first byte of version 2: entries omit the beginning that they share with the previous one.
-pub(super) const COMPACT: u8 = 2;
+pub(super) const FOLDED: u8 = 2;
 /// The first byte of version 3: like version 2, with the entries of each key in a row.
 pub(super) const GROUPED: u8 = 3;
 /// The first byte of version 4: like version 3, without the characters of texts, which come first.

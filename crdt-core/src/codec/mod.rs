@@ -163,10 +163,10 @@ mod serde_impls;
 mod shape;
 mod texts;
 mod trace;
-mod tree;
 mod types;
 mod undo;
 mod unread;
+mod v6;
 mod value;
 
 pub use bytes::{Reader, Writer};
@@ -180,11 +180,11 @@ pub(crate) use path::{CONTENT, INSERTION, MOVE, OTHER, decode_path, encode_item,
 pub use shape::Shape;
 pub use texts::{NewText, Texts};
 pub use trace::{Step, Trace};
-pub(crate) use tree::Leaf;
-pub use tree::{Route, Scale, Tree, stem_of};
 #[cfg(feature = "derive")]
 pub(crate) use types::{decode_stamp, encode_stamp};
 pub use unread::Unreadable;
+pub(crate) use v6::Leaf;
+pub use v6::{Route, Scale, Tree, stem_of};
 
 use crate::view::{At, Crdt, LocalDot, Look, Order};
 

@@ -11,7 +11,7 @@ use crate::codec::envelope::{IntoDelta, IntoDoc, decode_entries};
 use crate::codec::head::{GROUPED, PLAIN, encode_head};
 use crate::codec::path::encode_path;
 use crate::codec::pieces::{self, Part, Writers};
-use crate::codec::tree::allowance;
+use crate::codec::v6::allowance;
 use crate::codec::{DecodeError, Limits, Reader, Wire, Writer, unread};
 use crate::doc::{Delta, Doc, Filling};
 use crate::dot::{Dot, ReplicaId};

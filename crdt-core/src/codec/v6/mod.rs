@@ -19,7 +19,7 @@ pub use write::Tree;
 use super::DecodeError;
 
 /// The first byte of version 6.
-pub(super) const TREE: u8 = 6;
+pub(super) const V6: u8 = 6;
 /// A path with this many steps is written as the stem.
 pub(super) const DEEP: usize = 32;
 

@@ -26,7 +26,7 @@ use crate::view::runs::bytes_of;
 
 impl<T: Wire> Delta<T> {
     /// Decodes version 6.
-    pub(in crate::codec) fn decode_tree(bytes: &[u8], limits: &Limits) -> Result<Self, DecodeError> {
+    pub(in crate::codec) fn decode_v6(bytes: &[u8], limits: &Limits) -> Result<Self, DecodeError> {
         let mut into = IntoDelta::new(&[], 0, CausalContext::default());
         into.delta.dead =
             read::<T>(bytes, limits, Purpose::Delta, &mut |dot, found| into.push(dot, found))?.0;
@@ -39,7 +39,7 @@ impl<T: Wire> Delta<T> {
     /// As `decode`.
     #[doc(hidden)]
     pub fn check(bytes: &[u8], limits: &Limits) -> Result<(), DecodeError> {
-        if T::SHARES_PATHS && bytes.first() == Some(&super::TREE) {
+        if T::SHARES_PATHS && bytes.first() == Some(&super::V6) {
             return read::<T>(bytes, limits, Purpose::Check, &mut |_, _| ()).map(drop);
         }
         Self::decode_as(bytes, limits, false).map(drop)
@@ -48,7 +48,7 @@ impl<T: Wire> Delta<T> {
 
 impl<T: Wire> Doc<T> {
     /// Decodes version 6. Each entry goes into the view at once, so that only one copy of a route exists at a time.
-    pub(in crate::codec) fn decode_tree(bytes: &[u8], limits: &Limits) -> Result<Self, DecodeError> {
+    pub(in crate::codec) fn decode_v6(bytes: &[u8], limits: &Limits) -> Result<Self, DecodeError> {
         let (mut doc, mut late) = (Self::default(), Late::default());
         let (dead, has_unknown_texts) = read::<T>(bytes, limits, Purpose::Document, &mut |dot, found| {
             doc.join_found(dot, found, &mut late)

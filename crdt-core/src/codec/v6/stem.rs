@@ -4,7 +4,7 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::ops::Range;
 
-use super::{FIELD, KEY, TREE, malformed};
+use super::{FIELD, KEY, V6, malformed};
 use crate::clock::Intervals;
 use crate::codec::head::decode_runs;
 use crate::codec::path::{decode_step, encode_step};
@@ -17,7 +17,7 @@ use crate::sequence::{OWN, Step};
 /// Updates at one deep place of a text or a list have nearly the same bytes there. A transport can leave them out.
 #[must_use]
 pub fn stem_of(delta: &[u8]) -> Option<[Range<usize>; 2]> {
-    let mut input = Reader::new(delta.strip_prefix(&[TREE])?, &Limits::TRUSTED);
+    let mut input = Reader::new(delta.strip_prefix(&[V6])?, &Limits::TRUSTED);
     let at = |input: &Reader<'_>| delta.len() - input.len();
     let len = input.count().ok().filter(|len| *len > 0)?;
     let start = at(&input);

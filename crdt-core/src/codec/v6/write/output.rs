@@ -13,8 +13,8 @@ use crate::codec::Writer;
 use crate::codec::front::fold;
 use crate::codec::head::encode_runs;
 use crate::codec::pieces::{Level, Writers, encode_start, zigzag};
-use crate::codec::tree::{
-    BYTES_PER_BYTE, DEEP, ENTRY, FIELD, FREE_BYTES, ITEM, KEY, KNOWN_KEY, LONG_NAME, NAME, SHORT_KEY, TREE,
+use crate::codec::v6::{
+    BYTES_PER_BYTE, DEEP, ENTRY, FIELD, FREE_BYTES, ITEM, KEY, KNOWN_KEY, LONG_NAME, NAME, SHORT_KEY, V6,
     stem,
 };
 use crate::dot::Dot;
@@ -30,7 +30,7 @@ impl Tree {
         self.named.extend(seen.iter().map(|(id, _)| id));
         let texts: usize = self.sequences.iter().map(|elements| elements.text.len()).sum();
         let mut out = Writer::with_capacity(64 + texts + self.parts.len() * 2);
-        out.raw(&[TREE]);
+        out.raw(&[V6]);
         let stem = self.stem();
         let steps = stem.iter().flat_map(|(at, way)| {
             way.iter().map(|branch| self.sequences[*at].branches.nodes().link(*branch))
