@@ -1,17 +1,24 @@
-//! Numbers that never fall below zero.
+//! Stocks: numbers in a JSON document that never fall below zero.
 //!
-//! A stock is one or more bounded counters. A request with a key changes them as any other edit does, and leaves notes from
-//! which reads *correct* the counters:
+//! A stock is a bounded counter, in which a replica may *sell* (subtract) only the units to which it has the rights. An
+//! addition is a *delivery*. The register of the node has the id of the counter. If replicas create a stock at the same
+//! time, it has several counters, and they add up.
 //!
-//! - A later run of the request is void. Its delivery gives no units, and the units of its sale return to its writer.
-//! - On hosts, the units of a delivery go into a pool, from which the keepers take their [shares](super::shares).
-//! - Elsewhere, and beside version 0.1.3, they are *held*: they show, but their writer can neither sell them nor give them
-//!   away. The hold goes after an agreement (I35), when all runs are known. Any number of members may make that removal.
+//! A request with an idempotency key can *run* on several replicas before they meet, and must still count once. Each run
+//! changes the counter as any other edit does, and leaves a [note](super::node::notes) for each of its *steps*. A step has
+//! the same name in each run. Reads *correct* the counters from these notes:
+//!
+//! - Only the first run counts. A later one is *void*: its delivery gives no units, and the units of its sale return to its
+//!   writer.
+//! - No replica may sell the units of a delivery that can still become void. There are two ways to ensure that:
+//!   - On hosts, the units go into a *pool*, from which the keepers of the document take their [shares](super::shares).
+//!   - Elsewhere, and beside version 0.1.3, they are *held*: they show, but their writer can neither sell them nor give them
+//!     away. The hold goes after an agreement (I35), when all runs are known. Any number of members may make that removal.
 
 use alloc::vec::Vec;
 
 use super::node::notes::{
-    self, ACCEPTED, BID, HOLD, Movement, OPEN, RECEIPT, SHARE, START, UNITS, Units, UnitsKey,
+    self, ACCEPTED, BID, HOLD, Index, Movement, OPEN, RECEIPT, SHARE, START, UNITS, Units, UnitsKey,
 };
 use super::node::register::Atom;
 use super::{Error, Json, JsonEditor, JsonEntry, Kind};
@@ -19,143 +26,186 @@ use crate::clock::{CausalContext, Stamp};
 use crate::counter::{BoundedCounterEditor, Correction, POOL, PnCounter};
 use crate::doc::{Delta, Doc};
 use crate::dot::ReplicaId;
-use crate::view::{Crdt, LocalDot, Place};
+use crate::view::{Crdt, KeyedRun, LocalDot, Place};
 
 /// The stamp of the notes of a delivery into the pool. The order of its runs does not matter.
 const POOLED: Stamp = Stamp::from_bits(0);
-/// The step of each stock in the creation of a document. So equal creations are one delivery.
+/// The name of the request that creates a document. All replicas use it, so equal creations are one delivery.
 const CREATED: u64 = 0;
+/// The error for a number of units that is negative, or exceeds 64 bits.
+const OUT_OF_RANGE: Error = Error::Declared { kind: Kind::Stock };
 
-/// The delivery of the present request into the pool of one stock.
-#[derive(Clone, Copy)]
-pub(super) struct Pooled {
-    request: u64,
-    step: u64,
-    counter: u64,
-    units: u64,
-}
+// Edits
+impl<'a> JsonEditor<'a> {
+    /// Delivers units, or sells them if the amount is negative.
+    pub(super) fn add_to_stock(&self, amount: i64) -> Result<(), Error> {
+        let Some(request) = self.pooling_request() else { return self.change_units(amount) };
+        // One edit can run several requests, and each has a delivery of its own.
+        let delivery = self.place.pooled.get().filter(|delivery| delivery.request == request);
+        if amount >= 0 {
+            return self.deliver_to_pool(request, delivery, amount.unsigned_abs());
+        }
+        match delivery {
+            Some(delivery) => self.sell_from_delivery(delivery, amount),
+            None => self.change_units(amount),
+        }
+    }
 
-/// Returns the ids of the stocks among these values, each once. Stocks that were created at the same time add up.
-fn ids<'a>(atoms: impl Iterator<Item = &'a Atom>) -> Vec<u64> {
-    let mut ids: Vec<u64> =
-        atoms.filter_map(|atom| if let Atom::Stock(id) = atom { Some(*id) } else { None }).collect();
-    crate::sort::ascending(&mut ids);
-    ids.dedup();
-    ids
-}
+    /// Sells units, or delivers them to this replica. The pool takes no part in it.
+    fn change_units(&self, amount: i64) -> Result<(), Error> {
+        let counters = self.counters();
+        let units = amount.unsigned_abs();
+        let counter = if amount < 0 {
+            self.sell(&counters, units)?
+        } else if let Some(first) = counters.first() {
+            first.edit().add(units);
+            first.id
+        } else {
+            self.create_stock(amount.into())?
+        };
 
-/// Returns the sum of the counters, less the sales that have passed them by. One counter is negative if it has sold a share of
-/// a delivery that counts in another one.
-fn total(totals: impl Iterator<Item = (u128, u128)>, unchecked: i128) -> i128 {
-    let (made, used) =
-        totals.fold((0u128, 0u128), |sum, it| (sum.0.saturating_add(it.0), sum.1.saturating_add(it.1)));
-    let sum = i128::try_from(made.saturating_sub(used)).unwrap_or(i128::MAX);
-    sum.saturating_add(unchecked.min(0)).max(0)
-}
+        // A request under the rules of version 0.1.2 leaves only a receipt. Its second run counts too, and is a conflict.
+        match self.correctable_run().and_then(|_| self.next_step()) {
+            Some(step) => self.note_units(step, counter, amount.into()),
+            None => self.write_receipt(amount.into()),
+        }
+        Ok(())
+    }
 
-impl Json {
+    /// Takes units from the counters in their order, and returns the id of the first counter. A refused sale takes none.
+    fn sell(&self, counters: &[Counter<'_>], asked: u64) -> Result<u64, Error> {
+        // `SoldOut` says that the whole stock is too small, and `Rights` that only this replica's part is.
+        let units = saturate(self.units().unsigned_abs());
+        let first = match counters.first() {
+            Some(first) if units >= asked => first,
+            _ => return Err(Error::SoldOut { asked, units }),
+        };
+
+        let held =
+            counters.iter().map(|counter| saturate(counter.edit().rights())).fold(0, u64::saturating_add);
+        let lacking = asked.saturating_sub(held);
+        let mut rest = asked;
+        for counter in counters.iter().map(Counter::edit) {
+            let taken = saturate(counter.rights()).min(rest);
+            // If rights are lacking, this exceeds the rights in each counter. A refused subtraction writes nothing, and
+            // makes a node ask its peers for rights. It must ask in each counter, because any one can have the units.
+            _ = counter.sub(taken + lacking);
+            rest -= taken;
+        }
+        if lacking > 0 {
+            return Err(Error::Rights { asked, held });
+        }
+        debug_assert!(rest == 0, "a sale with enough rights takes all its units");
+        Ok(first.id)
+    }
+
+    /// Notes that a step of a request has changed the counter with this id, and holds the units of a delivery.
+    fn note_units(&self, step: u64, counter: u64, amount: i128) {
+        if amount == 0 {
+            return;
+        }
+        let Some(run) = self.tx.run.get() else { return };
+        let key = self.unused_units_key(UnitsKey { step, units: amount.unsigned_abs() as u64 });
+        let movement = if amount < 0 { Movement::Sale } else { Movement::Delivery };
+        // With the stamp of the claim, all steps have the same first run. Otherwise the sale of one run could count
+        // together with the delivery of another one.
+        let note = Units { movement, counter }.stamped(run.stamp);
+        self.note(key.topic(UNITS)).write(note.clone());
+
+        if movement == Movement::Delivery {
+            // Without the hold, the writers of two runs could both sell these units.
+            self.note(key.topic(HOLD)).write(note);
+            self.stocks.open().entry(&counter).draw_attention();
+        }
+    }
+
+    /// Creates a stock for `set`.
+    pub(super) fn assign_stock(&self, units: i128) -> Result<(), Error> {
+        if let Some(request) = self.pooling_request() {
+            let units = u64::try_from(units).map_err(|_| OUT_OF_RANGE)?;
+            let delivery = self.create_pooled_stock(request, creating_step(request));
+            self.resize_delivery(delivery, units);
+            return Ok(());
+        }
+        let counter = self.create_stock(units)?;
+        match self.correctable_run() {
+            Some(run) => self.note_units(creating_step(run.name), counter, units),
+            None => self.write_receipt(units),
+        }
+        Ok(())
+    }
+
+    /// Replaces the value here by a new stock, and returns the id of its counter. This replica has all its rights.
+    fn create_stock(&self, units: i128) -> Result<u64, Error> {
+        let units = u64::try_from(units).map_err(|_| OUT_OF_RANGE)?;
+        self.remove_content_except(Kind::Value);
+        // The id comes from a new dot, so the stock inherits no rights from an earlier one in this place.
+        let writer = self.tx.replica().as_u128();
+        let id = Atom::marked_id(notes::hash_of(&[(writer >> 64) as u64, writer as u64, self.tx.next_seq()]));
+        self.write(Atom::Stock(id));
+        self.stocks.open().entry(&id).add(units);
+        Ok(id)
+    }
+
+    /// Handles a `set` of an existing stock. It accepts only the present number, and ends the conflicts of the stock.
+    pub(super) fn assign_units(&self, number: Option<i128>) -> Result<(), Error> {
+        let units = self.units();
+        if number != Some(units) {
+            return Err(Error::Stock { units: u64::try_from(units).unwrap_or(u64::MAX) });
+        }
+        // Concurrent stocks stay in the register, because their counters are part of the number.
+        self.value.inner.retain(|written| written.value.kind() == Kind::Stock);
+        match self.base.zip(self.unchecked()) {
+            None => self.remove_number_notes(),
+            // Unchecked sales must go on counting, so a note ends their conflict instead of a removal.
+            Some((base, sum)) if base.has_accepted(sum) => {}
+            Some((_, sum)) => self.write_note(ACCEPTED, self.tx.stamp(None), sum),
+        }
+        Ok(())
+    }
+
+    /// Removes the counters here, with their notes. No other request uses their ids again.
+    pub(super) fn remove_stocks(&self) {
+        self.place.pooled.set(None);
+        if self.stocks.is_untouched() {
+            return;
+        }
+        for (_, counter) in self.stocks.open().iter() {
+            counter.discard();
+        }
+        let subjects = [UNITS, HOLD, OPEN, SHARE, BID, notes::subject(ACCEPTED)];
+        self.remove_notes(|topic| subjects.contains(&notes::subject(*topic)));
+    }
+
     /// Returns the number of a stock.
     pub(super) fn units(&self) -> i128 {
-        let stocks = self.parts().and_then(|parts| parts.stocks.get());
-        let ids = ids(self.held().inner.iter().map(|written| &written.value));
-        let totals = |id: &u64| Some(stocks?.get(id)?.corrected_totals(&self.corrections(*id)));
-        total(ids.iter().filter_map(totals), self.unchecked().unwrap_or(0))
+        balance(self.counters().iter().map(|counter| counter.edit().totals()), self.unchecked().unwrap_or(0))
     }
 
-    /// Returns the void runs and the holds of the counter with this id.
-    fn corrections(&self, stock: u64) -> Vec<Correction> {
-        let Some(index) = self.note_index() else { return Vec::new() };
-        let mut corrections = Vec::new();
-        for (topic, runs) in self.indexed_notes(UNITS) {
-            let units = UnitsKey::of(topic).units;
-            let later = runs.dots().zip(runs.iter()).take(runs.len() - 1);
-            corrections.extend(later.filter(|(_, run)| Units::of(run).counter == stock).map(|(dot, run)| {
-                let void = match Units::of(run).movement {
-                    Movement::Sale => Correction::VoidSale,
-                    Movement::Delivery => Correction::VoidDelivery,
-                };
-                void(if run.stamp == POOLED { POOL } else { index.writer(dot) }, units)
-            }));
-        }
-        for (topic, holds) in self.indexed_notes(HOLD) {
-            let key = UnitsKey::of(topic);
-            let first = self.note_place(key.topic(UNITS)).and_then(|runs| runs.dots().last());
-            let counts = |dot: &LocalDot| first.is_none_or(|first| first.replica() == dot.replica());
-            let held = holds
-                .dots()
-                .zip(holds.iter())
-                .filter(|(dot, hold)| Units::of(hold).counter == stock && counts(dot));
-            corrections.extend(held.map(|(dot, _)| Correction::Hold(index.writer(dot), key.units)));
-        }
-        corrections
+    /// Returns the counter with this id.
+    pub(super) fn counter(&self, id: u64) -> Counter<'a> {
+        // The corrections are those from before the edit. So a request can sell units that it delivers itself: both steps
+        // count, or both are void.
+        let corrections = self.base.map(|base| base.corrections(id)).unwrap_or_default();
+        Counter { id, stored: self.stocks.open().entry(&id), corrections }
     }
 
-    /// Calls `each` for the counters of this node in which a replica has rights, or will have them after its holds.
-    pub(super) fn stocks_of(&self, holder: ReplicaId, each: &mut dyn FnMut(JsonEntry)) {
-        for (id, stock) in
-            self.parts().and_then(|parts| parts.stocks.get()).iter().flat_map(|stocks| stocks.iter())
-        {
-            let mut corrections = self.corrections(*id);
-            corrections.retain(|correction| !matches!(correction, Correction::Hold(..)));
-            stock.corrected_rights_of(holder, &corrections, &mut |at| each(JsonEntry::Stocks((*id, at))));
-        }
+    /// Returns the counters of the stock, ascending by id.
+    fn counters(&self) -> Vec<Counter<'a>> {
+        let ids =
+            self.value.inner.read(|register| counter_ids(register.iter().map(|written| &written.value)));
+        ids.into_iter().map(|id| self.counter(id)).collect()
     }
 
-    /// Returns whether a stock with the [mark](Atom::marked_id) shows here.
-    pub(super) fn is_marked_stock(&self) -> bool {
-        self.held().inner.first().is_some_and(|first| first.value.is_marked_stock())
+    /// Returns the [unchecked](Json::unchecked) sum from before the edit, unless the edit has removed its counter.
+    fn unchecked(&self) -> Option<i128> {
+        let base = self.base?;
+        if self.has(Kind::Counter) { base.unchecked() } else { None }
     }
 
-    /// Returns the sum of the additions that replicas made to a counter here, because they did not know the marked stock.
-    pub(super) fn unchecked(&self) -> Option<i128> {
-        if !self.is_marked_stock() || !self.has(Kind::Counter) {
-            return None;
-        }
-        let added = self.parts()?.count.get().map_or(0, PnCounter::value);
-        let starts: i128 = self.notes_on(START).map(notes::number).sum();
-        // A request counts once, and in the stock if one of its runs has found that.
-        let receipts = self.notes().filter(|(topic, _)| notes::subject(**topic) == RECEIPT);
-        let copies =
-            receipts.flat_map(|(topic, runs)| runs.iter().skip(usize::from(!self.has_twin(*topic, runs))));
-        Some(added.saturating_sub(starts + copies.map(notes::number).sum::<i128>()))
-    }
-
-    /// Returns whether a `set` has ended the conflict of this [unchecked](Self::unchecked) sum.
-    pub(super) fn has_accepted(&self, sum: i128) -> bool {
-        self.notes_on(ACCEPTED).any(|note| notes::number(note) == sum)
-    }
-
-    /// Calls `each` with the dots of the holds of each delivery, here and below.
-    fn holds(&self, each: &mut dyn FnMut(&mut dyn Iterator<Item = LocalDot>)) {
-        let Some(parts) = self.parts().filter(|_| self.has_rights()) else { return };
-        self.indexed_notes(HOLD).for_each(|(_, holds)| each(&mut Place::dots(holds)));
-        let values = parts.map.get().into_iter().flat_map(|map| map.values());
-        values.chain(parts.list.get().into_iter().flatten()).for_each(|child| child.json.holds(each));
-    }
-
-    /// Returns whether a stock here or below has units that wait for an agreement.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn has_held_units(&self) -> bool {
-        let mut has_any = false;
-        self.holds(&mut |_| has_any = true);
-        has_any
-    }
-}
-
-impl Doc<Json> {
-    /// Returns the part of [`collect_tombstones`](Doc::collect_tombstones) that releases held units, with about `most` dots.
-    #[doc(hidden)]
-    pub fn release_units(&self, stable: &CausalContext, most: usize) -> Delta<Json> {
-        let mut dots = Vec::new();
-        self.holds(&mut |holds| {
-            let holds: Vec<_> = holds.map(|dot| self.ids().dot(dot)).collect();
-            if dots.len() < most && holds.iter().all(|dot| stable.contains(*dot)) {
-                dots.extend(holds);
-            }
-        });
-        crate::sort::ascending(&mut dots);
-        Delta::new(Vec::new(), dots.into_iter().collect())
+    /// Returns the present run of a request with a key, if it leaves the notes from which reads correct a stock.
+    fn correctable_run(&self) -> Option<KeyedRun> {
+        self.tx.run.get().filter(|run| run.holds_units)
     }
 }
 
@@ -167,185 +217,282 @@ pub(super) struct Counter<'a> {
 }
 
 impl Counter<'_> {
+    /// Returns an editor whose rights leave out held units and void deliveries.
     pub(super) fn edit(&self) -> BoundedCounterEditor<'_> {
         self.stored.corrected(&self.corrections)
     }
 }
 
-impl<'a> JsonEditor<'a> {
-    /// The corrections are those from before the edit. So a request can sell units that it delivers itself: both steps
-    /// count, or both are void.
-    pub(super) fn stock(&self, id: u64) -> Counter<'a> {
-        let corrections = self.base.map(|base| base.corrections(id)).unwrap_or_default();
-        Counter { id, stored: self.stocks.open().entry(&id), corrections }
-    }
+/// The delivery of the present request into the pool of one stock. All additions of the request to that stock join it.
+#[derive(Clone, Copy)]
+pub(super) struct PooledDelivery {
+    /// The name of the request.
+    request: u64,
+    /// The name of the step that has begun the delivery.
+    step: u64,
+    /// The id of the counter whose pool has the units.
+    counter: u64,
+    units: u64,
+}
 
-    fn stocks(&self) -> Vec<Counter<'a>> {
-        let ids = self.value.inner.read(|seen| ids(seen.iter().map(|written| &written.value)));
-        ids.into_iter().map(|id| self.stock(id)).collect()
-    }
-
-    fn unchecked(&self) -> Option<i128> {
-        self.base.filter(|_| self.has(Kind::Counter))?.unchecked()
-    }
-
-    /// Returns the number of a stock.
-    pub(super) fn units(&self) -> i128 {
-        total(self.stocks().iter().map(|stock| stock.edit().totals()), self.unchecked().unwrap_or(0))
-    }
-
-    /// Replaces the value here by a new stock, and returns its id. This replica has all its rights.
-    fn create_stock(&self, units: i128) -> Result<u64, Error> {
-        let units = u64::try_from(units).map_err(|_| Error::Declared { kind: Kind::Stock })?;
-        self.remove_content_except(Kind::Value);
-        let writer = self.tx.replica().as_u128();
-        let id = Atom::marked_id(notes::hash_of(&[(writer >> 64) as u64, writer as u64, self.tx.next_seq()]));
-        self.write(Atom::Stock(id));
-        self.stocks.open().entry(&id).add(units);
-        Ok(id)
-    }
-
-    /// Creates a stock for `set`.
-    pub(super) fn assign_stock(&self, units: i128) -> Result<(), Error> {
-        if let Some(request) = self.pooling() {
-            let units = u64::try_from(units).map_err(|_| Error::Declared { kind: Kind::Stock })?;
-            self.pool(self.create_pooled(request, !request), units);
-            return Ok(());
+// Deliveries into the pool
+impl JsonEditor<'_> {
+    /// Returns the name of the present request, if its deliveries go into the pool.
+    fn pooling_request(&self) -> Option<u64> {
+        // A member without the rules of version 0.1.4 would take no share.
+        if !self.tx.json.is_upgraded.get() {
+            return None;
         }
-        let id = self.create_stock(units)?;
-        match self.tx.run.get().filter(|run| run.holds_units) {
-            // Another run may find the stock and write nothing, so this takes none of the numbered steps.
-            Some(run) => self.note_units(!run.name, id, units),
-            None => self.write_receipt(units),
-        }
-        Ok(())
+        let creation = self.tx.json.creation.get().map(|_| CREATED);
+        creation.or(self.correctable_run().map(|run| run.name))
     }
 
-    /// Accepts the present number of a stock, and ends its conflicts.
-    pub(super) fn assign_units(&self, number: Option<i128>) -> Result<(), Error> {
-        let units = self.units();
-        if number != Some(units) {
-            return Err(Error::Stock { units: u64::try_from(units).unwrap_or(u64::MAX) });
-        }
-        self.value.inner.retain(|seen| seen.value.kind() == Kind::Stock);
-        match self.base.zip(self.unchecked()) {
-            None => self.remove_number_notes(),
-            Some((base, sum)) if base.has_accepted(sum) => {}
-            Some((_, sum)) => self.write_note(ACCEPTED, self.tx.stamp(None), sum),
-        }
-        Ok(())
-    }
-
-    pub(super) fn add_to_stock(&self, amount: i64) -> Result<(), Error> {
-        let Some(request) = self.pooling() else { return self.change_units(amount) };
-        let (own, asked) =
-            (self.place.pooled.get().filter(|own| own.request == request), amount.unsigned_abs());
-        if amount >= 0 {
-            let step = self.next_step().filter(|_| request != CREATED).unwrap_or(!CREATED);
-            let first = || Some(Pooled { request, step, counter: self.stocks().first()?.id, units: 0 });
-            let own = own.or_else(first).unwrap_or_else(|| self.create_pooled(request, step));
-            self.pool(own, own.units.checked_add(asked).ok_or(Error::Declared { kind: Kind::Stock })?);
-            return Ok(());
-        }
-        // A request that sells units of its own delivery delivers fewer. Otherwise the keepers would take these too.
-        let Some(own) = own.filter(|_| self.units() >= asked.into()) else {
-            return self.change_units(amount);
+    /// Adds units to the delivery that a request has begun here, or begins one.
+    fn deliver_to_pool(&self, request: u64, begun: Option<PooledDelivery>, units: u64) -> Result<(), Error> {
+        // Each addition uses up a step, even if it joins a delivery. So later steps have the same names in each run.
+        let step = match self.next_step() {
+            Some(step) if request != CREATED => step,
+            _ => creating_step(CREATED),
         };
-        if asked > own.units {
-            self.change_units(amount.saturating_add_unsigned(own.units))?;
-        }
-        self.pool(own, own.units.saturating_sub(asked));
+        let delivery = begun.unwrap_or_else(|| self.begin_delivery(request, step));
+        let total = delivery.units.checked_add(units).ok_or(OUT_OF_RANGE)?;
+        self.resize_delivery(delivery, total);
         Ok(())
     }
 
-    /// Returns the name of the request, if its deliveries go into the pool.
-    fn pooling(&self) -> Option<u64> {
-        let keyed = self.tx.run.get().filter(|run| run.holds_units).map(|run| run.name);
-        self.tx.json.creation.get().map(|_| CREATED).or(keyed).filter(|_| self.tx.json.is_upgraded.get())
+    /// Returns an empty delivery into the first counter. Creates the stock if there is none.
+    fn begin_delivery(&self, request: u64, step: u64) -> PooledDelivery {
+        let first = self.counters().first().map(|counter| counter.id);
+        match first {
+            Some(counter) => PooledDelivery { request, step, counter, units: 0 },
+            None => self.create_pooled_stock(request, step),
+        }
     }
 
-    /// Replaces the value here by an empty stock, which is the same in each run.
-    fn create_pooled(&self, request: u64, step: u64) -> Pooled {
+    /// Replaces the value here by an empty stock, and returns an empty delivery into it.
+    fn create_pooled_stock(&self, request: u64, step: u64) -> PooledDelivery {
+        // The id depends only on the step, so all runs create the same counter.
         let counter = Atom::marked_id(notes::hash_of(&[step]));
         self.remove_content_except(Kind::Value);
         self.write(Atom::Stock(counter));
-        Pooled { request, step, counter, units: 0 }
+        PooledDelivery { request, step, counter, units: 0 }
     }
 
-    /// Gives the delivery of this request another number of units.
-    fn pool(&self, own: Pooled, units: u64) {
-        if units == own.units {
-            return;
+    /// Sells units in a request that has delivered some. `amount` is negative.
+    fn sell_from_delivery(&self, delivery: PooledDelivery, amount: i64) -> Result<(), Error> {
+        let asked = amount.unsigned_abs();
+        if self.units() < asked.into() {
+            // The ordinary sale reports that the stock is sold out.
+            return self.change_units(amount);
         }
-        self.stocks.open().entry(&own.counter).pool(own.units, units);
-        let old = self.unused_units_key(UnitsKey { step: own.step, units: own.units });
-        let new = self.unused_units_key(UnitsKey { step: own.step, units });
-        let delivery = Units { movement: Movement::Delivery, counter: own.counter };
-        for subject in [UNITS, OPEN] {
-            self.note(old.topic(subject)).clear();
-            if units > 0 {
-                self.note(new.topic(subject)).write(delivery.stamped(POOLED));
-            }
+        // Only the excess needs rights of this replica. Its sale comes first, so a refusal leaves the delivery as it is.
+        if asked > delivery.units {
+            self.change_units(amount.saturating_add_unsigned(delivery.units))?;
         }
-        self.place.pooled.set(Some(Pooled { units, ..own }));
-    }
-
-    /// Sells units, or delivers them to this replica.
-    fn change_units(&self, amount: i64) -> Result<(), Error> {
-        let (stocks, asked) = (self.stocks(), amount.unsigned_abs());
-        let id = match stocks.first() {
-            _ if amount < 0 => self.sell(&stocks, asked)?,
-            None => self.create_stock(amount.into())?,
-            Some(first) => {
-                first.edit().add(asked);
-                first.id
-            }
-        };
-        match self.tx.run.get().filter(|run| run.holds_units).and_then(|_| self.next_step()) {
-            Some(step) => self.note_units(step, id, amount.into()),
-            None => self.write_receipt(amount.into()),
-        }
+        // The request delivers fewer units. Otherwise the keepers would take the sold ones too.
+        self.resize_delivery(delivery, delivery.units.saturating_sub(asked));
         Ok(())
     }
 
-    /// Takes units from the counters, and returns the id of the first one.
-    fn sell(&self, stocks: &[Counter<'_>], asked: u64) -> Result<u64, Error> {
-        let small = |units: u128| u64::try_from(units).unwrap_or(u64::MAX);
-        let units = small(self.units().unsigned_abs());
-        let first = stocks.first().filter(|_| units >= asked).ok_or(Error::SoldOut { asked, units })?;
-        let held = stocks.iter().map(|stock| small(stock.edit().rights())).fold(0, u64::saturating_add);
-        let (mut rest, lacking) = (asked, asked.saturating_sub(held));
-        for stock in stocks.iter().map(Counter::edit) {
-            let own = small(stock.rights()).min(rest);
-            // A refused subtraction writes nothing, and makes a node ask its peers for rights. Any counter can have the
-            // units that are within reach.
-            _ = stock.sub(own + lacking);
-            rest -= own;
+    /// Gives the delivery of this request another number of units.
+    fn resize_delivery(&self, delivery: PooledDelivery, units: u64) {
+        if units == delivery.units {
+            return;
         }
-        if held >= asked { Ok(first.id) } else { Err(Error::Rights { asked, held }) }
+        self.stocks.open().entry(&delivery.counter).pool(delivery.units, units);
+
+        // The number of units is part of the key, so the notes move to another topic. `UNITS` makes later runs void, and
+        // `OPEN` lets the keepers take their shares.
+        let old_key = self.unused_units_key(UnitsKey { step: delivery.step, units: delivery.units });
+        let new_key = self.unused_units_key(UnitsKey { step: delivery.step, units });
+        let value = Units { movement: Movement::Delivery, counter: delivery.counter };
+        for subject in [UNITS, OPEN] {
+            self.note(old_key.topic(subject)).clear();
+            if units > 0 {
+                self.note(new_key.topic(subject)).write(value.stamped(POOLED));
+            }
+        }
+        self.place.pooled.set(Some(PooledDelivery { units, ..delivery }));
+    }
+}
+
+// Reads
+impl Json {
+    /// Returns the number of a stock.
+    pub(super) fn units(&self) -> i128 {
+        let counters = self.parts().and_then(|parts| parts.stocks.get());
+        // Only the counters that the register names count. Others are leftovers of a removed stock.
+        let ids = counter_ids(self.held().inner.iter().map(|written| &written.value));
+        let totals =
+            ids.iter().filter_map(|id| Some(counters?.get(id)?.corrected_totals(&self.corrections(*id))));
+        balance(totals, self.unchecked().unwrap_or(0))
     }
 
-    /// Notes that a step of a request has changed the counter with this id, and holds the units of a delivery.
-    fn note_units(&self, step: u64, id: u64, amount: i128) {
-        let Some(run) = self.tx.run.get().filter(|_| amount != 0) else { return };
-        let key = self.unused_units_key(UnitsKey { step, units: amount.unsigned_abs() as u64 });
-        let movement = if amount < 0 { Movement::Sale } else { Movement::Delivery };
-        // With the stamp of the claim, all steps have the same first run.
-        let note = Units { movement, counter: id }.stamped(run.stamp);
-        self.note(key.topic(UNITS)).write(note.clone());
-        if amount > 0 {
-            self.note(key.topic(HOLD)).write(note);
-            self.stocks.open().entry(&id).draw_attention();
+    /// Returns the void runs and the holds of the counter with this id.
+    fn corrections(&self, counter: u64) -> Vec<Correction> {
+        // A node has an index as soon as it has a hold, or a step with two runs.
+        let Some(index) = self.note_index() else { return Vec::new() };
+        let mut corrections = Vec::new();
+        self.add_void_runs(index, counter, &mut corrections);
+        self.add_holds(index, counter, &mut corrections);
+        corrections
+    }
+
+    /// Adds a correction for each run that has changed this counter, and is not the first run of its step.
+    fn add_void_runs(&self, index: &Index, counter: u64, corrections: &mut Vec<Correction>) {
+        for (topic, runs) in self.indexed_notes(UNITS) {
+            let units = UnitsKey::of(topic).units;
+            // The latest note comes first, so the last one is that of the first run.
+            for (dot, run) in runs.dots().zip(runs.iter()).take(runs.len() - 1) {
+                let change = Units::of(run);
+                if change.counter != counter {
+                    continue;
+                }
+                // The writer of a pooled delivery has got no rights from it, so the pool must give the units back.
+                let owner = if run.stamp == POOLED { POOL } else { index.writer(dot) };
+                corrections.push(match change.movement {
+                    Movement::Sale => Correction::VoidSale(owner, units),
+                    Movement::Delivery => Correction::VoidDelivery(owner, units),
+                });
+            }
         }
     }
 
-    /// Removes the entries of all stocks here. No other request uses their ids again.
-    pub(super) fn remove_stocks(&self) {
-        self.place.pooled.set(None);
-        if !self.stocks.is_untouched() {
-            self.stocks.open().iter().for_each(|(_, stock)| stock.discard());
-            let subjects = [UNITS, HOLD, OPEN, SHARE, BID, notes::subject(ACCEPTED)];
-            self.remove_notes(|topic| subjects.contains(&notes::subject(*topic)));
+    /// Adds a correction for each held delivery into this counter.
+    fn add_holds(&self, index: &Index, counter: u64, corrections: &mut Vec<Correction>) {
+        for (topic, holds) in self.indexed_notes(HOLD) {
+            let key = UnitsKey::of(topic);
+            let first_run = self.note_place(key.topic(UNITS)).and_then(|runs| runs.dots().last());
+            for (dot, hold) in holds.dots().zip(holds.iter()) {
+                // A later run is void already. With its hold, its writer would lose the units twice.
+                let is_void = first_run.is_some_and(|first| first.replica() != dot.replica());
+                if Units::of(hold).counter == counter && !is_void {
+                    corrections.push(Correction::Hold(index.writer(dot), key.units));
+                }
+            }
         }
     }
+
+    /// Calls `each` for the counters of this node in which a replica has rights, or will have them after its holds.
+    pub(super) fn stocks_of(&self, holder: ReplicaId, each: &mut dyn FnMut(JsonEntry)) {
+        let Some(counters) = self.parts().and_then(|parts| parts.stocks.get()) else { return };
+        for (id, counter) in counters.iter() {
+            let mut corrections = self.corrections(*id);
+            corrections.retain(|correction| !matches!(correction, Correction::Hold(..)));
+            counter.corrected_rights_of(holder, &corrections, &mut |at| each(JsonEntry::Stocks((*id, at))));
+        }
+    }
+
+    /// Returns whether a stock with the [mark](Atom::marked_id) shows here. It wins against each concurrent value.
+    pub(super) fn is_marked_stock(&self) -> bool {
+        self.held().inner.first().is_some_and(|first| first.value.is_marked_stock())
+    }
+
+    /// Returns the sum of the additions that replicas made to a plain counter here, because they did not know the marked
+    /// stock. No rights have limited them, so they are *unchecked*. Returns `None` if there is no such counter.
+    pub(super) fn unchecked(&self) -> Option<i128> {
+        if !self.is_marked_stock() || !self.has(Kind::Counter) {
+            return None;
+        }
+        let added = self.parts()?.count.get().map_or(0, PnCounter::value);
+        // A `set` of the counter has added its number too, but is neither a sale nor a delivery.
+        let starts: i128 = self.notes_on(START).map(notes::number).sum();
+
+        let mut repeated = 0;
+        for (topic, runs) in self.notes() {
+            if notes::subject(*topic) != RECEIPT {
+                continue;
+            }
+            // A request counts once. If one of its runs has found the stock, it counts there and not here.
+            let counted_here = if self.has_twin(*topic, runs) { 0 } else { 1 };
+            repeated += runs.iter().skip(counted_here).map(notes::number).sum::<i128>();
+        }
+        Some(added.saturating_sub(starts + repeated))
+    }
+
+    /// Returns whether a `set` has ended the conflict of this [unchecked](Self::unchecked) sum.
+    pub(super) fn has_accepted(&self, sum: i128) -> bool {
+        self.notes_on(ACCEPTED).any(|note| notes::number(note) == sum)
+    }
+
+    /// Returns whether a stock here or below has units that wait for an agreement.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_held_units(&self) -> bool {
+        let mut has_any = false;
+        self.for_each_held_delivery(&mut |_| has_any = true);
+        has_any
+    }
+
+    /// Calls `each` with the dots of the holds of each delivery, here and below.
+    fn for_each_held_delivery(&self, each: &mut dyn FnMut(&mut dyn Iterator<Item = LocalDot>)) {
+        let Some(parts) = self.parts() else { return };
+        // Each node counts the entries of the stocks below it, so the walk skips all parts of the document without one.
+        if !self.has_rights() {
+            return;
+        }
+        for (_, holds) in self.indexed_notes(HOLD) {
+            each(&mut Place::dots(holds));
+        }
+        let values = parts.map.get().into_iter().flat_map(|map| map.values());
+        for child in values.chain(parts.list.get().into_iter().flatten()) {
+            child.json.for_each_held_delivery(each);
+        }
+    }
+}
+
+impl Doc<Json> {
+    /// Returns the part of [`collect_tombstones`](Doc::collect_tombstones) that releases held units, with about `most` dots.
+    #[doc(hidden)]
+    pub fn release_units(&self, stable: &CausalContext, most: usize) -> Delta<Json> {
+        let mut released = Vec::new();
+        self.for_each_held_delivery(&mut |holds| {
+            let holds: Vec<_> = holds.map(|dot| self.ids().dot(dot)).collect();
+            // The holds of a delivery go together, and only when all members have each of its runs. Otherwise a writer
+            // could sell units before it learns that its run is void.
+            if released.len() < most && holds.iter().all(|dot| stable.contains(*dot)) {
+                released.extend(holds);
+            }
+        });
+        crate::sort::ascending(&mut released);
+        Delta::new(Vec::new(), released.into_iter().collect())
+    }
+}
+
+/// Returns the name of the step in which a request creates a stock with `set`.
+///
+/// It is none of the [numbered steps](JsonEditor::next_step), because another run may find the stock and write nothing. The
+/// later steps of the two runs would then have different names.
+fn creating_step(request: u64) -> u64 {
+    !request
+}
+
+/// Returns the ids of the counters that these values of a register name, ascending and each once.
+fn counter_ids<'a>(atoms: impl Iterator<Item = &'a Atom>) -> Vec<u64> {
+    let mut ids: Vec<u64> =
+        atoms.filter_map(|atom| if let Atom::Stock(id) = atom { Some(*id) } else { None }).collect();
+    crate::sort::ascending(&mut ids);
+    // Each run of a pooled creation writes the same id, and its counter must count once.
+    ids.dedup();
+    ids
+}
+
+/// Returns the number of a stock from the delivered and the sold units of each counter, and from its
+/// [unchecked](Json::unchecked) sum.
+fn balance(totals: impl Iterator<Item = (u128, u128)>, unchecked: i128) -> i128 {
+    // Only the difference of the sums stops at zero. One counter is negative if it has sold a share of a delivery that counts
+    // in another one.
+    let mut delivered = 0u128;
+    let mut sold = 0u128;
+    for (counter_delivered, counter_sold) in totals {
+        delivered = delivered.saturating_add(counter_delivered);
+        sold = sold.saturating_add(counter_sold);
+    }
+    let units = i128::try_from(delivered.saturating_sub(sold)).unwrap_or(i128::MAX);
+    // Unchecked sales have taken units. Unchecked additions give none, because no replica has rights to them.
+    units.saturating_add(unchecked.min(0)).max(0)
+}
+
+fn saturate(units: u128) -> u64 {
+    u64::try_from(units).unwrap_or(u64::MAX)
 }

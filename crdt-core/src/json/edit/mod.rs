@@ -24,7 +24,7 @@ use super::node::notes::Notes;
 use super::node::parts;
 use super::node::register::{Atom, Held, HeldEditor};
 use super::path::Selector;
-use super::stock::Pooled;
+use super::stock::PooledDelivery;
 use super::{Error, Json, Kind, Kinds, MAX_DEPTH, MAX_KEY_BYTES, Number, Value};
 use crate::clock::Stamp;
 use crate::counter::{BoundedCounter, PnCounter};
@@ -72,7 +72,7 @@ pub(super) struct Context {
     /// Whether the node is a list item that this edit has added at the end.
     is_appended: Cell<bool>,
     pub(super) naming: Cell<Naming>,
-    pub(super) pooled: Cell<Option<Pooled>>,
+    pub(super) pooled: Cell<Option<PooledDelivery>>,
     kinds: RefCell<Option<Box<Kinds>>>,
     selected: RefCell<Option<Box<pointer::Selected>>>,
 }

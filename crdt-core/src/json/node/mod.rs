@@ -423,7 +423,7 @@ impl Crdt for Json {
 
     fn rights(editor: &JsonEditor<'_>, at: &JsonEntry, with: &mut dyn FnMut(&dyn Rights)) {
         match at {
-            JsonEntry::Stocks((id, _)) => with(&editor.stock(*id).edit()),
+            JsonEntry::Stocks((id, _)) => with(&editor.counter(*id).edit()),
             _ => Parts::rights(&editor.parts(), at, with),
         }
     }
