@@ -1,4 +1,20 @@
-//! Encodes and decodes deltas and documents.
+//! Chooses the version of the format for a delta or a document, and encodes and decodes it.
+//!
+//! The *envelope* is all of the bytes except the entries themselves. The [parent module](super) describes each version.
+//!
+//! | version | name here | written for |
+//! |---|---|---|
+//! | 1 | plain | most deltas, and documents with one entry under each key |
+//! | 2 | folded | `encode_compact`, and `encode_old` of a type that shares paths |
+//! | 3 | grouped | documents with several entries under one key |
+//! | 4 | texts | documents that consist of texts, and `encode_old` of a document with a text |
+//! | 5 | named | a document of another version, behind the shape of its type |
+//! | 6 | v6 | several entries of a type that [shares paths](Wire::SHARES_PATHS), such as a text |
+//!
+//! - The choice depends only on the content and the type, so equal deltas have equal bytes.
+//! - An entry that this build cannot read, or reads only in part, is *kept*: encoders write its original bytes again.
+//!   Otherwise an older build would lose the data of a newer one when it forwards or saves it.
+//! - A *run* is one entry for consecutive characters, with a dot for each. Versions 1 and 2 have one entry for each dot.
 
 use alloc::vec::Vec;
 use core::cell::Cell;
@@ -37,7 +53,7 @@ impl<T: Wire> Delta<T> {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn encode(&self) -> Result<Vec<u8>, EncodeError> {
-        if T::SHARES_PATHS && self.needs_v6() { self.encode_v6() } else { self.encode_plain() }
+        if self.needs_v6() { self.encode_v6() } else { self.encode_plain() }
     }
 
     /// Encodes the delta for programs of the releases 0.1.0 and 0.1.1, which cannot read version 6 of the
@@ -46,6 +62,7 @@ impl<T: Wire> Delta<T> {
     /// # Errors
     /// If a user's key or value cannot be serialised.
     pub fn encode_old(&self) -> Result<Vec<u8>, EncodeError> {
+        // Without a limit, there always is a result.
         Ok(self.encode_old_within(false, usize::MAX)?.unwrap_or_default())
     }
 
@@ -60,7 +77,8 @@ impl<T: Wire> Delta<T> {
         is_measured: bool,
         max_bytes: usize,
     ) -> Result<Option<Vec<u8>>, EncodeError> {
-        let is_folded = is_measured || T::SHARES_PATHS && self.has_several();
+        // In version 1, each character would repeat its whole path.
+        let is_folded = is_measured || (T::SHARES_PATHS && self.has_several_dots());
         let bytes = if is_folded { self.encode_folded(max_bytes)? } else { Some(self.encode_plain()?) };
         Ok(bytes.filter(|bytes| bytes.len() <= max_bytes))
     }
@@ -87,28 +105,33 @@ impl<T: Wire> Delta<T> {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn encode_compact(&self) -> Result<Vec<u8>, EncodeError> {
-        if T::SHARES_PATHS && self.needs_v6() {
+        if self.needs_v6() {
             return self.encode_v6();
         }
         Ok(self.encode_folded(usize::MAX)?.unwrap_or_default())
     }
 
     /// Returns whether there are several live dots.
-    fn has_several(&self) -> bool {
+    fn has_several_dots(&self) -> bool {
         self.entries.len() + self.unread().len() > 1
             || self.entries.iter().any(|(_, entry)| runs::span::<T>(entry) > 1)
     }
 
-    /// Returns whether a type that shares paths writes this delta in version 6.
+    /// Returns whether this delta is written in version 6.
+    #[inline]
     fn needs_v6(&self) -> bool {
-        let is_deep =
-            |(_, entry): &(Dot, T::Entry)| T::positioned(entry).is_some_and(|found| found.depth >= DEEP);
-        self.has_several() || self.entries.iter().any(is_deep)
+        T::SHARES_PATHS && (self.has_several_dots() || self.has_deep_path())
+    }
+
+    /// Returns whether an element of a text or list has a path that version 6 writes as its stem.
+    fn has_deep_path(&self) -> bool {
+        self.entries.iter().any(|(_, entry)| T::positioned(entry).is_some_and(|found| found.depth >= DEEP))
     }
 
     /// Writes version 1. No entry is a run.
     fn encode_plain(&self) -> Result<Vec<u8>, EncodeError> {
         let mut out = self.encode_head(PLAIN);
+        // Only a delta with kept entries has a carrier. The usual delta needs no merge of its lists.
         if self.entries.carrier().is_some() {
             self.try_for_each(|_, entry| entry.write(&mut out))?;
             return Ok(out.into_bytes());
@@ -121,32 +144,42 @@ impl<T: Wire> Delta<T> {
 
     /// Writes version 2. Returns `None` if the entries in full take more than `room` bytes.
     fn encode_folded(&self, room: usize) -> Result<Option<Vec<u8>>, EncodeError> {
-        let (mut out, mut folder, mut result) = (self.encode_head(FOLDED), Folder::default(), Ok(()));
-        let is_over = Cell::new(false);
-        let mut add = |entry: Either<'_, T>| {
-            if !is_over.get() {
+        let mut out = self.encode_head(FOLDED);
+        let mut folder = Folder::default();
+        // The callback of `runs::cut` cannot fail or stop the walk. So an error or a lack of room sets this flag, and all
+        // later entries are skipped. Otherwise a later success would overwrite the error.
+        let mut result = Ok(());
+        let has_stopped = Cell::new(false);
+        let mut add = |entry: Outgoing<'_, T>| {
+            if !has_stopped.get() {
                 result = folder.entry::<T>(&mut out, |out| entry.write(out));
-                is_over.set(result.is_err() || folder.full_bytes() > room);
+                has_stopped.set(result.is_err() || folder.full_bytes() > room);
             }
         };
+
         self.try_for_each(|_, entry| {
             match entry {
-                Either::Read(run) if T::HAS_RUNS && runs::span::<T>(&run.1) > 1 => {
-                    let seqs = (run.0.seq..=runs::last_seq::<T>(run)).take_while(|_| !is_over.get());
-                    runs::cut::<T>(run, &mut seqs.map(|seq| (seq, seq)), &mut |one| add(Either::Read(&one)));
+                // This version has no runs, so each character becomes an entry.
+                Outgoing::Read(run) if T::HAS_RUNS && runs::span::<T>(&run.1) > 1 => {
+                    let seqs = (run.0.seq..=runs::last_seq::<T>(run)).take_while(|_| !has_stopped.get());
+                    runs::cut::<T>(run, &mut seqs.map(|seq| (seq, seq)), &mut |single| {
+                        add(Outgoing::Read(&single))
+                    });
                 }
                 entry => add(entry),
             }
             Ok(())
         })?;
-        result.map(|()| (!is_over.get()).then(|| out.into_bytes()))
+        result?;
+        if has_stopped.get() { Ok(None) } else { Ok(Some(out.into_bytes())) }
     }
 
+    /// Writes version 6.
     fn encode_v6(&self) -> Result<Vec<u8>, EncodeError> {
         let mut tree = Tree::with_room(self.entries.len());
         self.try_for_each(|dot, entry| match entry {
-            Either::Read((_, entry)) => T::encode_part(entry, tree.begin(dot, runs::span::<T>(entry))),
-            Either::Kept(kept) => {
+            Outgoing::Read((_, entry)) => T::encode_part(entry, tree.begin(dot, runs::span::<T>(entry))),
+            Outgoing::Kept(kept) => {
                 tree.begin(dot, 1).raw_entry(T::ENDS_WITH_FIELD, &|out| unread::write(kept, T::trace, out))
             }
         })?;
@@ -156,20 +189,21 @@ impl<T: Wire> Delta<T> {
     /// Calls `each` for every entry, readable or not, in the order of dots, until a call fails.
     fn try_for_each(
         &self,
-        mut each: impl FnMut(Dot, Either<'_, T>) -> Result<(), EncodeError>,
+        mut each: impl FnMut(Dot, Outgoing<'_, T>) -> Result<(), EncodeError>,
     ) -> Result<(), EncodeError> {
         let mut unread = self.unread().iter().peekable();
         for entry in self.entries.iter() {
-            while let Some((dot, kept)) = unread.next_if(|(other, _)| *other < entry.0) {
-                each(*dot, Either::Kept(kept))?;
+            // Both lists ascend. Versions 1 and 2 pair entries with dots only by their order, so the lists must be merged.
+            while let Some((dot, kept)) = unread.next_if(|(dot, _)| *dot < entry.0) {
+                each(*dot, Outgoing::Kept(kept))?;
             }
             if self.originals().is_empty() {
-                each(entry.0, Either::Read(entry))?;
+                each(entry.0, Outgoing::Read(entry))?;
             } else {
                 self.try_for_each_part(entry, &mut each)?;
             }
         }
-        unread.try_for_each(|(dot, kept)| each(*dot, Either::Kept(kept)))
+        unread.try_for_each(|(dot, kept)| each(*dot, Outgoing::Kept(kept)))
     }
 
     /// Calls `each` for the original bytes of an entry, and for the parts of a run that have none.
@@ -180,20 +214,28 @@ impl<T: Wire> Delta<T> {
         entry: &(Dot, T::Entry),
         each: &mut EachPart<'_, T>,
     ) -> Result<(), EncodeError> {
-        let (last, mut result) = (Dot::new(entry.0.replica, runs::last_seq::<T>(entry)), Ok(()));
-        let originals = &self.originals()[self.originals().partition_point(|(dot, _)| *dot < entry.0)..];
+        let first = entry.0;
+        let last = Dot::new(first.replica, runs::last_seq::<T>(entry));
+        let originals = &self.originals()[self.originals().partition_point(|(dot, _)| *dot < first)..];
         if originals.first().is_none_or(|(dot, _)| *dot > last) {
-            return each(entry.0, Either::Read(entry));
+            // This entry was read in full.
+            return each(first, Outgoing::Read(entry));
         }
         if !T::HAS_RUNS {
-            return each(entry.0, Either::Kept(&originals[0].1));
+            return each(first, Outgoing::Kept(&originals[0].1));
         }
+
+        // Original bytes belong to one dot, so the run falls apart into its characters.
         let mut originals = originals.iter().peekable();
-        let mut seqs = (entry.0.seq..=last.seq).map(|seq| (seq, seq));
-        runs::cut::<T>(entry, &mut seqs, &mut |one| {
-            let original = originals.next_if(|(dot, _)| *dot == one.0);
+        let mut seqs = (first.seq..=last.seq).map(|seq| (seq, seq));
+        let mut result = Ok(());
+        runs::cut::<T>(entry, &mut seqs, &mut |single| {
+            let part = match originals.next_if(|(dot, _)| *dot == single.0) {
+                Some((_, kept)) => Outgoing::Kept(kept),
+                None => Outgoing::Read(&single),
+            };
             if result.is_ok() {
-                result = each(one.0, original.map_or(Either::Read(&one), |(_, kept)| Either::Kept(kept)));
+                result = each(single.0, part);
             }
         });
         result
@@ -201,12 +243,11 @@ impl<T: Wire> Delta<T> {
 
     /// Writes the part before the entries, and reserves memory for the entries.
     fn encode_head(&self, version: u8) -> Writer {
-        // Most updates have one entry and remove at most some of their writer's own.
+        // Most updates have one entry and remove at most some of their writer's own. This case writes the same bytes as
+        // the general one, without building the set of live dots.
         if let ([(dot, entry)], []) = (&*self.entries, self.unread()) {
-            let (live, dead) = (
-                Intervals::from_run(dot.seq, dot.seq + runs::span::<T>(entry) - 1),
-                self.dead.get(dot.replica),
-            );
+            let live = Intervals::from_run(dot.seq, dot.seq + runs::span::<T>(entry) - 1);
+            let dead = self.dead.get(dot.replica);
             if self.dead.replicas() == usize::from(dead.is_some()) {
                 let mut out = begin(version, 1);
                 encode_dots(&[(dot.replica, Some(&live), dead)], &mut out);
@@ -231,30 +272,38 @@ impl<T: Wire> Delta<T> {
         if bytes.first() == Some(&V6) {
             return Self::decode_v6(bytes, limits);
         }
-        let (mut input, mut live, mut dead) =
-            (Reader::new(bytes, limits).strict(is_strict), Few::default(), CausalContext::default());
+        let mut input = Reader::new(bytes, limits).strict(is_strict);
+        let mut live = Few::default();
+        let mut dead = CausalContext::default();
         let (version, count) = match decode_head(&mut input, limits, &mut live, &mut dead) {
             Ok(head) => head,
-            Err(error) => return Self::decode(named(error, bytes, T::shape, limits)?.1, limits),
+            Err(error) => {
+                // Version 5 has no such head. `named` returns each other error, and refuses a second shape, so this
+                // recursion ends.
+                let (_, document) = named(error, bytes, T::shape, limits)?;
+                return Self::decode(document, limits);
+            }
         };
         if version == TEXTS {
             return Self::decode_texts(input, limits, (&live, count), &dead);
         }
         let mut into = IntoDelta::new(&live, count, dead);
         decode_entries(version, &mut input, &live, limits.max_bytes, &mut into)?;
-        Ok(into.finish(version != GROUPED))
+        Ok(into.finish(if version == GROUPED { Arrival::Unordered } else { Arrival::ByDot }))
     }
 }
 
-type EachPart<'a, T> = dyn FnMut(Dot, Either<'_, T>) -> Result<(), EncodeError> + 'a;
+type EachPart<'a, T> = dyn FnMut(Dot, Outgoing<'_, T>) -> Result<(), EncodeError> + 'a;
 
-/// An entry that is readable or not.
-enum Either<'a, T: Wire> {
+/// An entry on its way to an encoder.
+enum Outgoing<'a, T: Wire> {
+    /// The type encodes it.
     Read(&'a (Dot, T::Entry)),
+    /// Its original bytes are copied.
     Kept(&'a Kept),
 }
 
-impl<T: Wire> Either<'_, T> {
+impl<T: Wire> Outgoing<'_, T> {
     fn write(self, out: &mut Writer) -> Result<(), EncodeError> {
         match self {
             Self::Read((_, entry)) => T::encode_entry(entry, out),
@@ -273,12 +322,30 @@ pub(super) trait Sink<T: Wire> {
     fn keep(&mut self, at: (usize, LocalDot), found: Found<T::Entry>);
 }
 
+/// The order in which a decoder has passed the entries.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Arrival {
+    ByDot,
+    Unordered,
+}
+
+/// Collects decoded entries in a delta.
 pub(super) struct IntoDelta<'a, T: Wire> {
+    /// The live dots of the head, which give each position in the list of ids its replica.
     live: &'a [(ReplicaId, Intervals)],
+    /// The number of entries that the head announces.
     count: usize,
     pub(super) delta: Delta<T>,
-    /// The unreadable entries, and the original bytes of those that were read in part.
-    kept: Option<[UnreadEntries; 2]>,
+    /// `None` as long as all entries were read in full.
+    kept: Option<KeptEntries>,
+}
+
+#[derive(Default)]
+struct KeptEntries {
+    /// The entries that this build cannot read.
+    unread: UnreadEntries,
+    /// The original bytes of the entries that were read in part.
+    originals: UnreadEntries,
 }
 
 impl<'a, T: Wire> IntoDelta<'a, T> {
@@ -286,27 +353,30 @@ impl<'a, T: Wire> IntoDelta<'a, T> {
         Self { live, count, delta: Delta::new(Few::default(), dead), kept: None }
     }
 
+    /// Adds an entry with its dot.
     #[inline(never)]
     pub(super) fn push(&mut self, dot: Dot, found: Found<T::Entry>) {
         let entry = match found {
             Found::Read(entry) => entry,
             Found::InPart(entry, original) => {
-                self.kept.get_or_insert_default()[1].push((dot, original));
+                self.kept.get_or_insert_default().originals.push((dot, original));
                 entry
             }
-            Found::Kept(kept) => return self.kept.get_or_insert_default()[0].push((dot, kept)),
+            Found::Kept(kept) => return self.kept.get_or_insert_default().unread.push((dot, kept)),
         };
         self.delta.entries.push((dot, entry));
     }
 
+    /// Returns the delta, whose lists all ascend by dot.
     #[inline]
-    pub(super) fn finish(mut self, is_sorted: bool) -> Delta<T> {
-        if !is_sorted {
+    pub(super) fn finish(mut self, arrival: Arrival) -> Delta<T> {
+        if arrival == Arrival::Unordered {
             sort::by_dot(&mut self.delta.entries);
         }
-        if let Some(mut kept) = self.kept {
-            kept.iter_mut().for_each(|kept| sort::by_dot(kept));
-            self.delta.put_kept(kept);
+        if let Some(KeptEntries { mut unread, mut originals }) = self.kept {
+            sort::by_dot(&mut unread);
+            sort::by_dot(&mut originals);
+            self.delta.put_kept([unread, originals]);
         }
         self.delta
     }
@@ -330,6 +400,7 @@ impl<T: Wire> Sink<T> for IntoDelta<'_, T> {
     }
 }
 
+/// Puts decoded entries straight into the view of a new document, without a delta in between.
 pub(super) struct IntoDoc<'a, T: Wire> {
     filling: Filling<'a, T>,
     /// The slot of the previous entry, if it was readable.
@@ -383,9 +454,11 @@ impl<T: Wire> Doc<T> {
     /// If a user's key or value cannot be serialised.
     #[doc(alias = "to_bytes")]
     pub fn encode(&self) -> Result<Vec<u8>, EncodeError> {
-        if !T::SHARES_PATHS || self.live_len() > 0 && self.has_only_texts() {
+        // Version 6 gains nothing without shared paths, and texts alone load faster from version 4.
+        if !T::SHARES_PATHS || (self.live_len() > 0 && self.has_only_texts()) {
             return self.encode_old();
         }
+        // Only a delta writes kept entries, and decides whether a single entry stays in version 1.
         if self.has_kept() || self.live_len() <= 1 {
             return self.to_delta().encode();
         }
@@ -393,7 +466,8 @@ impl<T: Wire> Doc<T> {
         self.try_for_each_run(|(dot, entry)| {
             T::encode_part(entry, tree.begin(*dot, runs::span::<T>(entry)))
         })?;
-        Ok(tree.finish(&self.dots().1))
+        let (_, dead) = self.dots();
+        Ok(tree.finish(&dead))
     }
 
     /// Returns whether all entries are characters that version 4 writes in their order. It loads them fastest.
@@ -410,6 +484,7 @@ impl<T: Wire> Doc<T> {
         if self.has_kept() {
             return self.to_delta().encode_old();
         }
+        // The first version that fits the content is used, in the order 4, 3, 2, 1.
         if T::HAS_TEXTS
             && let Some(bytes) = self.encode_texts()?
         {
@@ -427,8 +502,7 @@ impl<T: Wire> Doc<T> {
     }
 
     /// Encodes the whole document in fewer bytes. If it can contain texts or lists, or a map has several entries under one
-    /// key, the bytes are
-    /// those of [`encode`](Doc::encode). Otherwise they are those of [`Delta::encode_compact`].
+    /// key, the bytes are those of [`encode`](Doc::encode). Otherwise they are those of [`Delta::encode_compact`].
     ///
     /// # Errors
     /// If a user's key or value cannot be serialised.
@@ -439,9 +513,13 @@ impl<T: Wire> Doc<T> {
         if T::SHARES_PATHS {
             return self.encode();
         }
-        Groups::of(self).map_or_else(|| self.encode_folded(), |groups| self.encode_grouped(&groups))
+        match Groups::of(self) {
+            Some(groups) => self.encode_grouped(&groups),
+            None => self.encode_folded(),
+        }
     }
 
+    /// Writes version 2.
     fn encode_folded(&self) -> Result<Vec<u8>, EncodeError> {
         let mut out = self.encode_head(FOLDED);
         let mut folder = Folder::default();
@@ -451,6 +529,7 @@ impl<T: Wire> Doc<T> {
         Ok(out.into_bytes())
     }
 
+    /// Writes version 3.
     fn encode_grouped(&self, groups: &Groups) -> Result<Vec<u8>, EncodeError> {
         let mut out = self.encode_head(GROUPED);
         groups.encode(self, &mut out)?;
@@ -490,15 +569,18 @@ impl<T: Wire> Doc<T> {
     pub fn decode(bytes: &[u8], limits: &Limits) -> Result<Self, DecodeError> {
         if bytes.first() == Some(&V6) {
             let doc = Self::decode_v6(bytes, limits).map_err(DecodeError::of_document)?;
-            return doc.check_type().map(|()| doc);
+            doc.check_type()?;
+            return Ok(doc);
         }
-        let (mut input, mut live, mut dead) =
-            (Reader::new(bytes, limits).strict(true), Few::default(), CausalContext::default());
+        let mut input = Reader::new(bytes, limits).strict(true);
+        let mut live = Few::default();
+        let mut dead = CausalContext::default();
         let (version, count) = match decode_head(&mut input, limits, &mut live, &mut dead) {
             Ok(head) => head,
             Err(error) => {
-                let (shape, bytes) = named(error, bytes, T::shape, limits)?;
-                let mut doc = Self::decode(bytes, limits)?;
+                // Version 5 has no such head. `named` returns each other error, and checks the stored shape against the type.
+                let (shape, document) = named(error, bytes, T::shape, limits)?;
+                let mut doc = Self::decode(document, limits)?;
                 HiddenRecords::protect(&mut doc, shape);
                 return Ok(doc);
             }
@@ -508,10 +590,11 @@ impl<T: Wire> Doc<T> {
                 .map_err(DecodeError::of_document);
         }
         let mut into = IntoDoc::new(Filling::<T>::new(&live, count));
-        let read = decode_entries(version, &mut input, &live, limits.max_bytes, &mut into);
-        read.map_err(DecodeError::of_document)?;
+        decode_entries(version, &mut input, &live, limits.max_bytes, &mut into)
+            .map_err(DecodeError::of_document)?;
         let mut doc = into.finish();
         doc.join_dead(&dead);
+        // An unreadable value is no error above, so a document of another type could load as one without content.
         doc.check_type()?;
         Ok(doc)
     }
@@ -527,36 +610,66 @@ pub(super) fn decode_entries<T: Wire>(
     mut room: usize,
     into: &mut impl Sink<T>,
 ) -> Result<(), DecodeError> {
-    let (mut order, mut bytes) = ((version == GROUPED).then(|| Order::new(live)), Vec::new());
-    let mut number = 0;
-    for (place, (_, seqs)) in (0u32..).zip(live) {
+    let mut order = if version == GROUPED { Some(Order::new(live)) } else { None };
+    // The previous entry in full. A folded entry takes its beginning from it.
+    let mut unfolded = Vec::new();
+    let mut position = 0;
+    for (replica, (_, seqs)) in (0u32..).zip(live) {
         for (first, last) in seqs.iter() {
             for seq in first..=last {
-                let next = (number, LocalDot::new(place, seq));
-                number += 1;
+                let mut at = (position, LocalDot::new(replica, seq));
+                position += 1;
                 if version == PLAIN {
-                    let start = input.rest();
-                    if let Err(error) = into.read(next, input) {
-                        let (kept, len) = unread::recover::<T>(error, input.at(start), false)?;
-                        into.keep(next, kept);
-                        *input = input.at(start);
-                        input.raw(len)?;
-                    }
+                    decode_plain_entry(input, at, into)?;
                     continue;
                 }
-                // In another order, there are still as many entries as dots.
-                let next = order.as_mut().map_or(Ok(next), |order| order.next(input.number()?))?;
-                let shared = unfold(input, &mut bytes, &mut room)?;
-                let mut entry = input.of_entry::<T>(&bytes, shared);
-                match into.read(next, &mut entry) {
-                    Ok(()) => entry.finish()?,
-                    Err(error) => {
-                        let entry = input.of_entry::<T>(&bytes, shared);
-                        into.keep(next, unread::recover::<T>(error, entry, true)?.0);
-                    }
+                // In version 3, each entry tells its own dot. The loops then only count, as there is one entry for each dot.
+                if let Some(order) = &mut order {
+                    at = order.next(input.number()?)?;
                 }
+                let shared = unfold(input, &mut unfolded, &mut room)?;
+                decode_unfolded_entry(input, &unfolded, shared, at, into)?;
             }
         }
     }
     input.finish()
+}
+
+/// Passes the next entry of version 1 to `into`, and leaves `input` behind it.
+#[inline]
+fn decode_plain_entry<T: Wire>(
+    input: &mut Reader<'_>,
+    at: (usize, LocalDot),
+    into: &mut impl Sink<T>,
+) -> Result<(), DecodeError> {
+    let start = input.rest();
+    let Err(error) = into.read(at, input) else { return Ok(()) };
+    // The failed read has stopped inside the entry, which has no length. `recover` finds its end, or returns the error if
+    // more than a key or value is wrong.
+    let (found, len) = unread::recover::<T>(error, input.at(start), false)?;
+    into.keep(at, found);
+    *input = input.at(start);
+    input.raw(len)?;
+    Ok(())
+}
+
+/// Passes an entry of version 2 or 3 to `into`. It shares the first `shared` of its `bytes` with the previous entry.
+#[inline]
+fn decode_unfolded_entry<T: Wire>(
+    input: &Reader<'_>,
+    bytes: &[u8],
+    shared: usize,
+    at: (usize, LocalDot),
+    into: &mut impl Sink<T>,
+) -> Result<(), DecodeError> {
+    let mut entry = input.of_entry::<T>(bytes, shared);
+    match into.read(at, &mut entry) {
+        // With surplus bytes, one delta would have several encodings.
+        Ok(()) => entry.finish(),
+        Err(error) => {
+            let (found, _) = unread::recover::<T>(error, input.of_entry::<T>(bytes, shared), true)?;
+            into.keep(at, found);
+            Ok(())
+        }
+    }
 }

@@ -7,7 +7,7 @@ use serde::de::DeserializeOwned;
 
 use super::FIELD;
 use crate::clock::{CausalContext, Intervals};
-use crate::codec::envelope::{IntoDelta, IntoDoc, decode_entries};
+use crate::codec::envelope::{Arrival, IntoDelta, IntoDoc, decode_entries};
 use crate::codec::head::{GROUPED, PLAIN, encode_head};
 use crate::codec::path::encode_path;
 use crate::codec::pieces::{self, Part, Writers};
@@ -134,7 +134,7 @@ impl<T: Wire> Delta<T> {
         let strays = read_texts(&mut input, limits, (others, entries), rest, &mut |_, _| false)?;
         let mut into = IntoDelta::new(others, entries, CausalContext::default());
         decode_entries(GROUPED, &mut input, others, limits.max_bytes, &mut into)?;
-        let mut delta = into.finish(false);
+        let mut delta = into.finish(Arrival::Unordered);
         if let Some(strays) = strays {
             delta.merge(Self::decode(&strays, &Limits { max_bytes: usize::MAX, ..*limits })?);
         }

@@ -9,7 +9,7 @@ use super::{
     malformed, stem,
 };
 use crate::clock::{CausalContext, Intervals, Stamp};
-use crate::codec::envelope::IntoDelta;
+use crate::codec::envelope::{Arrival, IntoDelta};
 use crate::codec::front::unfold;
 use crate::codec::head::{decode_ids, decode_runs};
 use crate::codec::pieces::{
@@ -30,7 +30,7 @@ impl<T: Wire> Delta<T> {
         let mut into = IntoDelta::new(&[], 0, CausalContext::default());
         into.delta.dead =
             read::<T>(bytes, limits, Purpose::Delta, &mut |dot, found| into.push(dot, found))?.0;
-        Ok(into.finish(false))
+        Ok(into.finish(Arrival::Unordered))
     }
 
     /// Returns the error that [`decode`](Delta::decode) would return. It keeps no entry of version 6.
