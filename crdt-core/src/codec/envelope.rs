@@ -19,20 +19,19 @@
 use alloc::vec::Vec;
 use core::cell::Cell;
 
-use super::front::{Folder, unfold};
-use super::grouped::{Groups, Order};
+use super::entries::{Arrival, IntoDelta, IntoDoc, decode_entries};
+use super::front::Folder;
+use super::grouped::Groups;
 use super::head::{FOLDED, GROUPED, PLAIN, TEXTS, begin, decode_head, encode_dots, encode_head};
 use super::hidden::HiddenRecords;
 use super::shape::named;
-use super::unread::Found;
 use super::v6::{DEEP, Tree, V6};
 use super::{DecodeError, EncodeError, Limits, Reader, Wire, Writer, unread};
 use crate::clock::{CausalContext, Intervals};
-use crate::doc::{Delta, Doc, Filling, UnreadEntries};
-use crate::dot::{Dot, ReplicaId};
+use crate::doc::{Delta, Doc, Filling};
+use crate::dot::Dot;
 use crate::few::Few;
-use crate::sort;
-use crate::view::{At, Kept, LocalDot, runs};
+use crate::view::{Kept, runs};
 
 impl<T: Wire> Delta<T> {
     /// Encodes the delta. Equal deltas have equal bytes. The [module](crate::codec) describes the format.
@@ -312,132 +311,6 @@ impl<T: Wire> Outgoing<'_, T> {
     }
 }
 
-/// The destination of decoded entries. Each entry comes with its position in the order of dots, and with its
-/// dot. The dot names the replica by its position in the list of ids.
-pub(super) trait Sink<T: Wire> {
-    /// Reads the next entry.
-    fn read(&mut self, at: (usize, LocalDot), entry: &mut Reader<'_>) -> Result<(), DecodeError>;
-
-    /// Keeps the next entry, which could not be read in full.
-    fn keep(&mut self, at: (usize, LocalDot), found: Found<T::Entry>);
-}
-
-/// The order in which a decoder has passed the entries.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Arrival {
-    ByDot,
-    Unordered,
-}
-
-/// Collects decoded entries in a delta.
-pub(super) struct IntoDelta<'a, T: Wire> {
-    /// The live dots of the head, which give each position in the list of ids its replica.
-    live: &'a [(ReplicaId, Intervals)],
-    /// The number of entries that the head announces.
-    count: usize,
-    pub(super) delta: Delta<T>,
-    /// `None` as long as all entries were read in full.
-    kept: Option<KeptEntries>,
-}
-
-#[derive(Default)]
-struct KeptEntries {
-    /// The entries that this build cannot read.
-    unread: UnreadEntries,
-    /// The original bytes of the entries that were read in part.
-    originals: UnreadEntries,
-}
-
-impl<'a, T: Wire> IntoDelta<'a, T> {
-    pub(super) fn new(live: &'a [(ReplicaId, Intervals)], count: usize, dead: CausalContext) -> Self {
-        Self { live, count, delta: Delta::new(Few::default(), dead), kept: None }
-    }
-
-    /// Adds an entry with its dot.
-    #[inline(never)]
-    pub(super) fn push(&mut self, dot: Dot, found: Found<T::Entry>) {
-        let entry = match found {
-            Found::Read(entry) => entry,
-            Found::InPart(entry, original) => {
-                self.kept.get_or_insert_default().originals.push((dot, original));
-                entry
-            }
-            Found::Kept(kept) => return self.kept.get_or_insert_default().unread.push((dot, kept)),
-        };
-        self.delta.entries.push((dot, entry));
-    }
-
-    /// Returns the delta, whose lists all ascend by dot.
-    #[inline]
-    pub(super) fn finish(mut self, arrival: Arrival) -> Delta<T> {
-        if arrival == Arrival::Unordered {
-            sort::by_dot(&mut self.delta.entries);
-        }
-        if let Some(KeptEntries { mut unread, mut originals }) = self.kept {
-            sort::by_dot(&mut unread);
-            sort::by_dot(&mut originals);
-            self.delta.put_kept([unread, originals]);
-        }
-        self.delta
-    }
-}
-
-impl<T: Wire> Sink<T> for IntoDelta<'_, T> {
-    #[inline]
-    fn read(&mut self, (_, dot): (usize, LocalDot), entry: &mut Reader<'_>) -> Result<(), DecodeError> {
-        let entry = T::decode_entry(entry)?;
-        if self.delta.entries.is_empty() {
-            // Allocate only now, because the head may claim entries that do not exist.
-            self.delta.entries = Few::with_capacity(self.count);
-        }
-        self.delta.entries.push_with(|| (Dot::new(self.live[dot.replica() as usize].0, dot.seq()), entry));
-        Ok(())
-    }
-
-    #[cold]
-    fn keep(&mut self, (_, dot): (usize, LocalDot), found: Found<T::Entry>) {
-        self.push(Dot::new(self.live[dot.replica() as usize].0, dot.seq()), found);
-    }
-}
-
-/// Puts decoded entries straight into the view of a new document, without a delta in between.
-pub(super) struct IntoDoc<'a, T: Wire> {
-    filling: Filling<'a, T>,
-    /// The slot of the previous entry, if it was readable.
-    before: Option<T::Slot>,
-}
-
-impl<'a, T: Wire> IntoDoc<'a, T> {
-    pub(super) fn new(filling: Filling<'a, T>) -> Self {
-        Self { filling, before: None }
-    }
-
-    /// Returns the document after all entries were added.
-    pub(super) fn finish(self) -> Doc<T> {
-        self.filling.finish()
-    }
-}
-
-impl<T: Wire> Sink<T> for IntoDoc<'_, T> {
-    #[inline]
-    fn read(&mut self, at: (usize, LocalDot), entry: &mut Reader<'_>) -> Result<(), DecodeError> {
-        let before = self.before;
-        let decode = |root: &mut T, at: &mut At<'_>, dot: LocalDot| root.decode_slot(at, dot, before, entry);
-        self.before = Some(self.filling.insert_entry(at, decode)?);
-        Ok(())
-    }
-
-    #[cold]
-    fn keep(&mut self, at: (usize, LocalDot), found: Found<T::Entry>) {
-        self.before = None;
-        match found {
-            Found::Read(entry) => self.filling.add(at, entry, None),
-            Found::InPart(entry, original) => self.filling.add(at, entry, Some(original)),
-            Found::Kept(kept) => self.filling.keep(at, kept),
-        }
-    }
-}
-
 /// # Saving and loading
 impl<T: Wire> Doc<T> {
     /// Encodes the whole document as a delta. Equal documents have equal bytes.
@@ -597,79 +470,5 @@ impl<T: Wire> Doc<T> {
         // An unreadable value is no error above, so a document of another type could load as one without content.
         doc.check_type()?;
         Ok(doc)
-    }
-}
-
-/// Passes every entry after the head to `into`, in the order of the bytes. Each comes with its position in
-/// the order of dots, and with its dot. The dot names the replica by its position in `live`. The full length
-/// of the entries is subtracted from `room`.
-pub(super) fn decode_entries<T: Wire>(
-    version: u8,
-    input: &mut Reader<'_>,
-    live: &[(ReplicaId, Intervals)],
-    mut room: usize,
-    into: &mut impl Sink<T>,
-) -> Result<(), DecodeError> {
-    let mut order = if version == GROUPED { Some(Order::new(live)) } else { None };
-    // The previous entry in full. A folded entry takes its beginning from it.
-    let mut unfolded = Vec::new();
-    let mut position = 0;
-    for (replica, (_, seqs)) in (0u32..).zip(live) {
-        for (first, last) in seqs.iter() {
-            for seq in first..=last {
-                let mut at = (position, LocalDot::new(replica, seq));
-                position += 1;
-                if version == PLAIN {
-                    decode_plain_entry(input, at, into)?;
-                    continue;
-                }
-                // In version 3, each entry tells its own dot. The loops then only count, as there is one entry for each dot.
-                if let Some(order) = &mut order {
-                    at = order.next(input.number()?)?;
-                }
-                let shared = unfold(input, &mut unfolded, &mut room)?;
-                decode_unfolded_entry(input, &unfolded, shared, at, into)?;
-            }
-        }
-    }
-    input.finish()
-}
-
-/// Passes the next entry of version 1 to `into`, and leaves `input` behind it.
-#[inline]
-fn decode_plain_entry<T: Wire>(
-    input: &mut Reader<'_>,
-    at: (usize, LocalDot),
-    into: &mut impl Sink<T>,
-) -> Result<(), DecodeError> {
-    let start = input.rest();
-    let Err(error) = into.read(at, input) else { return Ok(()) };
-    // The failed read has stopped inside the entry, which has no length. `recover` finds its end, or returns the error if
-    // more than a key or value is wrong.
-    let (found, len) = unread::recover::<T>(error, input.at(start), false)?;
-    into.keep(at, found);
-    *input = input.at(start);
-    input.raw(len)?;
-    Ok(())
-}
-
-/// Passes an entry of version 2 or 3 to `into`. It shares the first `shared` of its `bytes` with the previous entry.
-#[inline]
-fn decode_unfolded_entry<T: Wire>(
-    input: &Reader<'_>,
-    bytes: &[u8],
-    shared: usize,
-    at: (usize, LocalDot),
-    into: &mut impl Sink<T>,
-) -> Result<(), DecodeError> {
-    let mut entry = input.of_entry::<T>(bytes, shared);
-    match into.read(at, &mut entry) {
-        // With surplus bytes, one delta would have several encodings.
-        Ok(()) => entry.finish(),
-        Err(error) => {
-            let (found, _) = unread::recover::<T>(error, input.of_entry::<T>(bytes, shared), true)?;
-            into.keep(at, found);
-            Ok(())
-        }
     }
 }

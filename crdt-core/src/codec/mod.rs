@@ -147,6 +147,7 @@
 mod bytes;
 mod checked;
 mod digest;
+mod entries;
 mod envelope;
 mod error;
 mod front;

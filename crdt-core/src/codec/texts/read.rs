@@ -7,7 +7,7 @@ use serde::de::DeserializeOwned;
 
 use super::FIELD;
 use crate::clock::{CausalContext, Intervals};
-use crate::codec::envelope::{Arrival, IntoDelta, IntoDoc, decode_entries};
+use crate::codec::entries::{Arrival, IntoDelta, IntoDoc, decode_entries};
 use crate::codec::head::{GROUPED, PLAIN, encode_head};
 use crate::codec::path::encode_path;
 use crate::codec::pieces::{self, Part, Writers};

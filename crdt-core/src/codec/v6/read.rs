@@ -9,7 +9,7 @@ use super::{
     malformed, stem,
 };
 use crate::clock::{CausalContext, Intervals, Stamp};
-use crate::codec::envelope::{Arrival, IntoDelta};
+use crate::codec::entries::{Arrival, IntoDelta};
 use crate::codec::front::unfold;
 use crate::codec::head::{decode_ids, decode_runs};
 use crate::codec::pieces::{
