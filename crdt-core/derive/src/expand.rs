@@ -182,7 +182,8 @@ fn debug_editor(of: &Struct) -> TokenStream {
     let generics = bounded_editors(of, &quote!(::core::fmt::Debug));
     let (impls, types, bounds) = generics.split_for_impl();
     let [.., editor] = names(of);
-    let (text, names) = (editor.to_string(), fields.iter().map(|field| &field.name));
+    let text = editor.to_string();
+    let names = fields.iter().map(|field| &field.name);
     let names_shown = fields.iter().map(|field| shown(&field.name));
     quote! {
         #[automatically_derived]
@@ -265,7 +266,8 @@ pub(crate) fn select(of: &Struct, is_required: bool) -> (Vec<&syn::Member>, Vec<
 /// Generates the methods that add and remove entries.
 fn storing(of: &Struct) -> TokenStream {
     let krate = &of.krate;
-    let ([entry, slot, ..], (names, variants, calls)) = (names(of), parts(of));
+    let [entry, slot, ..] = names(of);
+    let (names, variants, calls) = parts(of);
     quote! {
         fn take_in(
             &mut self,
@@ -338,7 +340,8 @@ fn storing(of: &Struct) -> TokenStream {
 /// Generates the methods that find entries by their slots.
 fn finding(of: &Struct) -> TokenStream {
     let krate = &of.krate;
-    let ([entry, slot, ..], (names, variants, calls)) = (names(of), parts(of));
+    let [entry, slot, ..] = names(of);
+    let (names, variants, calls) = parts(of);
     quote! {
         fn entry_at(
             &self,
@@ -381,7 +384,8 @@ fn finding(of: &Struct) -> TokenStream {
 /// Generates the methods that only read.
 fn asking(of: &Struct) -> TokenStream {
     let krate = &of.krate;
-    let ([entry, ..], (names, variants, calls)) = (names(of), parts(of));
+    let [entry, ..] = names(of);
+    let (names, variants, calls) = parts(of);
     let (required, required_calls) = select(of, true);
     quote! {
         fn is_bottom(&self) -> bool {
@@ -413,7 +417,8 @@ fn asking(of: &Struct) -> TokenStream {
 /// Generates the methods for edits.
 fn editing(of: &Struct) -> TokenStream {
     let krate = &of.krate;
-    let ([entry, _, _, editor], (names, variants, calls)) = (names(of), parts(of));
+    let [entry, _, _, editor] = names(of);
+    let (names, variants, calls) = parts(of);
     let (required, required_calls) = select(of, true);
     quote! {
         fn edit<'crdt>(
@@ -447,7 +452,8 @@ fn editing(of: &Struct) -> TokenStream {
 /// Generates the methods that transfer rights. They skip fields without rights, because those can be large.
 fn sharing(of: &Struct) -> TokenStream {
     let krate = &of.krate;
-    let ([entry, ..], (names, variants, calls)) = (names(of), parts(of));
+    let [entry, ..] = names(of);
+    let (names, variants, calls) = parts(of);
     quote! {
         fn rights(
             editor: &Self::Editor<'_>,
@@ -509,7 +515,8 @@ pub(crate) fn bounded(of: &Struct, capability: &TokenStream) -> syn::Generics {
 
 /// Returns the editor's parameters, and requires a capability of the editors of all fields.
 pub(crate) fn bounded_editors(of: &Struct, capability: &TokenStream) -> syn::Generics {
-    let (krate, mut generics) = (&of.krate, generics(of));
+    let krate = &of.krate;
+    let mut generics = generics(of);
     for Member { ty, .. } in &of.fields {
         let bound = syn::parse_quote!(<#ty as #krate::view::Crdt>::Editor<'crdt>: #capability);
         generics.make_where_clause().predicates.push(bound);

@@ -145,7 +145,8 @@ fn member(field: Field, place: u32, outer: &[Attribute]) -> Result<Member, Error
         Some(name) => syn::Member::Named(name),
         None => syn::Member::Unnamed(syn::Index { index: place - 1, span }),
     };
-    let (mut tag, mut required) = (None, None);
+    let mut tag = None;
+    let mut required = None;
     each_option(&field.attrs, |option| {
         if option.path.is_ident("required") {
             return once(&mut required, (), &option);
@@ -204,7 +205,8 @@ fn type_case(name: &str) -> String {
 const LEDGER_TAG: u32 = 267_218_517;
 
 fn explicit_tag(literal: &LitInt) -> Result<Tag, Error> {
-    let (number, span) = (literal.base10_parse().unwrap_or(0), literal.span());
+    let number = literal.base10_parse().unwrap_or(0);
+    let span = literal.span();
     if number == 0 {
         return Err(Error::new(span, "a tag is a number from 1 to 4294967295"));
     }

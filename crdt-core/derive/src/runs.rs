@@ -14,7 +14,8 @@ pub(crate) fn runs(of: &Struct) -> TokenStream {
 /// Generates the methods that add, remove and copy several entries.
 fn running(of: &Struct) -> TokenStream {
     let krate = &of.krate;
-    let ([entry, slot, ..], (names, variants, calls)) = (names(of), parts(of));
+    let [entry, slot, ..] = names(of);
+    let (names, variants, calls) = parts(of);
     quote! {
         fn is_same_slot(one: Self::Slot, other: Self::Slot) -> bool {
             match (one, other) {
@@ -85,7 +86,8 @@ fn running(of: &Struct) -> TokenStream {
 /// Generates the methods for entries that stand for many characters.
 fn spanning(of: &Struct) -> TokenStream {
     let krate = &of.krate;
-    let ([entry, slot, ..], (names, variants, calls)) = (names(of), parts(of));
+    let [entry, slot, ..] = names(of);
+    let (names, variants, calls) = parts(of);
     quote! {
         fn run_entry(
             &self,

@@ -11,13 +11,15 @@ pub(crate) fn set_from(of: &Struct) -> TokenStream {
     let Struct { krate, is_tuple, .. } = of;
     let generics = bounded_editors(of, &quote!(#krate::json::SetFrom));
     let (impls, types, bounds) = generics.split_for_impl();
-    let ([.., editor], (fields, ..)) = (names(of), parts(of));
+    let [.., editor] = names(of);
+    let (fields, ..) = parts(of);
     let texts: Vec<_> = fields.iter().map(|field| shown(field)).collect();
     let aliases = of.fields.iter().map(|field| &field.serde_name);
     let both = quote!([[#(#texts),*], [#(#aliases),*]]);
     let types_of_fields: Vec<_> = of.fields.iter().map(|field| &field.ty).collect();
     let values: Vec<_> = (0..fields.len()).map(|at| format_ident!("__value{at}")).collect();
-    let (value, error) = (quote!(#krate::json::Value), quote!(#krate::json::Error));
+    let value = quote!(#krate::json::Value);
+    let error = quote!(#krate::json::Error);
     quote! {
         #[automatically_derived]
         impl #impls #krate::json::SetFrom for #editor #types #bounds {

@@ -12,8 +12,10 @@ use crate::parse::Struct;
 /// not show.
 pub(crate) fn undo(of: &Struct) -> TokenStream {
     let krate = &of.krate;
-    let ([entry, ..], (names, variants, calls)) = (names(of), parts(of));
-    let ((required, required_calls), (others, other_calls)) = (select(of, true), select(of, false));
+    let [entry, ..] = names(of);
+    let (names, variants, calls) = parts(of);
+    let (required, required_calls) = select(of, true);
+    let (others, other_calls) = select(of, false);
     let take_back_required = (!required.is_empty()).then(|| {
         quote! {
             let change = change.__keeping_firsts(false #(|| !#other_calls::reads_empty(&editor.#others))*);

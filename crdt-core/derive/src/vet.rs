@@ -8,7 +8,8 @@ use crate::parse::Struct;
 
 pub(crate) fn vet(of: &Struct) -> TokenStream {
     let krate = &of.krate;
-    let ([entry, ..], (names, variants, calls)) = (names(of), parts(of));
+    let [entry, ..] = names(of);
+    let (names, variants, calls) = parts(of);
     quote! {
         fn vet(
             view: ::core::option::Option<&Self>,

@@ -39,7 +39,8 @@ fn tags(of: &Struct) -> (Vec<u32>, Vec<TokenStream>) {
 
 /// Generates the method that lists the fields.
 fn shape(of: &Struct) -> TokenStream {
-    let (krate, (tags, calls)) = (&of.krate, tags(of));
+    let krate = &of.krate;
+    let (tags, calls) = tags(of);
     let are_places = of.fields.iter().map(|field| field.tag.is_place);
     let names = of.fields.iter().map(|field| shown(&field.name));
     let required = of.fields.iter().filter(|field| field.is_required).map(|field| field.tag.number);
@@ -54,7 +55,9 @@ fn shape(of: &Struct) -> TokenStream {
 /// Generates the methods that write entries and that group them.
 fn writing(of: &Struct) -> TokenStream {
     let krate = &of.krate;
-    let ([entry, slot, ..], (names, variants, _), (tags, calls)) = (names(of), parts(of), tags(of));
+    let [entry, slot, ..] = names(of);
+    let (names, variants, _) = parts(of);
+    let (tags, calls) = tags(of);
     quote! {
         const ENDS_WITH_FIELD: bool = true;
         const IS_STRUCT: bool = true;
@@ -102,7 +105,9 @@ fn writing(of: &Struct) -> TokenStream {
 /// Generates the methods that read entries.
 fn reading(of: &Struct) -> TokenStream {
     let krate = &of.krate;
-    let ([entry, slot, ..], (names, variants, _), (tags, calls)) = (names(of), parts(of), tags(of));
+    let [entry, slot, ..] = names(of);
+    let (names, variants, _) = parts(of);
+    let (tags, calls) = tags(of);
     quote! {
         fn decode_entry(
             input: &mut #krate::codec::Reader<'_>,
@@ -151,7 +156,8 @@ fn reading(of: &Struct) -> TokenStream {
 /// Generates the methods that skip entries which this build cannot read.
 fn passing(of: &Struct) -> TokenStream {
     let krate = &of.krate;
-    let ((names, _, _), (tags, calls)) = (parts(of), tags(of));
+    let (names, _, _) = parts(of);
+    let (tags, calls) = tags(of);
     let shown = of.fields.iter().map(|field| shown(&field.name));
     quote! {
         fn trace(
@@ -189,7 +195,9 @@ fn passing(of: &Struct) -> TokenStream {
 /// Generates the methods that write and read an entry as a part of a tree.
 fn routing(of: &Struct) -> TokenStream {
     let krate = &of.krate;
-    let ([entry, ..], (_, variants, _), (tags, calls)) = (names(of), parts(of), tags(of));
+    let [entry, ..] = names(of);
+    let (_, variants, _) = parts(of);
+    let (tags, calls) = tags(of);
     quote! {
         fn encode_part(
             entry: &Self::Entry,
@@ -215,7 +223,9 @@ fn routing(of: &Struct) -> TokenStream {
 /// Generates the methods that write and read texts apart from other entries.
 fn texts(of: &Struct) -> TokenStream {
     let krate = &of.krate;
-    let ([_, slot, ..], (names, variants, _), (tags, calls)) = (names(of), parts(of), tags(of));
+    let [_, slot, ..] = names(of);
+    let (names, variants, _) = parts(of);
+    let (tags, calls) = tags(of);
     quote! {
         const HAS_TEXTS: bool = false #(|| #calls::HAS_TEXTS)*;
 

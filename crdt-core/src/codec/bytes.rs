@@ -275,12 +275,15 @@ impl<'a> Reader<'a> {
 
     /// Reads a number of several bytes. Any nine bytes fit into 64 bits.
     fn long_number(&mut self) -> Result<u64, DecodeError> {
-        let (mut number, mut shift, mut rest) = (0, 0, self.rest);
+        let mut number = 0;
+        let mut shift = 0;
+        let mut rest = self.rest;
         while let [byte, after @ ..] = rest
             && shift < 63
         {
             number |= u64::from(byte & 0x7f) << shift;
-            (shift, rest) = (shift + 7, after);
+            shift += 7;
+            rest = after;
             if *byte < 0x80 {
                 if *byte == 0 {
                     break;

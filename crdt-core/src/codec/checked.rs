@@ -46,7 +46,9 @@ pub fn checked_update<T: Wire, R>(
     me: &mut Replica,
     edit: impl FnOnce(T::Editor<'_>) -> R,
 ) -> Result<Delta<T>, EncodeError> {
-    let (mut edit, mut delta, mut result) = (Some(edit), Delta::default(), Ok(()));
+    let mut edit = Some(edit);
+    let mut delta = Delta::default();
+    let mut result = Ok(());
     let edit = &mut |editor: T::Editor<'_>| edit.take().map(|edit| edit(editor)).is_some();
     doc.stage_if(me, None, &mut delta, &mut |_, _| {}, edit, &mut |delta| {
         result = delta.encode().map(drop);
@@ -176,8 +178,8 @@ fn add_parts(bytes: &mut &[u8], path: u64, parts: &mut Vec<u64>) -> Option<()> {
     let hash = |bytes: &[u8]| FixedState::default().hash_one((path, bytes));
     let (len, items) = head(bytes).ok()?;
     let own = bytes.split_off(..len)?;
-    let (is_map, is_array) =
-        (matches!(own[0], 0x80..=0x8f | 0xde | 0xdf), matches!(own[0], 0x90..=0x9f | 0xdc | 0xdd));
+    let is_map = matches!(own[0], 0x80..=0x8f | 0xde | 0xdf);
+    let is_array = matches!(own[0], 0x90..=0x9f | 0xdc | 0xdd);
     let own = hash(if is_map || is_array { &[] } else { own });
     parts.push(own);
     for _ in 0..items >> u8::from(is_map) {

@@ -51,7 +51,8 @@ impl Digest {
         if version != DIGEST {
             return Err(DecodeError::Version { found: version });
         }
-        let (mut live, mut dead) = (Few::default(), CausalContext::default());
+        let mut live = Few::default();
+        let mut dead = CausalContext::default();
         decode_dots(&mut input, limits, &mut live, &mut dead)?;
         count(&live, limits)?;
         input.finish()?;

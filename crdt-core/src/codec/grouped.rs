@@ -23,7 +23,9 @@ impl Groups {
     /// Returns the links of a document, or `None` if no two entries have the same key.
     pub(super) fn of<T: Wire>(doc: &Doc<T>) -> Option<Self> {
         u32::try_from(doc.live_len()).ok()?;
-        let (mut next, mut lasts, mut entry) = (Vec::new(), Lasts::default(), 0);
+        let mut next = Vec::new();
+        let mut lasts = Lasts::default();
+        let mut entry = 0;
         let Ok(()) = doc.try_for_each_slot::<core::convert::Infallible>(|_, _, slot| {
             if is_apart::<T>(slot) {
                 return Ok(());
@@ -48,9 +50,11 @@ impl Groups {
     /// Writes the entries of a document.
     pub(super) fn encode<T: Wire>(&self, doc: &Doc<T>, out: &mut Writer) -> Result<(), EncodeError> {
         let entries = Entries::of(doc)?;
-        let (mut written, mut last) = (vec![false; self.next.len()], &[][..]);
+        let mut written = vec![false; self.next.len()];
+        let mut last = &[][..];
         for first in 0..self.next.len() {
-            let (mut step, mut number) = (0, first);
+            let mut step = 0;
+            let mut number = first;
             while !written[number] {
                 written[number] = true;
                 out.number(step as u64);
@@ -96,7 +100,8 @@ struct Entries {
 impl Entries {
     fn of<T: Wire>(doc: &Doc<T>) -> Result<Self, EncodeError> {
         let entries = doc.live_len();
-        let (mut bytes, mut ends) = (Writer::with_capacity(16 * entries), Vec::with_capacity(entries + 1));
+        let mut bytes = Writer::with_capacity(16 * entries);
+        let mut ends = Vec::with_capacity(entries + 1);
         ends.push(0);
         doc.try_for_each_slot(|at, dot, slot| {
             if is_apart::<T>(slot) {
@@ -128,7 +133,8 @@ pub(super) struct Order {
 impl Order {
     /// Creates the order for these dots. A dot names its replica by the position in `live`.
     pub(super) fn new(live: &[(ReplicaId, Intervals)]) -> Self {
-        let (mut runs, mut entries) = (Vec::new(), 0);
+        let mut runs = Vec::new();
+        let mut entries = 0;
         for (place, (_, seqs)) in (0u32..).zip(live) {
             for (first, last) in seqs.iter() {
                 runs.push((entries, LocalDot::new(place, first)));

@@ -73,11 +73,13 @@ pub(super) fn encode_dots(replicas: &[Dots<'_>], out: &mut Writer) {
 
 /// Returns the replicas of two sets of dots, ascending, with their sequence numbers in each set.
 fn by_replica<'a>(one: &'a CausalContext, other: &'a CausalContext) -> impl Iterator<Item = Dots<'a>> {
-    let (mut one, mut other) = (one.iter().peekable(), other.iter().peekable());
+    let mut one = one.iter().peekable();
+    let mut other = other.iter().peekable();
     core::iter::from_fn(move || {
         let next = one.peek().into_iter().chain(other.peek()).map(|(id, _)| *id).min()?;
         let of_next = |(id, _): &(ReplicaId, &Intervals)| *id == next;
-        let (one, other) = (one.next_if(of_next), other.next_if(of_next));
+        let one = one.next_if(of_next);
+        let other = other.next_if(of_next);
         Some((next, one.map(|(_, seqs)| seqs), other.map(|(_, seqs)| seqs)))
     })
 }

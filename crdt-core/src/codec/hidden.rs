@@ -88,7 +88,8 @@ impl HiddenRecords {
     }
 
     fn among(mut shape: Shape, stored: &[u8], skip: Tracer, leftovers: &Entries<'_>) -> Option<Self> {
-        let (mut fields, mut records) = (Vec::new(), BTreeSet::new());
+        let mut fields = Vec::new();
+        let mut records = BTreeSet::new();
         shape.remove_new_required(stored, (&[], false), &mut fields).ok().filter(|()| !fields.is_empty())?;
         leftovers(&mut |entry| {
             let mut trace = Trace::default();

@@ -43,7 +43,8 @@ impl<T: Wire> Delta<T> {
         write: impl Fn(T::Editor<'_>) -> Result<(), E>,
         id_of: impl Fn(&Self, ReplicaId) -> ReplicaId,
     ) -> Result<Self, E> {
-        let (mut draft, nobody) = (Doc::<T>::new(), ReplicaId::from_u128(0));
+        let mut draft = Doc::<T>::new();
+        let nobody = ReplicaId::from_u128(0);
         let ((), delta) = draft.try_update(&mut Replica::new(nobody), &write)?;
         if draft.has_rights_of(nobody) {
             return Err(InitialError::Rights.into());

@@ -76,7 +76,9 @@ pub(super) fn encode_step(step: Step, (flag, more): (bool, bool), last_key: &mut
 
 /// Reads a path from [`encode_path`].
 pub(crate) fn decode_path(input: &mut Reader<'_>) -> Result<(Path, bool), DecodeError> {
-    let (mut before, mut steps, mut last_key) = (None, Few::default(), 0);
+    let mut before = None;
+    let mut steps = Few::default();
+    let mut last_key = 0;
     loop {
         if steps.len() == SEGMENT {
             before = Some(Path::new(before, mem::take(&mut steps)));
@@ -100,7 +102,8 @@ pub(super) fn decode_step(
     last_key: &mut i64,
 ) -> Result<(Step, (bool, bool)), DecodeError> {
     let head = input.wide()?;
-    let (mut kind, mut rank) = ((head >> 1 & 3) as u64, 0);
+    let mut kind = (head >> 1 & 3) as u64;
+    let mut rank = 0;
     if kind == 3 {
         let special = input.number()?;
         let zigzag = u32::try_from(special >> 2).map_err(|_| malformed("a rank has at most 32 bits"))?;

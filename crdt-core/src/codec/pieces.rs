@@ -114,7 +114,8 @@ pub(super) fn encode_start(
     writers: &mut Writers,
     out: &mut Writer,
 ) {
-    let (mut at, mut new) = (nodes.main(piece.branch), <Few<_>>::default());
+    let mut at = nodes.main(piece.branch);
+    let mut new = <Few<_>>::default();
     while at != ROOT && way.get(nodes.depth(at) as usize - 1).is_none_or(|level| level.branch != at) {
         new.push(at);
         at = nodes.link(at).parent;
@@ -178,7 +179,9 @@ pub(super) struct Part<'a> {
 
 /// Reads a text. Its branches name writers by their position in `writers`.
 pub(super) fn decode<'a>(input: &mut Reader<'a>, writers: &mut Writers) -> Result<Part<'a>, DecodeError> {
-    let (mut branches, mut way, mut pieces) = (Branches::EMPTY, Vec::<Level>::new(), Vec::<Piece>::new());
+    let mut branches = Branches::EMPTY;
+    let mut way = Vec::<Level>::new();
+    let mut pieces = Vec::<Piece>::new();
     let mut characters = 0usize;
     for _ in 0..input.count()? {
         let (stays, begins) = decode_way(input, way.len())?;

@@ -124,7 +124,8 @@ impl Shape {
         (path, is_in_map): (&[&'static str], bool),
         found: &mut Vec<Vec<&'static str>>,
     ) -> Result<(), DecodeError> {
-        let (mut input, mut tags) = (Reader::new(stored, &Limits::TRUSTED), Vec::new());
+        let mut input = Reader::new(stored, &Limits::TRUSTED);
+        let mut tags = Vec::new();
         if read_name(&mut input)? != self.name {
             return Ok(());
         }
@@ -207,7 +208,8 @@ impl Shape {
         }
         for _ in 0..input.count()? {
             let (tag, mut rest) = input.field()?;
-            let (was_position, name) = (rest.number()? == 1, read_name(&mut rest)?);
+            let was_position = rest.number()? == 1;
+            let name = read_name(&mut rest)?;
             for part in &self.parts {
                 let has_moved = was_position && part.is_position && part.name == name && part.tag != tag;
                 if part.tag != tag && !has_moved {

@@ -115,7 +115,8 @@ impl Trace {
         match read {
             Ok(_) => Ok(()),
             Err(DecodeError::Value { .. }) => {
-                (self.is_guess, self.is_compound) = (true, true);
+                self.is_guess = true;
+                self.is_compound = true;
                 Ok(())
             }
             Err(error) => Err(error),

@@ -64,7 +64,8 @@ pub struct Unreadable {
 impl Unreadable {
     #[inline(never)]
     fn new<T: Wire>(dot: Dot, kept: &Kept) -> Self {
-        let (mut trace, mut entry) = (Trace::default(), Reader::new(&kept.bytes, &KEPT));
+        let mut trace = Trace::default();
+        let mut entry = Reader::new(&kept.bytes, &KEPT);
         // This cannot fail, because the entry was traced before it was kept.
         let _ = T::trace(&mut entry, &mut trace);
         let reason = match T::decode_entry(&mut Reader::new(&kept.bytes, &KEPT)) {
@@ -178,7 +179,9 @@ fn keep(
     if !matches!(error, DecodeError::Value { .. }) {
         return Err(error);
     }
-    let (bytes, is_measured, mut trace) = (entry.rest(), entry.is_measured(), Trace::default());
+    let bytes = entry.rest();
+    let is_measured = entry.is_measured();
+    let mut trace = Trace::default();
     skip(&mut entry, &mut trace)?;
     if is_whole {
         trace.leave(&entry)?;
@@ -205,7 +208,8 @@ fn with_length(entry: &[u8], field: usize) -> Box<[u8]> {
 
 /// Writes a kept entry. Omits the length of its outermost field if the writer does not need it.
 pub(super) fn write(kept: &Kept, skip: Tracer, out: &mut Writer) -> Result<(), EncodeError> {
-    let (bytes, mut trace) = (&*kept.bytes, Trace::default());
+    let bytes = &*kept.bytes;
+    let mut trace = Trace::default();
     if out.is_measured() && skip(&mut Reader::new(bytes, &KEPT), &mut trace).is_ok() {
         let field = trace.field.unwrap_or_default();
         let (before, field) = bytes.split_at(bytes.len() - field);

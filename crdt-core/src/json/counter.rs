@@ -99,7 +99,8 @@ impl JsonEditor<'_> {
     }
 
     fn step(&self, amount: i128) {
-        let (count, size) = (self.count.open(), amount.unsigned_abs() as u64);
+        let count = self.count.open();
+        let size = amount.unsigned_abs() as u64;
         if amount < 0 { count.sub(size) } else { count.add(size) }
     }
 

@@ -88,7 +88,8 @@ impl Request {
     #[doc(hidden)]
     #[must_use]
     pub fn or_bytes(self, bytes: &[u8], are_all_upgraded: bool) -> Self {
-        let (parsed, raw) = (self.hashes[0], Self::of_bytes(&[], bytes).hashes[0]);
+        let parsed = self.hashes[0];
+        let raw = Self::of_bytes(&[], bytes).hashes[0];
         let hashes = if are_all_upgraded { [parsed, raw] } else { [raw, parsed] };
         Self { hashes, holds_units: are_all_upgraded, ..self }
     }
@@ -189,7 +190,9 @@ impl JsonEditor<'_> {
         if self.base.map_or(Ok(false), |base| base.has_run(request))? {
             return Ok(false);
         }
-        let (stamp, (high, low), [hash, _]) = (self.tx.stamp(None), request.key, request.hashes);
+        let stamp = self.tx.stamp(None);
+        let (high, low) = request.key;
+        let [hash, _] = request.hashes;
         // A sweep reads all notes, so it gets rarer as they grow.
         let gap = (self.base.map_or(0, Json::notes_len) / 8).clamp(SWEEP.0, SWEEP.1);
         if low % gap as u64 == 0 {
@@ -402,7 +405,8 @@ impl Doc<Json> {
         if self.note_place(topic)?.dots().any(|next| is_own(&next) && next.seq() < end.seq()) {
             return None;
         }
-        let (claim, mut dots) = (self.ids().dot(claim), CausalContext::default());
+        let claim = self.ids().dot(claim);
+        let mut dots = CausalContext::default();
         let (first, doubtful) = match topic {
             // The stamps of its values decide already.
             CREATION => (notes::magnitude(note).clamp(1, claim.seq), Some(u64::MAX)),

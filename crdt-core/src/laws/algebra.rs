@@ -18,12 +18,14 @@ const STATES: usize = 5;
 
 /// Fails unless two documents are equal in their dots, visible values, bytes and fingerprints.
 pub(super) fn same<S: Subject>(what: &str, left: &DocOf<S>, right: &DocOf<S>) -> Check {
-    let (shown_left, shown_right) = (S::show(left), S::show(right));
+    let shown_left = S::show(left);
+    let shown_right = S::show(right);
     if shown_left != shown_right {
         return Err(format!("must be equal: {what}; they show {shown_left:?} and {shown_right:?}"));
     }
     if left != right {
-        let (left, right) = (left.to_delta(), right.to_delta());
+        let left = left.to_delta();
+        let right = right.to_delta();
         return Err(format!(
             "must be equal: {what}; they show the same, but their entries are {left:?} and {right:?}"
         ));
@@ -101,7 +103,8 @@ pub(super) fn commutative<S: Subject>(world: &mut World<'_, S>, history: &Histor
     }
     for (at, one) in deltas.iter().enumerate() {
         for other in &deltas[at + 1..] {
-            let (group, turned) = (grouped::<S>(one, other), grouped::<S>(other, one));
+            let group = grouped::<S>(one, other);
+            let turned = grouped::<S>(other, one);
             same_delta::<S>("two deltas as one, either way", &group, &turned)?;
         }
     }
@@ -111,13 +114,15 @@ pub(super) fn commutative<S: Subject>(world: &mut World<'_, S>, history: &Histor
 pub(super) fn associative<S: Subject>(world: &mut World<'_, S>, history: &History) -> Check {
     let (states, deltas) = sample(world, history)?;
     for (first, x) in states.iter().enumerate() {
-        let (y, z) = (&states[(first + 1) % states.len()], &states[(first + 2) % states.len()]);
+        let y = &states[(first + 1) % states.len()];
+        let z = &states[(first + 2) % states.len()];
         let left = world.joined(&world.joined(x, y), z);
         let right = world.joined(x, &world.joined(y, z));
         same::<S>("(x ⊔ y) ⊔ z and x ⊔ (y ⊔ z)", &left, &right)?;
     }
     for (first, x) in deltas.iter().enumerate() {
-        let (y, z) = (&deltas[(first + 1) % deltas.len()], &deltas[(first + 2) % deltas.len()]);
+        let y = &deltas[(first + 1) % deltas.len()];
+        let z = &deltas[(first + 2) % deltas.len()];
         let left = grouped::<S>(&grouped::<S>(x, y), z);
         let right = grouped::<S>(x, &grouped::<S>(y, z));
         same_delta::<S>("three deltas as one, either way", &left, &right)?;
@@ -216,7 +221,8 @@ pub(super) fn set_algebra<S: Subject>(world: &mut World<'_, S>, history: &Histor
         for y in states.iter().chain(&deltas) {
             let mut joined: DocOf<S> = x.clone().into();
             world.merge(&mut joined, y.clone());
-            let ((live_x, seen_x), (live_y, seen_y)) = (dots::<S>(x), dots::<S>(y));
+            let (live_x, seen_x) = dots::<S>(x);
+            let (live_y, seen_y) = dots::<S>(y);
             let mut live: BTreeSet<Dot> = live_x.intersection(&live_y).copied().collect();
             live.extend(live_x.difference(&seen_y));
             live.extend(live_y.difference(&seen_x));
@@ -253,7 +259,8 @@ impl<S: Subject> Watch<S> for Dead {
         holds("a replica forgot a dot", state.context().is_superset(seen))?;
         let back = state.entries().iter().find(|(dot, _)| dead.contains(*dot));
         holds(format_args!("{:?} is back", back.map(|(dot, _)| *dot)), back.is_none())?;
-        (*seen, *dead) = (state.context(), state.dead().clone());
+        *seen = state.context();
+        *dead = state.dead().clone();
         Ok(())
     }
 }

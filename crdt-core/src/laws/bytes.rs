@@ -68,7 +68,8 @@ pub(super) fn view<S: Subject>(world: &mut World<'_, S>, history: &History) -> C
     let deaths: Vec<Dot> = each(full.to_delta().dead()).collect();
     let mut dice = Dice::new(world.setting.seed);
     for _ in 0..4 {
-        let (mut entries, mut deaths) = (entries.clone(), deaths.clone());
+        let mut entries = entries.clone();
+        let mut deaths = deaths.clone();
         dice.shuffle(&mut entries);
         dice.shuffle(&mut deaths);
         let mut doc = DocOf::<S>::default();

@@ -94,7 +94,8 @@ fn run_blind(
     edits: BoxedStrategy<Blind>,
     check: &dyn Fn(&History, &Story, &mut Coverage) -> Check,
 ) -> Result<Coverage, (Vec<String>, String)> {
-    let (story, coverage) = (Story::default(), RefCell::new(Coverage::default()));
+    let story = Story::default();
+    let coverage = RefCell::new(Coverage::default());
     let outcome = TestRunner::new(config(law, count)).run(&histories(edits), |history| {
         check(&history, &story, &mut coverage.borrow_mut()).map_err(TestCaseError::fail)
     });

@@ -43,7 +43,8 @@ impl<S: Subject> Watch<S> for Edits<S> {
 
 /// Checks that a delta has only dots that were seen, and new ones without a gap.
 fn supersedes_seen_only<S: Subject>(before: &DocOf<S>, update: &Update<S>) -> Check {
-    let (seen, about) = (before.context(), update.delta.context());
+    let seen = before.context();
+    let about = update.delta.context();
     let new = about.difference(&seen);
     let strangers = update.delta.dead().difference(&seen).difference(&new);
     holds("an edit supersedes an entry that it has not seen", strangers.is_empty() && new.replicas() <= 1)?;
@@ -116,7 +117,8 @@ pub(super) fn any_order<S: Subject>(world: &mut World<'_, S>, history: &History)
         if turn == 0 {
             order.reverse();
         }
-        let (mut one_by_one, mut in_groups) = (DocOf::<S>::default(), DocOf::<S>::default());
+        let mut one_by_one = DocOf::<S>::default();
+        let mut in_groups = DocOf::<S>::default();
         let mut group = DeltaOf::<S>::default();
         for delta in order {
             world.merge(&mut one_by_one, delta.clone());
@@ -209,7 +211,9 @@ impl<S: Subject> Watch<S> for Walks {
         if walk.complete {
             return same::<S>("a receiver after a walk, and joined with the start", walk.now, walk.whole);
         }
-        let (before, after, now) = (S::facts(walk.before), S::facts(walk.whole), S::facts(walk.now));
+        let before = S::facts(walk.before);
+        let after = S::facts(walk.whole);
+        let now = S::facts(walk.now);
         let flickers = before.intersection(&after).find(|fact| !now.contains(*fact));
         holds(
             format_args!("{flickers:?} is absent during a walk, although both ends show it"),

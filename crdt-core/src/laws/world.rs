@@ -144,7 +144,8 @@ impl<'a, S: Subject> World<'a, S> {
             let clock = setting.clocks[usize::from(at)];
             let mut replica = clock.map_or_else(|| Replica::new(id), |ms| Replica::with_clock(id, Fixed(ms)));
             replica.advance(setting.skip + 1, Hlc::default());
-            let (name, doc) = (char::from(b'a' + at), Doc::default());
+            let name = char::from(b'a' + at);
+            let doc = Doc::default();
             (Node { name, doc, known: Known::default(), has_gap: false, siblings: 0 }, replica)
         };
         let (nodes, writers): (Vec<_>, Vec<_>) = (0..).zip(&setting.ids).map(node).unzip();
@@ -277,7 +278,8 @@ impl<'a, S: Subject> World<'a, S> {
 
     /// Returns the data that `to` lacks of `from`, or all of `from` through bytes.
     fn missing(&self, from: usize, to: usize, route: &Route) -> Result<DeltaOf<S>, String> {
-        let (from, to) = (&self.nodes[from].doc, &self.nodes[to].doc);
+        let from = &self.nodes[from].doc;
+        let to = &self.nodes[to].doc;
         Ok(match route {
             Route::Difference => from.difference(to),
             Route::Since => from.delta_since(&to.digest()),
@@ -295,7 +297,9 @@ impl<'a, S: Subject> World<'a, S> {
 
     fn deliver(&mut self, arrow: &str, to: usize, update: usize) {
         let Update { delta, causes, .. } = &self.updates[update];
-        let (delta, causes, known) = (delta.clone(), *causes, self.nodes[to].known);
+        let delta = delta.clone();
+        let causes = *causes;
+        let known = self.nodes[to].known;
         let again = if known.has(update) { ", again" } else { "" };
         self.tell(format!("{arrow}: update {update}{again}"));
         if known.has(update) {
@@ -346,7 +350,8 @@ impl<'a, S: Subject> World<'a, S> {
         meanwhile: &[Vec<Blind>],
         watch: &mut dyn Watch<S>,
     ) -> Check {
-        let (donor, receiver) = (self.nodes[from].name, self.nodes[to].name);
+        let donor = self.nodes[from].name;
+        let receiver = self.nodes[to].name;
         self.tell(format!("{receiver} <- {donor}: a walk begins"));
         self.coverage.reach(Case::Walk);
         let before = copy(&self.nodes[to].doc);

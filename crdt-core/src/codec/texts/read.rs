@@ -152,7 +152,9 @@ fn read_texts(
     put: &mut dyn FnMut(&[Run], &mut NewText<'_, '_>) -> bool,
 ) -> Result<Option<Vec<u8>>, DecodeError> {
     let mut writers = Writers::new(others.iter().map(|(id, _)| *id).collect());
-    let (mut runs, mut strays, mut left) = (Vec::new(), Strays::default(), limits.max_entries - entries);
+    let mut runs = Vec::new();
+    let mut strays = Strays::default();
+    let mut left = limits.max_entries - entries;
     let mut before = &[][..];
     let max_bytes = limits.max_copied(allowance(input.len())).min(limits.max_bytes as u64);
     let texts = input.count()?;
@@ -249,7 +251,8 @@ impl Strays {
             outer.push((step, key));
         }
         for (piece, text) in part.pieces() {
-            let (is_back, writer) = (piece.key < 0, part.writer(piece.branch));
+            let is_back = piece.key < 0;
+            let writer = part.writer(piece.branch);
             let mut place = Writer::default();
             encode_path(&part.sequence.nodes().path(piece.branch), is_back, &mut place);
             for (key, character) in (piece.key..).zip(text.chars()) {

@@ -49,7 +49,8 @@ impl<T: Wire> Delta<T> {
 impl<T: Wire> Doc<T> {
     /// Decodes version 6. Each entry goes into the view at once, so that only one copy of a route exists at a time.
     pub(in crate::codec) fn decode_v6(bytes: &[u8], limits: &Limits) -> Result<Self, DecodeError> {
-        let (mut doc, mut late) = (Self::default(), Late::default());
+        let mut doc = Self::default();
+        let mut late = Late::default();
         let (dead, has_unknown_texts) = read::<T>(bytes, limits, Purpose::Document, &mut |dot, found| {
             doc.join_found(dot, found, &mut late)
         })?;
@@ -119,11 +120,13 @@ fn read<T: Wire>(
 ) -> Result<(CausalContext, bool), DecodeError> {
     let mut has_unknown_texts = false;
     let dead = Parser::parse(bytes, limits, purpose, &mut |route| {
-        let (steps, input) = (route.steps, route.input.clone());
+        let steps = route.steps;
+        let input = route.input.clone();
         let found = match T::decode_part(route) {
             Ok(entry) => Found::Read(entry),
             Err(error @ DecodeError::Value { .. }) => {
-                (route.steps, route.has_field) = (steps, false);
+                route.steps = steps;
+                route.has_field = false;
                 let whole = route.spell()?;
                 unread::recover::<T>(error, input.of_part(&whole, T::ENDS_WITH_FIELD), true)?.0
             }
@@ -187,8 +190,11 @@ impl<'a, 'b> Parser<'a, 'b> {
         let live = alloc::vec![Intervals::default(); ids.len()];
         let mut listed = live.clone();
         listed.iter_mut().try_for_each(|runs| decode_runs(&mut input, runs))?;
-        let (room, entries) = (limits.max_copied(allowance(bytes.len())), limits.max_entries);
-        let (writers, keys, route) = (Writers::new(ids), Vec::new(), Vec::new());
+        let room = limits.max_copied(allowance(bytes.len()));
+        let entries = limits.max_entries;
+        let writers = Writers::new(ids);
+        let keys = Vec::new();
+        let route = Vec::new();
         let mut parser = Self {
             input,
             writers,
@@ -216,10 +222,13 @@ impl<'a, 'b> Parser<'a, 'b> {
 
     fn parts(&mut self) -> Result<(), DecodeError> {
         // For each step of the route, whether it is the last part of its parent.
-        let (mut lasts, mut entry) = (Vec::new(), Vec::new());
+        let mut lasts = Vec::new();
+        let mut entry = Vec::new();
         loop {
             let head = self.input.wide()?;
-            let (number, kind, mut is_last) = (head >> 4, (head >> 1 & 7) as u8, head & 1 == 1);
+            let number = head >> 4;
+            let kind = (head >> 1 & 7) as u8;
+            let mut is_last = head & 1 == 1;
             match kind {
                 ENTRY => {
                     let dot = self.dot(number)?;
@@ -293,7 +302,8 @@ impl<'a, 'b> Parser<'a, 'b> {
             way.steps = mem::take(&mut self.stem);
             way.levels = way.steps.iter().map(|step| Level::new(ROOT, step.owner, &self.writers)).collect();
         }
-        let (mut pieces, mut characters) = (Vec::new(), 0usize);
+        let mut pieces = Vec::new();
+        let mut characters = 0usize;
         for _ in 0..self.input.count()? {
             let (path, owner) = way.next(&mut self.input, &self.writers)?;
             let level = way.levels.last_mut().expect("a path has a level");
@@ -322,7 +332,8 @@ impl<'a, 'b> Parser<'a, 'b> {
     fn moved(&mut self, has_names: bool) -> Result<Option<(Dot, Stamp)>, DecodeError> {
         let number = self.input.wide()?;
         if has_names && number & 1 == 1 {
-            let (item, (names, _, stamp)) = (name(number >> 1)?, &mut self.names);
+            let item = name(number >> 1)?;
+            let (names, _, stamp) = &mut self.names;
             *stamp = stamp.wrapping_add_signed(from_zigzag(self.input.number()?));
             names.extend((item.seq >= LONG_NAME).then_some(item.seq));
             return Ok(Some((item, Stamp::from_bits(*stamp))));
@@ -377,7 +388,9 @@ impl<'a, 'b> Parser<'a, 'b> {
     /// Returns false if the type needs single characters.
     fn offer(&mut self, dot: Dot, leaf: &Leaf<'_>, is_shared: bool) -> Result<bool, DecodeError> {
         self.entries = self.entries.checked_sub(1).ok_or(DecodeError::TooLarge { limit: "max_entries" })?;
-        let (steps, input, room) = (&*self.route, self.input.clone(), self.room);
+        let steps = &*self.route;
+        let input = self.input.clone();
+        let room = self.room;
         let mut route = Route {
             steps,
             leaf,

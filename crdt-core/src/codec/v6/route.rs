@@ -60,7 +60,8 @@ impl<'a> Route<'a> {
     pub fn field(&mut self, tag: u32) -> bool {
         let [Hop::Field(next), rest @ ..] = self.steps else { return false };
         if *next == tag {
-            (self.steps, self.has_field) = (rest, true);
+            self.steps = rest;
+            self.has_field = true;
         }
         *next == tag
     }
@@ -147,7 +148,8 @@ impl<'a> Route<'a> {
             }
         }
         // A field has the length of its content, so the bytes are collected from the end.
-        let (mut bytes, mut out) = (out.into_bytes(), Writer::default());
+        let mut bytes = out.into_bytes();
+        let mut out = Writer::default();
         bytes.reverse();
         let outermost =
             self.steps.iter().position(|step| matches!(step, Hop::Field(_))).filter(|_| !self.has_field);

@@ -40,7 +40,10 @@ pub fn stem_of(delta: &[u8]) -> Option<[Range<usize>; 2]> {
 
 /// Writes the length and the steps. Their owners are tags.
 pub(super) fn encode(steps: impl Iterator<Item = Step>, to: &mut Writer) {
-    let (mut out, mut owners, mut owner, mut last_key) = (Writer::default(), BTreeMap::new(), OWN, 0);
+    let mut out = Writer::default();
+    let mut owners = BTreeMap::new();
+    let mut owner = OWN;
+    let mut last_key = 0;
     for step in steps {
         encode_step(step, (step.owner != owner, false), &mut last_key, &mut out);
         if step.owner != owner {
@@ -61,7 +64,10 @@ pub(super) fn decode(from: &mut Reader<'_>) -> Result<Vec<Step>, DecodeError> {
     let len = from.count()?;
     let stem = from.raw(len)?;
     let mut input = from.at(stem);
-    let (mut steps, mut owners, mut owner, mut last_key) = (Vec::new(), Vec::new(), OWN, 0);
+    let mut steps = Vec::new();
+    let mut owners = Vec::new();
+    let mut owner = OWN;
+    let mut last_key = 0;
     while !input.is_empty() {
         let (step, (has_owner, more)) = decode_step(&mut input, &mut last_key)?;
         if has_owner {

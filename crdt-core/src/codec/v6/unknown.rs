@@ -34,7 +34,8 @@ impl<T: Wire> Doc<T> {
     /// Encodes the document in version 6. `loaded` is a tree that was decoded before. Its characters are still valid, as
     /// far as they live (I2).
     pub(in crate::codec) fn encode_like(&self, loaded: &[u8]) -> Result<Vec<u8>, EncodeError> {
-        let (pieces, mut tree) = (pieces_of(loaded), Tree::new());
+        let pieces = pieces_of(loaded);
+        let mut tree = Tree::new();
         self.try_for_each_run(|(dot, entry)| {
             let span = runs::span::<T>(entry);
             let tree = tree.begin(*dot, span);
@@ -59,7 +60,8 @@ fn pieces_of(tree: &[u8]) -> Vec<Piece> {
             Hop::Key(key) => Step::Key(key.into()),
             Hop::Item(item) => Step::Item(item),
         });
-        let (path, characters) = (path.clone(), characters.text().chars().collect());
+        let path = path.clone();
+        let characters = characters.text().chars().collect();
         pieces.push(Piece { first: route.dot, route: steps.collect(), path, is_back: *is_back, characters });
         Ok(())
     });

@@ -83,7 +83,8 @@ impl Doc<Json> {
         let changed = self.merge(delta);
         let is_all_new = has_unreadable || self.hides_fragments() && !hid_fragments;
         let patches_of = |(pointer, before): (&&str, Result<Vec<Step>, Option<Value>>)| {
-            let (after, mut patches) = (locate(self, pointer), Vec::new());
+            let after = locate(self, pointer);
+            let mut patches = Vec::new();
             match after {
                 _ if !changed => {}
                 Some((steps, json)) if before.as_ref() == Ok(&steps) && !is_all_new => {
@@ -161,7 +162,8 @@ impl Touched {
             (Some(Before::List), Some(Kind::List)) => self.compare_items(json, at, patches),
             (Some(Before::Text(..)), Some(Kind::Text)) if self.characters.is_empty() => {}
             (Some(Before::Text(len, (head, tail))), Some(Kind::Text)) => {
-                let (new, margins) = (json.size(), self.margins(json.as_text()));
+                let new = json.size();
+                let margins = self.margins(json.as_text());
                 let index = margins.0.min(*head);
                 let tail = margins.1.min(*tail).min(new.min(*len) - index);
                 let insert = json.as_text().map(|text| text.slice(index..new - tail)).unwrap_or_default();
@@ -195,7 +197,8 @@ impl Touched {
     }
 
     fn compare_items(&self, json: &Json, at: &str, patches: &mut Vec<Patch>) {
-        let (mut gone, mut present) = (Vec::new(), Vec::new());
+        let mut gone = Vec::new();
+        let mut present = Vec::new();
         for (step, node) in &self.children {
             let after = child(json, step);
             let stays = !node.is_placed && node.before.is_some() && after.is_some();
@@ -238,7 +241,8 @@ fn splice(
 fn difference(old: &str, new: &str) -> (usize, usize, String) {
     let equal = old.chars().zip(new.chars()).take_while(|(old, new)| old == new);
     let (index, start) = equal.fold((0, 0), |(count, bytes), (same, _)| (count + 1, bytes + same.len_utf8()));
-    let (old, new) = (&old[start..], &new[start..]);
+    let old = &old[start..];
+    let new = &new[start..];
     let equal = old.chars().rev().zip(new.chars().rev()).take_while(|(old, new)| old == new);
     let end: usize = equal.map(|(same, _)| same.len_utf8()).sum();
     (index, old[..old.len() - end].chars().count(), new[..new.len() - end].to_owned())

@@ -30,16 +30,19 @@ type Pair = (usize, usize);
 /// Otherwise elements that occur once in each divide them, as in a patience diff. The parts are searched piece by piece.
 pub(in crate::json) fn changes<T: Ord>(old: &[T], new: &[T]) -> Vec<Change> {
     let start = old.iter().zip(new).take_while(|(old, new)| old == new).count();
-    let (old, new) = (&old[start..], &new[start..]);
+    let old = &old[start..];
+    let new = &new[start..];
     let end = old.iter().rev().zip(new.iter().rev()).take_while(|(old, new)| old == new).count();
-    let (old, new) = (&old[..old.len() - end], &new[..new.len() - end]);
+    let old = &old[..old.len() - end];
+    let new = &new[..new.len() - end];
     let most = MAX_DIFFERENCES.min(MAX_STEPS / (old.len() + new.len()).max(1));
     let (mut pairs, reached) = search(old, new, most, &T::eq);
     if reached != (old.len(), new.len()) {
         pairs = anchored(old, new);
     }
     pairs.push((old.len(), new.len()));
-    let (mut changes, mut from) = (Vec::new(), (0, 0));
+    let mut changes = Vec::new();
+    let mut from = (0, 0);
     for (x, y) in pairs {
         if from != (x, y) {
             changes.push(Change { old: start + from.0..start + x, new: start + from.1..start + y });
@@ -65,7 +68,8 @@ fn anchored<T: Ord>(old: &[T], new: &[T]) -> Vec<Pair> {
     for (side, elements) in [old, new].into_iter().enumerate() {
         for (at, element) in elements.iter().enumerate() {
             let (count, last) = &mut places.entry(element).or_default()[side];
-            (*count, *last) = (*count + 1, at);
+            *count += 1;
+            *last = at;
         }
     }
     let mut unique: Vec<Pair> = places
@@ -74,7 +78,8 @@ fn anchored<T: Ord>(old: &[T], new: &[T]) -> Vec<Pair> {
         .map(|[old, new]| (old.1, new.1))
         .collect();
     sort::by_key(&mut unique, |(_, y)| *y);
-    let (mut pairs, mut from) = (Vec::new(), (0, 0));
+    let mut pairs = Vec::new();
+    let mut from = (0, 0);
     for (x, y) in sort::longest_ascending(&unique).into_iter().chain([(old.len(), new.len())]) {
         while from.0 < x && from.1 < y {
             let (found, reached) = search(&old[from.0..x], &new[from.1..y], MAX_DIFFERENCES / 4, &T::eq);
@@ -98,15 +103,18 @@ fn anchored<T: Ord>(old: &[T], new: &[T]) -> Vec<Pair> {
 fn search<T>(old: &[T], new: &[T], most: usize, alike: &dyn Fn(&T, &T) -> bool) -> (Vec<Pair>, Pair) {
     let most = most.min(old.len() + new.len());
     // The furthest index in `old` on each diagonal. Diagonal k, which is x − y, is at k + most + 1.
-    let (mut furthest, middle) = (vec![0_usize; 2 * most + 3], most + 1);
-    let (mut steps, mut best) = (Vec::new(), ((0, 0), 1));
+    let mut furthest = vec![0_usize; 2 * most + 3];
+    let middle = most + 1;
+    let mut steps = Vec::new();
+    let mut best = ((0, 0), 1);
     for count in 0..=most {
         steps.push(furthest[middle - count..=middle + count].to_vec());
         for diagonal in (middle - count..=middle + count).step_by(2) {
             let (mut x, _) = next(&furthest, diagonal, middle - count..=middle + count);
             let mut y = x + middle - diagonal;
             while x < old.len() && y < new.len() && alike(&old[x], &new[y]) {
-                (x, y) = (x + 1, y + 1);
+                x += 1;
+                y += 1;
             }
             furthest[diagonal] = x;
             if x <= old.len() && y <= new.len() && x + y > best.0.0 + best.0.1 {
@@ -135,7 +143,8 @@ fn trace(steps: &[Vec<usize>], (mut x, mut y): (usize, usize)) -> Vec<(usize, us
         // The element for diagonal k is at k + count.
         let (start, is_insertion) = next(before, x + count - y, 0..=2 * count);
         while x > start {
-            (x, y) = (x - 1, y - 1);
+            x -= 1;
+            y -= 1;
             pairs.push((x, y));
         }
         if is_insertion { y -= 1 } else { x -= 1 }

@@ -133,10 +133,11 @@ impl JsonEditor<'_> {
     /// Sets an item in place if the value is recognisably the same item. Otherwise the item is replaced, so that concurrent
     /// edits do not land on the new one.
     pub(in crate::json) fn set_item(&self, at: usize, value: Value) -> Result<(), Error> {
-        let (item, kinds) = (self.item(at)?, self.kinds());
+        let item = self.item(at)?;
+        let kinds = self.kinds();
         let before = item.value();
-        let (old, new) =
-            (Item::new(&before, kinds.id(), item.is_pinned()), Item::new(&value, kinds.id(), false));
+        let old = Item::new(&before, kinds.id(), item.is_pinned());
+        let new = Item::new(&value, kinds.id(), false);
         let is_same =
             if old.has_id || new.has_id { old.key == new.key } else { is_alike(&old, &new, LEVELS - 1) };
         if is_same || item.is_whole() || !old.is_container() || matches!(value, Value::Null) {
@@ -160,7 +161,8 @@ impl JsonEditor<'_> {
     }
 
     pub(in crate::json) fn assign_items(&self, new: &[Value]) -> Result<(), Error> {
-        let (list, kinds) = (self.list.open(), self.kinds());
+        let list = self.list.open();
+        let kinds = self.kinds();
         list.drop_leftovers();
         let value = |at| match self.settled_value(list.unopened(at)) {
             Some(value) => (value, true),
@@ -254,12 +256,14 @@ pub(super) fn sources(old: &[Item<'_>], new: &[Item<'_>]) -> Vec<Option<Source>>
     let keys = |items: &[Item<'_>]| items.iter().map(|item| item.key).collect::<Vec<_>>();
     let gaps = diff::changes(&keys(old), &keys(new));
     let end = Change { old: old.len()..old.len(), new: new.len()..new.len() };
-    let (mut at, mut to) = (0, 0);
+    let mut at = 0;
+    let mut to = 0;
     for gap in gaps.iter().chain([&end]) {
         for (at, to) in (at..gap.old.start).zip(to..gap.new.start) {
             sources[to] = Some(Source { at, is_moved: false });
         }
-        (at, to) = (gap.old.end, gap.new.end);
+        at = gap.old.end;
+        to = gap.new.end;
     }
     let mut lost: BTreeMap<u64, VecDeque<usize>> = BTreeMap::new();
     for at in gaps.iter().flat_map(|gap| gap.old.clone()) {
@@ -268,7 +272,8 @@ pub(super) fn sources(old: &[Item<'_>], new: &[Item<'_>]) -> Vec<Option<Source>>
     let mut is_moved = vec![false; old.len()];
     for to in gaps.iter().flat_map(|gap| gap.new.clone()) {
         if let Some(at) = lost.get_mut(&new[to].key).and_then(VecDeque::pop_front) {
-            (sources[to], is_moved[at]) = (Some(Source { at, is_moved: true }), true);
+            sources[to] = Some(Source { at, is_moved: true });
+            is_moved[at] = true;
         }
     }
     for gap in gaps {
@@ -293,7 +298,8 @@ fn is_alike(old: &Item<'_>, new: &Item<'_>, level: u8) -> bool {
     if !old.is_container() || core::mem::discriminant(old.value) != core::mem::discriminant(new.value) {
         return false;
     }
-    let (kept, weight) = (kept(old.value, new.value), weight(old.value));
+    let kept = kept(old.value, new.value);
+    let weight = weight(old.value);
     [kept == weight, 2 * kept > weight, 2 * kept >= weight][usize::from(level)]
 }
 
@@ -311,11 +317,13 @@ fn pair_up(
     let in_order =
         || (0..old.len().min(new.len())).filter(|at| is_alike(&old[*at], &new[*at])).map(|at| (at, at));
     let pairs = diff::few_pairs(old, new, &is_alike).unwrap_or_else(|| in_order().collect());
-    let (mut x, mut y) = (0, 0);
+    let mut x = 0;
+    let mut y = 0;
     for (at, to) in pairs {
         pair_up((&old[x..at], &new[y..to]), level + 1, alike, pair);
         pair(old[at], new[to]);
-        (x, y) = (at + 1, to + 1);
+        x = at + 1;
+        y = to + 1;
     }
     pair_up((&old[x..], &new[y..]), level + 1, alike, pair);
 }

@@ -145,7 +145,8 @@ impl<'a> JsonEditor<'a> {
     /// Returns the kind of the value that shows. Returns `None` if there is no value.
     #[must_use]
     pub fn kind(&self) -> Option<Kind> {
-        let (hides, has) = (self.hides_fragments(), |kind| self.has(kind));
+        let hides = self.hides_fragments();
+        let has = |kind| self.has(kind);
         self.value.inner.read(|seen| Kind::shown(seen.first().map(|first| &first.value), hides, &has))
     }
 

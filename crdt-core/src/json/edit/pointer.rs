@@ -37,7 +37,8 @@ impl Json {
     /// Returns a copy of the value at a [pointer](Json::pointer), if there is one.
     #[must_use]
     pub fn value_at(&self, pointer: &str) -> Option<Value> {
-        let (steps, mut json) = (path::steps(pointer).ok()?, self);
+        let steps = path::steps(pointer).ok()?;
+        let mut json = self;
         for (depth, step) in steps.iter().enumerate() {
             if json.kind()? == Kind::Value {
                 return path::inside(&json.value(), &steps[depth..]).cloned();
@@ -117,7 +118,8 @@ impl JsonEditor<'_> {
 
     /// Searches the list, and opens only the items that may match. A write resolves its pointer twice, so the result is kept.
     fn select(&self, step: &str, wanted: &Selector<'_>) -> Option<usize> {
-        let (selected, version) = (&self.place.selected, self.tx.version());
+        let selected = &self.place.selected;
+        let version = self.tx.version();
         if let Some(last) =
             selected.borrow().as_ref().filter(|last| last.version == version && last.step == step)
         {

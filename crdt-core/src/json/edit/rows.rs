@@ -72,7 +72,8 @@ impl Form<'_> {
     fn shown_items(&self, has_ids: bool) -> Vec<Value> {
         let show = |item, missing| self.layout.without(item, missing).0;
         let is_unchanged = |at: usize| {
-            let (item, row) = (&self.items[at], &self.rows[at]);
+            let item = &self.items[at];
+            let row = &self.rows[at];
             show(item, &self.missing[at]) == *row && !(has_id(item) && self.has_other_id(at))
         };
         if self.items.len() == self.rows.len() && (0..self.rows.len()).all(is_unchanged) {
@@ -108,7 +109,8 @@ impl Form<'_> {
     fn guesses(&self, shown: &[Value], sources: &[Option<Source>]) -> Vec<(usize, usize)> {
         let used: BTreeSet<usize> = sources.iter().flatten().map(|source| source.at).collect();
         let is_guess = |&(at, to): &(usize, usize)| {
-            let (item, row) = (&shown[at], &self.rows[to]);
+            let item = &shown[at];
+            let row = &self.rows[to];
             if item == row || has_id(row) || !self.layout.without(&self.items[at], &self.missing[to]).1 {
                 return false;
             }

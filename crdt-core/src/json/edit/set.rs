@@ -196,7 +196,8 @@ fn patched(value: Value, patch: &Value) -> Value {
 /// Replaces the words of a text that differ. The equal ends of a replaced part stay.
 pub(in crate::json) fn replace_words(text: &TextEditor<'_>, new: &str) {
     let old = text.slice(..);
-    let (old, new) = (words(&old), words(new));
+    let old = words(&old);
+    let new = words(new);
     let mut end = text.len();
     let mut last = old.len();
     for change in changes(&old, &new).into_iter().rev() {
@@ -207,7 +208,8 @@ pub(in crate::json) fn replace_words(text: &TextEditor<'_>, new: &str) {
         let come: Vec<char> = new[change.new].iter().flat_map(|word| word.chars()).collect();
         let at = end - gone.len();
         let head = gone.iter().zip(&come).take_while(|(gone, come)| gone == come).count();
-        let (gone, come) = (&gone[head..], &come[head..]);
+        let gone = &gone[head..];
+        let come = &come[head..];
         let tail = gone.iter().rev().zip(come.iter().rev()).take_while(|(gone, come)| gone == come).count();
         let come: String = come[..come.len() - tail].iter().collect();
         text.replace(at + head..at + head + gone.len() - tail, &come);

@@ -184,7 +184,8 @@ set_from! {
         |value| require(is_same(least.get().as_ref(), value) || least.lower(value.to_serde()?), "a `Min` cannot rise")?;
     [] PnCounterEditor<'_> as Scalar: |count| count.value(), |value| {
         require(!count.is_stale(), STALE_COUNTER)?;
-        let (new, old) = (value.to_serde::<i128>()?, count.value());
+        let new = value.to_serde::<i128>()?;
+        let old = count.value();
         let amount = u64::try_from(new.abs_diff(old)).map_err(|_| Error::mismatch("the difference has more than 64 bits"))?;
         if new < old { count.sub(amount) } else { count.add(amount) }
     };

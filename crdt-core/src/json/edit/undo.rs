@@ -144,7 +144,8 @@ fn is_rewritten(node: &JsonEditor<'_>, change: &Change<'_, Json>) -> bool {
 
 /// Returns the plain value that the change made a counter or a text. The new kind has the stamp of the value.
 fn converted<'a>(change: &Change<'a, Json>) -> Option<&'a Atom> {
-    let (new, old) = (&change.added()?.held().inner, change.removed()?.held().inner.first()?);
+    let new = &change.added()?.held().inner;
+    let old = change.removed()?.held().inner.first()?;
     let is_converted = new
         .first()
         .is_some_and(|new| new.stamp == old.stamp && matches!(new.value, Atom::Counter | Atom::Text));
@@ -197,14 +198,16 @@ fn written_kind(view: Option<&Json>) -> Option<Kind> {
 
 /// Returns the kind of the container that the change began with its entry in the register.
 fn begun(change: &Change<'_, Json>) -> Option<Kind> {
-    let (dot, kind) = (change.added()?.held().inner.dots().next()?, written_kind(change.added())?);
+    let dot = change.added()?.held().inner.dots().next()?;
+    let kind = written_kind(change.added())?;
     let is_other = change.removed().is_none_or(|old| written_kind(Some(old)) != Some(kind) && !old.has(kind));
     change.is_first(dot, is_other).then_some(kind)
 }
 
 /// Returns the kind that would show without the entries that the change wrote into the register.
 fn kind_of_others(node: &JsonEditor<'_>, change: &Change<'_, Json>) -> Option<Kind> {
-    let (added, seen) = (&change.added()?.held().inner, &node.base?.held().inner);
+    let added = &change.added()?.held().inner;
+    let seen = &node.base?.held().inner;
     let is_other = |dot| added.dots().all(|own| change.added_dot(own) != node.tx.ids().dot(dot));
     seen.dots().zip(seen.iter()).find(|(dot, _)| is_other(*dot)).map(|(_, written)| written.value.kind())
 }
@@ -253,7 +256,8 @@ fn compare(node: &JsonEditor<'_>, change: &Change<'_, Json>) -> Option<Record> {
     if !is_record || node.value.inner.read(|seen| seen.len()) > 1 {
         return None;
     }
-    let (then, now) = (shown_value(added, node.hides_fragments()), node.value());
+    let then = shown_value(added, node.hides_fragments());
+    let now = node.value();
     if then == now {
         // If another user has removed and restored it, its kind would stay as an empty map.
         return Some(if kind_of_others(node, change).is_some() { Record::Edited } else { Record::Equal });
@@ -285,7 +289,8 @@ fn shown_value(added: &Json, hides_fragments: bool) -> Value {
 /// move is a removal and an equal copy, and the removed record must then stay away.
 fn is_move_overtaken(root: &JsonEditor<'_>, change: &Change<'_, Json>) -> bool {
     let (Some(added), Some(removed)) = (change.added(), change.removed()) else { return false };
-    let (mut copies, mut is_overtaken) = (Vec::new(), false);
+    let mut copies = Vec::new();
+    let mut is_overtaken = false;
     for_each_record(added, Some(*root), root.base, &mut |copy, now, stored| {
         // An undo can restore a hidden record. No other user has removed that one.
         let is_hidden = now.is_none() && stored.is_some_and(|stored| !stored.held().inner.is_empty());

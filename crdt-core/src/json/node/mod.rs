@@ -111,7 +111,8 @@ impl Json {
         match mem::take(self).0 {
             Node::Plain(held) => full.parts.value = held,
             Node::Small(small) => {
-                let (routes, mut slots) = (&mut full.routes, Vec::new());
+                let routes = &mut full.routes;
+                let mut slots = Vec::new();
                 full.parts = small.into_parts(Some(&mut |dot, slot| slots.push((dot, routes.fold(slot, 1)))));
                 full.moved = Moved::new(slots);
             }

@@ -174,7 +174,8 @@ pub(super) fn fits(node: Option<&Json>, dot: Dot, entry: &JsonEntry) -> bool {
             fits(small.and_then(|small| small.field(key)), dot, entry)
         }
         (JsonEntry::List(entry), None | Some(Below::List(_))) => {
-            let (id, writer) = (entry.item(dot), small.and_then(|small| small.head.writer));
+            let id = entry.item(dot);
+            let writer = small.and_then(|small| small.head.writer);
             let is_writer = |replica| writer.is_none_or(|writer| writer == replica);
             if id.seq >= NAMED || !id.is_name() && !is_writer(id.replica) {
                 return false;
@@ -200,7 +201,8 @@ pub(super) fn put(node: &mut Json, at: &mut At<'_>, dot: LocalDot, entry: JsonEn
             JsonEntry::Map(_) => Below::Map(Box::default()),
             _ => Below::List(Box::default()),
         };
-        let (entries, hides_fragments) = (held.inner.len() as u8, at.hides_fragments);
+        let entries = held.inner.len() as u8;
+        let hides_fragments = at.hides_fragments;
         let head = Head { held: mem::take(held), writer: None, writer_place: 0, entries, hides_fragments };
         node.0 = Node::Small(Small { head: Box::new(head), below });
     }
@@ -228,8 +230,10 @@ pub(super) fn put(node: &mut Json, at: &mut At<'_>, dot: LocalDot, entry: JsonEn
             });
             let item = &mut items[index];
             if let Some(stamp) = entry.simple_place(own) {
-                (head.writer, head.writer_place) = (Some(own.replica), dot.replica());
-                (item.place, item.stamp) = (own.seq, stamp);
+                head.writer = Some(own.replica);
+                head.writer_place = dot.replica();
+                item.place = own.seq;
+                item.stamp = stamp;
             } else if let Some(ChildEntry(entry)) = entry.into_content() {
                 put(&mut item.json, at, dot, *entry);
             }
@@ -386,7 +390,8 @@ impl Small {
     /// Returns the full form of this node. Its children keep their forms. If given, `moved` gets each dot below the
     /// register with its slot there.
     pub(super) fn into_parts(self, mut moved: Option<&mut dyn FnMut(LocalDot, JsonSlot)>) -> Parts {
-        let (Self { mut head, below }, mut parts) = (self, Parts::default());
+        let Self { mut head, below } = self;
+        let mut parts = Parts::default();
         let mut report = |json: &Json, slot| {
             if let Some(moved) = &mut moved {
                 dots(json, &mut |dot| moved(dot, slot));
@@ -406,7 +411,8 @@ impl Small {
                 for (slot, item) in (0..).zip(items) {
                     let part = ListPart::Content(ChildSlot::BY_DOT);
                     report(&item.json, JsonSlot::List(ListSlot { item: slot, part }));
-                    let (id, dot) = (head.id(&item), head.place(&item));
+                    let id = head.id(&item);
+                    let dot = head.place(&item);
                     let writer = head.writer.map(|id| Writer { place: head.writer_place, id });
                     let place = dot.and(writer).map(|writer| (writer, item.place, item.stamp));
                     let taken = parts.list.open().adopt(id, Child { json: item.json }, place);

@@ -139,7 +139,8 @@ impl Offered<'_, Json> {
     /// A limit for them holds on one replica. Changes that several replicas accept at the same time can exceed it together.
     #[must_use]
     pub fn growth(&self, doc: &Doc<Json>) -> Growth<'_> {
-        let (mut root, mut growth) = (Balance::default(), Growth::default());
+        let mut root = Balance::default();
+        let mut growth = Growth::default();
         for (entries, sign) in [(&self.added.entries, 1), (&self.removed.entries, -1)] {
             for (dot, entry) in entries.iter() {
                 let write = Write::new(*dot, entry, sign < 0);
@@ -178,7 +179,8 @@ struct Survey<'a, 'b> {
 impl<'a> Survey<'a, '_> {
     /// Notes the growth at and below a place. `json` is the place before the change. Returns whether it has a kind afterwards.
     fn visit(&mut self, balance: &Balance<'a>, json: Option<&Json>) -> bool {
-        let (mut keys, mut items) = (0, 0);
+        let mut keys = 0;
+        let mut items = 0;
         for (step, below) in &balance.below {
             let gained = if step.container() == Kind::Map { &mut keys } else { &mut items };
             self.path.0.push(*step);

@@ -117,7 +117,8 @@ impl<S: Specified> Watch<S> for Values<S> {
     fn stepped(&mut self, world: &World<'_, S>, at: usize) -> Check {
         self.0.catch_up(&world.updates);
         let node = &world.nodes[at];
-        let (shown, expected) = (S::show(&node.doc), S::expected(&self.0.past(node.known)));
+        let shown = S::show(&node.doc);
+        let expected = S::expected(&self.0.past(node.known));
         if shown != expected {
             return Err(format!("{} shows {shown:?}, and should show {expected:?}", node.name));
         }

@@ -138,7 +138,10 @@ impl Tree {
     /// Begins the route of the next entry, which has `count` dots.
     pub(in crate::codec) fn begin(&mut self, dot: Dot, count: u64) -> &mut Self {
         self.live.insert_range(dot.replica, dot.seq, dot.seq + (count - 1));
-        (self.dot, self.at, self.has_field, self.route_bytes) = (dot, NONE, false, 0);
+        self.dot = dot;
+        self.at = NONE;
+        self.has_field = false;
+        self.route_bytes = 0;
         self
     }
 
@@ -225,7 +228,9 @@ impl Tree {
             Some((last, Content::Text(bytes)))
                 if if piece.key < 0 { piece.joins(last) } else { last.joins(&piece) } =>
             {
-                (last.key, last.len, bytes.end) = (last.key.min(piece.key), last.len + piece.len, end);
+                last.key = last.key.min(piece.key);
+                last.len += piece.len;
+                bytes.end = end;
             }
             _ => {
                 push_from_one(&mut elements.pieces, (piece, Content::Text(start..end)));
@@ -259,7 +264,8 @@ impl Tree {
         let elements = &mut self.sequences[self.parts[self.at as usize].first as usize];
         let near = elements.pieces.last().map(|(piece, _)| piece.branch);
         let branch = elements.branches.follow(path, Author::elsewhere(self.dot.replica), near);
-        let (first, last) = (self.dot.seq as i64, (self.dot.seq + len - 1) as i64);
+        let first = self.dot.seq as i64;
+        let last = (self.dot.seq + len - 1) as i64;
         (Piece { key: if is_back { -last } else { first }, branch, len: len as u32 }, elements)
     }
 

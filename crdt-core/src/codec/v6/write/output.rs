@@ -50,7 +50,8 @@ impl Tree {
             );
         }
         let writers = Writers::new(self.named.iter().copied().collect());
-        let (keys, names) = (BTreeMap::new(), Names::default());
+        let keys = BTreeMap::new();
+        let names = Names::default();
         let mut to = Output { tree: &self, out, writers, stem, keys, names, dot: (0, 0), entry: &[] };
         to.children(NONE);
         let mut bytes = to.out.into_bytes();
@@ -104,7 +105,8 @@ struct Names {
 
 impl<'a> Output<'a> {
     fn children(&mut self, parent: u32) {
-        let (tree, bytes) = (self.tree, self.tree.bytes.bytes());
+        let tree = self.tree;
+        let bytes = self.tree.bytes.bytes();
         let mut at = tree.parts[parent as usize].first;
         while at != NONE {
             let Part { label, first, next, .. } = &tree.parts[at as usize];
@@ -144,7 +146,8 @@ impl<'a> Output<'a> {
 
     /// Writes a dot as the difference from the last one. `head` completes its first number.
     fn dot(&mut self, dot: Dot, head: &dyn Fn(u128) -> u128) {
-        let (ids, (last, seq)) = (&self.writers.ids, self.dot);
+        let ids = &self.writers.ids;
+        let (last, seq) = self.dot;
         let place = if ids[last] == dot.replica { last } else { ids.partition_point(|id| *id < dot.replica) };
         self.out.number(head(
             u128::from(zigzag(dot.seq.wrapping_sub(seq) as i64)) * 2 + u128::from(place != last),
@@ -174,7 +177,8 @@ impl<'a> Output<'a> {
             by_stem.then_with(|| nodes.compare(one.at(0), two.at(0)))
         });
         let level = |branch: &u32| Level::new(*branch, nodes.link(*branch).owner, &self.writers);
-        let (mut way, mut characters) = (stem.iter().map(level).collect(), 0);
+        let mut way = stem.iter().map(level).collect();
+        let mut characters = 0;
         self.out.number(pieces.len() as u64);
         for (piece, content) in &pieces {
             encode_start(nodes, piece, &mut way, &mut self.writers, &mut self.out);
