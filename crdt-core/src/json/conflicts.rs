@@ -63,7 +63,9 @@ impl Json {
         if let Some(json) = self.pointer(pointer) {
             json.find_conflicts(pointer, &mut found);
         } else if let Some((parent, _)) = pointer.rsplit_once('/') {
-            self.pointer(parent).into_iter().for_each(|json| json.find_conflicts(parent, &mut found));
+            if let Some(json) = self.pointer(parent) {
+                json.find_conflicts(parent, &mut found);
+            }
             found.retain(|conflict| conflict.at == pointer);
         }
         found
@@ -83,31 +85,44 @@ impl Json {
         if let Some(sum) = self.unchecked().filter(|sum| *sum < 0 && !self.has_accepted(*sum)) {
             found.push(Conflict { at: at.into(), value: integer(sum), reason: Reason::Unchecked });
         }
-        let may_have = |json: &Self| !json.is_plain() || json.held().inner.iter().len() > 1;
         if self.kind() == Some(Kind::Map) {
             let mut children = Vec::new();
-            self.each_field(&mut |key, json, _| children.extend(may_have(json).then_some((key, json))));
+            self.each_field(&mut |key, json, _| {
+                if json.may_have_conflicts() {
+                    children.push((key, json));
+                }
+            });
             for (key, json) in sort::map_of(children.into_iter()) {
                 json.find_conflicts(&format!("{at}/{}", path::escape_key(key)), found);
             }
         } else if self.kind() == Some(Kind::List) {
-            for (index, (_, json)) in self.items().enumerate().filter(|(_, (_, json))| may_have(json)) {
+            for (index, (_, json)) in
+                self.items().enumerate().filter(|(_, (_, json))| json.may_have_conflicts())
+            {
                 json.find_conflicts(&format!("{at}/{index}"), found);
             }
             for json in sort::map_of(self.leftover_items()).into_values() {
                 json.find_conflicts(&format!("{at}/-"), found);
             }
         } else if self.kind() == Some(Kind::Stock) {
-            // Beside a counter, the receipts are those of the counter.
-            let receipts = self.indexed_notes(RECEIPT).filter(|_| self.unchecked().is_none());
-            for receipt in receipts.flat_map(|(_, place)| place.iter().skip(1)) {
-                found.push(Conflict {
-                    at: at.into(),
-                    value: integer(notes::number(receipt)),
-                    reason: Reason::Repeated,
-                });
+            for (_, receipts) in self.indexed_notes(RECEIPT) {
+                // Beside a counter, the receipts are those of the counter.
+                if self.unchecked().is_some() {
+                    break;
+                }
+                for receipt in receipts.iter().skip(1) {
+                    found.push(Conflict {
+                        at: at.into(),
+                        value: integer(notes::number(receipt)),
+                        reason: Reason::Repeated,
+                    });
+                }
             }
         }
+    }
+
+    fn may_have_conflicts(&self) -> bool {
+        !self.is_plain() || self.held().inner.iter().len() > 1
     }
 
     /// Returns the values that do not show, because another one was written in the same place at the same time.
@@ -119,10 +134,12 @@ impl Json {
         let mut starts = Vec::new();
         let mut others = Vec::new();
         for written in self.held().inner.iter() {
-            match written.value.integer().filter(|_| shown == Some(Kind::Counter) && self.hides_fragments()) {
-                Some(start) => starts.push((written.stamp, start)),
-                None if Some(&&written.value) == atoms.first() => {}
-                None => others.extend(written.value.plain()),
+            match written.value.integer() {
+                Some(start) if shown == Some(Kind::Counter) && self.hides_fragments() => {
+                    starts.push((written.stamp, start))
+                }
+                _ if Some(&&written.value) == atoms.first() => {}
+                _ => others.extend(written.value.plain()),
             }
         }
         if shown == Some(Kind::Counter) {
@@ -134,19 +151,21 @@ impl Json {
         }
         let mut distinct = Vec::new();
         for value in others {
-            distinct.extend((!distinct.contains(&value)).then_some(value));
+            if !distinct.contains(&value) {
+                distinct.push(value);
+            }
         }
         let is_counted = self.unchecked().is_some_and(|sum| sum < 0 || self.has_accepted(sum));
-        let is_written = |kind| atoms.iter().any(|atom| atom.kind() == kind);
-        let hidden = Kind::CONTAINERS
-            .into_iter()
-            .chain([Kind::Stock])
-            .filter(|kind| Some(*kind) != shown && !(*kind == Kind::Counter && is_counted));
-        distinct.extend(
-            hidden.filter_map(|kind| {
-                self.fragment(kind).or_else(|| is_written(kind).then(|| self.content(kind)))
-            }),
-        );
+        for kind in Kind::CONTAINERS.into_iter().chain([Kind::Stock]) {
+            if Some(kind) == shown || (kind == Kind::Counter && is_counted) {
+                continue;
+            }
+            if let Some(fragment) = self.fragment(kind) {
+                distinct.push(fragment);
+            } else if atoms.iter().any(|atom| atom.kind() == kind) {
+                distinct.push(self.content(kind));
+            }
+        }
         distinct
     }
 
@@ -155,25 +174,33 @@ impl Json {
         if self.is_plain() {
             return None;
         }
-        let rest = |json: &Self| match json.kind() {
-            Some(_) => Some(json.value()),
-            None => Kind::CONTAINERS.into_iter().find_map(|kind| json.fragment(kind)),
-        };
+
         match kind {
             Kind::Map => {
                 let mut pairs = Vec::new();
                 self.each_field(&mut |key, json, _| {
-                    pairs.extend(rest(json).map(|value| (key.into(), value)))
+                    if let Some(value) = json.value_or_fragment() {
+                        pairs.push((key.into(), value));
+                    }
                 });
                 let map = sort::map_of(pairs.into_iter());
                 (!map.is_empty()).then_some(Value::Map(map))
             }
             Kind::List => {
-                let hidden = sort::map_of(self.leftover_items()).into_values().filter_map(rest);
+                let hidden =
+                    sort::map_of(self.leftover_items()).into_values().filter_map(Self::value_or_fragment);
                 let items: Vec<Value> = self.items().map(|(_, json)| json.value()).chain(hidden).collect();
                 (!items.is_empty()).then_some(Value::List(items))
             }
             _ => self.has(kind).then(|| self.content(kind)),
+        }
+    }
+
+    /// Returns the value that shows, or else the first fragment.
+    fn value_or_fragment(&self) -> Option<Value> {
+        match self.kind() {
+            Some(_) => Some(self.value()),
+            None => Kind::CONTAINERS.into_iter().find_map(|kind| self.fragment(kind)),
         }
     }
 }

@@ -17,8 +17,8 @@ use crate::view::{Change, Crdt, Place};
 /// Returns the latest start, minus the increments of all starts. Only documents that hide fragments take a plain integer for a
 /// start, because stored ones must keep their values.
 fn offset(atoms: &[&Stamped<Atom>], starts: &[&Note], hides_fragments: bool) -> i128 {
-    let plain =
-        atoms.iter().filter(|_| hides_fragments).filter_map(|atom| Some((atom.stamp, atom.value.integer()?)));
+    let atoms = if hides_fragments { atoms } else { &[] };
+    let plain = atoms.iter().filter_map(|atom| Some((atom.stamp, atom.value.integer()?)));
     let noted = starts.iter().map(|start| (start.stamp, notes::number(start)));
     plain.chain(noted.clone()).max().map_or(0, |(_, start)| start)
         - noted.map(|(_, start)| start).sum::<i128>()
@@ -33,8 +33,8 @@ impl Json {
     /// Returns the number of a counter.
     pub(super) fn count(&self) -> i128 {
         let added = self.parts().and_then(|parts| parts.count.get()).map_or(0, PnCounter::value);
-        let (atoms, starts): (Vec<_>, Vec<_>) =
-            (self.held().inner.iter().collect(), self.notes_on(START).collect());
+        let atoms: Vec<_> = self.held().inner.iter().collect();
+        let starts: Vec<_> = self.notes_on(START).collect();
         let receipts = self.indexed_notes(RECEIPT);
         let repeated: i128 = receipts.map(|(_, place)| repeated(place.iter())).sum();
         added.saturating_add(offset(&atoms, &starts, self.hides_fragments()) - repeated)
@@ -73,7 +73,10 @@ impl JsonEditor<'_> {
 
     /// Marks an amount of a request with a key, so that reads recognise its second run.
     pub(super) fn write_receipt(&self, amount: i128) {
-        if let Some(step) = self.next_step().filter(|_| amount != 0) {
+        // An amount of zero needs no receipt, but uses up its step too.
+        if let Some(step) = self.next_step()
+            && amount != 0
+        {
             let stamp = self.stamp_of_run().unwrap_or_else(|| self.tx.stamp(None));
             self.write_note(self.unused_topic(notes::receipt_topic(step)), stamp, amount);
         }

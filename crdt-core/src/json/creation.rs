@@ -55,7 +55,9 @@ impl JsonEditor<'_> {
     /// removes its copies. Without a creation, it does nothing.
     #[doc(hidden)]
     pub fn end_creation(&self) {
-        if let Some((_, first)) = self.tx.json.creation.take().filter(|_| self.tx.json.has_text.get()) {
+        if let Some((_, first)) = self.tx.json.creation.take()
+            && self.tx.json.has_text.get()
+        {
             let stamp = self.tx.stamp(None);
             self.write_note(CREATION, stamp, 0);
             self.write_note(notes::with_subject(CREATION, RUN), stamp, first.into());

@@ -221,7 +221,8 @@ impl JsonEditor<'_> {
 
     /// Returns a stamp with which the first run wins, if the runs of this request can differ.
     pub(super) fn stamp_of_run(&self) -> Option<Stamp> {
-        self.tx.run.get().filter(|_| self.tx.json.is_upgraded.get()).map(|run| weak(run.stamp))
+        let run = self.tx.run.get()?;
+        self.tx.json.is_upgraded.get().then(|| weak(run.stamp))
     }
 
     /// Keeps a part of the answer to a request that has just run, for [`Json::answer`].
@@ -245,38 +246,38 @@ impl JsonEditor<'_> {
         let Some(run) = self.tx.run.get() else { return };
         let before =
             self.base.into_iter().flat_map(|base| base.held().inner.iter()).map(|value| value.stamp).max();
-        self.tx
-            .run
-            .set(Some(KeyedRun { replaced: run.replaced.max(before.or(Some(Stamp::default()))), ..run }));
+        let replaced = run.replaced.max(before.or(Some(Stamp::default())));
+        self.tx.run.set(Some(KeyedRun { replaced, ..run }));
     }
 
     /// Removes the notes of old requests. A key with a conflict stays.
     fn forget_keys(&self, now: Stamp, kept_millis: u64) {
         let Some(base) = self.base else { return };
-        let millis = |place: &Place<Note, Latest>| place.first().map_or(0, |note| note.stamp.millis());
-        let oldest_kept = |subject: u8, kept: usize| {
-            let notes = base.notes().filter(|(topic, _)| notes::subject(**topic) == subject);
-            let mut times: Vec<u64> = notes.map(|(_, place)| millis(place)).collect();
-            times.len().checked_sub(kept).map(|at| *times.select_nth_unstable(at).1)
-        };
+
         // The age counts from a stored key, so a clock that jumps ahead does not end the keys of the last minutes.
-        let Some(time) = oldest_kept(CLAIM, KEPT_KEYS).min(Some(now.millis())) else { return };
-        let lasting_end =
-            time.saturating_sub(LASTING_MILLIS).max(oldest_kept(LASTING, LASTING_KEYS).unwrap_or(0));
-        let is_old = |topic: &Topic, place| {
-            let subject = notes::subject(*topic);
+        let Some(time) = base.oldest_kept_millis(CLAIM, KEPT_KEYS).min(Some(now.millis())) else { return };
+        let lasting_end = time
+            .saturating_sub(LASTING_MILLIS)
+            .max(base.oldest_kept_millis(LASTING, LASTING_KEYS).unwrap_or(0));
+        let mut dots = Vec::new();
+        for (topic, place) in base.notes() {
+            let end = match notes::subject(*topic) {
+                LASTING => lasting_end,
+                subject if subject == CLAIM || subject == RUN || ANSWER.contains(&subject) => {
+                    time.saturating_sub(kept_millis)
+                }
+                _ => continue,
+            };
             let claim = notes::with_subject(*topic, CLAIM);
-            let end = if subject == LASTING { lasting_end } else { time.saturating_sub(kept_millis) };
-            [CLAIM, LASTING, RUN, ANSWER[0], ANSWER[1]].contains(&subject)
-                && millis(place) < end
-                && claim != CREATION
-                && !base.is_reused(claim)
-        };
-        let old = base.notes().filter(|(topic, place)| is_old(topic, place));
-        let mut dots: Vec<_> = old.flat_map(|(_, place)| place.dots()).collect();
+            if latest_millis(place) < end && claim != CREATION && !base.is_reused(claim) {
+                dots.extend(place.dots());
+            }
+        }
         sort::by_key(&mut dots, |dot| (dot.seq(), self.tx.ids().id(dot.replica())));
         // The limit keeps the update small, and removes more notes than come until the next sweep.
-        dots.into_iter().take(16 * SWEEP.1).for_each(|dot| self.tx.supersede(dot));
+        for dot in dots.into_iter().take(16 * SWEEP.1) {
+            self.tx.supersede(dot);
+        }
     }
 
     /// Ends the conflicts of keys. Each then stands for its first request.
@@ -296,13 +297,11 @@ impl Json {
     pub fn has_run(&self, request: &Request) -> Result<bool, Error> {
         let mut claims =
             self.notes_on(request.topic(CLAIM)).chain(self.notes_on(request.topic(LASTING))).peekable();
-        match claims.peek() {
-            None => Ok(false),
-            Some(_) => claims
-                .any(|claim| request.hashes.contains(&Claim::of(claim).content))
-                .then_some(true)
-                .ok_or(Error::KeyReused),
+        if claims.peek().is_none() {
+            return Ok(false);
         }
+        let is_same_request = claims.any(|claim| request.hashes.contains(&Claim::of(claim).content));
+        if is_same_request { Ok(true) } else { Err(Error::KeyReused) }
     }
 
     /// Returns the answer that the first run of a request has stored with [`keep_answer`](JsonEditor::keep_answer).
@@ -330,6 +329,20 @@ impl Json {
     pub(super) fn reused_keys(&self) -> impl Iterator<Item = (Topic, &Place<Note, Latest>)> {
         self.indexed_notes(CLAIM).filter(|(topic, _)| self.is_reused(*topic))
     }
+
+    /// Returns the time of the oldest among the latest `kept` topics of a subject, or `None` if there are fewer.
+    fn oldest_kept_millis(&self, subject: u8, kept: usize) -> Option<u64> {
+        let notes = self.notes().filter(|(topic, _)| notes::subject(**topic) == subject);
+        let mut times: Vec<u64> = notes.map(|(_, place)| latest_millis(place)).collect();
+        let at = times.len().checked_sub(kept)?;
+        let (_, time, _) = times.select_nth_unstable(at);
+        Some(*time)
+    }
+}
+
+/// Returns the time of the latest note on a topic.
+fn latest_millis(place: &Place<Note, Latest>) -> u64 {
+    place.first().map_or(0, |note| note.stamp.millis())
 }
 
 /// Returns a value that is equal for those claims of a key that are runs of one request.
@@ -468,14 +481,19 @@ impl Doc<Json> {
         else {
             return false;
         };
-        let has_characters = |id| {
-            let mut dots = CausalContext::default();
-            dots.insert_range(id, 2, Dot::MAX_SEQ);
-            !self.entries_of(&dots).entries.is_empty()
-        };
+
         // A conversion begins with the kind, and a run with its claim.
         run.creator.is_none()
-            && values().any(|(dot, value)| dot.seq == 1 && value == own && has_characters(dot.replica))
+            && values().any(|(dot, value)| {
+                dot.seq == 1 && value == own && self.has_converted_characters(dot.replica)
+            })
+    }
+
+    /// Returns whether the conversion with this replica id has live characters. They follow its first dot.
+    fn has_converted_characters(&self, conversion: ReplicaId) -> bool {
+        let mut dots = CausalContext::default();
+        dots.insert_range(conversion, 2, Dot::MAX_SEQ);
+        !self.entries_of(&dots).entries.is_empty()
     }
 
     /// Returns whether the value with this dot is a repeat, and wins against a different one that its run has not replaced.

@@ -206,23 +206,29 @@ impl<'de> Deserialize<'de> for Kinds {
         let Value::Map(rules) = Value::deserialize(from)? else {
             return Err(serde::de::Error::custom(r#"kinds are an object such as {"/note": "text"}"#));
         };
-        let add = |kinds: Self, (pointer, rule): (&String, &Value)| {
-            let added = match (rule, rule.get("id")) {
-                (Value::String(name), _) if name == "whole" => kinds.with(pointer, Kind::Value),
-                (Value::String(name), _) if name == "text" => kinds.with(pointer, Kind::Text),
-                (Value::String(name), _) if name == "counter" => kinds.with(pointer, Kind::Counter),
-                (Value::String(name), _) if name == "stock" => kinds.with(pointer, Kind::Stock),
-                (Value::Map(all), Some(Value::String(field))) if all.len() == 1 => {
-                    kinds.with_id(pointer, field)
-                }
-                _ => {
-                    return Err(format!(
-                        r#"{pointer:?} needs "whole", "text", "counter", "stock" or {{"id": FIELD}}"#
-                    ));
-                }
-            };
-            added.map_err(|error| format!("{pointer:?}: {error}"))
-        };
-        rules.iter().try_fold(Self::default(), add).map_err(serde::de::Error::custom)
+        let mut kinds = Self::default();
+        for (pointer, rule) in &rules {
+            kinds = with_rule(kinds, pointer, rule).map_err(serde::de::Error::custom)?;
+        }
+        Ok(kinds)
     }
+}
+
+/// Adds one declaration in its JSON form. The error is a message for the user.
+fn with_rule(kinds: Kinds, pointer: &str, rule: &Value) -> Result<Kinds, String> {
+    let added = match (rule, rule.get("id")) {
+        (Value::String(name), _) if name == "whole" => kinds.with(pointer, Kind::Value),
+        (Value::String(name), _) if name == "text" => kinds.with(pointer, Kind::Text),
+        (Value::String(name), _) if name == "counter" => kinds.with(pointer, Kind::Counter),
+        (Value::String(name), _) if name == "stock" => kinds.with(pointer, Kind::Stock),
+        (Value::Map(fields), Some(Value::String(field))) if fields.len() == 1 => {
+            kinds.with_id(pointer, field)
+        }
+        _ => {
+            return Err(format!(
+                r#"{pointer:?} needs "whole", "text", "counter", "stock" or {{"id": FIELD}}"#
+            ));
+        }
+    };
+    added.map_err(|error| format!("{pointer:?}: {error}"))
 }

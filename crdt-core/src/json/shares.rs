@@ -52,6 +52,11 @@ impl Taker {
         delivery.node.note_place(self.topic(delivery)).is_none() && delivery.has_shares_left()
     }
 
+    /// Returns the lowest bid of a member on the list.
+    fn lowest_bid(&self, delivery: &Delivery<'_>) -> Option<BidKey> {
+        delivery.topics(BID).map(BidKey::of).find(|bid| self.members.contains(&bid.member))
+    }
+
     fn share(&self, delivery: &Delivery<'_>, document: u64) -> u64 {
         if self.list() == NO_LIST
             || delivery.shares().any(|(key, units)| units > 0 && key.list != self.list())
@@ -125,8 +130,9 @@ impl Json {
     #[must_use]
     pub fn awaits_share_of(&self, member: &str) -> bool {
         let name = hash(member) as u32;
-        self.has_delivery(&|it| {
-            it.topics(SHARE).all(|topic| ShareKey::of(topic).member != name) && it.has_shares_left()
+        self.has_delivery(&|delivery| {
+            let has_answered = delivery.topics(SHARE).any(|topic| ShareKey::of(topic).member == name);
+            !has_answered && delivery.has_shares_left()
         })
     }
 
@@ -147,7 +153,10 @@ impl Json {
     }
 
     fn has_delivery(&self, is_chosen: Choice<'_>) -> bool {
-        let Some(parts) = self.parts().filter(|_| self.has_rights()) else { return false };
+        let Some(parts) = self.parts() else { return false };
+        if !self.has_rights() {
+            return false;
+        }
         let values = parts.map.get().into_iter().flat_map(|map| map.values());
         self.deliveries().any(|delivery| is_chosen(&delivery))
             || values
@@ -196,27 +205,37 @@ impl Doc<Json> {
     /// Returns a delta that closes deliveries, or bids for their rest. The members on the taker's list have agreed on `stable`.
     #[doc(hidden)]
     pub fn close_deliveries(&self, taker: &Taker, stable: &CausalContext, most: usize) -> Delta<Json> {
-        let is_stable = |delivery: &Delivery<'_>, topic| {
-            let mut dots = delivery.node.note_place(topic).into_iter().flat_map(|place| place.dots());
-            dots.all(|dot| stable.contains(self.ids().dot(dot)))
-        };
-        let lowest = |delivery: &Delivery<'_>| {
-            delivery.topics(BID).map(BidKey::of).find(|bid| taker.members.contains(&bid.member))
-        };
-        let is_due = |it: &Delivery<'_>| {
-            let has_won = |bid: BidKey| bid.member == taker.name && is_stable(it, bid.topic());
-            is_stable(it, it.key.topic(OPEN))
-                && (it.rest() == 0 || lowest(it).map_or(taker.list() != NO_LIST, has_won))
-        };
+        let is_due = |delivery: &Delivery<'_>| self.is_due_to_close(delivery, taker, stable);
         self.stage_deliveries(taker, most, &is_due, &|json, delivery| {
-            if delivery.rest() > 0 && lowest(delivery).is_none() {
+            if delivery.rest() > 0 && taker.lowest_bid(delivery).is_none() {
                 let bid = BidKey { delivery: delivery.id, member: taker.name };
                 return json.write_note(bid.topic(), Stamp::default(), 0);
             }
             json.stocks.open().entry(&delivery.counter).draw(taker.id, delivery.rest());
             let topics = delivery.topics(SHARE).chain(delivery.topics(BID)).chain([delivery.key.topic(OPEN)]);
-            topics.for_each(|topic| json.note(topic).clear());
+            for topic in topics {
+                json.note(topic).clear();
+            }
         })
+    }
+
+    /// Returns whether a member must close a delivery now, or bid for its rest.
+    fn is_due_to_close(&self, delivery: &Delivery<'_>, taker: &Taker, stable: &CausalContext) -> bool {
+        let is_stable = |topic| {
+            let mut dots = delivery.node.note_place(topic).into_iter().flat_map(|place| place.dots());
+            dots.all(|dot| stable.contains(self.ids().dot(dot)))
+        };
+        if !is_stable(delivery.key.topic(OPEN)) {
+            return false;
+        }
+        if delivery.rest() == 0 {
+            return true;
+        }
+        match taker.lowest_bid(delivery) {
+            // Before its bid is stable, a member could miss a lower one, and both would take the rest.
+            Some(bid) => bid.member == taker.name && is_stable(bid.topic()),
+            None => taker.list() != NO_LIST,
+        }
     }
 
     fn stage_deliveries(

@@ -131,8 +131,8 @@ impl TreeId {
             Value::String(id) => Some(Self::String(id.clone())),
             Value::Number(number) => {
                 let id = number.as_f64() as i64;
-                (id as f64 == number.as_f64() && id.unsigned_abs() <= MAX_INTEGER)
-                    .then_some(Self::Integer(id))
+                let is_exact = id as f64 == number.as_f64() && id.unsigned_abs() <= MAX_INTEGER;
+                is_exact.then_some(Self::Integer(id))
             }
             _ => None,
         }

@@ -74,28 +74,33 @@ impl Doc<Json> {
         let mut root = Touched::new(&self.entries_of(delta.dead()).entries, &delta.entries);
         root.record(self);
         // A pointer without a node can lead into a value that is replaced as a whole.
-        let steps =
-            |pointer| locate(self, pointer).map(|(steps, _)| steps).ok_or_else(|| self.value_at(pointer));
-        let before: Vec<_> = pointers.iter().copied().map(steps).collect();
+        let before = pointers.iter().map(|pointer| match locate(self, pointer) {
+            Some((steps, _)) => Ok(steps),
+            None => Err(self.value_at(pointer)),
+        });
+        let before: Vec<Result<Vec<Step>, Option<Value>>> = before.collect();
         // An entry that this build cannot read shows nothing, but can keep its key or item.
         let has_unreadable = delta.unreadable_len() + self.unreadable_len() > 0;
         let hid_fragments = self.hides_fragments() || self.kind().is_none();
         let changed = self.merge(delta);
-        let is_all_new = has_unreadable || self.hides_fragments() && !hid_fragments;
-        let patches_of = |(pointer, before): (&&str, Result<Vec<Step>, Option<Value>>)| {
-            let after = locate(self, pointer);
+        let is_all_new = has_unreadable || (self.hides_fragments() && !hid_fragments);
+
+        let mut by_pointer = Vec::with_capacity(pointers.len());
+        for (pointer, before) in pointers.iter().zip(before) {
             let mut patches = Vec::new();
-            match after {
+            match locate(self, pointer) {
                 _ if !changed => {}
                 Some((steps, json)) if before.as_ref() == Ok(&steps) && !is_all_new => {
-                    root.find(&steps).into_iter().for_each(|node| node.compare(json, "", &mut patches));
+                    if let Some(node) = root.find(&steps) {
+                        node.compare(json, "", &mut patches);
+                    }
                 }
                 None if before == Err(self.value_at(pointer)) => {}
                 _ => patches.push(set("", self.value_at(pointer).unwrap_or_default())),
             }
-            patches
-        };
-        pointers.iter().zip(before).map(patches_of).collect()
+            by_pointer.push(patches);
+        }
+        by_pointer
     }
 }
 
@@ -137,7 +142,9 @@ impl Touched {
         for (step, node) in &mut self.children {
             if let Some((index, json)) = child(json, step) {
                 node.record(json);
-                node.before.iter_mut().for_each(|before| before.0 = index);
+                if let Some((old_index, _)) = &mut node.before {
+                    *old_index = index;
+                }
             }
         }
     }
@@ -202,8 +209,12 @@ impl Touched {
         for (step, node) in &self.children {
             let after = child(json, step);
             let stays = !node.is_placed && node.before.is_some() && after.is_some();
-            gone.extend(node.before.as_ref().filter(|_| !stays).map(|(index, _)| *index));
-            present.extend(after.map(|(index, json)| (index, json, stays.then_some(node))));
+            if !stays && let Some((index, _)) = &node.before {
+                gone.push(*index);
+            }
+            if let Some((index, json)) = after {
+                present.push((index, json, stays.then_some(node)));
+            }
         }
         sort::ascending(&mut gone);
         patches.extend(gone.into_iter().rev().map(|index| Patch::Remove { at: format!("{at}/{index}") }));

@@ -71,7 +71,9 @@ impl Touched {
     pub(in crate::json) fn new(removed: &[(Dot, JsonEntry)], added: &[(Dot, JsonEntry)]) -> Self {
         let mut root = Self::default();
         for (entries, is_added) in [(removed, false), (added, true)] {
-            entries.iter().for_each(|(dot, entry)| root.add(*dot, entry, is_added));
+            for (dot, entry) in entries {
+                root.add(*dot, entry, is_added);
+            }
         }
         root
     }

@@ -27,7 +27,10 @@ impl JsonEditor<'_> {
         let register = &self.base?.held().inner;
         let dot = register.dots().next()?;
         let is_string = matches!(&register.first()?.value, Atom::String(plain) if !plain.is_empty());
-        (is_string && !self.tx.is_superseded(dot)).then(|| self.tx.ids().dot(dot))
+        if !is_string || self.tx.is_superseded(dot) {
+            return None;
+        }
+        Some(self.tx.ids().dot(dot))
     }
 
     pub(super) fn skip_dots_of_copy(&self) {

@@ -156,19 +156,23 @@ impl JsonEditor<'_> {
     /// Returns whether an equal new item of another writer can be another item, such as a second blank row. A host cannot
     /// tell that from a repeated request. Equal tags, ids and new lists count once for all writers.
     fn is_own_row(&self, item: &Item<'_>) -> bool {
-        let is_old_list = || self.base.and_then(Json::kind) == Some(Kind::List);
-        self.tx.json.is_page.get() && item.is_container() && !item.has_id && is_old_list()
+        if !self.tx.json.is_page.get() || !item.is_container() || item.has_id {
+            return false;
+        }
+        self.base.and_then(Json::kind) == Some(Kind::List)
     }
 
     pub(in crate::json) fn assign_items(&self, new: &[Value]) -> Result<(), Error> {
         let list = self.list.open();
         let kinds = self.kinds();
         list.drop_leftovers();
-        let value = |at| match self.settled_value(list.unopened(at)) {
-            Some(value) => (value, true),
-            None => (list.entry(at).value(), false),
-        };
-        let values: Vec<(Value, bool)> = (0..list.len()).map(value).collect();
+        let mut values = Vec::with_capacity(list.len());
+        for at in 0..list.len() {
+            values.push(match self.settled_value(list.unopened(at)) {
+                Some(value) => (value, true),
+                None => (list.entry(at).value(), false),
+            });
+        }
         let old = values.iter().enumerate().map(|(at, (value, is_settled))| {
             Item::new(value, kinds.id(), !is_settled && list.entry(at).is_pinned())
         });
@@ -229,7 +233,9 @@ fn replaced<V: Reset>(list: &ListEditor<'_, V>, sources: &[Option<Source>]) -> V
 pub(super) fn reorder<V: Reset>(list: &ListEditor<'_, V>, sources: &[Option<Source>]) {
     let ids: Vec<_> = (0..list.len()).filter_map(|at| list.id(at)).collect();
     let mut is_used = vec![false; ids.len()];
-    sources.iter().flatten().for_each(|source| is_used[source.at] = true);
+    for source in sources.iter().flatten() {
+        is_used[source.at] = true;
+    }
     for at in (0..ids.len()).rev().filter(|at| !is_used[*at]) {
         list.remove(at);
     }
@@ -292,7 +298,8 @@ const LEVELS: u8 = 3;
 fn is_alike(old: &Item<'_>, new: &Item<'_>, level: u8) -> bool {
     // `null` frees a slot. As a new item, it would be the same one for all slots.
     let frees_slot = matches!(new.value, Value::Null);
-    if level == LEVELS - 1 && (old.is_pinned || frees_slot || !old.is_container() && !new.is_container()) {
+    let are_plain = !old.is_container() && !new.is_container();
+    if level == LEVELS - 1 && (old.is_pinned || frees_slot || are_plain) {
         return true;
     }
     if !old.is_container() || core::mem::discriminant(old.value) != core::mem::discriminant(new.value) {
@@ -314,9 +321,10 @@ fn pair_up(
         return;
     }
     let is_alike = |at: &usize, to: &usize| alike(at, to, level);
-    let in_order =
-        || (0..old.len().min(new.len())).filter(|at| is_alike(&old[*at], &new[*at])).map(|at| (at, at));
-    let pairs = diff::few_pairs(old, new, &is_alike).unwrap_or_else(|| in_order().collect());
+    let pairs = diff::few_pairs(old, new, &is_alike).unwrap_or_else(|| {
+        let in_order = (0..old.len().min(new.len())).filter(|at| is_alike(&old[*at], &new[*at]));
+        in_order.map(|at| (at, at)).collect()
+    });
     let mut x = 0;
     let mut y = 0;
     for (at, to) in pairs {

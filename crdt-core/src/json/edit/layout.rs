@@ -59,14 +59,18 @@ impl Layout {
                 }
             }
             (Self::Tuple(fields), Value::List(values)) => {
-                fields.iter().zip(values).for_each(|(field, value)| field.drop_stray_placeholders(value));
+                for (field, value) in fields.iter().zip(values) {
+                    field.drop_stray_placeholders(value);
+                }
             }
             (_, value) => {
                 if let Value::Map(map) = value {
                     map.retain(|_, value| !value.is_skipped());
                 }
                 let each = if let Self::Each(each) = self { each } else { &Self::Whole };
-                parts(value).for_each(|part| each.drop_stray_placeholders(part));
+                for part in parts(value) {
+                    each.drop_stray_placeholders(part);
+                }
             }
         }
     }

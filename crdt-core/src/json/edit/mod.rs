@@ -118,7 +118,8 @@ impl<'a> JsonEditor<'a> {
     /// Declares the kinds of the values that this edit writes here and below. Their pointers begin at this place.
     #[must_use]
     pub fn with_kinds(self, kinds: &Kinds) -> Self {
-        self.place.kinds.replace((!kinds.is_empty()).then(|| Box::new(kinds.clone())));
+        let declared = if kinds.is_empty() { None } else { Some(Box::new(kinds.clone())) };
+        self.place.kinds.replace(declared);
         self
     }
 

@@ -55,11 +55,15 @@ impl Json {
     /// Returns the index that a step stands for in this list.
     pub(in crate::json) fn index(&self, step: &str) -> Option<usize> {
         let Some(wanted) = Selector::of(step) else { return path::index(step) };
-        let is_it = |item: &Self| match item.get(wanted.field) {
+        self.iter().position(|item| item.may_match(&wanted) && item.matches(&wanted))
+    }
+
+    /// Returns whether this item has the wanted field, or is the wanted plain value.
+    fn matches(&self, wanted: &Selector<'_>) -> bool {
+        match self.get(wanted.field) {
             Some(field) => wanted.matches(&field.value()),
-            None => item.kind() == Some(Kind::Value) && wanted.matches_item(&item.value()),
-        };
-        self.iter().position(|item| item.may_match(&wanted) && is_it(item))
+            None => self.kind() == Some(Kind::Value) && wanted.matches_item(&self.value()),
+        }
     }
 
     /// Returns false if this item lacks the wanted field, also for an edit that sees only a part of its entries.
@@ -128,8 +132,8 @@ impl JsonEditor<'_> {
         if self.kind() != Some(Kind::List) {
             return None;
         }
-        let is_it = |at| self.list.open().entry(at).matches(wanted);
-        let index = self.list.open().position(&|item| item.json.may_match(wanted), &is_it);
+        let matches = |at| self.list.open().entry(at).matches(wanted);
+        let index = self.list.open().position(&|item| item.json.may_match(wanted), &matches);
         selected.replace(Some(Box::new(Selected { step: step.into(), version, index })));
         index
     }
@@ -171,7 +175,7 @@ impl JsonEditor<'_> {
             let id = selector
                 .and_then(|(field, text)| value.get(field).filter(|id| path::is_written_as(id, text)));
             let is_new_list = parent.kind().is_none() && id.is_some() && last.starts_with(ID_STEP);
-            if selector.is_none() || !parent.is_list() && !is_new_list {
+            if selector.is_none() || !(parent.is_list() || is_new_list) {
                 return parent.walk(&steps[way.len()..])?.set(value);
             }
             match (parent.index(last), id) {
@@ -196,7 +200,6 @@ impl JsonEditor<'_> {
             self.clear();
             return Ok(());
         };
-        let is_hidden = |json: &Self| json.kind().is_none() && json.base.is_some_and(Crdt::is_leftover);
         match self.kind() {
             Some(Kind::List) if rest.is_empty() => return self.remove_item(self.index(step)?),
             Some(Kind::List) => return self.item(self.index(step)?)?.remove_below(rest),
@@ -204,7 +207,8 @@ impl JsonEditor<'_> {
             Some(_) => return Err(Error::Absent { step: step.clone() }),
         }
         let child = self.key(step);
-        let has_leftover = is_hidden(&child) && child.base.is_some_and(|base| !base.others().is_empty());
+        let is_hidden = child.kind().is_none() && child.base.is_some_and(Crdt::is_leftover);
+        let has_leftover = is_hidden && child.base.is_some_and(|base| !base.others().is_empty());
         if !self.map.open().contains_key(step) && !has_leftover {
             return Err(Error::Absent { step: step.clone() });
         }

@@ -32,7 +32,9 @@ pub(super) fn sources(layout: &Layout, mut items: Vec<Value>, rows: &[Value]) ->
     if hidden.iter().any(|fields| !fields.is_empty()) {
         drop_new_ids(&items, &mut rows);
     }
-    rows.iter_mut().for_each(|row| Layout::Whole.drop_stray_placeholders(row));
+    for row in &mut rows {
+        Layout::Whole.drop_stray_placeholders(row);
+    }
     let missing: Vec<Fields> = rows.iter_mut().map(|row| layout.normalize(row)).collect();
     if missing.iter().all(Fields::is_empty) {
         return (items::sources(&compared(&items), &compared(&rows)), false);
@@ -71,12 +73,7 @@ impl Form<'_> {
     /// Returns each item with the fields of a row that equals it, or else with those of most rows.
     fn shown_items(&self, has_ids: bool) -> Vec<Value> {
         let show = |item, missing| self.layout.without(item, missing).0;
-        let is_unchanged = |at: usize| {
-            let item = &self.items[at];
-            let row = &self.rows[at];
-            show(item, &self.missing[at]) == *row && !(has_id(item) && self.has_other_id(at))
-        };
-        if self.items.len() == self.rows.len() && (0..self.rows.len()).all(is_unchanged) {
+        if self.items.len() == self.rows.len() && (0..self.rows.len()).all(|at| self.is_unchanged(at)) {
             return self.rows.clone();
         }
         let mut counts: BTreeMap<&Fields, usize> = BTreeMap::new();
@@ -98,6 +95,13 @@ impl Form<'_> {
         shown.collect()
     }
 
+    /// Returns whether a row equals the item with its index, except for the fields that the row lacks.
+    fn is_unchanged(&self, at: usize) -> bool {
+        let item = &self.items[at];
+        let (shown, _) = self.layout.without(item, &self.missing[at]);
+        shown == self.rows[at] && !(has_id(item) && self.has_other_id(at))
+    }
+
     /// Returns whether the form shows the id of a row, and that is new or skipped.
     fn has_other_id(&self, to: usize) -> bool {
         let id = Value::from([("id", 0)]);
@@ -108,24 +112,33 @@ impl Form<'_> {
     /// Returns the indices of items and changed rows whose likeness is too weak to pass on the content of missing fields.
     fn guesses(&self, shown: &[Value], sources: &[Option<Source>]) -> Vec<(usize, usize)> {
         let used: BTreeSet<usize> = sources.iter().flatten().map(|source| source.at).collect();
-        let is_guess = |&(at, to): &(usize, usize)| {
-            let item = &shown[at];
-            let row = &self.rows[to];
-            if item == row || has_id(row) || !self.layout.without(&self.items[at], &self.missing[to]).1 {
-                return false;
-            }
-            let kept = items::kept(item, row);
-            let changed = items::weight(item).saturating_sub(kept);
-            // A changed string can name another thing, unless half of the whole item stays.
-            let is_close = changed < items::STRING.min(kept) || 2 * kept >= items::weight(&self.items[at]);
-            let mut other_items = beside(at, shown.len(), |at| !used.contains(at));
-            let mut other_rows = beside(to, sources.len(), |to| sources[*to].is_none());
-            !is_close
-                || other_items.any(|at| items::kept(&shown[at], row) >= kept)
-                || other_rows.any(|to| items::kept(item, &self.rows[to]) >= kept)
-        };
         let pairs = sources.iter().enumerate().filter_map(|(to, source)| Some((source.as_ref()?.at, to)));
-        pairs.filter(is_guess).collect()
+        pairs.filter(|&(at, to)| self.is_guess(at, to, shown, sources, &used)).collect()
+    }
+
+    /// Returns whether the item `at` is a doubtful source of the row `to`. `used` are the items that are sources.
+    fn is_guess(
+        &self,
+        at: usize,
+        to: usize,
+        shown: &[Value],
+        sources: &[Option<Source>],
+        used: &BTreeSet<usize>,
+    ) -> bool {
+        let item = &shown[at];
+        let row = &self.rows[to];
+        if item == row || has_id(row) || !self.layout.without(&self.items[at], &self.missing[to]).1 {
+            return false;
+        }
+        let kept = items::kept(item, row);
+        let changed = items::weight(item).saturating_sub(kept);
+        // A changed string can name another thing, unless half of the whole item stays.
+        let is_close = changed < items::STRING.min(kept) || 2 * kept >= items::weight(&self.items[at]);
+        let mut other_items = beside(at, shown.len(), |at| !used.contains(at));
+        let mut other_rows = beside(to, sources.len(), |to| sources[*to].is_none());
+        !is_close
+            || other_items.any(|at| items::kept(&shown[at], row) >= kept)
+            || other_rows.any(|to| items::kept(item, &self.rows[to]) >= kept)
     }
 
     /// Returns whether an item would go although a row may stand for it: a new row in its place, or that of an equal neighbour.

@@ -121,7 +121,11 @@ impl JsonEditor<'_> {
             (Value::Map(new), ..) => {
                 self.settle(Atom::Map);
                 let map = self.map.open();
-                map.keys().iter().filter(|key| !new.contains_key(*key)).for_each(|key| _ = map.remove(key));
+                for key in &map.keys() {
+                    if !new.contains_key(key) {
+                        _ = map.remove(key);
+                    }
+                }
                 map.drop_leftovers();
                 for (key, value) in new {
                     if self.settled_value(map.unopened(key)).as_ref() != Some(value) {
@@ -150,7 +154,10 @@ impl JsonEditor<'_> {
 
     /// Returns the value of a stored child if setting it to that value would write nothing. It needs no editor then.
     pub(super) fn settled_value(&self, child: Option<&Child>) -> Option<Value> {
-        let json = &child.filter(|_| self.place.kinds.borrow().is_none())?.json;
+        let json = &child?.json;
+        if self.place.kinds.borrow().is_some() {
+            return None;
+        }
         json.is_settled(&|dot| self.tx.is_superseded(dot)).then(|| json.value())
     }
 
@@ -201,8 +208,7 @@ pub(in crate::json) fn replace_words(text: &TextEditor<'_>, new: &str) {
     let mut end = text.len();
     let mut last = old.len();
     for change in changes(&old, &new).into_iter().rev() {
-        let len = |words: &[&str]| words.iter().map(|word| word.chars().count()).sum::<usize>();
-        end -= len(&old[change.old.end..last]);
+        end -= old[change.old.end..last].iter().map(|word| word.chars().count()).sum::<usize>();
         last = change.old.start;
         let gone: Vec<char> = old[change.old].iter().flat_map(|word| word.chars()).collect();
         let come: Vec<char> = new[change.new].iter().flat_map(|word| word.chars()).collect();

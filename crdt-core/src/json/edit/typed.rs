@@ -202,17 +202,27 @@ set_from! {
     [K: Plain + Hash + Ord] OrSetEditor<'_, K> as Set: |set| sorted(set.to_vec()), |value| {
         let new = sorted(value.to_serde::<Vec<K>>()?);
         set.retain(|element| new.binary_search(element).is_ok());
-        new.into_iter().filter(|element| !set.contains(element)).for_each(|element| set.insert(element))
+        for element in new {
+            if !set.contains(&element) {
+                set.insert(element);
+            }
+        }
     };
     [K: Plain + Hash + Ord] RwSetEditor<'_, K> as Set: |set| sorted(set.to_vec()), |value| {
         let new = sorted(value.to_serde::<Vec<K>>()?);
         set.retain(|element| new.binary_search(element).is_ok());
-        new.into_iter().filter(|element| !set.contains(element)).for_each(|element| set.insert(element))
+        for element in new {
+            if !set.contains(&element) {
+                set.insert(element);
+            }
+        }
     };
     [K: Plain + Hash + Ord] GSetEditor<'_, K> as Set: |set| sorted(set.to_vec()), |value| {
         let new = sorted(value.to_serde::<Vec<K>>()?);
         require(set.to_vec().iter().all(|old| new.binary_search(old).is_ok()), "a `GSet` cannot lose an element")?;
-        new.into_iter().for_each(|element| _ = set.insert(element))
+        for element in new {
+            _ = set.insert(element);
+        }
     };
 }
 
@@ -295,7 +305,9 @@ where
         let new = value.as_list().ok_or_else(|| Error::mismatch("a `List` needs a sequence"))?;
         let mut old = self.iter().map(|item| item.to_value()).collect::<Result<Vec<_>, _>>()?;
         let mut rows = new.to_vec();
-        old.iter_mut().chain(&mut rows).for_each(shorten_floats);
+        for value in old.iter_mut().chain(&mut rows) {
+            shorten_floats(value);
+        }
         let (sources, is_ambiguous) = rows::sources(&<V::Editor<'a>>::__layout(), old, &rows);
         if is_ambiguous {
             // A row that does not fit the type also matches no item. Its own error is the better one.

@@ -42,7 +42,7 @@ pub(in crate::json) fn take_back(node: &JsonEditor<'_>, change: &Change<'_, Json
 
 /// Takes back the change of all parts. A container that the change created stays if others have written into it.
 fn take_back_node(node: &JsonEditor<'_>, change: &Change<'_, Json>) {
-    if node.depth() == 0 && is_move_overtaken(node, change) || is_rewritten(node, change) {
+    if (node.depth() == 0 && is_move_overtaken(node, change)) || is_rewritten(node, change) {
         return;
     }
     // The removal of a whole `Json` from a map or a list has taken its marker too.
@@ -83,8 +83,13 @@ fn take_back_node(node: &JsonEditor<'_>, change: &Change<'_, Json>) {
 /// Returns whether the content of a container shows after the edit. The editor of a restored leftover has no stored node that
 /// would tell it to hide.
 fn will_show(node: &JsonEditor<'_>, kind: Kind) -> bool {
-    let shows = |child: JsonEditor<'_>| !child.value.inner.is_empty() || child.has(Kind::List);
-    kind != Kind::Map || node.map.open().keys().iter().any(|key| shows(node.key(key)))
+    if kind != Kind::Map {
+        return true;
+    }
+    node.map.open().keys().iter().any(|key| {
+        let child = node.key(key);
+        !child.value.inner.is_empty() || child.has(Kind::List)
+    })
 }
 
 /// Removes the marker with the first value of a `Json` in an item that needs an insertion. The marker would pass for a leftover,
@@ -101,7 +106,7 @@ fn take_back_marker(node: &JsonEditor<'_>, change: &Change<'_, Json>) {
 
 /// Returns the standing of an entry. The node is a container of its content, but not of its register.
 pub(in crate::json) fn standing(node: Option<&Json>, entry: &JsonEntry, dot: Dot) -> Standing {
-    let parts = node.filter(|_| !matches!(entry, JsonEntry::Value(_))).and_then(Json::expanded);
+    let parts = if matches!(entry, JsonEntry::Value(_)) { None } else { node.and_then(Json::expanded) };
     let parts = parts.as_deref();
     let (kind, inner) = match entry {
         JsonEntry::Value(written) => {
@@ -131,10 +136,13 @@ pub(in crate::json) fn standing(node: Option<&Json>, entry: &JsonEntry, dot: Dot
 /// Returns whether the change removed a text that another undo has brought back, and whose characters were all replaced since.
 /// Only the stamp of the text then tells that it is back (I40).
 fn is_rewritten(node: &JsonEditor<'_>, change: &Change<'_, Json>) -> bool {
-    let (None, Some(removed), Some(base)) = (change.added(), change.removed(), node.base) else {
+    if change.added().is_some() {
         return false;
-    };
-    let (Some(text), Some(old)) = (removed.as_text(), removed.held().inner.first()) else { return false };
+    }
+    let Some(removed) = change.removed() else { return false };
+    let Some(base) = node.base else { return false };
+    let Some(text) = removed.as_text() else { return false };
+    let Some(old) = removed.held().inner.first() else { return false };
     let now = &base.held().inner;
     now.first() == Some(old)
         && now.dots().all(|dot| !change.knows(node.tx.ids().dot(dot)))
@@ -155,8 +163,10 @@ fn converted<'a>(change: &Change<'a, Json>) -> Option<&'a Atom> {
 /// Handles a change that made this string a text. If others have edited the text, it removes only the characters that the
 /// change typed, and returns true.
 fn take_back_typed(node: &JsonEditor<'_>, change: &Change<'_, Json>, plain: &str) -> bool {
-    let added = change.added().and_then(Json::as_text);
-    let Some(added) = added.filter(|_| node.kind() == Some(Kind::Text)) else { return false };
+    let Some(added) = change.added().and_then(Json::as_text) else { return false };
+    if node.kind() != Some(Kind::Text) {
+        return false;
+    }
     let [old, new] = [plain, &added.slice(..)].map(|text| text.chars().collect::<Vec<_>>());
     let typed = diff::changes(&old, &new);
     let is_typed = |at| {
@@ -171,8 +181,11 @@ fn created(node: &JsonEditor<'_>, change: &Change<'_, Json>) -> Option<Kind> {
     if change.added().is_none_or(|added| added.held().inner.is_empty()) {
         // The change removed a value of another kind. Content without a register entry has arrived since.
         let replaced = change.removed()?.held().inner.first()?.value.kind();
-        let is_restored = || change.added().is_some_and(|added| added.has(kind)) && !has_news(node, change);
-        return (node.value.inner.is_empty() && replaced != kind && !is_restored()).then_some(kind);
+        if !node.value.inner.is_empty() || replaced == kind {
+            return None;
+        }
+        let is_restored = change.added().is_some_and(|added| added.has(kind)) && !has_news(node, change);
+        return (!is_restored).then_some(kind);
     }
     (begun(change) == Some(kind) || holds_open(node, change, kind)).then_some(kind)
 }
@@ -288,7 +301,8 @@ fn shown_value(added: &Json, hides_fragments: bool) -> Value {
 /// Returns whether the change has moved a record to another list, where others have since edited or removed it. The
 /// move is a removal and an equal copy, and the removed record must then stay away.
 fn is_move_overtaken(root: &JsonEditor<'_>, change: &Change<'_, Json>) -> bool {
-    let (Some(added), Some(removed)) = (change.added(), change.removed()) else { return false };
+    let Some(added) = change.added() else { return false };
+    let Some(removed) = change.removed() else { return false };
     let mut copies = Vec::new();
     let mut is_overtaken = false;
     for_each_record(added, Some(*root), root.base, &mut |copy, now, stored| {
@@ -296,7 +310,10 @@ fn is_move_overtaken(root: &JsonEditor<'_>, change: &Change<'_, Json>) -> bool {
         let is_hidden = now.is_none() && stored.is_some_and(|stored| !stored.held().inner.is_empty());
         let is_new = copy.held().inner.dots().next().is_some_and(|dot| change.is_first(dot, false));
         if is_new && !is_hidden && copies.len() < COPIES {
-            copies.extend(Some(copy.value()).filter(|then| now.is_none_or(|now| now.value() != *then)));
+            let then = copy.value();
+            if now.is_none_or(|now| now.value() != then) {
+                copies.push(then);
+            }
         }
     });
     if !copies.is_empty() {

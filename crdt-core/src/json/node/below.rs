@@ -91,8 +91,12 @@ impl Json {
     /// Returns the keys that show and the leftovers, in any order. The flag is true for those that show.
     pub(in crate::json) fn each_field<'a>(&'a self, each: &mut dyn FnMut(&'a str, &'a Self, bool)) {
         if let Some(map) = self.full_map() {
-            map.iter().for_each(|(key, child)| each(key, &child.json, true));
-            map.leftovers().for_each(|(key, child)| each(key, &child.json, false));
+            for (key, child) in map.iter() {
+                each(key, &child.json, true);
+            }
+            for (key, child) in map.leftovers() {
+                each(key, &child.json, false);
+            }
         }
         for field in self.small_fields().filter(|field| field.shows() || field.json.is_leftover()) {
             each(field.key.as_str(), &field.json, field.shows());

@@ -42,8 +42,10 @@ impl Child {
 
     /// Returns the present slot of an entry. It differs from the given one if the node has left the small form since.
     fn present(&self, dot: LocalDot, slot: ChildSlot) -> ChildSlot {
-        let full = self.json.full().filter(|_| slot == ChildSlot::BY_DOT);
-        full.and_then(|full| full.moved.get(dot)).unwrap_or(slot)
+        if slot != ChildSlot::BY_DOT {
+            return slot;
+        }
+        self.json.full().and_then(|full| full.moved.get(dot)).unwrap_or(slot)
     }
 
     fn find(&self, dot: LocalDot, slot: ChildSlot) -> JsonSlot {
@@ -167,7 +169,10 @@ impl Crdt for Child {
 
     fn take_out_run(&mut self, at: &mut At<'_>, first: LocalDot, count: u64, slot: ChildSlot) {
         if slot == ChildSlot::BY_DOT {
-            return dots(first, count).rev().for_each(|dot| self.take_out(at, dot, slot));
+            for dot in dots(first, count).rev() {
+                self.take_out(at, dot, slot);
+            }
+            return;
         }
         self.json.take_out_run(at, first, count, self.unfold(slot));
         self.release(slot, count as u32);
@@ -182,7 +187,10 @@ impl Crdt for Child {
         each: &mut dyn FnMut(ChildEntry),
     ) {
         if slot == ChildSlot::BY_DOT {
-            return dots(first, count).for_each(|dot| each(self.entry_at(at, dot, slot)));
+            for dot in dots(first, count) {
+                each(self.entry_at(at, dot, slot));
+            }
+            return;
         }
         let each = &mut |entry| each(ChildEntry(Box::new(entry)));
         self.json.run_at(at, first, count, self.unfold(slot), each);
@@ -389,7 +397,9 @@ impl Wire for Child {
     ) -> bool {
         let mut slots = Vec::new();
         let is_here = text.nest() && self.json.put_text(at, text, &mut |slot| slots.push(slot));
-        slots.into_iter().for_each(|slot| each(self.fold(slot, 1)));
+        for slot in slots {
+            each(self.fold(slot, 1));
+        }
         is_here
     }
 }

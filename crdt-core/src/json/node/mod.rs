@@ -148,9 +148,23 @@ impl Json {
         if mem::replace(&mut full.hides_fragments, hides_fragments) != hides_fragments {
             let at = At { unknown: &mut *at.unknown, hides_fragments, ..*at };
             let pass = |child: &mut Child, at: &mut At<'_>| child.json.pass_rule(at);
-            full.parts.map.get_mut().into_iter().for_each(|map| map.change_all(&at, &pass));
-            full.parts.list.get_mut().into_iter().for_each(|list| list.change_all(&at, &pass));
+            if let Some(map) = full.parts.map.get_mut() {
+                map.change_all(&at, &pass);
+            }
+            if let Some(list) = full.parts.list.get_mut() {
+                list.change_all(&at, &pass);
+            }
         }
+    }
+
+    /// Returns whether the node has content, leftovers, notes or stock. The tombstones of counters are no edit.
+    fn has_edits(&self) -> bool {
+        let mut has_field = false;
+        self.each_field(&mut |_, _, _| has_field = true);
+        has_field
+            || Kind::CONTAINERS.into_iter().any(|kind| self.has(kind))
+            || self.leftover_items().next().is_some()
+            || self.parts().is_some_and(|parts| !(parts.notes.is_bottom() && parts.stocks.is_bottom()))
     }
 
     /// Returns the topic of the note in a slot of this node.
@@ -268,7 +282,9 @@ impl Crdt for Json {
         let mut run = run.peekable();
         if let Some(JsonEntry::Value(_)) = run.peek() {
             let dots = (first.seq()..).map(|seq| LocalDot::new(first.replica(), seq));
-            dots.zip(run).for_each(|(dot, entry)| _ = self.take_in_copy(at, dot, entry));
+            for (dot, entry) in dots.zip(run) {
+                _ = self.take_in_copy(at, dot, entry);
+            }
             return JsonSlot::Value(());
         }
         let mut count = 0i32;
@@ -333,16 +349,7 @@ impl Crdt for Json {
     }
 
     fn is_leftover(&self) -> bool {
-        // The tombstones of counters are no edit.
-        let has_edits = || {
-            let mut has_field = false;
-            self.each_field(&mut |_, _, _| has_field = true);
-            has_field
-                || Kind::CONTAINERS.into_iter().any(|kind| self.has(kind))
-                || self.leftover_items().next().is_some()
-                || self.parts().is_some_and(|parts| !(parts.notes.is_bottom() && parts.stocks.is_bottom()))
-        };
-        Crdt::is_empty(self) && (self.has(Kind::Map) || has_edits())
+        Crdt::is_empty(self) && (self.has(Kind::Map) || self.has_edits())
     }
 
     fn stamp(entry: &JsonEntry) -> Option<Stamp> {

@@ -216,7 +216,9 @@ impl Index {
             CLAIM | RECEIPT | UNITS => 2,
             _ => return,
         };
-        if let Some((ids, dot)) = added.filter(|_| [UNITS, HOLD].contains(&subject(topic))) {
+        if let Some((ids, dot)) = added
+            && [UNITS, HOLD].contains(&subject(topic))
+        {
             index.get_or_insert_default().writers.insert(dot.replica(), ids.id(dot.replica()));
         }
         if notes.and_then(|notes| notes.get(&topic)).is_some_and(|place| place.len() >= least) {
@@ -243,7 +245,7 @@ impl Index {
     }
 
     pub(in crate::json) fn repeats(&self) -> u64 {
-        self.topics(CLAIM).next().map_or(0, |_| self.repeats)
+        if self.topics(CLAIM).next().is_some() { self.repeats } else { 0 }
     }
 
     /// The estimate assumes that tree nodes are half full.
@@ -278,7 +280,13 @@ pub(in crate::json) fn hash(write: impl FnOnce(&mut SipHasher13)) -> u64 {
 
 /// Returns such a hash of numbers.
 pub(in crate::json) fn hash_of(numbers: &[u64]) -> u64 {
-    hash(|hasher| numbers.iter().flat_map(|number| number.to_le_bytes()).for_each(|byte| byte.hash(hasher)))
+    hash(|hasher| {
+        for number in numbers {
+            for byte in number.to_le_bytes() {
+                byte.hash(hasher);
+            }
+        }
+    })
 }
 
 impl Json {
@@ -334,7 +342,9 @@ impl Json {
                 child.json.spare_receipts(each);
             }
         } else if let Some(small) = self.small() {
-            small.children().for_each(|child| child.spare_receipts(each));
+            for child in small.children() {
+                child.spare_receipts(each);
+            }
         }
     }
 

@@ -172,12 +172,10 @@ impl Routes {
     }
 
     pub(in crate::json) fn heap_bytes(&self) -> usize {
-        let size = |table: &Table| {
-            size_of::<Table>()
-                + table.routes.capacity() * size_of::<Route>()
-                + table.free.capacity() * size_of::<u32>()
-        };
-        self.0.as_deref().map_or(0, size)
+        let Some(table) = self.0.as_deref() else { return 0 };
+        size_of::<Table>()
+            + table.routes.capacity() * size_of::<Route>()
+            + table.free.capacity() * size_of::<u32>()
     }
 
     /// Returns the slot for this many new dots at this position.

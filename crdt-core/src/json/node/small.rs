@@ -265,8 +265,8 @@ pub(super) fn take(node: &mut Json, at: &mut At<'_>, dot: LocalDot) -> bool {
             }
         }
         Below::List(items) => {
-            let is_it = |item: &mut Item| head.place(item) == Some(dot) || take(&mut item.json, at, dot);
-            let Some(index) = items.iter_mut().rposition(is_it) else { return false };
+            let has_dot = |item: &mut Item| head.place(item) == Some(dot) || take(&mut item.json, at, dot);
+            let Some(index) = items.iter_mut().rposition(has_dot) else { return false };
             let item = &mut items[index];
             if head.place(item) == Some(dot) {
                 item.place = 0;
@@ -315,10 +315,23 @@ pub(super) fn register(node: &Json, dot: LocalDot) -> Option<&Held> {
 
 /// Calls `each` with all dots of a plain or small node.
 fn dots(node: &Json, each: &mut dyn FnMut(LocalDot)) {
-    node.held().inner.dots().for_each(&mut *each);
+    for dot in node.held().inner.dots() {
+        each(dot);
+    }
     let Some(small) = node.small() else { return };
-    small.items().iter().filter_map(|item| small.head.place(item)).for_each(&mut *each);
-    small.children().for_each(|child| dots(child, each));
+    for dot in small.items().iter().filter_map(|item| small.head.place(item)) {
+        each(dot);
+    }
+    for child in small.children() {
+        dots(child, each);
+    }
+}
+
+/// Tells a child of a small node whether to hide fragments. A plain child has no content to hide.
+fn set_rule(child: &mut Json, hides_fragments: bool) {
+    if let Node::Small(small) = &mut child.0 {
+        small.set_rule(hides_fragments);
+    }
 }
 
 impl Json {
@@ -326,7 +339,10 @@ impl Json {
     /// such a node to its own value writes nothing. `is_gone` tells the dots that the edit does not see.
     pub(in crate::json) fn is_settled(&self, is_gone: &dyn Fn(LocalDot) -> bool) -> bool {
         let held = &self.held().inner;
-        let Some(written) = held.iter().next().filter(|_| held.len() == 1) else { return false };
+        if held.len() != 1 {
+            return false;
+        }
+        let Some(written) = held.iter().next() else { return false };
         let fits = match (&self.0, &written.value) {
             (Node::Plain(_), Atom::Text | Atom::Counter | Atom::Stock(_) | Atom::Whole(_)) => false,
             (Node::Plain(_), _) => true,
@@ -364,22 +380,29 @@ impl Small {
 
     pub(super) fn set_rule(&mut self, hides_fragments: bool) {
         self.head.hides_fragments = hides_fragments;
-        let pass = |json: &mut Json| {
-            if let Node::Small(small) = &mut json.0 {
-                small.set_rule(hides_fragments);
-            }
-        };
         match &mut self.below {
-            Below::Map(fields) => fields.iter_mut().for_each(|field| pass(&mut field.json)),
-            Below::List(items) => items.iter_mut().for_each(|item| pass(&mut item.json)),
+            Below::Map(fields) => {
+                for field in fields {
+                    set_rule(&mut field.json, hides_fragments);
+                }
+            }
+            Below::List(items) => {
+                for item in items {
+                    set_rule(&mut item.json, hides_fragments);
+                }
+            }
         }
     }
 
     /// The place of a named item that does not show is a tombstone.
     pub(super) fn tombstones(&self, each: &mut dyn FnMut(&[LocalDot])) {
-        self.children().for_each(|child| child.tombstones(each));
+        for child in self.children() {
+            child.tombstones(each);
+        }
         let hidden = self.items().iter().filter(|item| !item.shows());
-        hidden.filter_map(|item| self.head.place(item)).for_each(|dot| each(&[dot]));
+        for dot in hidden.filter_map(|item| self.head.place(item)) {
+            each(&[dot]);
+        }
     }
 
     pub(super) fn heap_bytes(&self) -> usize {
@@ -417,12 +440,16 @@ impl Small {
                     let place = dot.and(writer).map(|writer| (writer, item.place, item.stamp));
                     let taken = parts.list.open().adopt(id, Child { json: item.json }, place);
                     debug_assert_eq!(taken.item, slot);
-                    places.extend(dot.map(|dot| (dot, JsonSlot::List(taken))));
+                    if let Some(dot) = dot {
+                        places.push((dot, JsonSlot::List(taken)));
+                    }
                 }
             }
         }
         if let Some(moved) = moved {
-            places.into_iter().for_each(|(dot, slot)| moved(dot, slot));
+            for (dot, slot) in places {
+                moved(dot, slot);
+            }
         }
         parts.value = mem::take(&mut head.held);
         parts

@@ -201,8 +201,8 @@ impl<'a> Survey<'a, '_> {
             len(Kind::Text, parts.and_then(|parts| Some(parts.text.get()?.len())), balance.characters);
         let has_value =
             json.map_or(0, |json| json.held().inner.iter().len()).saturating_add_signed(balance.values) > 0;
-        let counts =
-            balance.gains_amount || !balance.loses_amount && json.is_some_and(|json| json.has(Kind::Counter));
+        let counts = balance.gains_amount
+            || (!balance.loses_amount && json.is_some_and(|json| json.has(Kind::Counter)));
         let is_fragment = !self.doc.hides_fragments() && (keys > 0 || characters > 0 || counts);
         has_value || items > 0 || is_fragment
     }

@@ -33,7 +33,9 @@ fn write(value: &Value, hasher: &mut SipHasher13) {
         }
         Value::List(items) => {
             head(6, items.len() as u64);
-            items.iter().for_each(|item| write(item, hasher));
+            for item in items {
+                write(item, hasher);
+            }
         }
         Value::Map(map) => {
             head(7, map.len() as u64);
