@@ -130,16 +130,17 @@ impl Reader<'_> {
             readable_content(bytes).filter(|content| self.at(content).value_len() == Ok(content.len()))?;
         let mut reader = rmp_serde::Deserializer::from_read_ref(content).with_human_readable();
         let value = V::deserialize(&mut reader).map_err(|error| DecodeError::value(&error));
-        let is_whole = |value: &V| {
-            readable(value)
-                .is_some_and(|again| readable_content(&again).is_some_and(|it| contains(it, content)))
-        };
-        Some(
-            value.and_then(
-                |value| if !self.is_strict() || is_whole(&value) { Ok(value) } else { Err(IN_PART) },
-            ),
-        )
+        Some(match value {
+            Ok(value) if self.is_strict() && !has_all_of(&value, content) => Err(IN_PART),
+            value => value,
+        })
     }
+}
+
+/// Returns whether a value has kept all parts of the human-readable `content` from which it was read.
+fn has_all_of<V: Serialize + DeserializeOwned>(value: &V, content: &[u8]) -> bool {
+    let Some(written) = readable(value) else { return false };
+    readable_content(&written).is_some_and(|written| contains(written, content))
 }
 
 /// Returns the bytes of a value in its human-readable form.

@@ -85,7 +85,10 @@ pub(super) fn unfold(
         DecodeError::Malformed { rule: "an entry shares no more bytes than the previous one has" };
     let head = input.number()?;
     let shared = usize::try_from(head >> 1).map_err(|_| RULE)?;
-    let length = before.len().checked_sub(shared).filter(|_| shared <= MAX_SHARED).ok_or(RULE)?;
+    if shared > MAX_SHARED {
+        return Err(RULE);
+    }
+    let length = before.len().checked_sub(shared).ok_or(RULE)?;
     let same_length = head & 1 == 1;
     let rest = if same_length { length } else { input.count()? };
     if !same_length && rest == length {

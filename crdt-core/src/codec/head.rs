@@ -64,7 +64,9 @@ type Dots<'a> = (ReplicaId, Option<&'a Intervals>, Option<&'a Intervals>);
 
 pub(super) fn encode_dots(replicas: &[Dots<'_>], out: &mut Writer) {
     out.number(replicas.len() as u64);
-    replicas.iter().for_each(|(id, ..)| out.raw(id.as_bytes()));
+    for (id, ..) in replicas {
+        out.raw(id.as_bytes());
+    }
     for (_, live, dead) in replicas {
         encode_runs(*live, out);
         encode_runs(*dead, out);

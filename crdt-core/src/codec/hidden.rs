@@ -90,7 +90,10 @@ impl HiddenRecords {
     fn among(mut shape: Shape, stored: &[u8], skip: Tracer, leftovers: &Entries<'_>) -> Option<Self> {
         let mut fields = Vec::new();
         let mut records = BTreeSet::new();
-        shape.remove_new_required(stored, (&[], false), &mut fields).ok().filter(|()| !fields.is_empty())?;
+        shape.remove_new_required(stored, (&[], false), &mut fields).ok()?;
+        if fields.is_empty() {
+            return None;
+        }
         leftovers(&mut |entry| {
             let mut trace = Trace::default();
             let _ = skip(&mut Reader::new(entry, &KEPT), &mut trace);

@@ -76,7 +76,10 @@ fn check_hash(
     dead: &CausalContext,
     encode: EncodeRenamed<'_>,
 ) -> Option<(ReplicaId, Vec<u8>)> {
-    let (id, _) = dots.iter().next().filter(|_| dots.replicas() == 1)?;
+    if dots.replicas() != 1 {
+        return None;
+    }
+    let (id, _) = dots.iter().next()?;
     let nobody = ReplicaId::from_u128(0);
     let dead = dead.get(id).map(|seqs| (nobody, seqs.clone())).into_iter().collect();
     let bytes = encode(dead, &|dot| Some(Dot { replica: nobody, ..dot })).ok()?;

@@ -103,7 +103,9 @@ pub(super) fn encode(sequence: &Sequence, writers: &mut Writers, out: &mut Write
     }
     let bytes: usize = sequence.order.text_from(0).map(str::len).sum();
     out.number((bytes - sequence.order.len()) as u64);
-    sequence.order.text_from(0).for_each(|part| out.raw(part.as_bytes()));
+    for part in sequence.order.text_from(0) {
+        out.raw(part.as_bytes());
+    }
 }
 
 /// Writes a piece up to its key. `way` has the branches on the way to the previous one.
@@ -186,7 +188,9 @@ pub(super) fn decode<'a>(input: &mut Reader<'a>, writers: &mut Writers) -> Resul
     for _ in 0..input.count()? {
         let (stays, begins) = decode_way(input, way.len())?;
         let left = way.get(stays).map(|level| level.branch);
-        way.drain(stays..).for_each(|level| branches.release(level.branch));
+        for level in way.drain(stays..) {
+            branches.release(level.branch);
+        }
         for _ in 0..begins {
             let (link, level) = decode_link(input, way.last(), writers)?;
             let branch = branches.intern(None, link, None);
@@ -213,7 +217,9 @@ pub(super) fn decode<'a>(input: &mut Reader<'a>, writers: &mut Writers) -> Resul
         level.pass(&piece, writer, writers);
         pieces.push(piece);
     }
-    way.drain(..).for_each(|level| branches.release(level.branch));
+    for level in way.drain(..) {
+        branches.release(level.branch);
+    }
     let text = decode_text(input, characters)?;
     let mut order = Builder::new();
     let mut rest = text;

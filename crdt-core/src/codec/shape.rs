@@ -105,7 +105,9 @@ impl Shape {
     #[doc(hidden)]
     #[must_use]
     pub fn with_required(mut self, tags: &[u32]) -> Self {
-        self.parts.iter_mut().for_each(|part| part.is_required = tags.contains(&part.tag));
+        for part in &mut self.parts {
+            part.is_required = tags.contains(&part.tag);
+        }
         self
     }
 
@@ -262,9 +264,9 @@ impl<T: Wire> Doc<T> {
     #[doc(alias = "save")]
     pub fn encode_named(&self) -> Result<Vec<u8>, EncodeError> {
         let loaded = self.source().and_then(|source| source.tree.as_deref());
-        let document = match loaded.filter(|_| self.live_len() > 1 && !self.has_kept()) {
-            Some(loaded) => self.encode_like(loaded)?,
-            None => self.encode()?,
+        let document = match loaded {
+            Some(loaded) if self.live_len() > 1 && !self.has_kept() => self.encode_like(loaded)?,
+            _ => self.encode()?,
         };
         Ok(Shape::of(self).to_file(&document))
     }

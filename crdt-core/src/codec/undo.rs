@@ -68,7 +68,9 @@ impl<'de, T: Wire> Deserialize<'de> for UndoLog<T> {
         }
         let recorded = past.first_mut().or(future.first_mut()).and_then(take_recorded).unwrap_or_else(|| {
             let mut added = CausalContext::default();
-            past.iter().chain(&future).for_each(|step| _ = added.union_with(&step.added.live()));
+            for step in past.iter().chain(&future) {
+                _ = added.union_with(&step.added.live());
+            }
             added
         });
         let mut log = Self::with_steps(steps);
@@ -100,11 +102,12 @@ fn save<T: Wire>(step: &UndoStep<T>) -> SavedStep<&Delta<T>> {
 fn load<T: Wire>(
     SavedStep { added, removed, firsts, spared, standings }: SavedStep<Delta<T>>,
 ) -> UndoStep<T> {
-    let standing =
-        |(shown, firm, is_cut, dots)| (Standing { shown, firm, is_cut, ..Standing::default() }, dots);
     let (creators, standings): (Vec<_>, Vec<_>) =
         standings.into_iter().partition(|saved| saved.1 == CREATORS);
     let creators = creators.into_iter().map(|(shown, _, _, dots)| (shown, dots)).collect();
+    let standings = standings
+        .into_iter()
+        .map(|(shown, firm, is_cut, dots)| (Standing { shown, firm, is_cut, ..Standing::default() }, dots));
     UndoStep {
         added,
         removed,
@@ -112,6 +115,6 @@ fn load<T: Wire>(
         spared,
         creators,
         minted: CausalContext::default(),
-        standings: standings.into_iter().map(standing).collect(),
+        standings: standings.collect(),
     }
 }

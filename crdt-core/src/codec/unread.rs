@@ -76,6 +76,13 @@ impl Unreadable {
         Self { dot, path: trace.path, reason, is_compound: trace.is_compound }
     }
 
+    /// Returns whether the value is a plain one of another type than this build expects.
+    fn is_of_other_type(&self) -> bool {
+        // The messages of serde and of `rmp_serde`.
+        const MESSAGES: [&str; 2] = ["invalid type", "wrong msgpack marker"];
+        !self.is_compound && MESSAGES.iter().any(|message| self.reason.starts_with(message))
+    }
+
     /// Returns the path as text: names of fields and readable keys, separated by dots.
     #[must_use]
     pub fn path_text(&self) -> String {
@@ -124,14 +131,13 @@ impl<T: Wire> Delta<T> {
 /// an unknown variant. Another type finds a number where it expects a text. `is_all` says that no entry is readable.
 #[cold]
 pub(super) fn check_type(unreadable: Vec<Unreadable>, is_all: bool) -> Result<(), DecodeError> {
-    // The messages of serde and of `rmp_serde`.
-    let says_so =
-        |reason: &str| ["invalid type", "wrong msgpack marker"].iter().any(|it| reason.starts_with(it));
-    let is_other = |found: &&Unreadable| !found.is_compound && says_so(&found.reason);
-    let nothing_fits = is_all && unreadable.iter().all(|found| is_other(&found));
+    let nothing_fits = is_all && unreadable.iter().all(Unreadable::is_of_other_type);
     // An unreadable value directly in a field means that the field had another number.
-    let moved = |found: &&Unreadable| matches!(*found.path, [Step::Field { .. }]) && is_other(found);
-    match unreadable.iter().find(moved).or(unreadable.first().filter(|_| nothing_fits)) {
+    let moved = unreadable
+        .iter()
+        .find(|found| matches!(*found.path, [Step::Field { .. }]) && found.is_of_other_type());
+    let evidence = if nothing_fits { moved.or(unreadable.first()) } else { moved };
+    match evidence {
         Some(found) => Err(DecodeError::OtherType { reason: found.to_string() }),
         None => Ok(()),
     }
@@ -155,11 +161,12 @@ pub(super) fn recover<T: Wire>(
     entry: Reader<'_>,
     is_whole: bool,
 ) -> Result<(Found<T::Entry>, usize), DecodeError> {
-    let (entry, len) = (entry.clone().strict(false), entry.len());
+    let len = entry.len();
+    let entry = entry.clone().strict(false);
     let mut rest = entry.clone();
     let read = if error == IN_PART { T::decode_entry(&mut rest).ok() } else { None };
-    match (read.filter(|_| !is_whole || rest.is_empty()), keep(error, entry, is_whole, (T::trace, mark::<T>)))
-    {
+    let read = if is_whole && !rest.is_empty() { None } else { read };
+    match (read, keep(error, entry, is_whole, (T::trace, mark::<T>))) {
         (None, kept) => kept.map(|(kept, len)| (Found::Kept(kept), len)),
         (Some(read), Ok((kept, kept_len))) if kept_len == len - rest.len() => {
             Ok((Found::InPart(read, kept), kept_len))

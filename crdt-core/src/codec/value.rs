@@ -22,8 +22,8 @@ impl<'de> Value<'de> {
         let (0xa0..=0xbf, text) = self.bytes.split_first()? else { return None };
         // `utf8_chunks` checks byte by byte. `from_utf8` branches on the alignment of the text in memory,
         // which a processor cannot predict.
-        let chunk = text.utf8_chunks().next();
-        chunk.map_or(Some(""), |chunk| chunk.invalid().is_empty().then(|| chunk.valid()))
+        let Some(chunk) = text.utf8_chunks().next() else { return Some("") };
+        chunk.invalid().is_empty().then(|| chunk.valid())
     }
 
     fn reader(&self) -> rmp_serde::Deserializer<ReadRefReader<'de, [u8]>> {

@@ -79,7 +79,9 @@ impl<'a> NewText<'a, '_> {
             return None;
         }
         for piece in &self.part.pieces {
-            (0..piece.len).for_each(|_| each(piece.branch, piece.key < 0));
+            for _ in 0..piece.len {
+                each(piece.branch, piece.key < 0);
+            }
         }
         Some(mem::replace(&mut self.part.sequence, Sequence::EMPTY))
     }
@@ -284,7 +286,9 @@ impl Strays {
         sort::by_dot(&mut self.entries);
         let live = self.entries.iter().map(|(dot, _)| *dot).collect();
         let mut bytes = encode_head(PLAIN, &live, &CausalContext::default(), self.entries.len());
-        self.entries.iter().for_each(|(_, entry)| bytes.raw(entry));
+        for (_, entry) in &self.entries {
+            bytes.raw(entry);
+        }
         bytes.into_bytes()
     }
 }

@@ -28,8 +28,8 @@ impl<T: Wire> Delta<T> {
     /// Decodes version 6.
     pub(in crate::codec) fn decode_v6(bytes: &[u8], limits: &Limits) -> Result<Self, DecodeError> {
         let mut into = IntoDelta::new(&[], 0, CausalContext::default());
-        into.delta.dead =
-            read::<T>(bytes, limits, Purpose::Delta, &mut |dot, found| into.push(dot, found))?.0;
+        let (dead, _) = read::<T>(bytes, limits, Purpose::Delta, &mut |dot, found| into.push(dot, found))?;
+        into.delta.dead = dead;
         Ok(into.finish(Arrival::Unordered))
     }
 
@@ -94,7 +94,9 @@ impl<T: Wire> Doc<T> {
                 Found::Read(entry) | Found::InPart(entry, _) => T::stamp(entry),
                 Found::Kept(kept) => kept.stamp,
             };
-            stamp.into_iter().for_each(&mut *each);
+            if let Some(stamp) = stamp {
+                each(stamp);
+            }
             self.join_found(dot, found, &mut late);
         })?;
         self.index_late(late);
@@ -260,7 +262,9 @@ impl<'a, 'b> Parser<'a, 'b> {
             }
             KEY => {
                 let key = self.input.raw(index)?;
-                self.keys.extend((key.len() < SHORT_KEY).then_some(key));
+                if key.len() < SHORT_KEY {
+                    self.keys.push(key);
+                }
                 Ok(Hop::Key(key))
             }
             KNOWN_KEY => {
@@ -335,7 +339,9 @@ impl<'a, 'b> Parser<'a, 'b> {
             let item = name(number >> 1)?;
             let (names, _, stamp) = &mut self.names;
             *stamp = stamp.wrapping_add_signed(from_zigzag(self.input.number()?));
-            names.extend((item.seq >= LONG_NAME).then_some(item.seq));
+            if item.seq >= LONG_NAME {
+                names.push(item.seq);
+            }
             return Ok(Some((item, Stamp::from_bits(*stamp))));
         }
         let Some(number) = (number >> u8::from(has_names)).checked_sub(1) else { return Ok(None) };

@@ -151,8 +151,11 @@ impl<'a> Route<'a> {
         let mut bytes = out.into_bytes();
         let mut out = Writer::default();
         bytes.reverse();
-        let outermost =
-            self.steps.iter().position(|step| matches!(step, Hop::Field(_))).filter(|_| !self.has_field);
+        let outermost = if self.has_field {
+            None
+        } else {
+            self.steps.iter().position(|step| matches!(step, Hop::Field(_)))
+        };
         for (at, step) in self.steps.iter().enumerate().rev() {
             out.clear();
             match step {

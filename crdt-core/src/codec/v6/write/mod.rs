@@ -277,7 +277,7 @@ impl Tree {
             Label::Key(key) => hasher.hash_one((parent, &bytes.bytes()[key.clone()])),
             label => hasher.hash_one((parent, label)),
         };
-        let is_it = |part: &u32| {
+        let has_label = |part: &u32| {
             let part = &parts[*part as usize];
             part.parent == *at
                 && match (&part.label, &label) {
@@ -290,13 +290,13 @@ impl Tree {
         // The first child is not in the table, because most parts have only one.
         let Part { first, last, .. } = parts[*at as usize];
         if first != NONE {
-            let hashed = || table.find(hash(*at, &label), is_it).copied();
-            if let Some(found) = [last, first].into_iter().find(is_it).or_else(hashed) {
+            let hashed = || table.find(hash(*at, &label), has_label).copied();
+            if let Some(found) = [last, first].into_iter().find(has_label).or_else(hashed) {
                 *at = found;
                 return false;
             }
-            let of = |part: &u32| hash(parts[*part as usize].parent, &parts[*part as usize].label);
-            table.insert_unique(hash(*at, &label), parts.len() as u32, of);
+            let rehash = |part: &u32| hash(parts[*part as usize].parent, &parts[*part as usize].label);
+            table.insert_unique(hash(*at, &label), parts.len() as u32, rehash);
         }
         self.at = self.add(label);
         true

@@ -40,7 +40,9 @@ impl Tree {
             &mut out,
         );
         out.number(self.named.len() as u64);
-        self.named.iter().for_each(|id| out.raw(id.as_bytes()));
+        for id in &self.named {
+            out.raw(id.as_bytes());
+        }
         for id in &self.named {
             // The dots of entries may be listed too, if that saves runs.
             let both = dead.get(*id).zip(seen.get(*id));
@@ -131,8 +133,9 @@ impl<'a> Output<'a> {
                 Label::Sequence(kind) => {
                     let stem = self.stem.take_if(|(at, _)| *at == *first as usize).unwrap_or_default().1;
                     let elements = &tree.sequences[*first as usize];
-                    let is_named = |(_, content): &(_, _)| matches!(content, Content::Position(Some((item, _))) if item.is_name());
-                    let has_names = elements.pieces.iter().any(is_named);
+                    let has_names = elements.pieces.iter().any(|(_, content)| {
+matches!(content, Content::Position(Some((item, _))) if item.is_name())
+});
                     self.out.number(head(u128::from(!stem.is_empty()) + 2 * u128::from(has_names), *kind));
                     self.sequence(elements, &stem, has_names);
                 }
