@@ -63,7 +63,9 @@ impl TryFrom<DeriveInput> for Struct {
         fields.iter().try_for_each(|field| check_end(&name, &field.ty))?;
         name_variants(&mut fields);
         if generics.params.is_empty() {
-            fields.iter_mut().for_each(|field| check_once(&mut field.ty, &krate));
+            for field in &mut fields {
+                check_once(&mut field.ty, &krate);
+            }
         }
         Ok(Self { name, vis, generics, krate, fields, is_tuple })
     }
@@ -116,7 +118,9 @@ fn mention_of(name: &Ident, ty: TokenStream) -> Option<Span> {
     let mut is_path = false;
     ty.into_iter().find_map(|token| match token {
         TokenTree::Ident(ident) => {
-            (!std::mem::take(&mut is_path) && (ident == *name || ident == "Self")).then(|| ident.span())
+            let follows_path = std::mem::take(&mut is_path);
+            let is_name = ident == *name || ident == "Self";
+            (is_name && !follows_path).then(|| ident.span())
         }
         TokenTree::Group(group) => mention_of(name, group.stream()),
         TokenTree::Punct(mark) => {

@@ -8,23 +8,29 @@ pub(crate) fn serde_name(name: &str, own: &[Attribute], outer: &[Attribute]) -> 
     if let Some(name) = option(own, "rename") {
         return name;
     }
-    let capital = |word: &str| {
-        let mut word = word.to_owned();
-        word.get_mut(..1).into_iter().for_each(str::make_ascii_uppercase);
-        word
-    };
+
     match option(outer, "rename_all").as_deref() {
         Some("UPPERCASE" | "SCREAMING_SNAKE_CASE") => name.to_ascii_uppercase(),
         Some("kebab-case") => name.replace('_', "-"),
         Some("SCREAMING-KEBAB-CASE") => name.to_ascii_uppercase().replace('_', "-"),
-        Some("PascalCase") => name.split('_').map(capital).collect(),
+        Some("PascalCase") => name.split('_').map(capitalized).collect(),
         Some("camelCase") => {
-            let mut name: String = name.split('_').map(capital).collect();
-            name.get_mut(..1).into_iter().for_each(str::make_ascii_lowercase);
+            let mut name: String = name.split('_').map(capitalized).collect();
+            if let Some(first) = name.get_mut(..1) {
+                first.make_ascii_lowercase();
+            }
             name
         }
         _ => name.to_owned(),
     }
+}
+
+fn capitalized(word: &str) -> String {
+    let mut word = word.to_owned();
+    if let Some(first) = word.get_mut(..1) {
+        first.make_ascii_uppercase();
+    }
+    word
 }
 
 /// Returns the text of `#[serde(key = "…")]` or `#[serde(key(serialize = "…"))]`. Serde reports malformed attributes.

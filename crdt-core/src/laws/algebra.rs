@@ -128,9 +128,9 @@ pub(super) fn associative<S: Subject>(world: &mut World<'_, S>, history: &Histor
         same_delta::<S>("three deltas as one, either way", &left, &right)?;
         let mut one_by_one = copy(&states[first % states.len()]);
         let mut at_once = copy(&one_by_one);
-        [x, y, z].into_iter().for_each(|delta| {
+        for delta in [x, y, z] {
             world.merge(&mut one_by_one, delta.clone());
-        });
+        }
         world.merge(&mut at_once, left);
         same::<S>("three deltas one by one and as one", &one_by_one, &at_once)?;
     }

@@ -32,7 +32,9 @@ impl<S: Subject> Watch<S> for Edits<S> {
         let mut by_update = copy(before);
         let mut other = Replica::new(ReplicaId::from_u128(0xff));
         let delta = by_update.update(&mut other, |editor| {
-            update.edits.iter().for_each(|edit| S::apply(&editor, edit));
+            for edit in &update.edits {
+                S::apply(&editor, edit);
+            }
         });
         let mut by_merge = copy(before);
         (self.0.merge)(&mut by_merge, delta);
@@ -48,18 +50,20 @@ fn supersedes_seen_only<S: Subject>(before: &DocOf<S>, update: &Update<S>) -> Ch
     let new = about.difference(&seen);
     let strangers = update.delta.dead().difference(&seen).difference(&new);
     holds("an edit supersedes an entry that it has not seen", strangers.is_empty() && new.replicas() <= 1)?;
-    let next = |(id, dots): (ReplicaId, &Intervals)| {
+    let has_no_gap = new.iter().all(|(id, dots): (ReplicaId, &Intervals)| {
         let first = dots.iter().next().map_or(0, |(first, _)| first);
         dots.runs() == 1 && seen.get(id).is_none_or(|own| own.max() + 1 == first)
-    };
-    holds(format_args!("an edit uses the dots {new:?}, which have a gap"), new.iter().all(next))
+    });
+    holds(format_args!("an edit uses the dots {new:?}, which have a gap"), has_no_gap)
 }
 
 fn an_error_changes_nothing<S: Subject>(before: &DocOf<S>, update: &Update<S>) -> Check {
     let mut doc = copy(before);
     let mut writer = Replica::new(ReplicaId::from_u128(0xfe));
     let failed = doc.try_update(&mut writer, |editor| {
-        update.edits.iter().for_each(|edit| S::apply(&editor, edit));
+        for edit in &update.edits {
+            S::apply(&editor, edit);
+        }
         Err::<Infallible, ()>(())
     });
     holds("an edit returns an error, but the update succeeds", failed.is_err())?;
@@ -104,9 +108,9 @@ pub(super) fn any_order<S: Subject>(world: &mut World<'_, S>, history: &History)
     world.play(history, &mut ())?;
     let full = world.full();
     let mut states = DocOf::<S>::default();
-    world.nodes.iter().for_each(|node| {
+    for node in &world.nodes {
         world.merge_from(&mut states, &node.doc);
-    });
+    }
     same::<S>("all states and all deltas", &states, &full)?;
     let deltas: Vec<_> = world.updates.iter().map(|update| update.delta.clone()).collect();
     let mut dice = Dice::new(world.setting.seed);

@@ -139,16 +139,18 @@ pub(super) fn copy<T: Crdt>(doc: &Doc<T>) -> Doc<T> {
 
 impl<'a, S: Subject> World<'a, S> {
     pub(super) fn new(setting: &Setting, merges: Merges<S::Crdt>, story: &'a Story) -> Self {
-        let node = |(at, id): (u8, &u8)| {
+        let mut nodes = Vec::new();
+        let mut writers = Vec::new();
+        for (at, id) in (0u8..).zip(&setting.ids) {
             let id = ReplicaId::from_u128(u128::from(*id));
             let clock = setting.clocks[usize::from(at)];
             let mut replica = clock.map_or_else(|| Replica::new(id), |ms| Replica::with_clock(id, Fixed(ms)));
             replica.advance(setting.skip + 1, Hlc::default());
             let name = char::from(b'a' + at);
             let doc = Doc::default();
-            (Node { name, doc, known: Known::default(), has_gap: false, siblings: 0 }, replica)
-        };
-        let (nodes, writers): (Vec<_>, Vec<_>) = (0..).zip(&setting.ids).map(node).unzip();
+            nodes.push(Node { name, doc, known: Known::default(), has_gap: false, siblings: 0 });
+            writers.push(replica);
+        }
         let names = nodes
             .iter()
             .zip(&writers)
@@ -213,9 +215,9 @@ impl<'a, S: Subject> World<'a, S> {
     /// Merges all updates, in the order in which they were made.
     pub(super) fn full(&self) -> DocOf<S> {
         let mut full = Doc::default();
-        self.updates.iter().for_each(|update| {
+        for update in &self.updates {
             self.merge(&mut full, update.delta.clone());
-        });
+        }
         full
     }
 
@@ -234,7 +236,9 @@ impl<'a, S: Subject> World<'a, S> {
         let node = &mut self.nodes[at];
         let before = copy(&node.doc);
         let Ok(((), delta)) = node.doc.stage(&mut self.writers[self.setting.writer(at)], |editor| {
-            edits.iter().for_each(|edit| S::apply(&editor, edit));
+            for edit in &edits {
+                S::apply(&editor, edit);
+            }
             Ok::<(), Infallible>(())
         });
         if let Some(walk) = walk {
@@ -290,7 +294,9 @@ impl<'a, S: Subject> World<'a, S> {
     fn send_update(&mut self, arrow: &str, to: usize, update: usize) {
         if self.setting.causal {
             let missing = self.updates[update].causes.without(self.nodes[to].known);
-            missing.iter().for_each(|cause| self.deliver(arrow, to, cause));
+            for cause in missing.iter() {
+                self.deliver(arrow, to, cause);
+            }
         }
         self.deliver(arrow, to, update);
     }
@@ -325,7 +331,9 @@ impl<'a, S: Subject> World<'a, S> {
         self.tell(format!("{arrow}: updates {members:?} as one"));
         Dice::new(keep).shuffle(&mut members);
         let mut group = Delta::default();
-        members.iter().for_each(|member| group.merge(self.updates[*member].delta.clone()));
+        for member in &members {
+            group.merge(self.updates[*member].delta.clone());
+        }
         self.arrive(to, group, chosen);
     }
 
@@ -338,7 +346,9 @@ impl<'a, S: Subject> World<'a, S> {
 
     fn observe(&mut self, to: usize, delta: &DeltaOf<S>) {
         if self.setting.observing {
-            delta.stamps().for_each(|stamp| self.writers[self.setting.writer(to)].observe(stamp));
+            for stamp in delta.stamps() {
+                self.writers[self.setting.writer(to)].observe(stamp);
+            }
         }
     }
 
@@ -381,9 +391,9 @@ impl<'a, S: Subject> World<'a, S> {
                 break;
             };
             self.tell(format!("{receiver} <- {donor}: {part:?} of the walk"));
-            part.entries().iter().for_each(|(dot, _)| {
+            for (dot, _) in part.entries().iter() {
                 todo.remove(dot);
-            });
+            }
             self.arrive(to, part, Known::default());
             let now = &self.nodes[to].doc;
             watch.walked(&Prefix { before: &before, whole: &whole, now, complete: false })?;

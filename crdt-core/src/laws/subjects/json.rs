@@ -75,10 +75,10 @@ fn collect(json: &Json, path: &str, others: &mut BTreeMap<String, Vec<Value>>) {
     if !here.is_empty() {
         others.insert(path.into(), here);
     }
-    json.keys().for_each(|key| {
+    for key in json.keys() {
         let child = json.get(key).expect("a listed key is in the map");
         collect(child, &format!("{path}/{key}"), others);
-    });
+    }
     if json.kind() == Some(Kind::List) {
         for at in 0..json.size() {
             let item = json.item(at).expect("an index below the length has an item");

@@ -94,7 +94,9 @@ impl<S: Subject<Crdt: Reset>> Subject for List<S> {
         match edit {
             ListEdit::Insert(at, edit) => {
                 let item = editor.insert(at % (len + 1));
-                edit.iter().for_each(|edit| S::apply(&item, edit));
+                if let Some(edit) = edit {
+                    S::apply(&item, edit);
+                }
             }
             _ if len == 0 => {}
             ListEdit::Entry(at, edit) => S::apply(&editor.entry(at % len), edit),

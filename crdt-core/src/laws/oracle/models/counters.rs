@@ -32,18 +32,19 @@ fn accepted(past: &Past<BoundedEdit>) -> Vec<(usize, BoundedEdit)> {
 /// Returns a replica's rights: its additions and received rights, minus its subtractions and transferred
 /// rights.
 fn held(past: &Past<BoundedEdit>, accepted: &[(usize, BoundedEdit)], of: ReplicaId) -> i128 {
-    let share = |(number, edit): &(usize, BoundedEdit)| {
+    let mut rights = 0;
+    for (number, edit) in accepted {
         let by = past.event(*number).by;
-        match *edit {
+        rights += match *edit {
             BoundedEdit::Add(amount) if by == of => i128::from(amount),
             BoundedEdit::Sub(amount) if by == of => -i128::from(amount),
             BoundedEdit::Transfer(to, amount) if to != by => {
                 i128::from(amount) * (i128::from(to == of) - i128::from(by == of))
             }
             _ => 0,
-        }
-    };
-    accepted.iter().map(share).sum()
+        };
+    }
+    rights
 }
 
 /// The value is the sum of the additions minus the accepted subtractions.

@@ -28,20 +28,21 @@ impl<K: SampleKey> Specified for OrSet<K> {
             Act::Edit(SetEdit::Insert(element)) => Some((number, element)),
             _ => None,
         });
-        let is_removed = |number: usize, element: &K| {
-            let mut acts = past.acts();
-            acts.any(|(later, act)| {
-                let removes = match act {
-                    Act::Edit(SetEdit::Insert(_)) => false,
-                    Act::Edit(SetEdit::Remove(removed)) => removed == element,
-                    Act::Edit(SetEdit::Clear) | Act::Reset => true,
-                };
-                removes && past.saw(later, number)
-            })
-        };
-        let left = inserted.filter(|(number, element)| !is_removed(*number, element));
+        let left = inserted.filter(|(number, element)| !is_removed(past, *number, *element));
         left.map(|(_, element)| element.clone()).collect()
     }
+}
+
+/// Returns whether a removal of an element has seen its insertion with this number.
+fn is_removed<K: SampleKey>(past: &Past<SetEdit<K>>, insertion: usize, element: &K) -> bool {
+    past.acts().any(|(later, act)| {
+        let removes = match act {
+            Act::Edit(SetEdit::Insert(_)) => false,
+            Act::Edit(SetEdit::Remove(removed)) => removed == element,
+            Act::Edit(SetEdit::Clear) | Act::Reset => true,
+        };
+        removes && past.saw(later, insertion)
+    })
 }
 
 /// Returns the sums of the additions and the subtractions that no reset has seen, and their number.

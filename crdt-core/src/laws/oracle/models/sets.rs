@@ -18,14 +18,20 @@ use crate::set::{GSet, RwSet};
 impl<K: SampleKey> Specified for GSet<K> {
     fn expected(past: &Past<K>) -> BTreeSet<K> {
         let elements: BTreeSet<&K> = past.acts().filter_map(|(_, act)| element(act)).collect();
-        let about = |of: &K| {
-            past.part(|_, act| match act {
-                Act::Edit(inserted) if inserted != of => None,
-                act => Some(act.clone()),
-            })
-        };
-        elements.into_iter().filter(|of| !given(&about(of), |_, _| false).is_empty()).cloned().collect()
+        elements
+            .into_iter()
+            .filter(|of| !given(&about(past, *of), |_, _| false).is_empty())
+            .cloned()
+            .collect()
     }
+}
+
+/// Returns the insertions of one element, and all removals.
+fn about<K: SampleKey>(past: &Past<K>, of: &K) -> Past<K> {
+    past.part(|_, act| match act {
+        Act::Edit(inserted) if inserted != of => None,
+        act => Some(act.clone()),
+    })
 }
 
 fn element<K>(act: &Act<K>) -> Option<&K> {
