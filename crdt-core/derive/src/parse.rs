@@ -63,7 +63,9 @@ impl TryFrom<DeriveInput> for Struct {
         fields.iter().try_for_each(|field| check_end(&name, &field.ty))?;
         name_variants(&mut fields);
         if generics.params.is_empty() {
-            fields.iter_mut().for_each(|field| check_once(&mut field.ty, &krate));
+            for field in &mut fields {
+                check_once(&mut field.ty, &krate);
+            }
         }
         Ok(Self { name, vis, generics, krate, fields, is_tuple })
     }
@@ -116,7 +118,9 @@ fn mention_of(name: &Ident, ty: TokenStream) -> Option<Span> {
     let mut is_path = false;
     ty.into_iter().find_map(|token| match token {
         TokenTree::Ident(ident) => {
-            (!std::mem::take(&mut is_path) && (ident == *name || ident == "Self")).then(|| ident.span())
+            let follows_path = std::mem::take(&mut is_path);
+            let is_name = ident == *name || ident == "Self";
+            (is_name && !follows_path).then(|| ident.span())
         }
         TokenTree::Group(group) => mention_of(name, group.stream()),
         TokenTree::Punct(mark) => {
@@ -145,7 +149,8 @@ fn member(field: Field, place: u32, outer: &[Attribute]) -> Result<Member, Error
         Some(name) => syn::Member::Named(name),
         None => syn::Member::Unnamed(syn::Index { index: place - 1, span }),
     };
-    let (mut tag, mut required) = (None, None);
+    let mut tag = None;
+    let mut required = None;
     each_option(&field.attrs, |option| {
         if option.path.is_ident("required") {
             return once(&mut required, (), &option);
@@ -204,7 +209,8 @@ fn type_case(name: &str) -> String {
 const LEDGER_TAG: u32 = 267_218_517;
 
 fn explicit_tag(literal: &LitInt) -> Result<Tag, Error> {
-    let (number, span) = (literal.base10_parse().unwrap_or(0), literal.span());
+    let number = literal.base10_parse().unwrap_or(0);
+    let span = literal.span();
     if number == 0 {
         return Err(Error::new(span, "a tag is a number from 1 to 4294967295"));
     }

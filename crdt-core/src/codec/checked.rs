@@ -46,7 +46,9 @@ pub fn checked_update<T: Wire, R>(
     me: &mut Replica,
     edit: impl FnOnce(T::Editor<'_>) -> R,
 ) -> Result<Delta<T>, EncodeError> {
-    let (mut edit, mut delta, mut result) = (Some(edit), Delta::default(), Ok(()));
+    let mut edit = Some(edit);
+    let mut delta = Delta::default();
+    let mut result = Ok(());
     let edit = &mut |editor: T::Editor<'_>| edit.take().map(|edit| edit(editor)).is_some();
     doc.stage_if(me, None, &mut delta, &mut |_, _| {}, edit, &mut |delta| {
         result = delta.encode().map(drop);
@@ -128,16 +130,17 @@ impl Reader<'_> {
             readable_content(bytes).filter(|content| self.at(content).value_len() == Ok(content.len()))?;
         let mut reader = rmp_serde::Deserializer::from_read_ref(content).with_human_readable();
         let value = V::deserialize(&mut reader).map_err(|error| DecodeError::value(&error));
-        let is_whole = |value: &V| {
-            readable(value)
-                .is_some_and(|again| readable_content(&again).is_some_and(|it| contains(it, content)))
-        };
-        Some(
-            value.and_then(
-                |value| if !self.is_strict() || is_whole(&value) { Ok(value) } else { Err(IN_PART) },
-            ),
-        )
+        Some(match value {
+            Ok(value) if self.is_strict() && !has_all_of(&value, content) => Err(IN_PART),
+            value => value,
+        })
     }
+}
+
+/// Returns whether a value has kept all parts of the human-readable `content` from which it was read.
+fn has_all_of<V: Serialize + DeserializeOwned>(value: &V, content: &[u8]) -> bool {
+    let Some(written) = readable(value) else { return false };
+    readable_content(&written).is_some_and(|written| contains(written, content))
 }
 
 /// Returns the bytes of a value in its human-readable form.
@@ -176,8 +179,8 @@ fn add_parts(bytes: &mut &[u8], path: u64, parts: &mut Vec<u64>) -> Option<()> {
     let hash = |bytes: &[u8]| FixedState::default().hash_one((path, bytes));
     let (len, items) = head(bytes).ok()?;
     let own = bytes.split_off(..len)?;
-    let (is_map, is_array) =
-        (matches!(own[0], 0x80..=0x8f | 0xde | 0xdf), matches!(own[0], 0x90..=0x9f | 0xdc | 0xdd));
+    let is_map = matches!(own[0], 0x80..=0x8f | 0xde | 0xdf);
+    let is_array = matches!(own[0], 0x90..=0x9f | 0xdc | 0xdd);
     let own = hash(if is_map || is_array { &[] } else { own });
     parts.push(own);
     for _ in 0..items >> u8::from(is_map) {

@@ -8,7 +8,7 @@ use crate::few::Few;
 /// The first byte of version 1: entries are written in full.
 pub(super) const PLAIN: u8 = 1;
 /// The first byte of version 2: entries omit the beginning that they share with the previous one.
-pub(super) const COMPACT: u8 = 2;
+pub(super) const FOLDED: u8 = 2;
 /// The first byte of version 3: like version 2, with the entries of each key in a row.
 pub(super) const GROUPED: u8 = 3;
 /// The first byte of version 4: like version 3, without the characters of texts, which come first.
@@ -64,7 +64,9 @@ type Dots<'a> = (ReplicaId, Option<&'a Intervals>, Option<&'a Intervals>);
 
 pub(super) fn encode_dots(replicas: &[Dots<'_>], out: &mut Writer) {
     out.number(replicas.len() as u64);
-    replicas.iter().for_each(|(id, ..)| out.raw(id.as_bytes()));
+    for (id, ..) in replicas {
+        out.raw(id.as_bytes());
+    }
     for (_, live, dead) in replicas {
         encode_runs(*live, out);
         encode_runs(*dead, out);
@@ -73,11 +75,13 @@ pub(super) fn encode_dots(replicas: &[Dots<'_>], out: &mut Writer) {
 
 /// Returns the replicas of two sets of dots, ascending, with their sequence numbers in each set.
 fn by_replica<'a>(one: &'a CausalContext, other: &'a CausalContext) -> impl Iterator<Item = Dots<'a>> {
-    let (mut one, mut other) = (one.iter().peekable(), other.iter().peekable());
+    let mut one = one.iter().peekable();
+    let mut other = other.iter().peekable();
     core::iter::from_fn(move || {
         let next = one.peek().into_iter().chain(other.peek()).map(|(id, _)| *id).min()?;
         let of_next = |(id, _): &(ReplicaId, &Intervals)| *id == next;
-        let (one, other) = (one.next_if(of_next), other.next_if(of_next));
+        let one = one.next_if(of_next);
+        let other = other.next_if(of_next);
         Some((next, one.map(|(_, seqs)| seqs), other.map(|(_, seqs)| seqs)))
     })
 }

@@ -88,8 +88,12 @@ impl HiddenRecords {
     }
 
     fn among(mut shape: Shape, stored: &[u8], skip: Tracer, leftovers: &Entries<'_>) -> Option<Self> {
-        let (mut fields, mut records) = (Vec::new(), BTreeSet::new());
-        shape.remove_new_required(stored, (&[], false), &mut fields).ok().filter(|()| !fields.is_empty())?;
+        let mut fields = Vec::new();
+        let mut records = BTreeSet::new();
+        shape.remove_new_required(stored, (&[], false), &mut fields).ok()?;
+        if fields.is_empty() {
+            return None;
+        }
         leftovers(&mut |entry| {
             let mut trace = Trace::default();
             let _ = skip(&mut Reader::new(entry, &KEPT), &mut trace);

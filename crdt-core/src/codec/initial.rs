@@ -43,7 +43,8 @@ impl<T: Wire> Delta<T> {
         write: impl Fn(T::Editor<'_>) -> Result<(), E>,
         id_of: impl Fn(&Self, ReplicaId) -> ReplicaId,
     ) -> Result<Self, E> {
-        let (mut draft, nobody) = (Doc::<T>::new(), ReplicaId::from_u128(0));
+        let mut draft = Doc::<T>::new();
+        let nobody = ReplicaId::from_u128(0);
         let ((), delta) = draft.try_update(&mut Replica::new(nobody), &write)?;
         if draft.has_rights_of(nobody) {
             return Err(InitialError::Rights.into());
@@ -75,7 +76,10 @@ fn check_hash(
     dead: &CausalContext,
     encode: EncodeRenamed<'_>,
 ) -> Option<(ReplicaId, Vec<u8>)> {
-    let (id, _) = dots.iter().next().filter(|_| dots.replicas() == 1)?;
+    if dots.replicas() != 1 {
+        return None;
+    }
+    let (id, _) = dots.iter().next()?;
     let nobody = ReplicaId::from_u128(0);
     let dead = dead.get(id).map(|seqs| (nobody, seqs.clone())).into_iter().collect();
     let bytes = encode(dead, &|dot| Some(Dot { replica: nobody, ..dot })).ok()?;

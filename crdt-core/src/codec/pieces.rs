@@ -103,7 +103,9 @@ pub(super) fn encode(sequence: &Sequence, writers: &mut Writers, out: &mut Write
     }
     let bytes: usize = sequence.order.text_from(0).map(str::len).sum();
     out.number((bytes - sequence.order.len()) as u64);
-    sequence.order.text_from(0).for_each(|part| out.raw(part.as_bytes()));
+    for part in sequence.order.text_from(0) {
+        out.raw(part.as_bytes());
+    }
 }
 
 /// Writes a piece up to its key. `way` has the branches on the way to the previous one.
@@ -114,7 +116,8 @@ pub(super) fn encode_start(
     writers: &mut Writers,
     out: &mut Writer,
 ) {
-    let (mut at, mut new) = (nodes.main(piece.branch), <Few<_>>::default());
+    let mut at = nodes.main(piece.branch);
+    let mut new = <Few<_>>::default();
     while at != ROOT && way.get(nodes.depth(at) as usize - 1).is_none_or(|level| level.branch != at) {
         new.push(at);
         at = nodes.link(at).parent;
@@ -178,12 +181,16 @@ pub(super) struct Part<'a> {
 
 /// Reads a text. Its branches name writers by their position in `writers`.
 pub(super) fn decode<'a>(input: &mut Reader<'a>, writers: &mut Writers) -> Result<Part<'a>, DecodeError> {
-    let (mut branches, mut way, mut pieces) = (Branches::EMPTY, Vec::<Level>::new(), Vec::<Piece>::new());
+    let mut branches = Branches::EMPTY;
+    let mut way = Vec::<Level>::new();
+    let mut pieces = Vec::<Piece>::new();
     let mut characters = 0usize;
     for _ in 0..input.count()? {
         let (stays, begins) = decode_way(input, way.len())?;
         let left = way.get(stays).map(|level| level.branch);
-        way.drain(stays..).for_each(|level| branches.release(level.branch));
+        for level in way.drain(stays..) {
+            branches.release(level.branch);
+        }
         for _ in 0..begins {
             let (link, level) = decode_link(input, way.last(), writers)?;
             let branch = branches.intern(None, link, None);
@@ -210,7 +217,9 @@ pub(super) fn decode<'a>(input: &mut Reader<'a>, writers: &mut Writers) -> Resul
         level.pass(&piece, writer, writers);
         pieces.push(piece);
     }
-    way.drain(..).for_each(|level| branches.release(level.branch));
+    for level in way.drain(..) {
+        branches.release(level.branch);
+    }
     let text = decode_text(input, characters)?;
     let mut order = Builder::new();
     let mut rest = text;

@@ -105,7 +105,9 @@ impl Shape {
     #[doc(hidden)]
     #[must_use]
     pub fn with_required(mut self, tags: &[u32]) -> Self {
-        self.parts.iter_mut().for_each(|part| part.is_required = tags.contains(&part.tag));
+        for part in &mut self.parts {
+            part.is_required = tags.contains(&part.tag);
+        }
         self
     }
 
@@ -124,7 +126,8 @@ impl Shape {
         (path, is_in_map): (&[&'static str], bool),
         found: &mut Vec<Vec<&'static str>>,
     ) -> Result<(), DecodeError> {
-        let (mut input, mut tags) = (Reader::new(stored, &Limits::TRUSTED), Vec::new());
+        let mut input = Reader::new(stored, &Limits::TRUSTED);
+        let mut tags = Vec::new();
         if read_name(&mut input)? != self.name {
             return Ok(());
         }
@@ -207,7 +210,8 @@ impl Shape {
         }
         for _ in 0..input.count()? {
             let (tag, mut rest) = input.field()?;
-            let (was_position, name) = (rest.number()? == 1, read_name(&mut rest)?);
+            let was_position = rest.number()? == 1;
+            let name = read_name(&mut rest)?;
             for part in &self.parts {
                 let has_moved = was_position && part.is_position && part.name == name && part.tag != tag;
                 if part.tag != tag && !has_moved {
@@ -260,9 +264,9 @@ impl<T: Wire> Doc<T> {
     #[doc(alias = "save")]
     pub fn encode_named(&self) -> Result<Vec<u8>, EncodeError> {
         let loaded = self.source().and_then(|source| source.tree.as_deref());
-        let document = match loaded.filter(|_| self.live_len() > 1 && !self.has_kept()) {
-            Some(loaded) => self.encode_like(loaded)?,
-            None => self.encode()?,
+        let document = match loaded {
+            Some(loaded) if self.live_len() > 1 && !self.has_kept() => self.encode_like(loaded)?,
+            _ => self.encode()?,
         };
         Ok(Shape::of(self).to_file(&document))
     }

@@ -17,12 +17,12 @@ use alloc::vec::Vec;
 use siphasher::sip128::SipHasher24;
 
 use super::creation::{CREATION, weak};
-use super::node::notes::{self, ANSWER, CLAIM, LASTING, Note, RUN, Topic};
+use super::node::notes::{self, ANSWER, CLAIM, Claim, Identity, LASTING, Note, RUN, Topic};
 use super::{Content, Error, Json, JsonEditor, Kind, Step, Value, Write};
 use crate::clock::{CausalContext, Stamp};
 use crate::doc::{Delta, Doc};
 use crate::dot::{Dot, ReplicaId};
-use crate::register::{Latest, Stamped};
+use crate::register::Latest;
 use crate::sort;
 use crate::view::{KeyedRun, LocalDot, Place};
 
@@ -88,13 +88,14 @@ impl Request {
     #[doc(hidden)]
     #[must_use]
     pub fn or_bytes(self, bytes: &[u8], are_all_upgraded: bool) -> Self {
-        let (parsed, raw) = (self.hashes[0], Self::of_bytes(&[], bytes).hashes[0]);
+        let parsed = self.hashes[0];
+        let raw = Self::of_bytes(&[], bytes).hashes[0];
         let hashes = if are_all_upgraded { [parsed, raw] } else { [raw, parsed] };
         Self { hashes, holds_units: are_all_upgraded, ..self }
     }
 
     fn topic(&self, subject: u8) -> Topic {
-        (subject, self.key.0, self.key.1)
+        notes::request_topic(subject, self.key)
     }
 }
 
@@ -189,14 +190,17 @@ impl JsonEditor<'_> {
         if self.base.map_or(Ok(false), |base| base.has_run(request))? {
             return Ok(false);
         }
-        let (stamp, (high, low), [hash, _]) = (self.tx.stamp(None), request.key, request.hashes);
+        let stamp = self.tx.stamp(None);
+        let (high, low) = request.key;
+        let [hash, _] = request.hashes;
         // A sweep reads all notes, so it gets rarer as they grow.
         let gap = (self.base.map_or(0, Json::notes_len) / 8).clamp(SWEEP.0, SWEEP.1);
         if low % gap as u64 == 0 {
             self.forget_keys(stamp, request.kept_millis);
         }
         let is_upgraded = self.tx.json.is_upgraded.get();
-        self.note(request.topic(CLAIM)).write(Stamped { stamp, value: (is_upgraded, hash) });
+        let identity = if is_upgraded { Identity::Key } else { Identity::KeyAndContent };
+        self.note(request.topic(CLAIM)).write(Claim { identity, content: hash }.stamped(stamp));
         if request.is_lasting {
             self.write_note(request.topic(LASTING), stamp, hash.into());
         }
@@ -217,7 +221,8 @@ impl JsonEditor<'_> {
 
     /// Returns a stamp with which the first run wins, if the runs of this request can differ.
     pub(super) fn stamp_of_run(&self) -> Option<Stamp> {
-        self.tx.run.get().filter(|_| self.tx.json.is_upgraded.get()).map(|run| weak(run.stamp))
+        let run = self.tx.run.get()?;
+        self.tx.json.is_upgraded.get().then(|| weak(run.stamp))
     }
 
     /// Keeps a part of the answer to a request that has just run, for [`Json::answer`].
@@ -241,43 +246,45 @@ impl JsonEditor<'_> {
         let Some(run) = self.tx.run.get() else { return };
         let before =
             self.base.into_iter().flat_map(|base| base.held().inner.iter()).map(|value| value.stamp).max();
-        self.tx
-            .run
-            .set(Some(KeyedRun { replaced: run.replaced.max(before.or(Some(Stamp::default()))), ..run }));
+        let replaced = run.replaced.max(before.or(Some(Stamp::default())));
+        self.tx.run.set(Some(KeyedRun { replaced, ..run }));
     }
 
     /// Removes the notes of old requests. A key with a conflict stays.
     fn forget_keys(&self, now: Stamp, kept_millis: u64) {
         let Some(base) = self.base else { return };
-        let millis = |place: &Place<Note, Latest>| place.first().map_or(0, |note| note.stamp.millis());
-        let oldest_kept = |subject: u8, kept: usize| {
-            let notes = base.notes().filter(|(topic, _)| topic.0 == subject);
-            let mut times: Vec<u64> = notes.map(|(_, place)| millis(place)).collect();
-            times.len().checked_sub(kept).map(|at| *times.select_nth_unstable(at).1)
-        };
+
         // The age counts from a stored key, so a clock that jumps ahead does not end the keys of the last minutes.
-        let Some(time) = oldest_kept(CLAIM, KEPT_KEYS).min(Some(now.millis())) else { return };
-        let lasting_end =
-            time.saturating_sub(LASTING_MILLIS).max(oldest_kept(LASTING, LASTING_KEYS).unwrap_or(0));
-        let is_old = |topic: &Topic, place| {
-            let end = if topic.0 == LASTING { lasting_end } else { time.saturating_sub(kept_millis) };
-            [CLAIM, LASTING, RUN, ANSWER[0], ANSWER[1]].contains(&topic.0)
-                && millis(place) < end
-                && (CLAIM, topic.1, topic.2) != CREATION
-                && !base.is_reused((CLAIM, topic.1, topic.2))
-        };
-        let old = base.notes().filter(|(topic, place)| is_old(topic, place));
-        let mut dots: Vec<_> = old.flat_map(|(_, place)| place.dots()).collect();
+        let Some(time) = base.oldest_kept_millis(CLAIM, KEPT_KEYS).min(Some(now.millis())) else { return };
+        let lasting_end = time
+            .saturating_sub(LASTING_MILLIS)
+            .max(base.oldest_kept_millis(LASTING, LASTING_KEYS).unwrap_or(0));
+        let mut dots = Vec::new();
+        for (topic, place) in base.notes() {
+            let end = match notes::subject(*topic) {
+                LASTING => lasting_end,
+                subject if subject == CLAIM || subject == RUN || ANSWER.contains(&subject) => {
+                    time.saturating_sub(kept_millis)
+                }
+                _ => continue,
+            };
+            let claim = notes::with_subject(*topic, CLAIM);
+            if latest_millis(place) < end && claim != CREATION && !base.is_reused(claim) {
+                dots.extend(place.dots());
+            }
+        }
         sort::by_key(&mut dots, |dot| (dot.seq(), self.tx.ids().id(dot.replica())));
         // The limit keeps the update small, and removes more notes than come until the next sweep.
-        dots.into_iter().take(16 * SWEEP.1).for_each(|dot| self.tx.supersede(dot));
+        for dot in dots.into_iter().take(16 * SWEEP.1) {
+            self.tx.supersede(dot);
+        }
     }
 
     /// Ends the conflicts of keys. Each then stands for its first request.
     pub(super) fn accept_reused_keys(&self) {
         for (topic, claims) in self.base.into_iter().flat_map(Json::reused_keys) {
-            let first = claims.iter().next_back().map(|claim| claim.value);
-            self.note(topic).retain(|claim| Some(claim.value) == first);
+            let first = claims.iter().next_back().map(Claim::of);
+            self.note(topic).retain(|claim| Some(Claim::of(claim)) == first);
         }
     }
 }
@@ -290,20 +297,19 @@ impl Json {
     pub fn has_run(&self, request: &Request) -> Result<bool, Error> {
         let mut claims =
             self.notes_on(request.topic(CLAIM)).chain(self.notes_on(request.topic(LASTING))).peekable();
-        match claims.peek() {
-            None => Ok(false),
-            Some(_) => claims
-                .any(|claim| request.hashes.contains(&claim.value.1))
-                .then_some(true)
-                .ok_or(Error::KeyReused),
+        if claims.peek().is_none() {
+            return Ok(false);
         }
+        let is_same_request = claims.any(|claim| request.hashes.contains(&Claim::of(claim).content));
+        if is_same_request { Ok(true) } else { Err(Error::KeyReused) }
     }
 
     /// Returns the answer that the first run of a request has stored with [`keep_answer`](JsonEditor::keep_answer).
     #[doc(hidden)]
     #[must_use]
     pub fn answer(&self, request: &Request) -> Option<u128> {
-        let half = |subject| Some(u128::from(self.notes_on(request.topic(subject)).last()?.value.1));
+        let half =
+            |subject| Some(u128::from(notes::magnitude(self.notes_on(request.topic(subject)).last()?)));
         Some(half(ANSWER[0])? << 64 | half(ANSWER[1])?)
     }
 
@@ -316,19 +322,36 @@ impl Json {
 
     /// Returns whether different requests have run with the key of this claim.
     pub(super) fn is_reused(&self, claim: Topic) -> bool {
-        let mut hashes = self.notes_on(claim).map(|claim| claim.value.1);
+        let mut hashes = self.notes_on(claim).map(|claim| Claim::of(claim).content);
         hashes.next().is_some_and(|first| hashes.any(|hash| hash != first))
     }
 
     pub(super) fn reused_keys(&self) -> impl Iterator<Item = (Topic, &Place<Note, Latest>)> {
         self.indexed_notes(CLAIM).filter(|(topic, _)| self.is_reused(*topic))
     }
+
+    /// Returns the time of the oldest among the latest `kept` topics of a subject, or `None` if there are fewer.
+    fn oldest_kept_millis(&self, subject: u8, kept: usize) -> Option<u64> {
+        let notes = self.notes().filter(|(topic, _)| notes::subject(**topic) == subject);
+        let mut times: Vec<u64> = notes.map(|(_, place)| latest_millis(place)).collect();
+        let at = times.len().checked_sub(kept)?;
+        let (_, time, _) = times.select_nth_unstable(at);
+        Some(*time)
+    }
+}
+
+/// Returns the time of the latest note on a topic.
+fn latest_millis(place: &Place<Note, Latest>) -> u64 {
+    place.first().map_or(0, |note| note.stamp.millis())
 }
 
 /// Returns a value that is equal for those claims of a key that are runs of one request.
 fn request_of(claim: &Note) -> Option<u64> {
-    let (is_by_key, hash) = claim.value;
-    (!is_by_key).then_some(hash)
+    let claim = Claim::of(claim);
+    match claim.identity {
+        Identity::Key => None,
+        Identity::KeyAndContent => Some(claim.content),
+    }
 }
 
 /// The live entries of a run that has written values or characters.
@@ -387,7 +410,7 @@ impl Doc<Json> {
     }
 
     fn run_of(&self, topic: Topic, claim: LocalDot, stable: &CausalContext) -> Option<Run> {
-        let ends = self.note_place((RUN, topic.1, topic.2))?;
+        let ends = self.note_place(notes::with_subject(topic, RUN))?;
         let is_own = |dot: &LocalDot| dot.replica() == claim.replica() && dot.seq() > claim.seq();
         // One writer can run a request on several copies. Each run then ends before the writer's next claim.
         let (end, note) =
@@ -395,11 +418,12 @@ impl Doc<Json> {
         if self.note_place(topic)?.dots().any(|next| is_own(&next) && next.seq() < end.seq()) {
             return None;
         }
-        let (claim, mut dots) = (self.ids().dot(claim), CausalContext::default());
+        let claim = self.ids().dot(claim);
+        let mut dots = CausalContext::default();
         let (first, doubtful) = match topic {
             // The stamps of its values decide already.
-            CREATION => (note.value.1.clamp(1, claim.seq), Some(u64::MAX)),
-            _ => (claim.seq, (!stable.contains(claim)).then_some(note.value.1)),
+            CREATION => (notes::magnitude(note).clamp(1, claim.seq), Some(u64::MAX)),
+            _ => (claim.seq, (!stable.contains(claim)).then_some(notes::magnitude(note))),
         };
         dots.insert_range(claim.replica, first, end.seq());
         Some(Run {
@@ -457,14 +481,19 @@ impl Doc<Json> {
         else {
             return false;
         };
-        let has_characters = |id| {
-            let mut dots = CausalContext::default();
-            dots.insert_range(id, 2, Dot::MAX_SEQ);
-            !self.entries_of(&dots).entries.is_empty()
-        };
+
         // A conversion begins with the kind, and a run with its claim.
         run.creator.is_none()
-            && values().any(|(dot, value)| dot.seq == 1 && value == own && has_characters(dot.replica))
+            && values().any(|(dot, value)| {
+                dot.seq == 1 && value == own && self.has_converted_characters(dot.replica)
+            })
+    }
+
+    /// Returns whether the conversion with this replica id has live characters. They follow its first dot.
+    fn has_converted_characters(&self, conversion: ReplicaId) -> bool {
+        let mut dots = CausalContext::default();
+        dots.insert_range(conversion, 2, Dot::MAX_SEQ);
+        !self.entries_of(&dots).entries.is_empty()
     }
 
     /// Returns whether the value with this dot is a repeat, and wins against a different one that its run has not replaced.

@@ -13,7 +13,7 @@ use alloc::vec::Vec;
 use core::convert::Infallible;
 use core::hash::Hasher;
 
-use super::node::notes::{self, BID, OPEN, SHARE, Topic, UNITS};
+use super::node::notes::{self, BID, BidKey, OPEN, SHARE, ShareKey, Topic, UNITS, Units, UnitsKey};
 use super::{Json, JsonEditor};
 use crate::clock::{CausalContext, Stamp};
 use crate::doc::{Delta, Doc};
@@ -45,23 +45,33 @@ impl Taker {
     }
 
     fn topic(&self, delivery: &Delivery<'_>) -> Topic {
-        (SHARE, delivery.id, self.name << 32 | u64::from(self.list()))
+        ShareKey { delivery: delivery.id, member: self.name as u32, list: self.list() }.topic()
     }
 
     fn is_due(&self, delivery: &Delivery<'_>) -> bool {
         delivery.node.note_place(self.topic(delivery)).is_none() && delivery.has_shares_left()
     }
 
+    /// Returns the lowest bid of a member on the list.
+    fn lowest_bid(&self, delivery: &Delivery<'_>) -> Option<BidKey> {
+        delivery.topics(BID).map(BidKey::of).find(|bid| self.members.contains(&bid.member))
+    }
+
     fn share(&self, delivery: &Delivery<'_>, document: u64) -> u64 {
         if self.list() == NO_LIST
-            || delivery.shares().any(|(key, units)| units > 0 && key as u32 != self.list())
+            || delivery.shares().any(|(key, units)| units > 0 && key.list != self.list())
         {
             return 0;
         }
         // With a fixed order, one keeper would get each delivery of a single unit.
         let order = |name: u64| notes::hash_of(&[document, delivery.id, name]);
         let rank = self.members.iter().filter(|name| order(**name) < order(self.name)).count();
-        delivery.topic.2.saturating_sub(rank as u64).div_ceil(self.members.len() as u64).min(delivery.rest())
+        delivery
+            .key
+            .units
+            .saturating_sub(rank as u64)
+            .div_ceil(self.members.len() as u64)
+            .min(delivery.rest())
     }
 }
 
@@ -72,8 +82,8 @@ fn hash(name: &str) -> u64 {
 /// An open delivery.
 struct Delivery<'a> {
     node: &'a Json,
-    /// The topic of its notes [`OPEN`].
-    topic: Topic,
+    /// The key of its notes [`OPEN`] and [`UNITS`].
+    key: UnitsKey,
     id: u64,
     counter: u64,
 }
@@ -87,17 +97,19 @@ impl Delivery<'_> {
     }
 
     /// Returns the key and the units of each share.
-    fn shares(&self) -> impl Iterator<Item = (u64, u64)> {
-        self.topics(SHARE)
-            .flat_map(|topic| self.node.notes_on(topic).map(move |note| (topic.2, note.value.1)))
+    fn shares(&self) -> impl Iterator<Item = (ShareKey, u64)> {
+        self.topics(SHARE).flat_map(|topic| {
+            self.node.notes_on(topic).map(move |note| (ShareKey::of(topic), notes::magnitude(note)))
+        })
     }
 
     fn rest(&self) -> u64 {
-        let (_, step, units) = self.topic;
         // A backup can bring a further run of a closed delivery.
-        let was_closed =
-            self.node.notes_on((UNITS, step, units)).count() > self.node.notes_on(self.topic).count();
-        if was_closed { 0 } else { self.shares().fold(units, |rest, (_, taken)| rest.saturating_sub(taken)) }
+        let runs = self.node.notes_on(self.key.topic(UNITS)).count();
+        if runs > self.node.notes_on(self.key.topic(OPEN)).count() {
+            return 0;
+        }
+        self.shares().fold(self.key.units, |rest, (_, taken)| rest.saturating_sub(taken))
     }
 
     fn has_shares_left(&self) -> bool {
@@ -118,8 +130,9 @@ impl Json {
     #[must_use]
     pub fn awaits_share_of(&self, member: &str) -> bool {
         let name = hash(member) as u32;
-        self.has_delivery(&|it| {
-            it.topics(SHARE).all(|topic| (topic.2 >> 32) as u32 != name) && it.has_shares_left()
+        self.has_delivery(&|delivery| {
+            let has_answered = delivery.topics(SHARE).any(|topic| ShareKey::of(topic).member == name);
+            !has_answered && delivery.has_shares_left()
         })
     }
 
@@ -132,13 +145,18 @@ impl Json {
 
     fn deliveries(&self) -> impl Iterator<Item = Delivery<'_>> {
         self.indexed_notes(OPEN).filter_map(|(topic, runs)| {
-            let (id, counter) = (notes::hash_of(&[topic.1, topic.2]), runs.iter().next_back()?.value.1);
-            Some(Delivery { node: self, topic, id, counter })
+            let key = UnitsKey::of(topic);
+            let id = notes::hash_of(&[key.step, key.units]);
+            let counter = Units::of(runs.iter().next_back()?).counter;
+            Some(Delivery { node: self, key, id, counter })
         })
     }
 
     fn has_delivery(&self, is_chosen: Choice<'_>) -> bool {
-        let Some(parts) = self.parts().filter(|_| self.has_rights()) else { return false };
+        let Some(parts) = self.parts() else { return false };
+        if !self.has_rights() {
+            return false;
+        }
         let values = parts.map.get().into_iter().flat_map(|map| map.values());
         self.deliveries().any(|delivery| is_chosen(&delivery))
             || values
@@ -187,24 +205,37 @@ impl Doc<Json> {
     /// Returns a delta that closes deliveries, or bids for their rest. The members on the taker's list have agreed on `stable`.
     #[doc(hidden)]
     pub fn close_deliveries(&self, taker: &Taker, stable: &CausalContext, most: usize) -> Delta<Json> {
-        let is_stable = |delivery: &Delivery<'_>, topic| {
+        let is_due = |delivery: &Delivery<'_>| self.is_due_to_close(delivery, taker, stable);
+        self.stage_deliveries(taker, most, &is_due, &|json, delivery| {
+            if delivery.rest() > 0 && taker.lowest_bid(delivery).is_none() {
+                let bid = BidKey { delivery: delivery.id, member: taker.name };
+                return json.write_note(bid.topic(), Stamp::default(), 0);
+            }
+            json.stocks.open().entry(&delivery.counter).draw(taker.id, delivery.rest());
+            let topics = delivery.topics(SHARE).chain(delivery.topics(BID)).chain([delivery.key.topic(OPEN)]);
+            for topic in topics {
+                json.note(topic).clear();
+            }
+        })
+    }
+
+    /// Returns whether a member must close a delivery now, or bid for its rest.
+    fn is_due_to_close(&self, delivery: &Delivery<'_>, taker: &Taker, stable: &CausalContext) -> bool {
+        let is_stable = |topic| {
             let mut dots = delivery.node.note_place(topic).into_iter().flat_map(|place| place.dots());
             dots.all(|dot| stable.contains(self.ids().dot(dot)))
         };
-        let lowest =
-            |delivery: &Delivery<'_>| delivery.topics(BID).find(|bid| taker.members.contains(&bid.2));
-        let is_due = |it: &Delivery<'_>| {
-            let has_won = |bid: Topic| bid.2 == taker.name && is_stable(it, bid);
-            is_stable(it, it.topic) && (it.rest() == 0 || lowest(it).map_or(taker.list() != NO_LIST, has_won))
-        };
-        self.stage_deliveries(taker, most, &is_due, &|json, delivery| {
-            if delivery.rest() > 0 && lowest(delivery).is_none() {
-                return json.write_note((BID, delivery.id, taker.name), Stamp::default(), 0);
-            }
-            json.stocks.open().entry(&delivery.counter).draw(taker.id, delivery.rest());
-            let topics = delivery.topics(SHARE).chain(delivery.topics(BID)).chain([delivery.topic]);
-            topics.for_each(|topic| json.note(topic).clear());
-        })
+        if !is_stable(delivery.key.topic(OPEN)) {
+            return false;
+        }
+        if delivery.rest() == 0 {
+            return true;
+        }
+        match taker.lowest_bid(delivery) {
+            // Before its bid is stable, a member could miss a lower one, and both would take the rest.
+            Some(bid) => bid.member == taker.name && is_stable(bid.topic()),
+            None => taker.list() != NO_LIST,
+        }
     }
 
     fn stage_deliveries(

@@ -7,11 +7,11 @@ use serde::de::DeserializeOwned;
 
 use super::FIELD;
 use crate::clock::{CausalContext, Intervals};
-use crate::codec::envelope::{IntoDelta, IntoDoc, decode_entries};
+use crate::codec::entries::{Arrival, IntoDelta, IntoDoc, decode_entries};
 use crate::codec::head::{GROUPED, PLAIN, encode_head};
 use crate::codec::path::encode_path;
 use crate::codec::pieces::{self, Part, Writers};
-use crate::codec::tree::allowance;
+use crate::codec::v6::allowance;
 use crate::codec::{DecodeError, Limits, Reader, Wire, Writer, unread};
 use crate::doc::{Delta, Doc, Filling};
 use crate::dot::{Dot, ReplicaId};
@@ -79,7 +79,9 @@ impl<'a> NewText<'a, '_> {
             return None;
         }
         for piece in &self.part.pieces {
-            (0..piece.len).for_each(|_| each(piece.branch, piece.key < 0));
+            for _ in 0..piece.len {
+                each(piece.branch, piece.key < 0);
+            }
         }
         Some(mem::replace(&mut self.part.sequence, Sequence::EMPTY))
     }
@@ -134,7 +136,7 @@ impl<T: Wire> Delta<T> {
         let strays = read_texts(&mut input, limits, (others, entries), rest, &mut |_, _| false)?;
         let mut into = IntoDelta::new(others, entries, CausalContext::default());
         decode_entries(GROUPED, &mut input, others, limits.max_bytes, &mut into)?;
-        let mut delta = into.finish(false);
+        let mut delta = into.finish(Arrival::Unordered);
         if let Some(strays) = strays {
             delta.merge(Self::decode(&strays, &Limits { max_bytes: usize::MAX, ..*limits })?);
         }
@@ -152,7 +154,9 @@ fn read_texts(
     put: &mut dyn FnMut(&[Run], &mut NewText<'_, '_>) -> bool,
 ) -> Result<Option<Vec<u8>>, DecodeError> {
     let mut writers = Writers::new(others.iter().map(|(id, _)| *id).collect());
-    let (mut runs, mut strays, mut left) = (Vec::new(), Strays::default(), limits.max_entries - entries);
+    let mut runs = Vec::new();
+    let mut strays = Strays::default();
+    let mut left = limits.max_entries - entries;
     let mut before = &[][..];
     let max_bytes = limits.max_copied(allowance(input.len())).min(limits.max_bytes as u64);
     let texts = input.count()?;
@@ -249,7 +253,8 @@ impl Strays {
             outer.push((step, key));
         }
         for (piece, text) in part.pieces() {
-            let (is_back, writer) = (piece.key < 0, part.writer(piece.branch));
+            let is_back = piece.key < 0;
+            let writer = part.writer(piece.branch);
             let mut place = Writer::default();
             encode_path(&part.sequence.nodes().path(piece.branch), is_back, &mut place);
             for (key, character) in (piece.key..).zip(text.chars()) {
@@ -281,7 +286,9 @@ impl Strays {
         sort::by_dot(&mut self.entries);
         let live = self.entries.iter().map(|(dot, _)| *dot).collect();
         let mut bytes = encode_head(PLAIN, &live, &CausalContext::default(), self.entries.len());
-        self.entries.iter().for_each(|(_, entry)| bytes.raw(entry));
+        for (_, entry) in &self.entries {
+            bytes.raw(entry);
+        }
         bytes.into_bytes()
     }
 }

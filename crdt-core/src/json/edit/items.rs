@@ -133,10 +133,11 @@ impl JsonEditor<'_> {
     /// Sets an item in place if the value is recognisably the same item. Otherwise the item is replaced, so that concurrent
     /// edits do not land on the new one.
     pub(in crate::json) fn set_item(&self, at: usize, value: Value) -> Result<(), Error> {
-        let (item, kinds) = (self.item(at)?, self.kinds());
+        let item = self.item(at)?;
+        let kinds = self.kinds();
         let before = item.value();
-        let (old, new) =
-            (Item::new(&before, kinds.id(), item.is_pinned()), Item::new(&value, kinds.id(), false));
+        let old = Item::new(&before, kinds.id(), item.is_pinned());
+        let new = Item::new(&value, kinds.id(), false);
         let is_same =
             if old.has_id || new.has_id { old.key == new.key } else { is_alike(&old, &new, LEVELS - 1) };
         if is_same || item.is_whole() || !old.is_container() || matches!(value, Value::Null) {
@@ -155,18 +156,23 @@ impl JsonEditor<'_> {
     /// Returns whether an equal new item of another writer can be another item, such as a second blank row. A host cannot
     /// tell that from a repeated request. Equal tags, ids and new lists count once for all writers.
     fn is_own_row(&self, item: &Item<'_>) -> bool {
-        let is_old_list = || self.base.and_then(Json::kind) == Some(Kind::List);
-        self.tx.json.is_page.get() && item.is_container() && !item.has_id && is_old_list()
+        if !self.tx.json.is_page.get() || !item.is_container() || item.has_id {
+            return false;
+        }
+        self.base.and_then(Json::kind) == Some(Kind::List)
     }
 
     pub(in crate::json) fn assign_items(&self, new: &[Value]) -> Result<(), Error> {
-        let (list, kinds) = (self.list.open(), self.kinds());
+        let list = self.list.open();
+        let kinds = self.kinds();
         list.drop_leftovers();
-        let value = |at| match self.settled_value(list.unopened(at)) {
-            Some(value) => (value, true),
-            None => (list.entry(at).value(), false),
-        };
-        let values: Vec<(Value, bool)> = (0..list.len()).map(value).collect();
+        let mut values = Vec::with_capacity(list.len());
+        for at in 0..list.len() {
+            values.push(match self.settled_value(list.unopened(at)) {
+                Some(value) => (value, true),
+                None => (list.entry(at).value(), false),
+            });
+        }
         let old = values.iter().enumerate().map(|(at, (value, is_settled))| {
             Item::new(value, kinds.id(), !is_settled && list.entry(at).is_pinned())
         });
@@ -227,7 +233,9 @@ fn replaced<V: Reset>(list: &ListEditor<'_, V>, sources: &[Option<Source>]) -> V
 pub(super) fn reorder<V: Reset>(list: &ListEditor<'_, V>, sources: &[Option<Source>]) {
     let ids: Vec<_> = (0..list.len()).filter_map(|at| list.id(at)).collect();
     let mut is_used = vec![false; ids.len()];
-    sources.iter().flatten().for_each(|source| is_used[source.at] = true);
+    for source in sources.iter().flatten() {
+        is_used[source.at] = true;
+    }
     for at in (0..ids.len()).rev().filter(|at| !is_used[*at]) {
         list.remove(at);
     }
@@ -254,12 +262,14 @@ pub(super) fn sources(old: &[Item<'_>], new: &[Item<'_>]) -> Vec<Option<Source>>
     let keys = |items: &[Item<'_>]| items.iter().map(|item| item.key).collect::<Vec<_>>();
     let gaps = diff::changes(&keys(old), &keys(new));
     let end = Change { old: old.len()..old.len(), new: new.len()..new.len() };
-    let (mut at, mut to) = (0, 0);
+    let mut at = 0;
+    let mut to = 0;
     for gap in gaps.iter().chain([&end]) {
         for (at, to) in (at..gap.old.start).zip(to..gap.new.start) {
             sources[to] = Some(Source { at, is_moved: false });
         }
-        (at, to) = (gap.old.end, gap.new.end);
+        at = gap.old.end;
+        to = gap.new.end;
     }
     let mut lost: BTreeMap<u64, VecDeque<usize>> = BTreeMap::new();
     for at in gaps.iter().flat_map(|gap| gap.old.clone()) {
@@ -268,7 +278,8 @@ pub(super) fn sources(old: &[Item<'_>], new: &[Item<'_>]) -> Vec<Option<Source>>
     let mut is_moved = vec![false; old.len()];
     for to in gaps.iter().flat_map(|gap| gap.new.clone()) {
         if let Some(at) = lost.get_mut(&new[to].key).and_then(VecDeque::pop_front) {
-            (sources[to], is_moved[at]) = (Some(Source { at, is_moved: true }), true);
+            sources[to] = Some(Source { at, is_moved: true });
+            is_moved[at] = true;
         }
     }
     for gap in gaps {
@@ -287,13 +298,15 @@ const LEVELS: u8 = 3;
 fn is_alike(old: &Item<'_>, new: &Item<'_>, level: u8) -> bool {
     // `null` frees a slot. As a new item, it would be the same one for all slots.
     let frees_slot = matches!(new.value, Value::Null);
-    if level == LEVELS - 1 && (old.is_pinned || frees_slot || !old.is_container() && !new.is_container()) {
+    let are_plain = !old.is_container() && !new.is_container();
+    if level == LEVELS - 1 && (old.is_pinned || frees_slot || are_plain) {
         return true;
     }
     if !old.is_container() || core::mem::discriminant(old.value) != core::mem::discriminant(new.value) {
         return false;
     }
-    let (kept, weight) = (kept(old.value, new.value), weight(old.value));
+    let kept = kept(old.value, new.value);
+    let weight = weight(old.value);
     [kept == weight, 2 * kept > weight, 2 * kept >= weight][usize::from(level)]
 }
 
@@ -308,14 +321,17 @@ fn pair_up(
         return;
     }
     let is_alike = |at: &usize, to: &usize| alike(at, to, level);
-    let in_order =
-        || (0..old.len().min(new.len())).filter(|at| is_alike(&old[*at], &new[*at])).map(|at| (at, at));
-    let pairs = diff::few_pairs(old, new, &is_alike).unwrap_or_else(|| in_order().collect());
-    let (mut x, mut y) = (0, 0);
+    let pairs = diff::few_pairs(old, new, &is_alike).unwrap_or_else(|| {
+        let in_order = (0..old.len().min(new.len())).filter(|at| is_alike(&old[*at], &new[*at]));
+        in_order.map(|at| (at, at)).collect()
+    });
+    let mut x = 0;
+    let mut y = 0;
     for (at, to) in pairs {
         pair_up((&old[x..at], &new[y..to]), level + 1, alike, pair);
         pair(old[at], new[to]);
-        (x, y) = (at + 1, to + 1);
+        x = at + 1;
+        y = to + 1;
     }
     pair_up((&old[x..], &new[y..]), level + 1, alike, pair);
 }

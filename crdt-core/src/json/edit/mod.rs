@@ -24,7 +24,7 @@ use super::node::notes::Notes;
 use super::node::parts;
 use super::node::register::{Atom, Held, HeldEditor};
 use super::path::Selector;
-use super::stock::Pooled;
+use super::stock::PooledDelivery;
 use super::{Error, Json, Kind, Kinds, MAX_DEPTH, MAX_KEY_BYTES, Number, Value};
 use crate::clock::Stamp;
 use crate::counter::{BoundedCounter, PnCounter};
@@ -72,7 +72,7 @@ pub(super) struct Context {
     /// Whether the node is a list item that this edit has added at the end.
     is_appended: Cell<bool>,
     pub(super) naming: Cell<Naming>,
-    pub(super) pooled: Cell<Option<Pooled>>,
+    pub(super) pooled: Cell<Option<PooledDelivery>>,
     kinds: RefCell<Option<Box<Kinds>>>,
     selected: RefCell<Option<Box<pointer::Selected>>>,
 }
@@ -118,7 +118,8 @@ impl<'a> JsonEditor<'a> {
     /// Declares the kinds of the values that this edit writes here and below. Their pointers begin at this place.
     #[must_use]
     pub fn with_kinds(self, kinds: &Kinds) -> Self {
-        self.place.kinds.replace((!kinds.is_empty()).then(|| Box::new(kinds.clone())));
+        let declared = if kinds.is_empty() { None } else { Some(Box::new(kinds.clone())) };
+        self.place.kinds.replace(declared);
         self
     }
 
@@ -145,7 +146,8 @@ impl<'a> JsonEditor<'a> {
     /// Returns the kind of the value that shows. Returns `None` if there is no value.
     #[must_use]
     pub fn kind(&self) -> Option<Kind> {
-        let (hides, has) = (self.hides_fragments(), |kind| self.has(kind));
+        let hides = self.hides_fragments();
+        let has = |kind| self.has(kind);
         self.value.inner.read(|seen| Kind::shown(seen.first().map(|first| &first.value), hides, &has))
     }
 

@@ -184,7 +184,8 @@ set_from! {
         |value| require(is_same(least.get().as_ref(), value) || least.lower(value.to_serde()?), "a `Min` cannot rise")?;
     [] PnCounterEditor<'_> as Scalar: |count| count.value(), |value| {
         require(!count.is_stale(), STALE_COUNTER)?;
-        let (new, old) = (value.to_serde::<i128>()?, count.value());
+        let new = value.to_serde::<i128>()?;
+        let old = count.value();
         let amount = u64::try_from(new.abs_diff(old)).map_err(|_| Error::mismatch("the difference has more than 64 bits"))?;
         if new < old { count.sub(amount) } else { count.add(amount) }
     };
@@ -201,17 +202,27 @@ set_from! {
     [K: Plain + Hash + Ord] OrSetEditor<'_, K> as Set: |set| sorted(set.to_vec()), |value| {
         let new = sorted(value.to_serde::<Vec<K>>()?);
         set.retain(|element| new.binary_search(element).is_ok());
-        new.into_iter().filter(|element| !set.contains(element)).for_each(|element| set.insert(element))
+        for element in new {
+            if !set.contains(&element) {
+                set.insert(element);
+            }
+        }
     };
     [K: Plain + Hash + Ord] RwSetEditor<'_, K> as Set: |set| sorted(set.to_vec()), |value| {
         let new = sorted(value.to_serde::<Vec<K>>()?);
         set.retain(|element| new.binary_search(element).is_ok());
-        new.into_iter().filter(|element| !set.contains(element)).for_each(|element| set.insert(element))
+        for element in new {
+            if !set.contains(&element) {
+                set.insert(element);
+            }
+        }
     };
     [K: Plain + Hash + Ord] GSetEditor<'_, K> as Set: |set| sorted(set.to_vec()), |value| {
         let new = sorted(value.to_serde::<Vec<K>>()?);
         require(set.to_vec().iter().all(|old| new.binary_search(old).is_ok()), "a `GSet` cannot lose an element")?;
-        new.into_iter().for_each(|element| _ = set.insert(element))
+        for element in new {
+            _ = set.insert(element);
+        }
     };
 }
 
@@ -294,7 +305,9 @@ where
         let new = value.as_list().ok_or_else(|| Error::mismatch("a `List` needs a sequence"))?;
         let mut old = self.iter().map(|item| item.to_value()).collect::<Result<Vec<_>, _>>()?;
         let mut rows = new.to_vec();
-        old.iter_mut().chain(&mut rows).for_each(shorten_floats);
+        for value in old.iter_mut().chain(&mut rows) {
+            shorten_floats(value);
+        }
         let (sources, is_ambiguous) = rows::sources(&<V::Editor<'a>>::__layout(), old, &rows);
         if is_ambiguous {
             // A row that does not fit the type also matches no item. Its own error is the better one.

@@ -42,7 +42,7 @@ pub(in crate::json) fn take_back(node: &JsonEditor<'_>, change: &Change<'_, Json
 
 /// Takes back the change of all parts. A container that the change created stays if others have written into it.
 fn take_back_node(node: &JsonEditor<'_>, change: &Change<'_, Json>) {
-    if node.depth() == 0 && is_move_overtaken(node, change) || is_rewritten(node, change) {
+    if (node.depth() == 0 && is_move_overtaken(node, change)) || is_rewritten(node, change) {
         return;
     }
     // The removal of a whole `Json` from a map or a list has taken its marker too.
@@ -83,8 +83,13 @@ fn take_back_node(node: &JsonEditor<'_>, change: &Change<'_, Json>) {
 /// Returns whether the content of a container shows after the edit. The editor of a restored leftover has no stored node that
 /// would tell it to hide.
 fn will_show(node: &JsonEditor<'_>, kind: Kind) -> bool {
-    let shows = |child: JsonEditor<'_>| !child.value.inner.is_empty() || child.has(Kind::List);
-    kind != Kind::Map || node.map.open().keys().iter().any(|key| shows(node.key(key)))
+    if kind != Kind::Map {
+        return true;
+    }
+    node.map.open().keys().iter().any(|key| {
+        let child = node.key(key);
+        !child.value.inner.is_empty() || child.has(Kind::List)
+    })
 }
 
 /// Removes the marker with the first value of a `Json` in an item that needs an insertion. The marker would pass for a leftover,
@@ -101,7 +106,7 @@ fn take_back_marker(node: &JsonEditor<'_>, change: &Change<'_, Json>) {
 
 /// Returns the standing of an entry. The node is a container of its content, but not of its register.
 pub(in crate::json) fn standing(node: Option<&Json>, entry: &JsonEntry, dot: Dot) -> Standing {
-    let parts = node.filter(|_| !matches!(entry, JsonEntry::Value(_))).and_then(Json::expanded);
+    let parts = if matches!(entry, JsonEntry::Value(_)) { None } else { node.and_then(Json::expanded) };
     let parts = parts.as_deref();
     let (kind, inner) = match entry {
         JsonEntry::Value(written) => {
@@ -131,10 +136,13 @@ pub(in crate::json) fn standing(node: Option<&Json>, entry: &JsonEntry, dot: Dot
 /// Returns whether the change removed a text that another undo has brought back, and whose characters were all replaced since.
 /// Only the stamp of the text then tells that it is back (I40).
 fn is_rewritten(node: &JsonEditor<'_>, change: &Change<'_, Json>) -> bool {
-    let (None, Some(removed), Some(base)) = (change.added(), change.removed(), node.base) else {
+    if change.added().is_some() {
         return false;
-    };
-    let (Some(text), Some(old)) = (removed.as_text(), removed.held().inner.first()) else { return false };
+    }
+    let Some(removed) = change.removed() else { return false };
+    let Some(base) = node.base else { return false };
+    let Some(text) = removed.as_text() else { return false };
+    let Some(old) = removed.held().inner.first() else { return false };
     let now = &base.held().inner;
     now.first() == Some(old)
         && now.dots().all(|dot| !change.knows(node.tx.ids().dot(dot)))
@@ -144,7 +152,8 @@ fn is_rewritten(node: &JsonEditor<'_>, change: &Change<'_, Json>) -> bool {
 
 /// Returns the plain value that the change made a counter or a text. The new kind has the stamp of the value.
 fn converted<'a>(change: &Change<'a, Json>) -> Option<&'a Atom> {
-    let (new, old) = (&change.added()?.held().inner, change.removed()?.held().inner.first()?);
+    let new = &change.added()?.held().inner;
+    let old = change.removed()?.held().inner.first()?;
     let is_converted = new
         .first()
         .is_some_and(|new| new.stamp == old.stamp && matches!(new.value, Atom::Counter | Atom::Text));
@@ -154,8 +163,10 @@ fn converted<'a>(change: &Change<'a, Json>) -> Option<&'a Atom> {
 /// Handles a change that made this string a text. If others have edited the text, it removes only the characters that the
 /// change typed, and returns true.
 fn take_back_typed(node: &JsonEditor<'_>, change: &Change<'_, Json>, plain: &str) -> bool {
-    let added = change.added().and_then(Json::as_text);
-    let Some(added) = added.filter(|_| node.kind() == Some(Kind::Text)) else { return false };
+    let Some(added) = change.added().and_then(Json::as_text) else { return false };
+    if node.kind() != Some(Kind::Text) {
+        return false;
+    }
     let [old, new] = [plain, &added.slice(..)].map(|text| text.chars().collect::<Vec<_>>());
     let typed = diff::changes(&old, &new);
     let is_typed = |at| {
@@ -170,8 +181,11 @@ fn created(node: &JsonEditor<'_>, change: &Change<'_, Json>) -> Option<Kind> {
     if change.added().is_none_or(|added| added.held().inner.is_empty()) {
         // The change removed a value of another kind. Content without a register entry has arrived since.
         let replaced = change.removed()?.held().inner.first()?.value.kind();
-        let is_restored = || change.added().is_some_and(|added| added.has(kind)) && !has_news(node, change);
-        return (node.value.inner.is_empty() && replaced != kind && !is_restored()).then_some(kind);
+        if !node.value.inner.is_empty() || replaced == kind {
+            return None;
+        }
+        let is_restored = change.added().is_some_and(|added| added.has(kind)) && !has_news(node, change);
+        return (!is_restored).then_some(kind);
     }
     (begun(change) == Some(kind) || holds_open(node, change, kind)).then_some(kind)
 }
@@ -197,14 +211,16 @@ fn written_kind(view: Option<&Json>) -> Option<Kind> {
 
 /// Returns the kind of the container that the change began with its entry in the register.
 fn begun(change: &Change<'_, Json>) -> Option<Kind> {
-    let (dot, kind) = (change.added()?.held().inner.dots().next()?, written_kind(change.added())?);
+    let dot = change.added()?.held().inner.dots().next()?;
+    let kind = written_kind(change.added())?;
     let is_other = change.removed().is_none_or(|old| written_kind(Some(old)) != Some(kind) && !old.has(kind));
     change.is_first(dot, is_other).then_some(kind)
 }
 
 /// Returns the kind that would show without the entries that the change wrote into the register.
 fn kind_of_others(node: &JsonEditor<'_>, change: &Change<'_, Json>) -> Option<Kind> {
-    let (added, seen) = (&change.added()?.held().inner, &node.base?.held().inner);
+    let added = &change.added()?.held().inner;
+    let seen = &node.base?.held().inner;
     let is_other = |dot| added.dots().all(|own| change.added_dot(own) != node.tx.ids().dot(dot));
     seen.dots().zip(seen.iter()).find(|(dot, _)| is_other(*dot)).map(|(_, written)| written.value.kind())
 }
@@ -253,7 +269,8 @@ fn compare(node: &JsonEditor<'_>, change: &Change<'_, Json>) -> Option<Record> {
     if !is_record || node.value.inner.read(|seen| seen.len()) > 1 {
         return None;
     }
-    let (then, now) = (shown_value(added, node.hides_fragments()), node.value());
+    let then = shown_value(added, node.hides_fragments());
+    let now = node.value();
     if then == now {
         // If another user has removed and restored it, its kind would stay as an empty map.
         return Some(if kind_of_others(node, change).is_some() { Record::Edited } else { Record::Equal });
@@ -284,14 +301,19 @@ fn shown_value(added: &Json, hides_fragments: bool) -> Value {
 /// Returns whether the change has moved a record to another list, where others have since edited or removed it. The
 /// move is a removal and an equal copy, and the removed record must then stay away.
 fn is_move_overtaken(root: &JsonEditor<'_>, change: &Change<'_, Json>) -> bool {
-    let (Some(added), Some(removed)) = (change.added(), change.removed()) else { return false };
-    let (mut copies, mut is_overtaken) = (Vec::new(), false);
+    let Some(added) = change.added() else { return false };
+    let Some(removed) = change.removed() else { return false };
+    let mut copies = Vec::new();
+    let mut is_overtaken = false;
     for_each_record(added, Some(*root), root.base, &mut |copy, now, stored| {
         // An undo can restore a hidden record. No other user has removed that one.
         let is_hidden = now.is_none() && stored.is_some_and(|stored| !stored.held().inner.is_empty());
         let is_new = copy.held().inner.dots().next().is_some_and(|dot| change.is_first(dot, false));
         if is_new && !is_hidden && copies.len() < COPIES {
-            copies.extend(Some(copy.value()).filter(|then| now.is_none_or(|now| now.value() != *then)));
+            let then = copy.value();
+            if now.is_none_or(|now| now.value() != then) {
+                copies.push(then);
+            }
         }
     });
     if !copies.is_empty() {

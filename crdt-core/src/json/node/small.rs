@@ -174,7 +174,8 @@ pub(super) fn fits(node: Option<&Json>, dot: Dot, entry: &JsonEntry) -> bool {
             fits(small.and_then(|small| small.field(key)), dot, entry)
         }
         (JsonEntry::List(entry), None | Some(Below::List(_))) => {
-            let (id, writer) = (entry.item(dot), small.and_then(|small| small.head.writer));
+            let id = entry.item(dot);
+            let writer = small.and_then(|small| small.head.writer);
             let is_writer = |replica| writer.is_none_or(|writer| writer == replica);
             if id.seq >= NAMED || !id.is_name() && !is_writer(id.replica) {
                 return false;
@@ -200,7 +201,8 @@ pub(super) fn put(node: &mut Json, at: &mut At<'_>, dot: LocalDot, entry: JsonEn
             JsonEntry::Map(_) => Below::Map(Box::default()),
             _ => Below::List(Box::default()),
         };
-        let (entries, hides_fragments) = (held.inner.len() as u8, at.hides_fragments);
+        let entries = held.inner.len() as u8;
+        let hides_fragments = at.hides_fragments;
         let head = Head { held: mem::take(held), writer: None, writer_place: 0, entries, hides_fragments };
         node.0 = Node::Small(Small { head: Box::new(head), below });
     }
@@ -228,8 +230,10 @@ pub(super) fn put(node: &mut Json, at: &mut At<'_>, dot: LocalDot, entry: JsonEn
             });
             let item = &mut items[index];
             if let Some(stamp) = entry.simple_place(own) {
-                (head.writer, head.writer_place) = (Some(own.replica), dot.replica());
-                (item.place, item.stamp) = (own.seq, stamp);
+                head.writer = Some(own.replica);
+                head.writer_place = dot.replica();
+                item.place = own.seq;
+                item.stamp = stamp;
             } else if let Some(ChildEntry(entry)) = entry.into_content() {
                 put(&mut item.json, at, dot, *entry);
             }
@@ -261,8 +265,8 @@ pub(super) fn take(node: &mut Json, at: &mut At<'_>, dot: LocalDot) -> bool {
             }
         }
         Below::List(items) => {
-            let is_it = |item: &mut Item| head.place(item) == Some(dot) || take(&mut item.json, at, dot);
-            let Some(index) = items.iter_mut().rposition(is_it) else { return false };
+            let has_dot = |item: &mut Item| head.place(item) == Some(dot) || take(&mut item.json, at, dot);
+            let Some(index) = items.iter_mut().rposition(has_dot) else { return false };
             let item = &mut items[index];
             if head.place(item) == Some(dot) {
                 item.place = 0;
@@ -311,10 +315,23 @@ pub(super) fn register(node: &Json, dot: LocalDot) -> Option<&Held> {
 
 /// Calls `each` with all dots of a plain or small node.
 fn dots(node: &Json, each: &mut dyn FnMut(LocalDot)) {
-    node.held().inner.dots().for_each(&mut *each);
+    for dot in node.held().inner.dots() {
+        each(dot);
+    }
     let Some(small) = node.small() else { return };
-    small.items().iter().filter_map(|item| small.head.place(item)).for_each(&mut *each);
-    small.children().for_each(|child| dots(child, each));
+    for dot in small.items().iter().filter_map(|item| small.head.place(item)) {
+        each(dot);
+    }
+    for child in small.children() {
+        dots(child, each);
+    }
+}
+
+/// Tells a child of a small node whether to hide fragments. A plain child has no content to hide.
+fn set_rule(child: &mut Json, hides_fragments: bool) {
+    if let Node::Small(small) = &mut child.0 {
+        small.set_rule(hides_fragments);
+    }
 }
 
 impl Json {
@@ -322,7 +339,10 @@ impl Json {
     /// such a node to its own value writes nothing. `is_gone` tells the dots that the edit does not see.
     pub(in crate::json) fn is_settled(&self, is_gone: &dyn Fn(LocalDot) -> bool) -> bool {
         let held = &self.held().inner;
-        let Some(written) = held.iter().next().filter(|_| held.len() == 1) else { return false };
+        if held.len() != 1 {
+            return false;
+        }
+        let Some(written) = held.iter().next() else { return false };
         let fits = match (&self.0, &written.value) {
             (Node::Plain(_), Atom::Text | Atom::Counter | Atom::Stock(_) | Atom::Whole(_)) => false,
             (Node::Plain(_), _) => true,
@@ -360,22 +380,29 @@ impl Small {
 
     pub(super) fn set_rule(&mut self, hides_fragments: bool) {
         self.head.hides_fragments = hides_fragments;
-        let pass = |json: &mut Json| {
-            if let Node::Small(small) = &mut json.0 {
-                small.set_rule(hides_fragments);
-            }
-        };
         match &mut self.below {
-            Below::Map(fields) => fields.iter_mut().for_each(|field| pass(&mut field.json)),
-            Below::List(items) => items.iter_mut().for_each(|item| pass(&mut item.json)),
+            Below::Map(fields) => {
+                for field in fields {
+                    set_rule(&mut field.json, hides_fragments);
+                }
+            }
+            Below::List(items) => {
+                for item in items {
+                    set_rule(&mut item.json, hides_fragments);
+                }
+            }
         }
     }
 
     /// The place of a named item that does not show is a tombstone.
     pub(super) fn tombstones(&self, each: &mut dyn FnMut(&[LocalDot])) {
-        self.children().for_each(|child| child.tombstones(each));
+        for child in self.children() {
+            child.tombstones(each);
+        }
         let hidden = self.items().iter().filter(|item| !item.shows());
-        hidden.filter_map(|item| self.head.place(item)).for_each(|dot| each(&[dot]));
+        for dot in hidden.filter_map(|item| self.head.place(item)) {
+            each(&[dot]);
+        }
     }
 
     pub(super) fn heap_bytes(&self) -> usize {
@@ -386,7 +413,8 @@ impl Small {
     /// Returns the full form of this node. Its children keep their forms. If given, `moved` gets each dot below the
     /// register with its slot there.
     pub(super) fn into_parts(self, mut moved: Option<&mut dyn FnMut(LocalDot, JsonSlot)>) -> Parts {
-        let (Self { mut head, below }, mut parts) = (self, Parts::default());
+        let Self { mut head, below } = self;
+        let mut parts = Parts::default();
         let mut report = |json: &Json, slot| {
             if let Some(moved) = &mut moved {
                 dots(json, &mut |dot| moved(dot, slot));
@@ -406,17 +434,22 @@ impl Small {
                 for (slot, item) in (0..).zip(items) {
                     let part = ListPart::Content(ChildSlot::BY_DOT);
                     report(&item.json, JsonSlot::List(ListSlot { item: slot, part }));
-                    let (id, dot) = (head.id(&item), head.place(&item));
+                    let id = head.id(&item);
+                    let dot = head.place(&item);
                     let writer = head.writer.map(|id| Writer { place: head.writer_place, id });
                     let place = dot.and(writer).map(|writer| (writer, item.place, item.stamp));
                     let taken = parts.list.open().adopt(id, Child { json: item.json }, place);
                     debug_assert_eq!(taken.item, slot);
-                    places.extend(dot.map(|dot| (dot, JsonSlot::List(taken))));
+                    if let Some(dot) = dot {
+                        places.push((dot, JsonSlot::List(taken)));
+                    }
                 }
             }
         }
         if let Some(moved) = moved {
-            places.into_iter().for_each(|(dot, slot)| moved(dot, slot));
+            for (dot, slot) in places {
+                moved(dot, slot);
+            }
         }
         parts.value = mem::take(&mut head.held);
         parts

@@ -9,7 +9,7 @@ use super::{
     malformed, stem,
 };
 use crate::clock::{CausalContext, Intervals, Stamp};
-use crate::codec::envelope::IntoDelta;
+use crate::codec::entries::{Arrival, IntoDelta};
 use crate::codec::front::unfold;
 use crate::codec::head::{decode_ids, decode_runs};
 use crate::codec::pieces::{
@@ -26,11 +26,11 @@ use crate::view::runs::bytes_of;
 
 impl<T: Wire> Delta<T> {
     /// Decodes version 6.
-    pub(in crate::codec) fn decode_tree(bytes: &[u8], limits: &Limits) -> Result<Self, DecodeError> {
+    pub(in crate::codec) fn decode_v6(bytes: &[u8], limits: &Limits) -> Result<Self, DecodeError> {
         let mut into = IntoDelta::new(&[], 0, CausalContext::default());
-        into.delta.dead =
-            read::<T>(bytes, limits, Purpose::Delta, &mut |dot, found| into.push(dot, found))?.0;
-        Ok(into.finish(false))
+        let (dead, _) = read::<T>(bytes, limits, Purpose::Delta, &mut |dot, found| into.push(dot, found))?;
+        into.delta.dead = dead;
+        Ok(into.finish(Arrival::Unordered))
     }
 
     /// Returns the error that [`decode`](Delta::decode) would return. It keeps no entry of version 6.
@@ -39,7 +39,7 @@ impl<T: Wire> Delta<T> {
     /// As `decode`.
     #[doc(hidden)]
     pub fn check(bytes: &[u8], limits: &Limits) -> Result<(), DecodeError> {
-        if T::SHARES_PATHS && bytes.first() == Some(&super::TREE) {
+        if T::SHARES_PATHS && bytes.first() == Some(&super::V6) {
             return read::<T>(bytes, limits, Purpose::Check, &mut |_, _| ()).map(drop);
         }
         Self::decode_as(bytes, limits, false).map(drop)
@@ -48,8 +48,9 @@ impl<T: Wire> Delta<T> {
 
 impl<T: Wire> Doc<T> {
     /// Decodes version 6. Each entry goes into the view at once, so that only one copy of a route exists at a time.
-    pub(in crate::codec) fn decode_tree(bytes: &[u8], limits: &Limits) -> Result<Self, DecodeError> {
-        let (mut doc, mut late) = (Self::default(), Late::default());
+    pub(in crate::codec) fn decode_v6(bytes: &[u8], limits: &Limits) -> Result<Self, DecodeError> {
+        let mut doc = Self::default();
+        let mut late = Late::default();
         let (dead, has_unknown_texts) = read::<T>(bytes, limits, Purpose::Document, &mut |dot, found| {
             doc.join_found(dot, found, &mut late)
         })?;
@@ -93,7 +94,9 @@ impl<T: Wire> Doc<T> {
                 Found::Read(entry) | Found::InPart(entry, _) => T::stamp(entry),
                 Found::Kept(kept) => kept.stamp,
             };
-            stamp.into_iter().for_each(&mut *each);
+            if let Some(stamp) = stamp {
+                each(stamp);
+            }
             self.join_found(dot, found, &mut late);
         })?;
         self.index_late(late);
@@ -119,11 +122,13 @@ fn read<T: Wire>(
 ) -> Result<(CausalContext, bool), DecodeError> {
     let mut has_unknown_texts = false;
     let dead = Parser::parse(bytes, limits, purpose, &mut |route| {
-        let (steps, input) = (route.steps, route.input.clone());
+        let steps = route.steps;
+        let input = route.input.clone();
         let found = match T::decode_part(route) {
             Ok(entry) => Found::Read(entry),
             Err(error @ DecodeError::Value { .. }) => {
-                (route.steps, route.has_field) = (steps, false);
+                route.steps = steps;
+                route.has_field = false;
                 let whole = route.spell()?;
                 unread::recover::<T>(error, input.of_part(&whole, T::ENDS_WITH_FIELD), true)?.0
             }
@@ -187,8 +192,11 @@ impl<'a, 'b> Parser<'a, 'b> {
         let live = alloc::vec![Intervals::default(); ids.len()];
         let mut listed = live.clone();
         listed.iter_mut().try_for_each(|runs| decode_runs(&mut input, runs))?;
-        let (room, entries) = (limits.max_copied(allowance(bytes.len())), limits.max_entries);
-        let (writers, keys, route) = (Writers::new(ids), Vec::new(), Vec::new());
+        let room = limits.max_copied(allowance(bytes.len()));
+        let entries = limits.max_entries;
+        let writers = Writers::new(ids);
+        let keys = Vec::new();
+        let route = Vec::new();
         let mut parser = Self {
             input,
             writers,
@@ -216,10 +224,13 @@ impl<'a, 'b> Parser<'a, 'b> {
 
     fn parts(&mut self) -> Result<(), DecodeError> {
         // For each step of the route, whether it is the last part of its parent.
-        let (mut lasts, mut entry) = (Vec::new(), Vec::new());
+        let mut lasts = Vec::new();
+        let mut entry = Vec::new();
         loop {
             let head = self.input.wide()?;
-            let (number, kind, mut is_last) = (head >> 4, (head >> 1 & 7) as u8, head & 1 == 1);
+            let number = head >> 4;
+            let kind = (head >> 1 & 7) as u8;
+            let mut is_last = head & 1 == 1;
             match kind {
                 ENTRY => {
                     let dot = self.dot(number)?;
@@ -251,7 +262,9 @@ impl<'a, 'b> Parser<'a, 'b> {
             }
             KEY => {
                 let key = self.input.raw(index)?;
-                self.keys.extend((key.len() < SHORT_KEY).then_some(key));
+                if key.len() < SHORT_KEY {
+                    self.keys.push(key);
+                }
                 Ok(Hop::Key(key))
             }
             KNOWN_KEY => {
@@ -293,7 +306,8 @@ impl<'a, 'b> Parser<'a, 'b> {
             way.steps = mem::take(&mut self.stem);
             way.levels = way.steps.iter().map(|step| Level::new(ROOT, step.owner, &self.writers)).collect();
         }
-        let (mut pieces, mut characters) = (Vec::new(), 0usize);
+        let mut pieces = Vec::new();
+        let mut characters = 0usize;
         for _ in 0..self.input.count()? {
             let (path, owner) = way.next(&mut self.input, &self.writers)?;
             let level = way.levels.last_mut().expect("a path has a level");
@@ -322,9 +336,12 @@ impl<'a, 'b> Parser<'a, 'b> {
     fn moved(&mut self, has_names: bool) -> Result<Option<(Dot, Stamp)>, DecodeError> {
         let number = self.input.wide()?;
         if has_names && number & 1 == 1 {
-            let (item, (names, _, stamp)) = (name(number >> 1)?, &mut self.names);
+            let item = name(number >> 1)?;
+            let (names, _, stamp) = &mut self.names;
             *stamp = stamp.wrapping_add_signed(from_zigzag(self.input.number()?));
-            names.extend((item.seq >= LONG_NAME).then_some(item.seq));
+            if item.seq >= LONG_NAME {
+                names.push(item.seq);
+            }
             return Ok(Some((item, Stamp::from_bits(*stamp))));
         }
         let Some(number) = (number >> u8::from(has_names)).checked_sub(1) else { return Ok(None) };
@@ -377,7 +394,9 @@ impl<'a, 'b> Parser<'a, 'b> {
     /// Returns false if the type needs single characters.
     fn offer(&mut self, dot: Dot, leaf: &Leaf<'_>, is_shared: bool) -> Result<bool, DecodeError> {
         self.entries = self.entries.checked_sub(1).ok_or(DecodeError::TooLarge { limit: "max_entries" })?;
-        let (steps, input, room) = (&*self.route, self.input.clone(), self.room);
+        let steps = &*self.route;
+        let input = self.input.clone();
+        let room = self.room;
         let mut route = Route {
             steps,
             leaf,

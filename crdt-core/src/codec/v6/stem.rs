@@ -4,7 +4,7 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::ops::Range;
 
-use super::{FIELD, KEY, TREE, malformed};
+use super::{FIELD, KEY, V6, malformed};
 use crate::clock::Intervals;
 use crate::codec::head::decode_runs;
 use crate::codec::path::{decode_step, encode_step};
@@ -17,7 +17,7 @@ use crate::sequence::{OWN, Step};
 /// Updates at one deep place of a text or a list have nearly the same bytes there. A transport can leave them out.
 #[must_use]
 pub fn stem_of(delta: &[u8]) -> Option<[Range<usize>; 2]> {
-    let mut input = Reader::new(delta.strip_prefix(&[TREE])?, &Limits::TRUSTED);
+    let mut input = Reader::new(delta.strip_prefix(&[V6])?, &Limits::TRUSTED);
     let at = |input: &Reader<'_>| delta.len() - input.len();
     let len = input.count().ok().filter(|len| *len > 0)?;
     let start = at(&input);
@@ -40,7 +40,10 @@ pub fn stem_of(delta: &[u8]) -> Option<[Range<usize>; 2]> {
 
 /// Writes the length and the steps. Their owners are tags.
 pub(super) fn encode(steps: impl Iterator<Item = Step>, to: &mut Writer) {
-    let (mut out, mut owners, mut owner, mut last_key) = (Writer::default(), BTreeMap::new(), OWN, 0);
+    let mut out = Writer::default();
+    let mut owners = BTreeMap::new();
+    let mut owner = OWN;
+    let mut last_key = 0;
     for step in steps {
         encode_step(step, (step.owner != owner, false), &mut last_key, &mut out);
         if step.owner != owner {
@@ -61,7 +64,10 @@ pub(super) fn decode(from: &mut Reader<'_>) -> Result<Vec<Step>, DecodeError> {
     let len = from.count()?;
     let stem = from.raw(len)?;
     let mut input = from.at(stem);
-    let (mut steps, mut owners, mut owner, mut last_key) = (Vec::new(), Vec::new(), OWN, 0);
+    let mut steps = Vec::new();
+    let mut owners = Vec::new();
+    let mut owner = OWN;
+    let mut last_key = 0;
     while !input.is_empty() {
         let (step, (has_owner, more)) = decode_step(&mut input, &mut last_key)?;
         if has_owner {

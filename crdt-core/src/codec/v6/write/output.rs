@@ -13,8 +13,8 @@ use crate::codec::Writer;
 use crate::codec::front::fold;
 use crate::codec::head::encode_runs;
 use crate::codec::pieces::{Level, Writers, encode_start, zigzag};
-use crate::codec::tree::{
-    BYTES_PER_BYTE, DEEP, ENTRY, FIELD, FREE_BYTES, ITEM, KEY, KNOWN_KEY, LONG_NAME, NAME, SHORT_KEY, TREE,
+use crate::codec::v6::{
+    BYTES_PER_BYTE, DEEP, ENTRY, FIELD, FREE_BYTES, ITEM, KEY, KNOWN_KEY, LONG_NAME, NAME, SHORT_KEY, V6,
     stem,
 };
 use crate::dot::Dot;
@@ -30,7 +30,7 @@ impl Tree {
         self.named.extend(seen.iter().map(|(id, _)| id));
         let texts: usize = self.sequences.iter().map(|elements| elements.text.len()).sum();
         let mut out = Writer::with_capacity(64 + texts + self.parts.len() * 2);
-        out.raw(&[TREE]);
+        out.raw(&[V6]);
         let stem = self.stem();
         let steps = stem.iter().flat_map(|(at, way)| {
             way.iter().map(|branch| self.sequences[*at].branches.nodes().link(*branch))
@@ -40,7 +40,9 @@ impl Tree {
             &mut out,
         );
         out.number(self.named.len() as u64);
-        self.named.iter().for_each(|id| out.raw(id.as_bytes()));
+        for id in &self.named {
+            out.raw(id.as_bytes());
+        }
         for id in &self.named {
             // The dots of entries may be listed too, if that saves runs.
             let both = dead.get(*id).zip(seen.get(*id));
@@ -50,7 +52,8 @@ impl Tree {
             );
         }
         let writers = Writers::new(self.named.iter().copied().collect());
-        let (keys, names) = (BTreeMap::new(), Names::default());
+        let keys = BTreeMap::new();
+        let names = Names::default();
         let mut to = Output { tree: &self, out, writers, stem, keys, names, dot: (0, 0), entry: &[] };
         to.children(NONE);
         let mut bytes = to.out.into_bytes();
@@ -104,7 +107,8 @@ struct Names {
 
 impl<'a> Output<'a> {
     fn children(&mut self, parent: u32) {
-        let (tree, bytes) = (self.tree, self.tree.bytes.bytes());
+        let tree = self.tree;
+        let bytes = self.tree.bytes.bytes();
         let mut at = tree.parts[parent as usize].first;
         while at != NONE {
             let Part { label, first, next, .. } = &tree.parts[at as usize];
@@ -129,8 +133,9 @@ impl<'a> Output<'a> {
                 Label::Sequence(kind) => {
                     let stem = self.stem.take_if(|(at, _)| *at == *first as usize).unwrap_or_default().1;
                     let elements = &tree.sequences[*first as usize];
-                    let is_named = |(_, content): &(_, _)| matches!(content, Content::Position(Some((item, _))) if item.is_name());
-                    let has_names = elements.pieces.iter().any(is_named);
+                    let has_names = elements.pieces.iter().any(|(_, content)| {
+matches!(content, Content::Position(Some((item, _))) if item.is_name())
+});
                     self.out.number(head(u128::from(!stem.is_empty()) + 2 * u128::from(has_names), *kind));
                     self.sequence(elements, &stem, has_names);
                 }
@@ -144,7 +149,8 @@ impl<'a> Output<'a> {
 
     /// Writes a dot as the difference from the last one. `head` completes its first number.
     fn dot(&mut self, dot: Dot, head: &dyn Fn(u128) -> u128) {
-        let (ids, (last, seq)) = (&self.writers.ids, self.dot);
+        let ids = &self.writers.ids;
+        let (last, seq) = self.dot;
         let place = if ids[last] == dot.replica { last } else { ids.partition_point(|id| *id < dot.replica) };
         self.out.number(head(
             u128::from(zigzag(dot.seq.wrapping_sub(seq) as i64)) * 2 + u128::from(place != last),
@@ -174,7 +180,8 @@ impl<'a> Output<'a> {
             by_stem.then_with(|| nodes.compare(one.at(0), two.at(0)))
         });
         let level = |branch: &u32| Level::new(*branch, nodes.link(*branch).owner, &self.writers);
-        let (mut way, mut characters) = (stem.iter().map(level).collect(), 0);
+        let mut way = stem.iter().map(level).collect();
+        let mut characters = 0;
         self.out.number(pieces.len() as u64);
         for (piece, content) in &pieces {
             encode_start(nodes, piece, &mut way, &mut self.writers, &mut self.out);
