@@ -3,20 +3,19 @@
 mod corrections;
 #[cfg(feature = "derive")]
 mod pool;
+mod records;
 mod takeover;
 
-use alloc::boxed::Box;
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::cell::{Cell, RefCell};
 use core::fmt;
 
 use self::corrections::NOBODY;
 pub(crate) use self::corrections::{Correction, POOL};
+use self::records::{Line, Lines, Record, Records};
 use super::undo::take_back_rights;
 use crate::clock::Stamp;
 use crate::dot::ReplicaId;
-use crate::few::MANY;
 use crate::view::{At, Change, Crdt, LocalDot, Look, Rights, Tx};
 
 /// A counter that never falls below zero, without coordination. A replica needs rights to subtract.
@@ -118,27 +117,6 @@ impl fmt::Display for InsufficientRights {
 
 impl core::error::Error for InsufficientRights {}
 
-/// The live entries, or the new entries of an edit.
-#[derive(Clone, Debug)]
-enum Records {
-    Few(Lines),
-    Many(Box<OverflowTree>),
-}
-
-/// The entries in a sorted list.
-#[derive(Clone, Debug, Default)]
-struct Lines {
-    /// Sorted by line, then by totals. The last record of a line is the newest.
-    records: Vec<Record>,
-}
-
-/// Finds, adds and removes an entry in logarithmic time.
-#[derive(Clone, Debug, Default)]
-struct OverflowTree {
-    by_dot: BTreeMap<LocalDot, Record>,
-    ordered: BTreeSet<Record>,
-}
-
 /// The new entries of an edit of a [`BoundedCounter`].
 #[derive(Debug, Default)]
 pub struct RightsScratch {
@@ -147,220 +125,6 @@ pub struct RightsScratch {
     drawn: Cell<Option<u64>>,
     /// Whether the edit transferred rights.
     transferred: Cell<bool>,
-}
-
-/// One entry.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Record {
-    line: Line,
-    /// Additions and subtractions, or transfers and zero.
-    totals: (u128, u128),
-    dot: LocalDot,
-}
-
-/// The subject of a record: the account of a replica, or its transfers to another replica.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Line {
-    of: ReplicaId,
-    to: Option<ReplicaId>,
-}
-
-impl Default for Records {
-    fn default() -> Self {
-        Self::Few(Lines::default())
-    }
-}
-
-impl Records {
-    fn add(&mut self, record: Record) {
-        match self {
-            Self::Few(Lines { records }) if records.len() < MANY => {
-                let rank = records.partition_point(|other| *other < record);
-                records.reserve_exact(1);
-                records.insert(rank, record);
-            }
-            _ => self.add_to_many(record),
-        }
-    }
-
-    /// Adds a record to the tree. Creates the tree from the list if necessary.
-    #[cold]
-    fn add_to_many(&mut self, record: Record) {
-        if let Self::Few(Lines { records }) = self {
-            let mut tree = Box::<OverflowTree>::default();
-            records.iter().for_each(|record| tree.add(*record));
-            *self = Self::Many(tree);
-        }
-        if let Self::Many(tree) = self {
-            tree.add(record);
-        }
-    }
-
-    fn remove(&mut self, dot: LocalDot) {
-        match self {
-            Self::Few(Lines { records }) => {
-                if let Some(at) = records.iter().rposition(|record| record.dot == dot) {
-                    records.remove(at);
-                }
-            }
-            Self::Many(_) => self.remove_one_of_many(dot),
-        }
-    }
-
-    #[cold]
-    fn remove_one_of_many(&mut self, dot: LocalDot) {
-        let Self::Many(tree) = self else { return };
-        if let Some(record) = tree.by_dot.remove(&dot) {
-            tree.ordered.remove(&record);
-        }
-        // This limit is well below `MANY`, so a few changes do not convert the entries back and forth.
-        if tree.by_dot.len() <= MANY / 2 {
-            *self = Self::Few(tree.lines());
-        }
-    }
-
-    fn get(&self, dot: LocalDot) -> Option<&Record> {
-        match self {
-            Self::Few(Lines { records }) => records.iter().find(|record| record.dot == dot),
-            Self::Many(tree) => tree.get(dot),
-        }
-    }
-
-    fn is_empty(&self) -> bool {
-        match self {
-            Self::Few(Lines { records }) => records.is_empty(),
-            Self::Many(tree) => tree.by_dot.is_empty(),
-        }
-    }
-
-    fn read<R>(&self, read: impl FnOnce(&Lines) -> R) -> R {
-        match self {
-            Self::Few(lines) => read(lines),
-            Self::Many(tree) => read(&tree.lines()),
-        }
-    }
-
-    /// The estimate assumes that tree nodes are half full.
-    fn heap_bytes(&self) -> usize {
-        match self {
-            Self::Few(Lines { records }) => records.capacity() * size_of::<Record>(),
-            Self::Many(tree) => {
-                let nodes = size_of::<(LocalDot, Record)>() + size_of::<Record>();
-                size_of::<OverflowTree>() + 2 * tree.by_dot.len() * nodes
-            }
-        }
-    }
-}
-
-impl OverflowTree {
-    #[cold]
-    fn get(&self, dot: LocalDot) -> Option<&Record> {
-        self.by_dot.get(&dot)
-    }
-
-    #[cold]
-    fn lines(&self) -> Lines {
-        Lines { records: self.ordered.iter().copied().collect() }
-    }
-
-    fn add(&mut self, record: Record) {
-        self.by_dot.insert(record.dot, record);
-        self.ordered.insert(record);
-    }
-}
-
-impl Lines {
-    /// Returns the newest record of every line. Totals only grow, so records of one line are never added.
-    fn newest(&self) -> impl Iterator<Item = &Record> + '_ {
-        self.records.chunk_by(|a, b| a.line == b.line).filter_map(<[Record]>::last)
-    }
-
-    fn totals(&self, line: Line) -> (u128, u128) {
-        self.newest().find(|record| record.line == line).map_or((0, 0), |record| record.totals)
-    }
-
-    fn value(&self) -> u128 {
-        let (made, used) = self.accounts();
-        made.saturating_sub(used)
-    }
-
-    fn accounts(&self) -> (u128, u128) {
-        let accounts = self.newest().filter(|record| record.line.to.is_none());
-        accounts.fold((0, 0), |(made, used), Record { totals, .. }| {
-            (made.saturating_add(totals.0), used.saturating_add(totals.1))
-        })
-    }
-
-    fn rights(&self, of: ReplicaId) -> u128 {
-        let (mut held, mut gone) = self.totals(Line { of, to: None });
-        for Record { line, totals, .. } in self.newest() {
-            if line.to == Some(of) {
-                held = held.saturating_add(totals.0);
-            }
-            if line.of == of && line.to.is_some() {
-                gone = gone.saturating_add(totals.0);
-            }
-        }
-        held.saturating_sub(gone)
-    }
-
-    /// Returns the rights of these replicas together. Negative balances count. `of` is sorted.
-    fn together(&self, of: &[ReplicaId]) -> u128 {
-        let is_one = |id: ReplicaId| of.binary_search(&id).is_ok();
-        let (mut got, mut gone) = (0u128, 0u128);
-        for Record { line, totals, .. } in self.newest() {
-            if is_one(line.of) {
-                let (made, used) = if line.to.is_some() { (0, totals.0) } else { *totals };
-                (got, gone) = (got.saturating_add(made), gone.saturating_add(used));
-            }
-            if line.to.is_some_and(is_one) {
-                got = got.saturating_add(totals.0);
-            }
-        }
-        got.saturating_sub(gone)
-    }
-
-    /// Returns the received and the spent rights of each replica.
-    fn balances(&self) -> BTreeMap<ReplicaId, (u128, u128)> {
-        let mut sums = BTreeMap::<ReplicaId, (u128, u128)>::new();
-        for Record { line, totals, .. } in self.newest() {
-            let of = sums.entry(line.of).or_default();
-            match line.to {
-                None => *of = (of.0.saturating_add(totals.0), of.1.saturating_add(totals.1)),
-                Some(to) => {
-                    of.1 = of.1.saturating_add(totals.0);
-                    let to = sums.entry(to).or_default();
-                    to.0 = to.0.saturating_add(totals.0);
-                }
-            }
-        }
-        sums
-    }
-
-    fn holders(&self) -> Vec<(ReplicaId, u128)> {
-        let held = self.balances().into_iter().map(|(id, (got, gone))| (id, got.saturating_sub(gone)));
-        held.filter(|(_, held)| *held > 0).collect()
-    }
-}
-
-impl Record {
-    fn new(of: ReplicaId, dot: LocalDot, entry: RightsEntry) -> Self {
-        match entry {
-            RightsEntry::Account { made, used } => {
-                Self { line: Line { of, to: None }, totals: (made, used), dot }
-            }
-            RightsEntry::Transfers { to, amount } => {
-                Self { line: Line { of, to: Some(to) }, totals: (amount, 0), dot }
-            }
-        }
-    }
-
-    fn entry(&self) -> RightsEntry {
-        match self.line.to {
-            None => RightsEntry::Account { made: self.totals.0, used: self.totals.1 },
-            Some(to) => RightsEntry::Transfers { to, amount: self.totals.0 },
-        }
-    }
 }
 
 impl BoundedCounter {

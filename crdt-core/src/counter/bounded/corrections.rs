@@ -5,9 +5,10 @@
 
 use alloc::collections::BTreeMap;
 
+use super::BoundedCounterEditor;
+use super::records::{Line, Lines, Record};
 #[cfg(feature = "derive")]
 use super::{BoundedCounter, HERE, RightsEntry};
-use super::{BoundedCounterEditor, Line, Lines, Record};
 use crate::dot::ReplicaId;
 use crate::view::LocalDot;
 

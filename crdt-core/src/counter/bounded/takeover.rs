@@ -6,7 +6,8 @@
 
 use alloc::vec::Vec;
 
-use super::{BoundedCounterEditor, Line, Lines, Record};
+use super::BoundedCounterEditor;
+use super::records::{Line, Lines, Record};
 use crate::dot::ReplicaId;
 use crate::sort;
 

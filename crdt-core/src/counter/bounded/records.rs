@@ -1,0 +1,245 @@
+//! The live entries of a bounded counter, and the balances that follow from them.
+
+use alloc::boxed::Box;
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
+
+use super::RightsEntry;
+use crate::dot::ReplicaId;
+use crate::few::MANY;
+use crate::view::LocalDot;
+
+/// The live entries, or the new entries of an edit.
+#[derive(Clone, Debug)]
+pub(super) enum Records {
+    Few(Lines),
+    Many(Box<OverflowTree>),
+}
+
+/// The entries in a sorted list.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Lines {
+    /// Sorted by line, then by totals. The last record of a line is the newest.
+    pub(super) records: Vec<Record>,
+}
+
+/// Finds, adds and removes an entry in logarithmic time.
+#[derive(Clone, Debug, Default)]
+pub(super) struct OverflowTree {
+    by_dot: BTreeMap<LocalDot, Record>,
+    ordered: BTreeSet<Record>,
+}
+
+/// One entry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Record {
+    pub(super) line: Line,
+    /// Additions and subtractions, or transfers and zero.
+    pub(super) totals: (u128, u128),
+    pub(super) dot: LocalDot,
+}
+
+/// The subject of a record: the account of a replica, or its transfers to another replica.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Line {
+    pub(super) of: ReplicaId,
+    pub(super) to: Option<ReplicaId>,
+}
+
+impl Default for Records {
+    fn default() -> Self {
+        Self::Few(Lines::default())
+    }
+}
+
+impl Records {
+    pub(super) fn add(&mut self, record: Record) {
+        match self {
+            Self::Few(Lines { records }) if records.len() < MANY => {
+                let rank = records.partition_point(|other| *other < record);
+                records.reserve_exact(1);
+                records.insert(rank, record);
+            }
+            _ => self.add_to_many(record),
+        }
+    }
+
+    /// Adds a record to the tree. Creates the tree from the list if necessary.
+    #[cold]
+    fn add_to_many(&mut self, record: Record) {
+        if let Self::Few(Lines { records }) = self {
+            let mut tree = Box::<OverflowTree>::default();
+            records.iter().for_each(|record| tree.add(*record));
+            *self = Self::Many(tree);
+        }
+        if let Self::Many(tree) = self {
+            tree.add(record);
+        }
+    }
+
+    pub(super) fn remove(&mut self, dot: LocalDot) {
+        match self {
+            Self::Few(Lines { records }) => {
+                if let Some(at) = records.iter().rposition(|record| record.dot == dot) {
+                    records.remove(at);
+                }
+            }
+            Self::Many(_) => self.remove_one_of_many(dot),
+        }
+    }
+
+    #[cold]
+    fn remove_one_of_many(&mut self, dot: LocalDot) {
+        let Self::Many(tree) = self else { return };
+        if let Some(record) = tree.by_dot.remove(&dot) {
+            tree.ordered.remove(&record);
+        }
+        // This limit is well below `MANY`, so a few changes do not convert the entries back and forth.
+        if tree.by_dot.len() <= MANY / 2 {
+            *self = Self::Few(tree.lines());
+        }
+    }
+
+    pub(super) fn get(&self, dot: LocalDot) -> Option<&Record> {
+        match self {
+            Self::Few(Lines { records }) => records.iter().find(|record| record.dot == dot),
+            Self::Many(tree) => tree.get(dot),
+        }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        match self {
+            Self::Few(Lines { records }) => records.is_empty(),
+            Self::Many(tree) => tree.by_dot.is_empty(),
+        }
+    }
+
+    pub(super) fn read<R>(&self, read: impl FnOnce(&Lines) -> R) -> R {
+        match self {
+            Self::Few(lines) => read(lines),
+            Self::Many(tree) => read(&tree.lines()),
+        }
+    }
+
+    /// The estimate assumes that tree nodes are half full.
+    pub(super) fn heap_bytes(&self) -> usize {
+        match self {
+            Self::Few(Lines { records }) => records.capacity() * size_of::<Record>(),
+            Self::Many(tree) => {
+                let nodes = size_of::<(LocalDot, Record)>() + size_of::<Record>();
+                size_of::<OverflowTree>() + 2 * tree.by_dot.len() * nodes
+            }
+        }
+    }
+}
+
+impl OverflowTree {
+    #[cold]
+    fn get(&self, dot: LocalDot) -> Option<&Record> {
+        self.by_dot.get(&dot)
+    }
+
+    #[cold]
+    fn lines(&self) -> Lines {
+        Lines { records: self.ordered.iter().copied().collect() }
+    }
+
+    fn add(&mut self, record: Record) {
+        self.by_dot.insert(record.dot, record);
+        self.ordered.insert(record);
+    }
+}
+
+impl Lines {
+    /// Returns the newest record of every line. Totals only grow, so records of one line are never added.
+    pub(super) fn newest(&self) -> impl Iterator<Item = &Record> + '_ {
+        self.records.chunk_by(|a, b| a.line == b.line).filter_map(<[Record]>::last)
+    }
+
+    pub(super) fn totals(&self, line: Line) -> (u128, u128) {
+        self.newest().find(|record| record.line == line).map_or((0, 0), |record| record.totals)
+    }
+
+    pub(super) fn value(&self) -> u128 {
+        let (made, used) = self.accounts();
+        made.saturating_sub(used)
+    }
+
+    pub(super) fn accounts(&self) -> (u128, u128) {
+        let accounts = self.newest().filter(|record| record.line.to.is_none());
+        accounts.fold((0, 0), |(made, used), Record { totals, .. }| {
+            (made.saturating_add(totals.0), used.saturating_add(totals.1))
+        })
+    }
+
+    pub(super) fn rights(&self, of: ReplicaId) -> u128 {
+        let (mut held, mut gone) = self.totals(Line { of, to: None });
+        for Record { line, totals, .. } in self.newest() {
+            if line.to == Some(of) {
+                held = held.saturating_add(totals.0);
+            }
+            if line.of == of && line.to.is_some() {
+                gone = gone.saturating_add(totals.0);
+            }
+        }
+        held.saturating_sub(gone)
+    }
+
+    /// Returns the rights of these replicas together. Negative balances count. `of` is sorted.
+    pub(super) fn together(&self, of: &[ReplicaId]) -> u128 {
+        let is_one = |id: ReplicaId| of.binary_search(&id).is_ok();
+        let (mut got, mut gone) = (0u128, 0u128);
+        for Record { line, totals, .. } in self.newest() {
+            if is_one(line.of) {
+                let (made, used) = if line.to.is_some() { (0, totals.0) } else { *totals };
+                (got, gone) = (got.saturating_add(made), gone.saturating_add(used));
+            }
+            if line.to.is_some_and(is_one) {
+                got = got.saturating_add(totals.0);
+            }
+        }
+        got.saturating_sub(gone)
+    }
+
+    /// Returns the received and the spent rights of each replica.
+    pub(super) fn balances(&self) -> BTreeMap<ReplicaId, (u128, u128)> {
+        let mut sums = BTreeMap::<ReplicaId, (u128, u128)>::new();
+        for Record { line, totals, .. } in self.newest() {
+            let of = sums.entry(line.of).or_default();
+            match line.to {
+                None => *of = (of.0.saturating_add(totals.0), of.1.saturating_add(totals.1)),
+                Some(to) => {
+                    of.1 = of.1.saturating_add(totals.0);
+                    let to = sums.entry(to).or_default();
+                    to.0 = to.0.saturating_add(totals.0);
+                }
+            }
+        }
+        sums
+    }
+
+    pub(super) fn holders(&self) -> Vec<(ReplicaId, u128)> {
+        let held = self.balances().into_iter().map(|(id, (got, gone))| (id, got.saturating_sub(gone)));
+        held.filter(|(_, held)| *held > 0).collect()
+    }
+}
+
+impl Record {
+    pub(super) fn new(of: ReplicaId, dot: LocalDot, entry: RightsEntry) -> Self {
+        match entry {
+            RightsEntry::Account { made, used } => {
+                Self { line: Line { of, to: None }, totals: (made, used), dot }
+            }
+            RightsEntry::Transfers { to, amount } => {
+                Self { line: Line { of, to: Some(to) }, totals: (amount, 0), dot }
+            }
+        }
+    }
+
+    pub(super) fn entry(&self) -> RightsEntry {
+        match self.line.to {
+            None => RightsEntry::Account { made: self.totals.0, used: self.totals.1 },
+            Some(to) => RightsEntry::Transfers { to, amount: self.totals.0 },
+        }
+    }
+}
