@@ -2,7 +2,9 @@
 
 use core::fmt;
 
-use super::runs::{CounterScratch, RunEntry, Runs, RunsEditor, counter_of_runs};
+use super::of_runs::counter_of_runs;
+use super::records::Runs;
+use super::runs::{CounterScratch, RunEntry, RunsEditor};
 use crate::clock::Stamp;
 use crate::view::{At, Change, Crdt, LocalDot, Look, Reset, Tx};
 

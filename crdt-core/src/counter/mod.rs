@@ -2,8 +2,10 @@
 
 mod bounded;
 mod grow;
+mod of_runs;
 mod overflow_tree;
 mod pn;
+mod records;
 mod runs;
 mod sums;
 mod undo;

@@ -3,7 +3,8 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 use core::ops::RangeInclusive;
 
-use super::runs::{Kind, Lists, Record, Tally};
+use super::records::{Kind, Lists, Record};
+use super::runs::Tally;
 use super::sums::Sums;
 use crate::dot::{Dot, ReplicaId};
 use crate::view::LocalDot;

@@ -4,7 +4,8 @@ use alloc::vec::Vec;
 
 use super::bounded::{BoundedCounter, BoundedCounterEditor};
 use super::pn::net;
-use super::runs::{Lists, Record, Runs, RunsEditor, Tally, about, last_about, marks_return, sum};
+use super::records::{Lists, Record, Runs, about, last_about, marks_return, sum};
+use super::runs::{RunsEditor, Tally};
 use crate::dot::Dot;
 use crate::view::Change;
 

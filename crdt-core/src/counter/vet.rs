@@ -1,6 +1,7 @@
 //! The entries that a guest may add to a counter.
 
-use super::runs::{RunEntry, Runs, Tally, last_about};
+use super::records::{Runs, last_about};
+use super::runs::{RunEntry, Tally};
 use crate::dot::Dot;
 use crate::view::{Flaw, Vetting};
 

@@ -1,0 +1,308 @@
+//! The live entries of a counter, sorted by run.
+
+use alloc::boxed::Box;
+use alloc::vec::Vec;
+
+use super::overflow_tree::OverflowTree;
+use super::runs::{RunEntry, Tally};
+use crate::dot::{Dot, ReplicaId};
+use crate::few::MANY;
+use crate::sort;
+use crate::view::{At, LocalDot};
+
+/// The live entries of a counter, or the new entries of an edit.
+#[derive(Clone, Debug)]
+pub(super) enum Runs {
+    Few(Lists),
+    Many(Box<OverflowTree>),
+}
+
+/// The entries in sorted lists.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Lists {
+    /// Sorted by run, then by tally. The last entry of a run is the newest.
+    pub(super) runs: Vec<Record>,
+    /// Sorted by run, then by tally. The last entry of a run has the longest prefix.
+    pub(super) taken: Vec<Record>,
+}
+
+/// The kind of an entry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Kind {
+    Run,
+    Taken,
+}
+
+/// One entry: its run and its tally.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Record {
+    pub(super) run: Dot,
+    pub(super) tally: Tally,
+    pub(super) dot: LocalDot,
+}
+
+impl Record {
+    fn entry(&self, kind: Kind) -> RunEntry {
+        let Self { run, tally, .. } = *self;
+        match kind {
+            Kind::Run => RunEntry::Run { first: run.seq, tally },
+            Kind::Taken => RunEntry::Taken { run, tally },
+        }
+    }
+}
+
+impl Default for Runs {
+    fn default() -> Self {
+        Self::Few(Lists::default())
+    }
+}
+
+impl Runs {
+    pub(super) fn is_bottom(&self) -> bool {
+        match self {
+            Self::Few(lists) => lists.runs.is_empty() && lists.taken.is_empty(),
+            Self::Many(tree) => tree.len() == 0,
+        }
+    }
+
+    pub(super) fn insert(&mut self, at: &At<'_>, dot: LocalDot, entry: RunEntry) {
+        match entry {
+            RunEntry::Run { first, tally } => {
+                let run = Dot::new(at.ids().id(dot.replica()), first);
+                self.add(Kind::Run, Record { run, tally, dot });
+            }
+            RunEntry::Taken { run, tally } => self.add(Kind::Taken, Record { run, tally, dot }),
+        }
+    }
+
+    pub(super) fn add(&mut self, kind: Kind, record: Record) {
+        match self {
+            Self::Few(lists) if lists.len() < MANY => {
+                let records = lists.of_mut(kind);
+                let rank = records.partition_point(|other| *other < record);
+                // Most counters have one record. They have two while the new one is already there and the old
+                // one is not yet removed.
+                records.reserve_exact(1);
+                records.insert(rank, record);
+            }
+            _ => self.add_to_many(kind, record),
+        }
+    }
+
+    /// Adds a record to the tree. Creates the tree from the lists if necessary.
+    #[cold]
+    fn add_to_many(&mut self, kind: Kind, record: Record) {
+        if let Self::Few(lists) = self {
+            let mut tree = Box::<OverflowTree>::default();
+            lists.iter().for_each(|(kind, record)| tree.add(kind, *record));
+            *self = Self::Many(tree);
+        }
+        if let Self::Many(tree) = self {
+            tree.add(kind, record);
+        }
+    }
+
+    pub(super) fn remove(&mut self, dot: LocalDot) {
+        match self {
+            Self::Few(lists) => lists.remove(dot),
+            Self::Many(_) => self.remove_one_of_many(dot),
+        }
+    }
+
+    #[cold]
+    fn remove_one_of_many(&mut self, dot: LocalDot) {
+        let Self::Many(tree) = self else { return };
+        tree.remove(dot);
+        // This limit is well below `MANY`, so a few changes do not convert the entries back and forth.
+        if tree.len() <= MANY / 2 {
+            *self = Self::Few(tree.lists(None));
+        }
+    }
+
+    pub(super) fn entry(&self, dot: LocalDot) -> RunEntry {
+        let found = match self {
+            Self::Few(lists) => lists.entry(dot),
+            Self::Many(tree) => tree.get(dot).map(|(kind, record)| record.entry(*kind)),
+        };
+        found.expect("a live slot has its entry")
+    }
+
+    pub(super) fn heap_bytes(&self) -> usize {
+        match self {
+            Self::Few(lists) => (lists.runs.capacity() + lists.taken.capacity()) * size_of::<Record>(),
+            Self::Many(tree) => tree.heap_bytes(),
+        }
+    }
+
+    pub(super) fn each_dot(&self, each: &mut dyn FnMut(LocalDot)) {
+        self.read(None, |runs, taken| runs.iter().chain(taken).for_each(|record| each(record.dot)));
+    }
+
+    /// Returns the sums of all increments and decrements that count.
+    pub(super) fn totals(&self) -> (u128, u128) {
+        match self {
+            Self::Few(lists) => lists.totals(),
+            Self::Many(tree) => tree.sums().totals(),
+        }
+    }
+
+    /// Calls `each` with the records of every run that no longer counts. Those of a run that was
+    /// [restored](super::runs::RunsEditor::restore) stay as long as the new run.
+    pub(super) fn tombstones(&self, each: &mut dyn FnMut(&[LocalDot])) {
+        self.read(None, |runs, taken| {
+            if taken.is_empty() {
+                return;
+            }
+            let is_restored = marks_return(runs, taken);
+            for taken in taken.chunk_by(|a, b| a.run == b.run) {
+                let runs = about(runs, taken[0].run);
+                let longest = taken[taken.len() - 1].tally;
+                if runs.last().is_none_or(|newest| newest.tally.count <= longest.count)
+                    && !taken.iter().any(&is_restored)
+                {
+                    each(&runs.iter().chain(taken).map(|record| record.dot).collect::<Vec<_>>());
+                }
+            }
+        });
+    }
+
+    /// Returns whether no increment counts.
+    pub(super) fn is_empty(&self) -> bool {
+        match self {
+            Self::Few(lists) => lists.is_empty(),
+            Self::Many(tree) => tree.sums().is_empty(),
+        }
+    }
+
+    /// Calls `read` with the run entries and the prefix entries: all of them, or those for the runs of one
+    /// replica.
+    pub(super) fn read<R>(
+        &self,
+        replica: Option<ReplicaId>,
+        read: impl FnOnce(&[Record], &[Record]) -> R,
+    ) -> R {
+        match (self, replica) {
+            (Self::Few(lists), None) => read(&lists.runs, &lists.taken),
+            (Self::Few(lists), Some(id)) => read(of(&lists.runs, id), of(&lists.taken, id)),
+            (Self::Many(tree), _) => {
+                let lists = tree.lists(replica);
+                read(&lists.runs, &lists.taken)
+            }
+        }
+    }
+
+    /// Passes each entry to `out`, with the sequence number of its dot.
+    pub(super) fn drain(&mut self, mut out: impl FnMut(u64, RunEntry)) {
+        self.read(None, |runs, taken| {
+            runs.iter().for_each(|record| out(record.dot.seq(), record.entry(Kind::Run)));
+            taken.iter().for_each(|record| out(record.dot.seq(), record.entry(Kind::Taken)));
+        });
+    }
+}
+
+impl Lists {
+    pub(super) fn new(runs: &[Record], taken: &[Record]) -> Self {
+        Self { runs: runs.to_vec(), taken: taken.to_vec() }
+    }
+
+    fn len(&self) -> usize {
+        self.runs.len() + self.taken.len()
+    }
+
+    /// Sorts the lists. Most entries are in order already.
+    pub(super) fn sort(&mut self) {
+        sort::stable_by(&mut self.runs, Record::cmp);
+        sort::stable_by(&mut self.taken, Record::cmp);
+    }
+
+    fn of_mut(&mut self, kind: Kind) -> &mut Vec<Record> {
+        match kind {
+            Kind::Run => &mut self.runs,
+            Kind::Taken => &mut self.taken,
+        }
+    }
+
+    fn iter(&self) -> impl Iterator<Item = (Kind, &Record)> + '_ {
+        let runs = self.runs.iter().map(|record| (Kind::Run, record));
+        runs.chain(self.taken.iter().map(|record| (Kind::Taken, record)))
+    }
+
+    fn entry(&self, dot: LocalDot) -> Option<RunEntry> {
+        let find = |records: &[Record], kind| {
+            records.iter().find(|record| record.dot == dot).map(|record| record.entry(kind))
+        };
+        find(&self.runs, Kind::Run).or_else(|| find(&self.taken, Kind::Taken))
+    }
+
+    fn remove(&mut self, dot: LocalDot) {
+        for records in [&mut self.runs, &mut self.taken] {
+            if let Some(at) = records.iter().rposition(|record| record.dot == dot) {
+                records.remove(at);
+            }
+        }
+    }
+
+    /// Returns the sums of all increments and decrements that count.
+    pub(super) fn totals(&self) -> (u128, u128) {
+        sum(self.tallies().map(|(newest, taken)| newest.without(taken)))
+    }
+
+    /// Returns the newest tally and the longest removed prefix of every run.
+    pub(super) fn tallies(&self) -> impl Iterator<Item = (Tally, Tally)> + '_ {
+        self.newest().map(|record| (record.tally, self.longest_taken(record.run)))
+    }
+
+    /// Returns whether no increment counts.
+    pub(super) fn is_empty(&self) -> bool {
+        let shows = |record: &Record| self.longest_taken(record.run).count < record.tally.count;
+        // One run is enough, and the last one usually counts. Maps ask this before and after each change.
+        !self.runs.last().is_some_and(shows) && !self.newest().any(shows)
+    }
+
+    /// Returns the newest entry of every run. During a state transfer, two entries of one run can be live.
+    /// The newer one includes the older one, so their tallies are never added.
+    pub(super) fn newest(&self) -> impl Iterator<Item = &Record> + '_ {
+        self.runs.chunk_by(|a, b| a.run == b.run).filter_map(<[Record]>::last)
+    }
+
+    pub(super) fn longest_taken(&self, run: Dot) -> Tally {
+        last_about(&self.taken, run).map_or_else(Tally::default, |record| record.tally)
+    }
+}
+
+/// Returns a test whether a prefix entry follows the start of a run that has [restored](super::runs::RunsEditor::restore) its increments.
+pub(super) fn marks_return(runs: &[Record], taken: &[Record]) -> impl Fn(&Record) -> bool + use<> {
+    let whole = runs.iter().filter(|record| last_about(taken, record.run).is_none());
+    let mut starts: Vec<_> = whole.map(|record| (record.dot.replica(), record.run.seq)).collect();
+    sort::ascending(&mut starts);
+    let most = taken.len() as u64;
+    move |Record { dot, .. }| {
+        let before = starts[..starts.partition_point(|start| *start < (dot.replica(), dot.seq()))].last();
+        before.is_some_and(|(writer, first)| *writer == dot.replica() && dot.seq() - first <= most)
+    }
+}
+
+/// Adds up increments and decrements separately.
+pub(super) fn sum(shown: impl Iterator<Item = (u128, u128)>) -> (u128, u128) {
+    shown.fold((0, 0), |(plus, minus), (more, less)| (plus.saturating_add(more), minus.saturating_add(less)))
+}
+
+/// Returns the last record of a run.
+pub(super) fn last_about(records: &[Record], run: Dot) -> Option<&Record> {
+    let end = records.partition_point(|record| record.run <= run);
+    records[..end].last().filter(|record| record.run == run)
+}
+
+/// Returns the records of a run.
+pub(super) fn about(records: &[Record], run: Dot) -> &[Record] {
+    let first = records.partition_point(|record| record.run < run);
+    let last = records.partition_point(|record| record.run <= run);
+    &records[first..last]
+}
+
+/// Returns the records of all runs of a replica.
+fn of(records: &[Record], replica: ReplicaId) -> &[Record] {
+    let first = records.partition_point(|record| record.run.replica < replica);
+    let last = records.partition_point(|record| record.run.replica <= replica);
+    &records[first..last]
+}
