@@ -1,8 +1,9 @@
 //! The register in which the last write wins.
 
+use super::Stamped;
 use super::stamped::stamped_register;
-use super::{Latest, Stamped};
-use crate::view::{Place, PlaceEditor, view_through};
+use crate::clock::Stamp;
+use crate::view::{Ids, LocalDot, Order, Place, PlaceEditor, view_through};
 
 /// A single value. Of concurrent writes, the one with the larger timestamp shows. The larger dot decides a
 /// tie.
@@ -39,3 +40,27 @@ pub struct LwwRegister<V> {
 }
 
 stamped_register!([V: Clone + 'static] LwwRegister, LwwRegisterEditor, Latest);
+
+/// Sorts the larger timestamp first, then the larger dot.
+#[derive(Clone, Copy, Debug)]
+pub struct Latest;
+
+impl<V> Order<Stamped<V>> for Latest {
+    fn precedes(ids: &Ids, new: (LocalDot, &Stamped<V>), old: (LocalDot, &Stamped<V>)) -> bool {
+        outranks(ids, (new.1.stamp, new.0), (old.1.stamp, old.0))
+    }
+
+    fn stamp(entry: &Stamped<V>) -> Option<Stamp> {
+        Some(entry.stamp)
+    }
+
+    fn break_tie(entry: &mut Stamped<V>) {
+        entry.stamp = entry.stamp.next();
+    }
+}
+
+/// Returns whether the first timestamp and dot win over the second ones. The order is timestamp, replica id,
+/// sequence number.
+pub(crate) fn outranks(ids: &Ids, new: (Stamp, LocalDot), old: (Stamp, LocalDot)) -> bool {
+    new.0.cmp(&old.0).then_with(|| ids.dot(new.1).cmp(&ids.dot(old.1))).is_gt()
+}

@@ -9,7 +9,8 @@ mod stamped;
 mod until;
 
 pub use extreme::{Max, MaxEditor, Min, MinEditor};
-pub use lww::{LwwRegister, LwwRegisterEditor};
+pub(crate) use lww::outranks;
+pub use lww::{Latest, LwwRegister, LwwRegisterEditor};
 pub use mv::{MvRegister, MvRegisterEditor};
 pub use ranked::{Highest, Ranked, RankedRegister, RankedRegisterEditor};
 pub use resolved::{Resolve, ResolvedRegister, ResolvedRegisterEditor};
@@ -27,33 +28,9 @@ pub struct Stamped<V> {
     pub value: V,
 }
 
-/// Sorts the larger timestamp first, then the larger dot.
-#[derive(Clone, Copy, Debug)]
-pub struct Latest;
-
 /// Sorts the larger dot first. No value is preferred, and all replicas have the same order.
 #[derive(Clone, Copy, Debug)]
 pub struct Listed;
-
-/// Returns whether the first timestamp and dot win over the second ones. The order is timestamp, replica id,
-/// sequence number.
-pub(crate) fn outranks(ids: &Ids, new: (Stamp, LocalDot), old: (Stamp, LocalDot)) -> bool {
-    new.0.cmp(&old.0).then_with(|| ids.dot(new.1).cmp(&ids.dot(old.1))).is_gt()
-}
-
-impl<V> Order<Stamped<V>> for Latest {
-    fn precedes(ids: &Ids, new: (LocalDot, &Stamped<V>), old: (LocalDot, &Stamped<V>)) -> bool {
-        outranks(ids, (new.1.stamp, new.0), (old.1.stamp, old.0))
-    }
-
-    fn stamp(entry: &Stamped<V>) -> Option<Stamp> {
-        Some(entry.stamp)
-    }
-
-    fn break_tie(entry: &mut Stamped<V>) {
-        entry.stamp = entry.stamp.next();
-    }
-}
 
 impl<V> Order<V> for Listed {
     const HAS_STAMPS: bool = false;
