@@ -1,4 +1,17 @@
-//! The set in which an insertion wins.
+//! The observed-remove set, in which an insertion wins over a concurrent removal.
+//!
+//! Each insertion is an entry under a new *dot*, the unique id of one write. An element is in the set while
+//! at least one of its dots is live. A removal *supersedes* the dots of the element that its replica has
+//! seen, which ends them on every replica. It cannot name the dot of a concurrent insertion, so that
+//! insertion survives. The document remembers which dots it has seen, so the set needs no tombstones.
+//!
+//! [`OrSet`] only indexes the live entries, and the document decides which ones these are (I1).
+//! [`OrSetEditor`] never changes the set (I6). It reads the *base*, which is the set before the edit, and
+//! puts new entries into a *scratch* set, which becomes the delta. It keeps two rules:
+//!
+//! - An insertion supersedes the seen dots of its element. So an element has several dots only after
+//!   concurrent insertions, and at most one in the scratch.
+//! - A read skips the dots that the edit has superseded, because the base still has them.
 
 use alloc::vec::Vec;
 use core::borrow::Borrow;
@@ -39,6 +52,8 @@ use crate::view::{At, Change, Crdt, Keyed, LocalDot, Look, Reset, Room, Tx};
 #[doc(alias("add-wins set", "observed-remove set", "AWSet"))]
 #[derive(Clone)]
 pub struct OrSet<K> {
+    /// The live dots of each element, as a chain of slots in no particular order. The first slot of a chain
+    /// is its *head*. An element without dots has no chain.
     elements: Keyed<K, LocalDot>,
 }
 
@@ -63,12 +78,13 @@ impl<K> OrSet<K> {
 
     /// Iterates over the elements. Each occurs once. The order can differ between replicas.
     pub fn iter(&self) -> impl Iterator<Item = &K> + '_ {
-        self.elements.heads().map(|(_, key, _)| key)
+        self.elements.heads().map(|(_, element, _)| element)
     }
 
     /// Returns the element in `slot`.
     pub(crate) fn element(&self, slot: u32) -> &K {
-        self.elements.get(slot).0
+        let (element, _dot) = self.elements.get(slot);
+        element
     }
 }
 
@@ -83,7 +99,7 @@ impl<K: Hash + Eq> OrSet<K> {
         self.elements.head(element).is_some()
     }
 
-    /// Returns the dots of one element.
+    /// Returns the live dots of an element: one for each insertion that nothing has superseded.
     fn dots<Q: Hash + Eq + ?Sized>(&self, element: &Q) -> impl Iterator<Item = LocalDot> + '_
     where
         K: Borrow<Q>,
@@ -118,6 +134,8 @@ impl<K: Hash + Eq + Clone + 'static> Crdt for OrSet<K> {
 
     #[inline]
     fn take_in(&mut self, _at: &mut At<'_>, dot: LocalDot, element: K) -> u32 {
+        // A present element gets this dot beside its others, because a removal may end only some of them.
+        // No insertion wins over another one, so the position in the chain does not matter.
         self.elements.add_anywhere(element, dot)
     }
 
@@ -127,10 +145,12 @@ impl<K: Hash + Eq + Clone + 'static> Crdt for OrSet<K> {
     }
 
     fn look_ahead(&self, other: &Self, slot: u32) -> u32 {
+        // The lookup only loads the element's part of the table into the processor's cache.
         self.elements.head(other.element(slot)).unwrap_or_default()
     }
 
     fn take_out(&mut self, _at: &mut At<'_>, _dot: LocalDot, slot: u32) {
+        // Only this one dot goes. The element stays if a concurrent insertion has given it another one.
         self.elements.take(slot);
     }
 
@@ -139,10 +159,13 @@ impl<K: Hash + Eq + Clone + 'static> Crdt for OrSet<K> {
     }
 
     fn siblings(&self, _dot: LocalDot, slot: u32, each: &mut dyn FnMut(LocalDot)) {
-        self.elements.chain_around(slot).for_each(|(_, dot)| each(*dot));
+        for (_, dot) in self.elements.chain_around(slot) {
+            each(*dot);
+        }
     }
 
     fn is_bottom(&self) -> bool {
+        // Without tombstones, a set that shows no element has no entry.
         self.is_empty()
     }
 
@@ -185,8 +208,11 @@ impl<K: Hash + Eq + Clone + 'static> Reset for OrSet<K> {
 /// Changes an [`OrSet`] within one update.
 #[derive(Clone, Copy)]
 pub struct OrSetEditor<'a, K> {
+    /// The set before the edit, or `None` if it has no entry yet, as under a new key of a map.
     base: Option<&'a OrSet<K>>,
+    /// The insertions of this edit, with at most one dot for each element.
     scratch: &'a RefCell<OrSet<K>>,
+    /// Creates the new dots, and collects the superseded ones.
     tx: &'a Tx<'a>,
 }
 
@@ -196,14 +222,20 @@ impl<K: Hash + Eq> OrSetEditor<'_, K> {
     /// Call it also for a present element, to protect it from concurrent removals.
     #[inline]
     pub fn insert(&self, element: K) {
-        self.supersede_all(&element);
+        // The new dot replaces the seen ones. Otherwise each repeated insertion would leave one more entry.
+        self.supersede_element(&element);
+
+        // Even a present element needs a new dot, because a concurrent removal may supersede all its old ones.
         let dot = self.tx.mint();
+        // `add_lacking` does not search for the element, which the first step has taken out of the scratch.
         self.scratch.borrow_mut().elements.add_lacking(element, dot);
     }
 
     /// Inserts all these elements, each as [`insert`](OrSetEditor::insert) does.
     pub fn extend(&self, elements: impl IntoIterator<Item = K>) {
-        elements.into_iter().for_each(|element| self.insert(element));
+        for element in elements {
+            self.insert(element);
+        }
     }
 
     /// Removes the element as far as this replica has seen it. Returns whether it was in the set.
@@ -214,7 +246,8 @@ impl<K: Hash + Eq> OrSetEditor<'_, K> {
     where
         K: Borrow<Q>,
     {
-        self.supersede_all(element)
+        // The delta carries only the superseded dots, and no entry for the removal itself.
+        self.supersede_element(element)
     }
 
     /// Returns whether the element is in the set, including the changes of this update.
@@ -223,13 +256,16 @@ impl<K: Hash + Eq> OrSetEditor<'_, K> {
     where
         K: Borrow<Q>,
     {
-        let seen = self.base.is_some_and(|base| base.dots(element).any(|dot| !self.tx.is_superseded(dot)));
-        seen || self.scratch.borrow().contains(element)
+        // One dot that the edit has not superseded keeps an element of the base in the set.
+        let is_in_base =
+            self.base.is_some_and(|base| base.dots(element).any(|dot| !self.tx.is_superseded(dot)));
+        is_in_base || self.scratch.borrow().contains(element)
     }
 
     /// Returns the number of elements, including the changes of this update. It looks at each element.
     #[must_use]
     pub fn len(&self) -> usize {
+        // No element counts twice, because an insertion supersedes the element's dots in the base.
         self.base_elements().count() + self.scratch.borrow().len()
     }
 
@@ -255,17 +291,21 @@ impl<K: Hash + Eq> OrSetEditor<'_, K> {
         K: Clone,
     {
         let scratch = self.scratch.borrow();
-        let base = self.base_elements().filter(|element| !scratch.contains(*element));
-        base.chain(scratch.iter()).cloned().collect()
+        let only_in_base = self.base_elements().filter(|element| !scratch.contains(*element));
+        only_in_base.chain(scratch.iter()).cloned().collect()
     }
 
     /// Removes every element that this replica has seen.
     pub fn clear(&self) {
         if let Some(base) = self.base {
             for (head, ..) in base.elements.heads() {
-                base.elements.chain(head).for_each(|(_, dot)| self.tx.supersede(*dot));
+                // The whole chain must go, because any one dot would keep the element.
+                for (_, dot) in base.elements.chain(head) {
+                    self.tx.supersede(*dot);
+                }
             }
         }
+        // Earlier insertions of this edit go too. Their dots are already used, so the delta lists them as dead.
         self.scratch.borrow_mut().elements.drain(|_, dot| self.tx.supersede(dot));
     }
 
@@ -274,67 +314,91 @@ impl<K: Hash + Eq> OrSetEditor<'_, K> {
     where
         K: Clone,
     {
+        // The loop runs over a copy, so `keep` can read and change the set.
         for element in self.to_vec() {
             if !keep(&element) {
-                self.supersede_all(&element);
+                self.supersede_element(&element);
             }
         }
     }
 
-    /// Takes back the change of a set that [only grows](Change::take_back_growth).
-    pub(super) fn take_back_growth(&self, change: &Change<'_, OrSet<K>>)
+    /// Supersedes all dots of an element that the edit sees. Returns whether there was one.
+    ///
+    /// Afterwards, the scratch does not contain the element.
+    #[inline]
+    fn supersede_element<Q: Hash + Eq + ?Sized>(&self, element: &Q) -> bool
     where
-        K: Clone + 'static,
+        K: Borrow<Q>,
     {
-        let dots = self.base.into_iter().flat_map(|base| base.iter().flat_map(|element| base.dots(element)));
-        change.take_back_growth(self, self.tx, dots);
+        let mut was_present = false;
+
+        // Concurrent insertions have left one dot each, and any one of them would keep the element.
+        if let Some(base) = self.base {
+            for dot in base.dots(element) {
+                // The base still has the dots that this edit has removed. Without this check, a second
+                // removal would report the element as present.
+                if !self.tx.is_superseded(dot) {
+                    self.tx.supersede(dot);
+                    was_present = true;
+                }
+            }
+        }
+
+        // An earlier insertion of this edit must not reach the delta. Its dot is already used, so the delta
+        // lists it as dead. Otherwise the dots that peers have seen of this replica would have a gap.
+        let mut scratch = self.scratch.borrow_mut();
+        if let Some(slot) = scratch.elements.head(element) {
+            let (_, dot) = scratch.elements.take(slot);
+            self.tx.supersede(dot);
+            was_present = true;
+        }
+        was_present
     }
 
-    /// Takes back an insertion or a removal, element by element.
+    /// Returns the elements of the base that still have a dot which the edit has not superseded.
+    fn base_elements(&self) -> impl Iterator<Item = &K> + '_ {
+        self.base.into_iter().flat_map(move |base| {
+            base.elements.heads().filter_map(move |(head, element, _)| {
+                let has_live_dot = base.elements.chain(head).any(|(_, dot)| !self.tx.is_superseded(*dot));
+                has_live_dot.then_some(element)
+            })
+        })
+    }
+
+    /// Undoes the insertions and removals of `change`, element by element.
     fn take_back(&self, change: &Change<'_, OrSet<K>>)
     where
         K: Clone,
     {
-        let elements = change.part(|set| Some(&set.elements));
-        for element in elements.keys() {
-            let room = elements.clear_key(self.tx, element, self.base.map(|base| &base.elements), |dot| *dot);
-            let mut old = elements.removed_at(element).peekable();
-            if room == Room::Free && old.peek().is_some() {
-                let new = self.tx.mint();
-                self.scratch.borrow_mut().elements.add_lacking(element.clone(), new);
-                old.for_each(|old| change.renew(self.tx, *old, new.seq()));
+        let changed = change.part(|set| Some(&set.elements));
+        for element in changed.keys() {
+            // First supersede the dots that the change added. Those of other writers stay.
+            let base = self.base.map(|base| &base.elements);
+            let room = changed.clear_key(self.tx, element, base, |dot| *dot);
+
+            // Then insert the element again if the change superseded dots of it. If the room is not free,
+            // another writer has inserted or removed the element, and the undo must not overrule that.
+            let mut removed_dots = changed.removed_at(element).peekable();
+            if room == Room::Free && removed_dots.peek().is_some() {
+                // A superseded dot never becomes live again, so one new dot stands for all the old ones.
+                let new_dot = self.tx.mint();
+                self.scratch.borrow_mut().elements.add_lacking(element.clone(), new_dot);
+                // Earlier steps of the undo log name the old dots, and must find the new one (I42).
+                for old_dot in removed_dots {
+                    change.renew(self.tx, *old_dot, new_dot.seq());
+                }
             }
         }
     }
 
-    /// Returns the elements of the base that the edit has not removed.
-    fn base_elements(&self) -> impl Iterator<Item = &K> + '_ {
-        let heads =
-            self.base.into_iter().flat_map(|base| base.elements.heads().map(move |head| (base, head)));
-        let seen = heads.filter(|(base, (head, ..))| {
-            base.elements.chain(*head).any(|(_, dot)| !self.tx.is_superseded(*dot))
-        });
-        seen.map(|(_, (_, element, _))| element)
-    }
-
-    #[inline]
-    fn supersede_all<Q: Hash + Eq + ?Sized>(&self, element: &Q) -> bool
+    /// Undoes the change of a set that [only grows](Change::take_back_growth).
+    pub(super) fn take_back_growth(&self, change: &Change<'_, OrSet<K>>)
     where
-        K: Borrow<Q>,
+        K: Clone + 'static,
     {
-        let mut was_in = false;
-        if let Some(base) = self.base {
-            for dot in base.dots(element).filter(|&dot| !self.tx.is_superseded(dot)) {
-                self.tx.supersede(dot);
-                was_in = true;
-            }
-        }
-        let mut scratch = self.scratch.borrow_mut();
-        if let Some(slot) = scratch.elements.head(element) {
-            self.tx.supersede(scratch.elements.take(slot).1);
-            was_in = true;
-        }
-        was_in
+        let base_dots =
+            self.base.into_iter().flat_map(|base| base.iter().flat_map(|element| base.dots(element)));
+        change.take_back_growth(self, self.tx, base_dots);
     }
 }
 
