@@ -1,4 +1,17 @@
-//! The entries of one register or flag.
+//! The live entries of one register or flag, and the rule by which a write replaces them.
+//!
+//! Each write is an entry under a new *dot*, the unique id of that write. It *supersedes* the entries that
+//! its replica has seen, which ends them on every replica. Concurrent writes have not seen each other, so
+//! they all stay, as *siblings*, until a later write supersedes them.
+//!
+//! A [`Place`] keeps the siblings sorted by an [`Order`], and a register shows the first one. The order
+//! depends only on the entries and their dots. So replicas with the same entries show the same value, in
+//! whatever sequence the entries arrived (I3). An entry that loses is kept, because it shows again if a
+//! removal has seen only the winner.
+//!
+//! A [`PlaceEditor`] never changes the place (I6). It reads the *base*, which is the place before the edit,
+//! and puts new entries into a *scratch*, which becomes the delta. Its reads return the scratch first, and
+//! skip the entries of the base that the edit has superseded.
 
 use alloc::vec::Vec;
 use core::cell::RefCell;
@@ -38,8 +51,9 @@ pub trait Order<E>: 'static {
 ///
 /// A write supersedes all entries that it saw. So there is one entry, or one for each concurrent write.
 pub struct Place<E, O> {
-    /// Sorted by `O`.
+    /// The live entries with their dots, sorted by `O`. The first one is the winner.
     siblings: Siblings<E>,
+    /// The function type keeps `Send` and `Sync` independent of `O`, of which no value is stored.
     order: PhantomData<fn() -> O>,
 }
 
@@ -68,11 +82,13 @@ impl<E, O> Place<E, O> {
         self.siblings.first().map(|(_, entry)| entry)
     }
 
+    /// Returns the entry under `dot`, if it is live here.
     #[cfg(feature = "derive")]
     pub(crate) fn get(&self, dot: LocalDot) -> Option<&E> {
         self.siblings.get(dot)
     }
 
+    /// Returns the number of live entries.
     #[cfg(feature = "derive")]
     pub(crate) fn len(&self) -> usize {
         self.siblings.len()
@@ -97,6 +113,7 @@ impl<E, O> Place<E, O> {
 
 impl<E: Clone + 'static, O: Order<E>> Crdt for Place<E, O> {
     type Entry = E;
+    // A position would change with each new sibling, so the place finds an entry by its dot.
     type Slot = ();
     type Scratch = PlaceScratch<E>;
     type Editor<'a> = PlaceEditor<'a, E, O>;
@@ -104,13 +121,15 @@ impl<E: Clone + 'static, O: Order<E>> Crdt for Place<E, O> {
     const HAS_STAMPS: bool = O::HAS_STAMPS;
 
     fn take_in(&mut self, at: &mut At<'_>, dot: LocalDot, entry: E) {
+        // The new entry displaces no other one here. The document takes out those that its writer superseded.
         let ids = at.ids();
-        self.siblings.insert((dot, entry), |(new, entry), (old, sibling)| {
-            O::precedes(ids, (*new, entry), (*old, sibling))
+        self.siblings.insert((dot, entry), |(new_dot, new_entry), (old_dot, old_entry)| {
+            O::precedes(ids, (*new_dot, new_entry), (*old_dot, old_entry))
         });
     }
 
     fn take_out(&mut self, _at: &mut At<'_>, dot: LocalDot, (): ()) {
+        // The others keep their order. If this was the winner, the next sibling now shows.
         self.siblings.remove(dot);
     }
 
@@ -123,6 +142,7 @@ impl<E: Clone + 'static, O: Order<E>> Crdt for Place<E, O> {
     }
 
     fn is_bottom(&self) -> bool {
+        // A removal leaves no tombstone, so a place that shows nothing has no entry.
         self.is_empty()
     }
 
@@ -147,7 +167,12 @@ impl<E: Clone + 'static, O: Order<E>> Crdt for Place<E, O> {
     }
 
     fn contest(&self, _dot: LocalDot, (): ()) -> Option<LocalDot> {
-        if self.siblings.len() > 1 { self.siblings.first().map(|(first, _)| *first) } else { None }
+        // A conflict needs at least two concurrent writes.
+        if self.siblings.len() <= 1 {
+            return None;
+        }
+        let (winner, _) = self.siblings.first()?;
+        Some(*winner)
     }
 
     fn drain(scratch: &mut Self::Scratch, mut out: impl FnMut(u64, E)) {
@@ -168,6 +193,7 @@ impl<E: Clone + 'static, O: Order<E>> Reset for Place<E, O> {
 /// The new entries of a [`Place`]: one, or several that an undo has brought back.
 #[derive(Clone, Debug)]
 pub struct PlaceScratch<E> {
+    /// The winner comes first.
     entries: RefCell<Few<(LocalDot, E)>>,
 }
 
@@ -179,30 +205,42 @@ impl<E> Default for PlaceScratch<E> {
 
 /// Changes a [`Place`] within one update.
 pub struct PlaceEditor<'a, E, O> {
+    /// The place before the edit, or `None` if it has no entry yet, as under a new key of a map.
     base: Option<&'a Place<E, O>>,
+    /// The entries that this edit has written and not replaced again.
     scratch: &'a PlaceScratch<E>,
+    /// Creates the new dots and timestamps, and collects the superseded dots.
     tx: &'a Tx<'a>,
 }
 
 impl<E, O> PlaceEditor<'_, E, O> {
     /// Writes an entry. It replaces all entries that this replica has seen.
     pub fn write(&self, entry: E) {
+        // The seen entries go whatever their rank. Otherwise one that sorts before the new entry would hide
+        // this write from its own writer.
         self.clear();
-        self.scratch.entries.borrow_mut().push((self.tx.mint(), entry));
+
+        let mut written = self.scratch.entries.borrow_mut();
+        debug_assert!(written.is_empty(), "a write replaces the earlier writes of its edit");
+        // The entry under a dot never changes (I2), so each write takes a new dot.
+        written.push((self.tx.mint(), entry));
     }
 
     /// Removes the entries that this replica has seen. A concurrent write stays.
     pub fn clear(&self) {
-        self.fold_seen((), |(), (dot, _)| self.tx.supersede(*dot));
+        // The losers go with the winner. Otherwise the next sibling would show in its place.
+        self.for_each_seen(|dot, _| self.tx.supersede(dot));
+        // An earlier write of this edit must not reach the delta. Its dot is already used, so the delta lists
+        // it as dead.
         self.scratch.entries.borrow_mut().drain(|(dot, _)| self.tx.supersede(dot));
     }
 
     /// Removes the entries of earlier updates for which `keep` returns false.
     #[cfg(feature = "derive")]
     pub(crate) fn retain(&self, keep: impl Fn(&E) -> bool) {
-        self.fold_seen((), |(), (dot, entry)| {
+        self.for_each_seen(|dot, entry| {
             if !keep(entry) {
-                self.tx.supersede(*dot);
+                self.tx.supersede(dot);
             }
         });
     }
@@ -210,9 +248,9 @@ impl<E, O> PlaceEditor<'_, E, O> {
     /// Passes the entries to `read`, including the changes of this update. The edit's own entry comes first,
     /// then the others in order.
     pub fn read<R>(&self, read: impl FnOnce(&[&E]) -> R) -> R {
-        let own = self.scratch.entries.borrow();
-        let mut entries: Vec<&E> = own.iter().map(|(_, entry)| entry).collect();
-        self.fold_seen((), |(), (_, entry)| entries.push(entry));
+        let written = self.scratch.entries.borrow();
+        let mut entries: Vec<&E> = written.iter().map(|(_, entry)| entry).collect();
+        self.for_each_seen(|_, entry| entries.push(entry));
         read(&entries)
     }
 
@@ -222,62 +260,39 @@ impl<E, O> PlaceEditor<'_, E, O> {
     where
         E: Clone,
     {
-        let own = self.scratch.entries.borrow();
-        let written = own.first().map(|(_, entry)| entry);
-        self.fold_seen(written, |first, (_, entry)| first.or(Some(entry))).cloned()
+        // A write of this edit comes first. Without one, the first remaining entry of the base shows.
+        let written = self.scratch.entries.borrow();
+        let first_written = written.first().map(|(_, entry)| entry);
+        self.fold_seen(first_written, |first, _, entry| first.or(Some(entry))).cloned()
     }
 
     /// Returns whether there is no entry, including the changes of this update.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.fold_seen(self.scratch.entries.borrow().is_empty(), |_, _| false)
+        let has_written = !self.scratch.entries.borrow().is_empty();
+        let sees_base_entry = self.fold_seen(false, |_, _, _| true);
+        !has_written && !sees_base_entry
     }
 
-    /// Folds the entries of the base that the edit has not superseded, in order.
-    fn fold_seen<'a, B>(&'a self, start: B, mut each: impl FnMut(B, &'a (LocalDot, E)) -> B) -> B {
-        let (Some(base), tx) = (self.base, self.tx) else { return start };
-        base.siblings.fold(
-            start,
-            |folded, entry| {
-                if tx.is_superseded(entry.0) { folded } else { each(folded, entry) }
-            },
-        )
-    }
-}
-
-impl<E: Clone, O: Order<E>> PlaceEditor<'_, E, O> {
-    /// Takes back the change of a register that [only grows](Change::take_back_growth).
-    pub(crate) fn take_back_growth(&self, change: &Change<'_, Place<E, O>>)
-    where
-        E: 'static,
-    {
-        let there = || self.base.into_iter().flat_map(Place::dots);
-        change.take_back_growth(self, self.tx, there());
-        // A value that has replaced that of another user stands for it.
-        if change.removed().into_iter().flat_map(Place::dots).any(|dot| change.was_shared(dot)) {
-            there()
-                .filter(|dot| !self.tx.is_superseded(*dot))
-                .for_each(|dot| change.share(self.tx.ids().dot(dot)));
-        }
+    /// Calls `each` with the entries of the base that the edit sees, in order.
+    fn for_each_seen<'a>(&'a self, mut each: impl FnMut(LocalDot, &'a E)) {
+        self.fold_seen((), |(), dot, entry| each(dot, entry));
     }
 
-    /// Removes the entries that the change wrote. The replaced entries come back with their old stamps.
-    fn take_back(&self, change: &Change<'_, Place<E, O>>) {
-        let added = change.added().into_iter().flat_map(Place::dots);
-        let room = change.clear(self.tx, added, self.base.into_iter().flat_map(Place::dots));
-        let latest = self.fold_seen(None, |latest, (_, entry)| O::stamp(entry).max(latest));
-        let removed = change.removed().into_iter().flat_map(|place| place.siblings.iter().rev());
-        // The first one gets the largest dot, so that they keep their order.
-        for (old, mut entry) in removed.cloned() {
-            if room.is_tie(O::stamp(&entry), latest) {
-                O::break_tie(&mut entry);
+    /// Folds the entries of the base that the edit sees, in order.
+    ///
+    /// This is a fold, because an iterator over many siblings would allocate.
+    fn fold_seen<'a, B>(&'a self, start: B, mut each: impl FnMut(B, LocalDot, &'a E) -> B) -> B {
+        let Some(base) = self.base else { return start };
+        let tx = self.tx;
+        base.siblings.fold(start, |folded, (dot, entry)| {
+            // The base keeps superseded entries until the delta is merged. Without this check, the edit
+            // would read a value that it has just replaced or removed.
+            if tx.is_superseded(*dot) {
+                return folded;
             }
-            if room.admits(O::stamp(&entry), latest) {
-                let new = self.tx.mint();
-                change.renew(self.tx, old, new.seq());
-                self.scratch.entries.borrow_mut().insert(0, (new, entry));
-            }
-        }
+            each(folded, *dot, entry)
+        })
     }
 }
 
@@ -285,9 +300,72 @@ impl<E, O: Order<E>> PlaceEditor<'_, E, O> {
     /// Returns a timestamp for a write. It is larger than the timestamps of all entries here.
     #[must_use]
     pub fn stamp(&self) -> Stamp {
-        let latest =
-            |base: &Place<E, O>| base.siblings.fold(None, |last, (_, entry)| O::stamp(entry).max(last));
-        self.tx.stamp(self.base.and_then(latest))
+        // The local clock can be behind that of an earlier writer. With a smaller timestamp, the new entry
+        // could lose against a concurrent one that the replaced entry had beaten.
+        //
+        // Every sibling counts, because an order can put an entry first that is not the latest.
+        let latest = self
+            .base
+            .and_then(|base| base.siblings.fold(None, |latest, (_, entry)| O::stamp(entry).max(latest)));
+        let stamp = self.tx.stamp(latest);
+        // The two are equal only if the timestamps have saturated.
+        debug_assert!(Some(stamp) >= latest, "a write is never older than an entry that it replaces");
+        stamp
+    }
+}
+
+impl<E: Clone, O: Order<E>> PlaceEditor<'_, E, O> {
+    /// Undoes `change`: removes the entries that it wrote, and writes the replaced ones again.
+    ///
+    /// These keep their old timestamps, so they lose against a concurrent write as if they had never been
+    /// replaced (I40).
+    fn take_back(&self, change: &Change<'_, Place<E, O>>) {
+        // First supersede the entries that the change added. `room` tells whether others have written here,
+        // which limits the entries that may come back.
+        let added_dots = change.added().into_iter().flat_map(Place::dots);
+        let room = change.clear(self.tx, added_dots, self.base_dots());
+        let latest_remaining = self.fold_seen(None, |latest, _, entry| O::stamp(entry).max(latest));
+
+        // Then restore the removed entries, from the last to the first. The former winner so gets the largest
+        // dot, and still wins if the dots decide the order.
+        let removed = change.removed().into_iter().flat_map(|place| place.siblings.iter().rev());
+        for (old_dot, mut entry) in removed.cloned() {
+            // Writers without a clock often have equal timestamps. The restored entry wins such a tie.
+            if room.is_tie(O::stamp(&entry), latest_remaining) {
+                O::break_tie(&mut entry);
+            }
+            // An entry stays away if another writer may have replaced it too.
+            if room.admits(O::stamp(&entry), latest_remaining) {
+                // A superseded dot never becomes live again. Earlier steps of the undo log name the old dot,
+                // and must find the new one (I42).
+                let new_dot = self.tx.mint();
+                change.renew(self.tx, old_dot, new_dot.seq());
+                self.scratch.entries.borrow_mut().insert(0, (new_dot, entry));
+            }
+        }
+    }
+
+    /// Undoes the change of a register that [only grows](Change::take_back_growth).
+    pub(crate) fn take_back_growth(&self, change: &Change<'_, Place<E, O>>)
+    where
+        E: 'static,
+    {
+        change.take_back_growth(self, self.tx, self.base_dots());
+
+        // A value that has replaced that of another user stands for it. Without the mark as shared, the undo
+        // of an earlier step would remove that user's contribution with the value.
+        let has_replaced_shared =
+            change.removed().into_iter().flat_map(Place::dots).any(|dot| change.was_shared(dot));
+        if has_replaced_shared {
+            for dot in self.base_dots().filter(|dot| !self.tx.is_superseded(*dot)) {
+                change.share(self.tx.ids().dot(dot));
+            }
+        }
+    }
+
+    /// Returns all dots of the base, including those that the edit has superseded.
+    fn base_dots(&self) -> impl Iterator<Item = LocalDot> + '_ {
+        self.base.into_iter().flat_map(Place::dots)
     }
 }
 
