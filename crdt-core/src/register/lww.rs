@@ -1,4 +1,11 @@
-//! The register in which the last write wins.
+//! The register in which the last write wins, and the order that defines "last".
+//!
+//! A write supersedes the values that its replica has seen, whatever their timestamps. That rule belongs to
+//! [`Place`]. So clocks decide only between concurrent writes, which all stay in the place.
+//!
+//! This file decides which of those shows: the one with the largest timestamp, and on a tie the one with the
+//! largest *dot*, the unique id of a write. No two writes have the same dot, so the order is total. It uses
+//! nothing that differs between replicas, so all of them pick the same winner (I3).
 
 use super::Stamped;
 use super::stamped::stamped_register;
@@ -36,9 +43,12 @@ use crate::view::{Ids, LocalDot, Order, Place, PlaceEditor, view_through};
 #[doc(alias("last-write-wins register", "LWWReg"))]
 #[derive(Clone)]
 pub struct LwwRegister<V> {
+    /// The value that shows, then the concurrent values that lost.
     inner: Place<Stamped<V>, Latest>,
 }
 
+// The reads, the editor and `Crdt` are those of every register with timestamps. `get` returns the first value
+// of the place, and `set` writes one with a timestamp above all that are there.
 stamped_register!([V: Clone + 'static] LwwRegister, LwwRegisterEditor, Latest);
 
 /// Sorts the larger timestamp first, then the larger dot.
@@ -46,8 +56,13 @@ stamped_register!([V: Clone + 'static] LwwRegister, LwwRegisterEditor, Latest);
 pub struct Latest;
 
 impl<V> Order<Stamped<V>> for Latest {
-    fn precedes(ids: &Ids, new: (LocalDot, &Stamped<V>), old: (LocalDot, &Stamped<V>)) -> bool {
-        outranks(ids, (new.1.stamp, new.0), (old.1.stamp, old.0))
+    fn precedes(
+        ids: &Ids,
+        (new_dot, new): (LocalDot, &Stamped<V>),
+        (old_dot, old): (LocalDot, &Stamped<V>),
+    ) -> bool {
+        // The values have no part in the order, so they need no `Ord`.
+        outranks(ids, (new.stamp, new_dot), (old.stamp, old_dot))
     }
 
     fn stamp(entry: &Stamped<V>) -> Option<Stamp> {
@@ -55,12 +70,23 @@ impl<V> Order<Stamped<V>> for Latest {
     }
 
     fn break_tie(entry: &mut Stamped<V>) {
+        // The smallest step wins the tie, and overtakes no write with a later timestamp (I40).
         entry.stamp = entry.stamp.next();
     }
 }
 
-/// Returns whether the first timestamp and dot win over the second ones. The order is timestamp, replica id,
-/// sequence number.
-pub(crate) fn outranks(ids: &Ids, new: (Stamp, LocalDot), old: (Stamp, LocalDot)) -> bool {
-    new.0.cmp(&old.0).then_with(|| ids.dot(new.1).cmp(&ids.dot(old.1))).is_gt()
+/// Returns whether the first write wins over the second one. Each is given by its timestamp and its dot.
+///
+/// The larger timestamp wins, then the larger replica id, then the larger sequence number.
+pub(crate) fn outranks(
+    ids: &Ids,
+    (stamp, dot): (Stamp, LocalDot),
+    (rival_stamp, rival_dot): (Stamp, LocalDot),
+) -> bool {
+    if stamp != rival_stamp {
+        return stamp > rival_stamp;
+    }
+    // A `LocalDot` names its replica by a position in this document's table of ids, and other documents have
+    // other positions. Only the whole dots compare the same everywhere.
+    ids.dot(dot) > ids.dot(rival_dot)
 }
