@@ -1,4 +1,18 @@
-//! The map of last-write-wins registers.
+//! The map in which the last write of each key wins.
+//!
+//! Each write is an entry under a new *dot*, the unique id of that write. It *supersedes* the writes of its key
+//! that its replica has seen, which ends them on every replica. Concurrent writes all stay, and the one with
+//! the largest timestamp and dot is the *winner*. A removal is a write without a value, a *tombstone*, so it
+//! can beat an older insertion that arrives later.
+//!
+//! [`LwwMap`] only indexes the live entries, and keeps two invariants:
+//!
+//! - The writes of a key form a chain that is sorted by [`outranks`]. So its *head* is the winner, in whatever
+//!   order the writes arrived (I3).
+//! - `len` is the number of chains whose head has a value.
+//!
+//! [`LwwMapEditor`] never changes the map (I6). It reads the *base*, which is the map before the edit, and puts
+//! new writes into a *scratch* map, which becomes the delta.
 
 mod undo;
 
@@ -45,21 +59,38 @@ use crate::view::{At, Change, Crdt, Ids, Keyed, LocalDot, Look, Reset, Tx};
 #[doc(alias("last-write-wins map", "dictionary"))]
 #[derive(Clone)]
 pub struct LwwMap<K, V> {
-    /// The winner of each key comes first. An entry without a value is a tombstone.
-    cells: Keyed<K, Cell<V>>,
-    /// The number of keys that have a value.
+    /// The live writes of each key, with the winner first.
+    writes: Keyed<K, Write<V>>,
+    /// The number of keys whose winner has a value. `writes` also counts the keys with a tombstone.
     len: usize,
 }
 
+/// One insertion or removal of a key.
 #[derive(Clone)]
-struct Cell<V> {
+struct Write<V> {
     dot: LocalDot,
-    written: Stamped<Option<V>>,
+    /// The timestamp and the value. A tombstone has no value.
+    stamped: Stamped<Option<V>>,
+}
+
+impl<V> Write<V> {
+    fn value(&self) -> Option<&V> {
+        self.stamped.value.as_ref()
+    }
+
+    fn has_value(&self) -> bool {
+        self.stamped.value.is_some()
+    }
+
+    /// Returns the parts that [`outranks`] compares.
+    fn rank(&self) -> (Stamp, LocalDot) {
+        (self.stamped.stamp, self.dot)
+    }
 }
 
 impl<K, V> Default for LwwMap<K, V> {
     fn default() -> Self {
-        Self { cells: Keyed::default(), len: 0 }
+        Self { writes: Keyed::default(), len: 0 }
     }
 }
 
@@ -78,7 +109,7 @@ impl<K, V> LwwMap<K, V> {
 
     /// Iterates over the keys and their values. The order can differ between replicas.
     pub fn iter(&self) -> impl Iterator<Item = (&K, &V)> + '_ {
-        self.cells.heads().filter_map(|(_, key, cell)| Some((key, cell.written.value.as_ref()?)))
+        self.writes.heads().filter_map(|(_, key, winner)| Some((key, winner.value()?)))
     }
 
     /// Iterates over the keys that have a value.
@@ -93,7 +124,7 @@ impl<K, V> LwwMap<K, V> {
 
     /// Iterates over the keys with several live writes. Returns the number of writes with each key.
     pub fn conflicts(&self) -> impl Iterator<Item = (&K, usize)> + '_ {
-        let counted = self.cells.heads().map(|(slot, key, _)| (key, self.cells.chain(slot).count()));
+        let counted = self.writes.heads().map(|(slot, key, _)| (key, self.writes.chain(slot).count()));
         counted.filter(|(_, count)| *count > 1)
     }
 }
@@ -105,7 +136,8 @@ impl<K: Hash + Eq, V> LwwMap<K, V> {
     where
         K: Borrow<Q>,
     {
-        self.winner(key)?.written.value.as_ref()
+        // Only the winner counts. If it is a tombstone, it hides the values behind it.
+        self.winner(key)?.value()
     }
 
     /// Returns whether the key has a value.
@@ -122,7 +154,7 @@ impl<K: Hash + Eq, V> LwwMap<K, V> {
     where
         K: Borrow<Q>,
     {
-        self.chain(key).map(|cell| cell.written.value.as_ref())
+        self.chain(key).map(Write::value)
     }
 
     /// Returns the time of the last write or removal of a key.
@@ -131,68 +163,86 @@ impl<K: Hash + Eq, V> LwwMap<K, V> {
     where
         K: Borrow<Q>,
     {
-        Some(self.winner(key)?.written.stamp)
+        Some(self.winner(key)?.stamped.stamp)
     }
 
-    fn winner<Q: Hash + Eq + ?Sized>(&self, key: &Q) -> Option<&Cell<V>>
+    /// Returns the write of a key that shows. It can be a tombstone.
+    fn winner<Q: Hash + Eq + ?Sized>(&self, key: &Q) -> Option<&Write<V>>
     where
         K: Borrow<Q>,
     {
-        Some(self.cells.find(key)?.1)
+        let (_, winner) = self.writes.find(key)?;
+        Some(winner)
     }
 
-    fn chain<Q: Hash + Eq + ?Sized>(&self, key: &Q) -> impl Iterator<Item = &Cell<V>> + '_
+    /// Returns the live writes of a key, from the winner down.
+    fn chain<Q: Hash + Eq + ?Sized>(&self, key: &Q) -> impl Iterator<Item = &Write<V>> + '_
     where
         K: Borrow<Q>,
     {
-        self.cells.chain_of(key).map(|(_, cell)| cell)
+        self.writes.chain_of(key).map(|(_, write)| write)
     }
 
-    fn add(&mut self, ids: &Ids, key: K, cell: Cell<V>) -> u32 {
-        let rank = (cell.written.stamp, cell.dot);
-        let slot = self.cells.add(key, cell, |old| outranks(ids, rank, (old.written.stamp, old.dot)));
-        if self.cells.is_head(slot) {
-            self.len = self.len + self.counts(slot) - self.counts_behind(slot);
+    /// Adds a write at its rank in the chain of its key. Returns its slot.
+    fn add(&mut self, ids: &Ids, key: K, write: Write<V>) -> u32 {
+        // A write that loses is kept too. It shows if the winner is superseded by an edit that has not seen it.
+        let rank = write.rank();
+        let slot = self.writes.add(key, write, |rival| outranks(ids, rank, rival.rank()));
+        // Only a new winner can change whether the key has a value.
+        if self.writes.is_head(slot) {
+            self.count_new_winner(slot);
         }
         slot
     }
 
-    /// Adds the only write of a key.
+    /// Adds a write without a search for its key. The key must have no other write.
     #[inline]
-    fn add_lacking(&mut self, key: K, cell: Cell<V>) {
-        self.len += usize::from(cell.written.value.is_some());
-        self.cells.add_lacking(key, cell);
+    fn add_first(&mut self, key: K, write: Write<V>) {
+        self.len += usize::from(write.has_value());
+        self.writes.add_lacking(key, write);
     }
 
-    /// Adds a write that wins over the others of its key.
-    fn add_winner(&mut self, key: K, cell: Cell<V>) {
-        let slot = self.cells.add(key, cell, |_| true);
-        self.len = self.len + self.counts(slot) - self.counts_behind(slot);
+    /// Adds a write before all others of its key, without a comparison.
+    fn add_winner(&mut self, key: K, write: Write<V>) {
+        let slot = self.writes.add(key, write, |_| true);
+        self.count_new_winner(slot);
     }
 
-    fn take(&mut self, slot: u32) -> Cell<V> {
-        if self.cells.is_head(slot) {
-            self.len = self.len + self.counts_behind(slot) - self.counts(slot);
+    /// Updates `len` after the write in `head` has displaced the previous winner of its key, if there was one.
+    #[inline]
+    fn count_new_winner(&mut self, head: u32) {
+        self.len = self.len + self.values_in(head) - self.values_in_runner_up(head);
+    }
+
+    /// Removes and returns the write in `slot`.
+    fn take(&mut self, slot: u32) -> Write<V> {
+        // If the winner goes, the runner-up decides whether the key has a value. This reads the chain, so it
+        // must come before the removal.
+        if self.writes.is_head(slot) {
+            self.len = self.len + self.values_in_runner_up(slot) - self.values_in(slot);
         }
-        self.cells.take(slot).1
+        let (_, write) = self.writes.take(slot);
+        write
     }
 }
 
 impl<K, V> LwwMap<K, V> {
     /// Returns the write in `slot` with its key.
     pub(crate) fn write(&self, slot: u32) -> (&K, &Stamped<Option<V>>) {
-        let (key, cell) = self.cells.get(slot);
-        (key, &cell.written)
+        let (key, write) = self.writes.get(slot);
+        (key, &write.stamped)
     }
 
-    /// Returns 1 if the write in `slot` is a value, and 0 for a tombstone.
-    fn counts(&self, slot: u32) -> usize {
-        usize::from(self.cells.get(slot).1.written.value.is_some())
+    /// Returns 1 if the write in `slot` has a value, and 0 for a tombstone.
+    fn values_in(&self, slot: u32) -> usize {
+        let (_, write) = self.writes.get(slot);
+        usize::from(write.has_value())
     }
 
-    /// Returns the same for the second write of a key, which shows if the first one goes.
-    fn counts_behind(&self, head: u32) -> usize {
-        self.cells.chain(head).nth(1).map_or(0, |(next, _)| self.counts(next))
+    /// Returns the same for the write directly behind the winner in `head`, or 0 if there is none.
+    fn values_in_runner_up(&self, head: u32) -> usize {
+        debug_assert!(self.writes.is_head(head), "only a change of the winner changes the length");
+        self.writes.chain(head).nth(1).map_or(0, |(runner_up, _)| self.values_in(runner_up))
     }
 }
 
@@ -218,8 +268,8 @@ impl<K: Hash + Eq + Clone + 'static, V: Clone + 'static> Crdt for LwwMap<K, V> {
     type Scratch = RefCell<Self>;
     type Editor<'a> = LwwMapEditor<'a, K, V>;
 
-    fn take_in(&mut self, at: &mut At<'_>, dot: LocalDot, (key, written): Self::Entry) -> u32 {
-        self.add(at.ids(), key, Cell { dot, written })
+    fn take_in(&mut self, at: &mut At<'_>, dot: LocalDot, (key, stamped): Self::Entry) -> u32 {
+        self.add(at.ids(), key, Write { dot, stamped })
     }
 
     fn take_out(&mut self, _at: &mut At<'_>, _dot: LocalDot, slot: u32) {
@@ -227,16 +277,19 @@ impl<K: Hash + Eq + Clone + 'static, V: Clone + 'static> Crdt for LwwMap<K, V> {
     }
 
     fn entry_at(&self, _at: Look<'_>, _dot: LocalDot, slot: u32) -> Self::Entry {
-        let (key, written) = self.write(slot);
-        (key.clone(), written.clone())
+        let (key, stamped) = self.write(slot);
+        (key.clone(), stamped.clone())
     }
 
     fn siblings(&self, _dot: LocalDot, slot: u32, each: &mut dyn FnMut(LocalDot)) {
-        self.cells.chain_around(slot).for_each(|(_, cell)| each(cell.dot));
+        for (_, write) in self.writes.chain_around(slot) {
+            each(write.dot);
+        }
     }
 
     fn is_bottom(&self) -> bool {
-        self.cells.is_empty()
+        // Tombstones are entries too. A map that has only those reads as empty, but must not be dropped.
+        self.writes.is_empty()
     }
 
     fn is_empty(&self) -> bool {
@@ -244,11 +297,11 @@ impl<K: Hash + Eq + Clone + 'static, V: Clone + 'static> Crdt for LwwMap<K, V> {
     }
 
     fn heap_bytes(&self) -> usize {
-        self.cells.heap_bytes()
+        self.writes.heap_bytes()
     }
 
-    fn stamp((_, written): &Self::Entry) -> Option<Stamp> {
-        Some(written.stamp)
+    fn stamp((_, stamped): &Self::Entry) -> Option<Stamp> {
+        Some(stamped.stamp)
     }
 
     fn edit<'a>(base: Option<&'a Self>, scratch: &'a Self::Scratch, tx: &'a Tx<'a>) -> Self::Editor<'a> {
@@ -260,24 +313,28 @@ impl<K: Hash + Eq + Clone + 'static, V: Clone + 'static> Crdt for LwwMap<K, V> {
     }
 
     fn contest(&self, _dot: LocalDot, slot: u32) -> Option<LocalDot> {
-        // Most keys have a single write. Then no lookup is necessary.
-        if self.cells.is_head(slot) && self.cells.chain(slot).nth(1).is_none() {
+        // Most keys have a single write, and so no conflict. This test needs no lookup of the key.
+        if self.writes.is_head(slot) && self.writes.chain(slot).nth(1).is_none() {
             return None;
         }
-        self.cells.chain_around(slot).next().map(|(_, winner)| winner.dot)
+        self.writes.chain_around(slot).next().map(|(_, winner)| winner.dot)
     }
 
     fn tombstones(&self, each: &mut dyn FnMut(&[LocalDot])) {
         let mut dots = Vec::new();
-        for (slot, ..) in self.cells.heads().filter(|(_, _, winner)| winner.written.value.is_none()) {
+        for (head, _, winner) in self.writes.heads() {
+            if winner.has_value() {
+                continue;
+            }
+            // The writes that lost must go with the tombstone. Otherwise one of them would bring the key back.
             dots.clear();
-            dots.extend(self.cells.chain(slot).map(|(_, cell)| cell.dot));
+            dots.extend(self.writes.chain(head).map(|(_, write)| write.dot));
             each(&dots);
         }
     }
 
     fn drain(scratch: &mut Self::Scratch, mut out: impl FnMut(u64, Self::Entry)) {
-        scratch.get_mut().cells.drain(|key, cell| out(cell.dot.seq(), (key, cell.written)));
+        scratch.get_mut().writes.drain(|key, write| out(write.dot.seq(), (key, write.stamped)));
     }
 
     fn take_back(editor: &Self::Editor<'_>, change: &Change<'_, Self>) {
@@ -287,14 +344,18 @@ impl<K: Hash + Eq + Clone + 'static, V: Clone + 'static> Crdt for LwwMap<K, V> {
 
 impl<K: Hash + Eq + Clone + 'static, V: Clone + 'static> Reset for LwwMap<K, V> {
     fn reset(editor: &Self::Editor<'_>) {
-        editor.forget_all();
+        // Unlike `clear`, this writes no tombstones. They would beat concurrent writes, which a reset must keep.
+        editor.supersede_all();
     }
 }
 
 /// Changes an [`LwwMap`] within one update.
 pub struct LwwMapEditor<'a, K, V> {
+    /// The map before the edit, or `None` if it has no entry yet. It keeps the writes that the edit supersedes.
     base: Option<&'a LwwMap<K, V>>,
+    /// The writes of this edit. Only an undo puts more than one under a key.
     scratch: &'a RefCell<LwwMap<K, V>>,
+    /// Creates the new dots and timestamps, and collects the superseded dots.
     tx: &'a Tx<'a>,
 }
 
@@ -316,16 +377,19 @@ impl<K: Hash + Eq, V> LwwMapEditor<'_, K, V> {
         K: Borrow<Q>,
         Q: Hash + Eq + ToOwned<Owned = K> + ?Sized,
     {
-        let present = self.contains_key(key);
-        if present {
-            self.write(key.to_owned(), None);
+        // A tombstone for an absent key would take memory, and could beat a concurrent insertion.
+        if !self.contains_key(key) {
+            return false;
         }
-        present
+        self.write(key.to_owned(), None);
+        true
     }
 
     /// Writes all these keys and values.
     pub fn extend(&self, pairs: impl IntoIterator<Item = (K, V)>) {
-        pairs.into_iter().for_each(|(key, value)| self.insert(key, value));
+        for (key, value) in pairs {
+            self.insert(key, value);
+        }
     }
 
     /// Removes the keys for which `keep` returns false, each by a write with a timestamp.
@@ -347,7 +411,9 @@ impl<K: Hash + Eq, V> LwwMapEditor<'_, K, V> {
     where
         K: Clone,
     {
-        self.keys().into_iter().for_each(|key| self.write(key, None));
+        for key in self.keys() {
+            self.write(key, None);
+        }
     }
 
     /// Returns a copy of the value of a key, including the changes of this update.
@@ -373,6 +439,7 @@ impl<K: Hash + Eq, V> LwwMapEditor<'_, K, V> {
     /// key.
     #[must_use]
     pub fn len(&self) -> usize {
+        // No key counts twice, because a write supersedes the key's writes in the base.
         self.base_keys().count() + self.scratch.borrow().len()
     }
 
@@ -410,69 +477,81 @@ impl<K: Hash + Eq, V> LwwMapEditor<'_, K, V> {
         V: Clone,
     {
         self.keys().into_iter().filter_map(|key| {
+            // The caller's loop may have removed the key since the copy.
             let value = self.get(&key)?;
             Some((key, value))
         })
     }
 
-    /// Returns the keys of the base that still have a value for this edit. Keys that the edit has written
-    /// itself are not among them.
-    fn base_keys(&self) -> impl Iterator<Item = &K> + '_ {
-        let heads = self.base.into_iter().flat_map(|base| base.cells.heads().map(move |head| (base, head)));
-        let seen = heads.filter(|(base, (head, ..))| {
-            let mut cells = base.cells.chain(*head).map(|(_, cell)| cell);
-            cells
-                .find(|cell| !self.tx.is_superseded(cell.dot))
-                .is_some_and(|cell| cell.written.value.is_some())
-        });
-        seen.map(|(_, (_, key, _))| key)
+    /// Writes a value, or a tombstone for `None`, in place of all writes of the key that the edit sees.
+    #[inline]
+    fn write(&self, key: K, value: Option<V>) {
+        let previous_stamp = self.supersede_key(&key);
+        let dot = self.tx.mint();
+        // The local clock can be behind that of the previous winner. With a smaller timestamp, this write could
+        // lose against a concurrent one that the previous winner had beaten.
+        let stamp = self.tx.stamp(previous_stamp);
+        debug_assert!(Some(stamp) >= previous_stamp, "a write is never older than the one that it replaces");
+        self.scratch.borrow_mut().add_first(key, Write { dot, stamped: Stamped { stamp, value } });
     }
 
+    /// Supersedes the writes of a key in the base and in the scratch. Returns the timestamp of the base's winner.
+    fn supersede_key(&self, key: &K) -> Option<Stamp> {
+        // The losers go with the winner, which resolves their conflict. The first write has the largest timestamp.
+        let mut winner_stamp = None;
+        for write in self.base.into_iter().flat_map(|base| base.chain(key)) {
+            winner_stamp = winner_stamp.or(Some(write.stamped.stamp));
+            self.tx.supersede(write.dot);
+        }
+
+        // An earlier write of this edit must not reach the delta. Its dot is already used, so the delta lists it
+        // as dead.
+        let mut scratch = self.scratch.borrow_mut();
+        if let Some(slot) = scratch.writes.head(key) {
+            self.tx.supersede(scratch.take(slot).dot);
+        }
+        winner_stamp
+    }
+
+    /// Supersedes every write that the edit sees, including tombstones and its own writes.
+    fn supersede_all(&self) {
+        if let Some(base) = self.base {
+            for (head, ..) in base.writes.heads() {
+                for (_, write) in base.writes.chain(head) {
+                    self.tx.supersede(write.dot);
+                }
+            }
+        }
+        // `take` leaves a new map, so the length of the scratch is zero again too.
+        let mut scratch = self.scratch.take();
+        scratch.writes.drain(|_, write| self.tx.supersede(write.dot));
+    }
+
+    /// Passes the value of a key to `read`, if the key has one for this edit.
     fn read<Q: Hash + Eq + ?Sized, R>(&self, key: &Q, read: impl Fn(&V) -> R) -> Option<R>
     where
         K: Borrow<Q>,
     {
+        // A write of this edit decides, even a tombstone. Without one, the winner is the first write of the base
+        // that the edit has not superseded.
         let scratch = self.scratch.borrow();
-        let written = scratch.winner(key);
-        let winner = written.or_else(|| {
-            let mut seen = self.base.into_iter().flat_map(|base| base.chain(key));
-            seen.find(|cell| !self.tx.is_superseded(cell.dot))
+        let winner = scratch.winner(key).or_else(|| {
+            let mut base_writes = self.base.into_iter().flat_map(|base| base.chain(key));
+            base_writes.find(|write| !self.tx.is_superseded(write.dot))
         });
-        winner?.written.value.as_ref().map(read)
+        winner?.value().map(read)
     }
 
-    /// Writes a key. This supersedes all its writes that this replica has seen.
-    #[inline]
-    fn write(&self, key: K, value: Option<V>) {
-        let above = self.forget(&key);
-        let (dot, stamp) = (self.tx.mint(), self.tx.stamp(above));
-        let cell = Cell { dot, written: Stamped { stamp, value } };
-        self.scratch.borrow_mut().add_lacking(key, cell);
-    }
-
-    /// Supersedes all writes of the key that this replica has seen. Returns the timestamp of the base's
-    /// winner.
-    fn forget(&self, key: &K) -> Option<Stamp> {
-        let mut winner = None;
-        for cell in self.base.into_iter().flat_map(|base| base.chain(key)) {
-            winner = winner.or(Some(cell.written.stamp));
-            self.tx.supersede(cell.dot);
-        }
-        let mut scratch = self.scratch.borrow_mut();
-        if let Some(slot) = scratch.cells.head(key) {
-            self.tx.supersede(scratch.take(slot).dot);
-        }
-        winner
-    }
-
-    fn forget_all(&self) {
-        if let Some(base) = self.base {
-            for (head, ..) in base.cells.heads() {
-                base.cells.chain(head).for_each(|(_, cell)| self.tx.supersede(cell.dot));
-            }
-        }
-        let mut scratch = self.scratch.take();
-        scratch.cells.drain(|_, cell| self.tx.supersede(cell.dot));
+    /// Returns the keys whose first remaining write in the base has a value. A key that the edit has written has
+    /// no remaining write there.
+    fn base_keys(&self) -> impl Iterator<Item = &K> + '_ {
+        self.base.into_iter().flat_map(move |base| {
+            base.writes.heads().filter_map(move |(head, key, _)| {
+                let (_, winner) =
+                    base.writes.chain(head).find(|(_, write)| !self.tx.is_superseded(write.dot))?;
+                winner.has_value().then_some(key)
+            })
+        })
     }
 }
 

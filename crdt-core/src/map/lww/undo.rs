@@ -3,7 +3,7 @@
 use alloc::vec::Vec;
 use core::hash::Hash;
 
-use super::{Cell, LwwMap, LwwMapEditor};
+use super::{LwwMap, LwwMapEditor, Write};
 use crate::view::Change;
 
 impl<K: Hash + Eq, V> LwwMapEditor<'_, K, V> {
@@ -13,23 +13,26 @@ impl<K: Hash + Eq, V> LwwMapEditor<'_, K, V> {
         K: Clone,
         V: Clone,
     {
-        let cells = change.part(|map| Some(&map.cells));
-        for key in cells.keys() {
-            let there = self.base.map(|base| &base.cells);
-            let room = cells.clear_key(self.tx, key, there, |cell| cell.dot);
-            let others = there.into_iter().flat_map(|there| there.chain_of(key));
-            let others = others.filter(|(_, cell)| !self.tx.is_superseded(cell.dot));
-            let latest = others.map(|(_, cell)| cell.written.stamp).max();
-            // The winner gets the largest dot, so that they keep their order.
-            for Cell { dot: old, written } in cells.removed_at(key).collect::<Vec<_>>().into_iter().rev() {
-                let mut written = written.clone();
-                if room.is_tie(Some(written.stamp), latest) {
-                    written.stamp = written.stamp.next();
+        let changed = change.part(|map| Some(&map.writes));
+        for key in changed.keys() {
+            // First supersede the writes that the change added. `room` tells whether others have written the key.
+            let base = self.base.map(|base| &base.writes);
+            let room = changed.clear_key(self.tx, key, base, |write| write.dot);
+            let base_writes = base.into_iter().flat_map(|base| base.chain_of(key));
+            let remaining = base_writes.filter(|(_, write)| !self.tx.is_superseded(write.dot));
+            let latest_remaining = remaining.map(|(_, write)| write.stamped.stamp).max();
+
+            // Then restore the removed writes. The winner gets the largest dot, so that they keep their order.
+            let removed: Vec<_> = changed.removed_at(key).collect();
+            for old in removed.into_iter().rev() {
+                let mut stamped = old.stamped.clone();
+                if room.is_tie(Some(stamped.stamp), latest_remaining) {
+                    stamped.stamp = stamped.stamp.next();
                 }
-                if room.admits(Some(written.stamp), latest) {
+                if room.admits(Some(stamped.stamp), latest_remaining) {
                     let dot = self.tx.mint();
-                    change.renew(self.tx, *old, dot.seq());
-                    self.scratch.borrow_mut().add_winner(key.clone(), Cell { dot, written });
+                    change.renew(self.tx, old.dot, dot.seq());
+                    self.scratch.borrow_mut().add_winner(key.clone(), Write { dot, stamped });
                 }
             }
         }
