@@ -1,4 +1,12 @@
 //! The counter that only grows.
+//!
+//! Each replica keeps a running total of its own additions, a *run*, and each addition replaces the entry with
+//! that total. No replica adds to the run of another one, so concurrent additions never conflict. A duplicate
+//! of an update does not count twice, because totals replace each other. The value is the sum of all runs,
+//! without the parts that resets have taken.
+//!
+//! The module `runs` has these rules. This file offers only their increments, so the value falls only by a
+//! reset or a removal.
 
 use core::fmt;
 
@@ -37,6 +45,7 @@ use crate::view::{At, Change, Crdt, LocalDot, Look, Reset, Tx};
 #[doc(alias = "grow-only counter")]
 #[derive(Clone, Default)]
 pub struct GCounter {
+    /// The running totals of all writers, and the parts of them that resets have taken.
     runs: Runs,
 }
 
@@ -44,7 +53,8 @@ impl GCounter {
     /// Returns the sum. The time does not grow with the number of writers.
     #[must_use]
     pub fn value(&self) -> u128 {
-        self.runs.totals().0
+        // The entries have a sum of decrements too, but the editor of this type writes none.
+        self.runs.totals().plus
     }
 
     /// Returns whether the value is empty: there was no increment, or all were removed.
@@ -60,7 +70,9 @@ impl fmt::Debug for GCounter {
     }
 }
 
-counter_of_runs!(GCounter, GCounterEditor, false);
+// This implements `Crdt` and `Reset`. An undo cannot subtract here, so it leaves the increments, unless they go
+// with their key or item.
+counter_of_runs!(GCounter, GCounterEditor, can_fall: false);
 
 /// Changes a [`GCounter`] within one update.
 #[derive(Clone, Copy)]
@@ -72,19 +84,22 @@ impl GCounterEditor<'_> {
     /// Adds `amount`. Zero changes and sends nothing.
     #[doc(alias("increment", "inc"))]
     pub fn add(&self, amount: u64) {
-        self.runs.step(amount, 0);
+        // The delta carries the new total of the run, not `amount`. So it also covers earlier deltas of the run that are late.
+        self.runs.increment(amount);
     }
 
     /// Returns the sum, including the changes of this update.
     #[must_use]
     pub fn value(&self) -> u128 {
-        self.runs.totals().0
+        self.runs.totals().plus
     }
 
     /// Removes the increments that this replica has seen. Concurrent increments stay completely.
     ///
     /// If deltas arrive out of order, another replica can show removed increments until the missing delta arrives.
     pub fn reset(&self) {
+        // This records how much of each run the edit saw. A concurrent increment carries the whole total of its
+        // run, and reads subtract the recorded part from it.
         self.runs.reset();
     }
 }

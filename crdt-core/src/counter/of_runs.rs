@@ -2,7 +2,7 @@
 
 /// Implements `Crdt` for both counters. They differ only in the methods of their editors, and one can fall.
 macro_rules! counter_of_runs {
-    ($counter:ident, $editor:ident, $can_fall:literal) => {
+    ($counter:ident, $editor:ident, can_fall: $can_fall:literal) => {
         impl Crdt for $counter {
             type Entry = RunEntry;
             type Slot = ();

@@ -42,7 +42,7 @@ impl OverflowTree {
 
     /// Returns the last record of a run, and that of its prefixes.
     #[cold]
-    pub(super) fn last_about(&self, run: Dot) -> [Option<&Record>; 2] {
+    pub(super) fn last_of_run(&self, run: Dot) -> [Option<&Record>; 2] {
         [&self.runs, &self.taken].map(|records| records.range(least(run)..=most(run)).next_back())
     }
 

@@ -1,10 +1,16 @@
 //! The counter that goes up and down.
+//!
+//! Each replica keeps a running total of its own changes, a *run*, and each change replaces the entry with that
+//! total. No replica changes the run of another one, so concurrent changes never conflict. A run has one sum
+//! for its increments and one for its decrements. Both only grow, so a reset can record how much of each it saw.
+//!
+//! The module `runs` has these rules. This file turns the two unsigned sums of all runs into one signed value.
 
 use core::fmt;
 
 use super::of_runs::counter_of_runs;
 use super::records::Runs;
-use super::runs::{CounterScratch, RunEntry, RunsEditor};
+use super::runs::{Amounts, CounterScratch, RunEntry, RunsEditor};
 use crate::clock::Stamp;
 use crate::view::{At, Change, Crdt, LocalDot, Look, Reset, Tx};
 
@@ -38,6 +44,7 @@ use crate::view::{At, Change, Crdt, LocalDot, Look, Reset, Tx};
 #[doc(alias = "positive-negative counter")]
 #[derive(Clone, Default)]
 pub struct PnCounter {
+    /// The running totals of all writers, and the parts of them that resets have taken.
     runs: Runs,
 }
 
@@ -52,6 +59,7 @@ impl PnCounter {
     /// Returns whether the value is empty: there was no increment, or all were removed.
     #[must_use]
     pub fn is_empty(&self) -> bool {
+        // This differs from a value of zero. After `add(1)` and `sub(1)`, the counter still keeps its key in a map.
         self.runs.is_empty()
     }
 }
@@ -62,7 +70,8 @@ impl fmt::Debug for PnCounter {
     }
 }
 
-counter_of_runs!(PnCounter, PnCounterEditor, true);
+// This implements `Crdt` and `Reset`. An undo takes a change back by adding its opposite.
+counter_of_runs!(PnCounter, PnCounterEditor, can_fall: true);
 
 /// Changes a [`PnCounter`] within one update.
 #[derive(Clone, Copy)]
@@ -74,13 +83,14 @@ impl PnCounterEditor<'_> {
     /// Adds `amount`. Zero changes and sends nothing.
     #[doc(alias("increment", "inc"))]
     pub fn add(&self, amount: u64) {
-        self.runs.step(amount, 0);
+        self.runs.increment(amount);
     }
 
     /// Subtracts `amount`. Zero changes and sends nothing.
     #[doc(alias("decrement", "dec"))]
     pub fn sub(&self, amount: u64) {
-        self.runs.step(0, amount);
+        // A check against the value would promise nothing, because other replicas subtract at the same time.
+        self.runs.decrement(amount);
     }
 
     /// Adds a positive `amount`, or subtracts a negative one. Zero changes and sends nothing.
@@ -89,7 +99,13 @@ impl PnCounterEditor<'_> {
     /// [`LwwRegister`](crate::LwwRegister).
     #[doc(alias = "set")]
     pub fn add_signed(&self, amount: i64) {
-        if amount < 0 { self.sub(amount.unsigned_abs()) } else { self.add(amount.unsigned_abs()) }
+        // A negation would overflow for `i64::MIN`.
+        let magnitude = amount.unsigned_abs();
+        if amount < 0 {
+            self.sub(magnitude);
+        } else {
+            self.add(magnitude);
+        }
     }
 
     /// Returns the sum, including the changes of this update.
@@ -102,11 +118,16 @@ impl PnCounterEditor<'_> {
     ///
     /// If deltas arrive out of order, another replica can show removed increments until the missing delta arrives.
     pub fn reset(&self) {
+        // Subtracting the value would not do: two concurrent resets would subtract it twice. This records how
+        // much of each run the edit saw, and of several such records only the longest counts.
         self.runs.reset();
     }
 }
 
-pub(super) fn net((plus, minus): (u128, u128)) -> i128 {
-    let magnitude = |difference: u128| i128::try_from(difference).unwrap_or(i128::MAX);
-    if plus >= minus { magnitude(plus - minus) } else { -magnitude(minus - plus) }
+/// Returns the increments minus the decrements, limited to `-i128::MAX..=i128::MAX`.
+pub(super) fn net(Amounts { plus, minus }: Amounts) -> i128 {
+    // Subtract before the conversion, because each sum alone may exceed `i128` while their difference fits.
+    // Only forged entries reach the limit, and a read of them must not panic.
+    let magnitude = i128::try_from(plus.abs_diff(minus)).unwrap_or(i128::MAX);
+    if plus >= minus { magnitude } else { -magnitude }
 }

@@ -4,7 +4,7 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 use super::overflow_tree::OverflowTree;
-use super::runs::{RunEntry, Tally};
+use super::runs::{Amounts, RunEntry, Tally};
 use crate::dot::{Dot, ReplicaId};
 use crate::few::MANY;
 use crate::sort;
@@ -139,10 +139,10 @@ impl Runs {
     }
 
     /// Returns the sums of all increments and decrements that count.
-    pub(super) fn totals(&self) -> (u128, u128) {
+    pub(super) fn totals(&self) -> Amounts {
         match self {
             Self::Few(lists) => lists.totals(),
-            Self::Many(tree) => tree.sums().totals(),
+            Self::Many(tree) => Amounts::from(*tree.sums()),
         }
     }
 
@@ -155,7 +155,7 @@ impl Runs {
             }
             let is_restored = marks_return(runs, taken);
             for taken in taken.chunk_by(|a, b| a.run == b.run) {
-                let runs = about(runs, taken[0].run);
+                let runs = of_run(runs, taken[0].run);
                 let longest = taken[taken.len() - 1].tally;
                 if runs.last().is_none_or(|newest| newest.tally.count <= longest.count)
                     && !taken.iter().any(&is_restored)
@@ -183,7 +183,7 @@ impl Runs {
     ) -> R {
         match (self, replica) {
             (Self::Few(lists), None) => read(&lists.runs, &lists.taken),
-            (Self::Few(lists), Some(id)) => read(of(&lists.runs, id), of(&lists.taken, id)),
+            (Self::Few(lists), Some(id)) => read(of_replica(&lists.runs, id), of_replica(&lists.taken, id)),
             (Self::Many(tree), _) => {
                 let lists = tree.lists(replica);
                 read(&lists.runs, &lists.taken)
@@ -243,7 +243,7 @@ impl Lists {
     }
 
     /// Returns the sums of all increments and decrements that count.
-    pub(super) fn totals(&self) -> (u128, u128) {
+    pub(super) fn totals(&self) -> Amounts {
         sum(self.tallies().map(|(newest, taken)| newest.without(taken)))
     }
 
@@ -266,13 +266,13 @@ impl Lists {
     }
 
     pub(super) fn longest_taken(&self, run: Dot) -> Tally {
-        last_about(&self.taken, run).map_or_else(Tally::default, |record| record.tally)
+        last_of_run(&self.taken, run).map_or_else(Tally::default, |record| record.tally)
     }
 }
 
 /// Returns a test whether a prefix entry follows the start of a run that has [restored](super::runs::RunsEditor::restore) its increments.
 pub(super) fn marks_return(runs: &[Record], taken: &[Record]) -> impl Fn(&Record) -> bool + use<> {
-    let whole = runs.iter().filter(|record| last_about(taken, record.run).is_none());
+    let whole = runs.iter().filter(|record| last_of_run(taken, record.run).is_none());
     let mut starts: Vec<_> = whole.map(|record| (record.dot.replica(), record.run.seq)).collect();
     sort::ascending(&mut starts);
     let most = taken.len() as u64;
@@ -283,25 +283,28 @@ pub(super) fn marks_return(runs: &[Record], taken: &[Record]) -> impl Fn(&Record
 }
 
 /// Adds up increments and decrements separately.
-pub(super) fn sum(shown: impl Iterator<Item = (u128, u128)>) -> (u128, u128) {
-    shown.fold((0, 0), |(plus, minus), (more, less)| (plus.saturating_add(more), minus.saturating_add(less)))
+pub(super) fn sum(parts: impl Iterator<Item = Amounts>) -> Amounts {
+    parts.fold(Amounts::ZERO, |sum, part| Amounts {
+        plus: sum.plus.saturating_add(part.plus),
+        minus: sum.minus.saturating_add(part.minus),
+    })
 }
 
 /// Returns the last record of a run.
-pub(super) fn last_about(records: &[Record], run: Dot) -> Option<&Record> {
+pub(super) fn last_of_run(records: &[Record], run: Dot) -> Option<&Record> {
     let end = records.partition_point(|record| record.run <= run);
     records[..end].last().filter(|record| record.run == run)
 }
 
 /// Returns the records of a run.
-pub(super) fn about(records: &[Record], run: Dot) -> &[Record] {
+pub(super) fn of_run(records: &[Record], run: Dot) -> &[Record] {
     let first = records.partition_point(|record| record.run < run);
     let last = records.partition_point(|record| record.run <= run);
     &records[first..last]
 }
 
 /// Returns the records of all runs of a replica.
-fn of(records: &[Record], replica: ReplicaId) -> &[Record] {
+fn of_replica(records: &[Record], replica: ReplicaId) -> &[Record] {
     let first = records.partition_point(|record| record.run.replica < replica);
     let last = records.partition_point(|record| record.run.replica <= replica);
     &records[first..last]

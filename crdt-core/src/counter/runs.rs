@@ -1,14 +1,32 @@
-//! Runs of increments, and the prefixes of them that removals take away.
+//! Running totals: how an edit adds to a counter, and how it removes what it has seen.
 //!
-//! Consecutive increments of one replica form a *run*. Its first dot names it. Each increment is a new entry
-//! with the tally of the whole run, and it supersedes the previous entry. So a run of any length has one
-//! live entry. A removal must not take increments that it has not seen. It therefore records for
-//! each run how much it took. Later increments of the run still count.
+//! Consecutive steps of one replica form a *run*. A step is an increment or a decrement, and the *dot* (the
+//! unique id) of the first step names the run. Each step writes a new entry with the *tally* of the whole run,
+//! and *supersedes* the previous entry, which ends that one on every replica. So a run of any length has one
+//! live entry, and the counter is the sum of the newest tallies of all runs.
+//!
+//! A removal must not take steps that it has not seen. Superseding the entry of a run is not enough for that:
+//! a concurrent step would bring the whole tally back. So a removal also records the *prefix* of each run that
+//! it saw, and reads subtract the longest prefix:
+//!
+//! | edit | new entry | value after the merge |
+//! |---|---|---|
+//! | A adds 3 | run `A1`: 1 step, sum 3 | 3 |
+//! | B resets | prefix of `A1`: 1 step, sum 3 | 0 |
+//! | A adds 2, and has not seen the reset | run `A1`: 2 steps, sum 5 | 5 - 3 = 2 |
+//!
+//! The editor keeps these invariants:
+//!
+//! - Only the owner of a run continues it, and only from its newest tally. So of two tallies of one run, the
+//!   longer includes the shorter, and they are never added.
+//! - A prefix stays until no further step of its run can arrive. Otherwise that step would revive the removed ones.
+//!
+//! Beginning a new run is always correct, and only costs one more entry. So each doubt leads to a new run.
 
 use alloc::vec::Vec;
 use core::cell::RefCell;
 
-use super::records::{Kind, Lists, Record, Runs, about, last_about, marks_return};
+use super::records::{Kind, Lists, Record, Runs, last_of_run, marks_return, of_run};
 use super::sums::Sums;
 use crate::dot::{Dot, ReplicaId};
 use crate::replica::RunEvent;
@@ -45,217 +63,357 @@ pub enum RunEntry {
     },
 }
 
+/// Increments and decrements, summed separately so that both sums only grow along a run.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Amounts {
+    pub(super) plus: u128,
+    pub(super) minus: u128,
+}
+
 /// The new entries of an edit.
 #[derive(Debug, Default)]
 pub struct CounterScratch(pub(super) RefCell<Runs>);
 
 impl Tally {
-    /// Returns the sums without a prefix. They are zero if the prefix is at least as long.
-    pub(super) fn without(self, taken: Self) -> (u128, u128) {
-        if taken.count >= self.count {
-            return (0, 0);
+    /// Returns the amounts of the steps after a removed prefix.
+    pub(super) fn without(self, prefix: Self) -> Amounts {
+        // A prefix can be longer than the run, if the removal arrives before the steps that it saw.
+        if prefix.count >= self.count {
+            return Amounts::ZERO;
         }
-        (self.plus.saturating_sub(taken.plus), self.minus.saturating_sub(taken.minus))
+        // Only forged entries have a shorter prefix with larger sums. They must not cause a panic.
+        Amounts {
+            plus: self.plus.saturating_sub(prefix.plus),
+            minus: self.minus.saturating_sub(prefix.minus),
+        }
     }
 
-    /// Adds one increment. The sums saturate only for tallies that no history produces.
-    fn step(self, plus: u128, minus: u128) -> Self {
+    /// Returns the tally after one more step. It saturates only for tallies that no history produces.
+    fn with_step(self, step: Amounts) -> Self {
         Self {
             count: self.count.saturating_add(1),
-            plus: self.plus.saturating_add(plus),
-            minus: self.minus.saturating_add(minus),
+            plus: self.plus.saturating_add(step.plus),
+            minus: self.minus.saturating_add(step.minus),
         }
     }
 }
 
-/// Edits runs. Both kinds of counter use it.
+impl Amounts {
+    pub(super) const ZERO: Self = Self { plus: 0, minus: 0 };
+}
+
+/// Edits the runs of a counter within one update. Both kinds of counter use it.
+///
+/// It never changes the counter (I6). A [`Record`] is an entry together with its dot.
 #[derive(Clone, Copy)]
 pub(super) struct RunsEditor<'a> {
+    /// The records before the edit, or `None` for a counter without any. They include those that the edit supersedes.
     pub(super) base: Option<&'a Runs>,
+    /// The records that the edit has written. They become the delta.
     pub(super) scratch: &'a RefCell<Runs>,
+    /// Creates the new dots, and collects the superseded ones.
     pub(super) tx: &'a Tx<'a>,
 }
 
+// Steps.
 impl RunsEditor<'_> {
-    /// Returns the entries that the edit sees: the base without superseded entries, and its own entries.
+    /// Adds one increment, unless `amount` is zero.
+    pub(super) fn increment(self, amount: u64) {
+        self.step(Amounts { plus: amount.into(), minus: 0 });
+    }
+
+    /// Adds one decrement, unless `amount` is zero.
+    pub(super) fn decrement(self, amount: u64) {
+        self.step(Amounts { plus: 0, minus: amount.into() });
+    }
+
+    /// Adds one step to a run of this replica, and returns the name of that run.
+    ///
+    /// Returns `None` and writes nothing if both amounts are zero.
+    pub(super) fn step(self, amounts: Amounts) -> Option<Dot> {
+        if amounts == Amounts::ZERO {
+            return None;
+        }
+
+        // Read all records of the own runs, even if the edit is limited to an older state of the document.
+        // Otherwise it could drop a prefix while a record of that run is still live.
+        let writer = self.tx.replica();
+        let own = self.select(Some(writer), |dot| self.tx.has_superseded(dot));
+        let open = self.open_run(&own);
+        self.supersede_obsolete(&own, open);
+
+        // The entry under a dot never changes (I2), so the new tally needs a new dot.
+        let dot = self.tx.mint();
+        let (run, previous) = match open {
+            Some(newest) => (newest.run, newest.tally),
+            None => (Dot::new(writer, dot.seq()), Tally::default()),
+        };
+        self.write_run(Record { run, tally: previous.with_step(amounts), dot });
+        Some(run)
+    }
+
+    /// Returns the newest record of the run that the next step continues, or `None` if it must begin a new run.
+    ///
+    /// `own` has the records of this replica's runs. Of several open runs, the latest continues.
+    fn open_run(self, own: &Lists) -> Option<&Record> {
+        own.newest().filter(|newest| self.is_open(own, newest)).last()
+    }
+
+    /// Returns whether the next step may continue the run whose newest record this is.
+    fn is_open(self, own: &Lists, newest: &Record) -> bool {
+        // A fork has taken over this replica id since the run began. Nodes may have removed the run and freed
+        // its prefix meanwhile, so a further step would bring the removed ones back.
+        if newest.run.seq <= self.tx.closed {
+            return false;
+        }
+        // The edit is limited to an older state without this record. The new tally would show it steps that it
+        // may not see.
+        if self.tx.is_superseded(newest.dot) {
+            return false;
+        }
+        // A removal has taken a prefix. The run stops here, so that the prefix need not stay forever.
+        if own.longest_taken(newest.run).count > 0 {
+            return false;
+        }
+        self.is_current(own, newest)
+    }
+
+    /// Returns whether no other copy of the document can have continued or ended the run of this record.
+    ///
+    /// One replica can edit several copies. If two of them continued the same tally, their merge would keep
+    /// only one of the two steps (I7).
+    fn is_current(self, own: &Lists, newest: &Record) -> bool {
+        let run = newest.run;
+        if let Some(lengths) = self.tx.run_lengths {
+            // The replica has met a copy that lacked some of its writes, and remembers the lengths of its runs
+            // since then. A run that began in this edit is not among them yet, but no other copy has it.
+            return self.tx.has_minted(run.seq) || lengths.may_continue(run.seq, newest.tally.count);
+        }
+
+        // The document has all dots of the writer, so the tally is the newest. But the document can lack the
+        // removal of a run that a later run has replaced, and the writer may have dropped that prefix already.
+        let is_last_run = own.runs.last().is_some_and(|last| last.run == run);
+        let may_have_ended = !is_last_run && run.seq <= self.tx.last_ended;
+        if may_have_ended {
+            return false;
+        }
+        // A prefix of a later run also shows that this one was replaced.
+        own.taken.last().is_none_or(|prefix| prefix.run < run)
+    }
+
+    /// Supersedes the records that a step makes obsolete: those of the `open` run, and those of finished runs.
+    fn supersede_obsolete(self, own: &Lists, open: Option<&Record>) {
+        // Usually no removal has touched the own runs. Then the records of other replicas need not be read.
+        if own.taken.iter().any(|prefix| self.is_finished(own, prefix.run)) {
+            self.supersede_finished_prefixes(own);
+        }
+        for record in &own.runs {
+            // The new tally includes those of the open run. The records of a finished run must go with its
+            // prefixes, or the removed steps would count again.
+            let is_continued = open.is_some_and(|open| open.run == record.run);
+            if is_continued || self.is_finished(own, record.run) {
+                self.supersede(record.dot);
+            }
+        }
+    }
+
+    /// Supersedes the prefixes of finished runs. Only the owner may do that, because only it knows that no
+    /// further step is on its way.
+    fn supersede_finished_prefixes(self, own: &Lists) {
+        let live = self.select(None, |dot| self.tx.has_superseded(dot));
+        let is_return_mark = marks_return(&live.runs, &live.taken);
+        for prefix in &own.taken {
+            // A prefix that marks the return of its steps stays. Without it, the undo of another user would
+            // restore them a second time.
+            if self.is_finished(own, prefix.run) && !is_return_mark(prefix) {
+                self.supersede(prefix.dot);
+                // From now on, no copy of the document may continue the run.
+                self.tx.note_run(prefix.run.seq, RunEvent::Ended);
+            }
+        }
+    }
+
+    /// Returns whether removals have taken every step that an own run has in any copy of the document.
+    fn is_finished(self, own: &Lists, run: Dot) -> bool {
+        let removed_steps = own.longest_taken(run).count;
+        let has_steps_left =
+            last_of_run(&own.runs, run).is_some_and(|newest| newest.tally.count > removed_steps);
+        if has_steps_left {
+            return false;
+        }
+        // If another copy has continued the run, its longer tally can still arrive, and needs the prefix.
+        self.tx.has_minted(run.seq)
+            || self.tx.run_lengths.is_none_or(|lengths| lengths.is_whole(run.seq, removed_steps))
+    }
+
+    /// Writes the newest record of an own run.
+    fn write_run(self, record: Record) {
+        debug_assert!(record.run.replica == self.tx.replica(), "only its owner continues a run");
+        debug_assert!(record.tally.count > 0, "a run has at least one step");
+        // The replica learns the new length, so that a copy with the shorter tally does not continue it too.
+        self.tx.note_run(record.run.seq, RunEvent::Grew(record.tally.count));
+        self.scratch.borrow_mut().add(Kind::Run, record);
+    }
+
+    /// Supersedes a record of the base, or drops one that this edit has written.
+    fn supersede(self, dot: LocalDot) {
+        // `Tx::supersede` would spare a record that the edit may not see. But the records of a finished run
+        // must go together, whether the edit sees them or not.
+        self.tx.supersede_total(dot);
+        self.scratch.borrow_mut().remove(dot);
+    }
+}
+
+// Removals, and their undo.
+impl RunsEditor<'_> {
+    /// Takes away the steps that the edit sees.
+    pub(super) fn reset(self) {
+        let seen = self.seen();
+        // If no step counts, new prefixes would only repeat the present ones.
+        if seen.is_empty() {
+            return;
+        }
+        for newest in seen.newest() {
+            self.take(&seen, newest.run);
+        }
+    }
+
+    /// Replaces the `seen` records of a run by one prefix that takes all their steps away.
+    pub(super) fn take(self, seen: &Lists, run: Dot) {
+        self.take_at_least(seen, run, Tally::default());
+    }
+
+    /// Does the same with a prefix that is no shorter than `minimum`.
+    fn take_at_least(self, seen: &Lists, run: Dot, minimum: Tally) {
+        // The new prefix must cover the older prefixes too, because it supersedes them. One of them can be longer
+        // than the newest record of the run here. Tallies compare by their number of steps first.
+        let mut longest = minimum;
+        for record in of_run(&seen.runs, run).iter().chain(of_run(&seen.taken, run)) {
+            self.supersede(record.dot);
+            longest = longest.max(record.tally);
+        }
+        let prefix = Record { run, tally: longest, dot: self.tx.mint() };
+        self.scratch.borrow_mut().add(Kind::Taken, prefix);
+    }
+
+    /// Begins a run with the `amounts` of removed runs, for an undo. Returns the name of the new run.
+    ///
+    /// `removals` are the prefixes that took those runs away.
+    pub(super) fn restore(self, seen: &Lists, amounts: Amounts, removals: &[Record]) -> Dot {
+        // A prefix never shrinks, so the amounts come back as one step of a new run.
+        let dot = self.tx.mint();
+        let run = Dot::new(self.tx.replica(), dot.seq());
+        self.write_run(Record { run, tally: Tally::default().with_step(amounts), dot });
+
+        // The prefixes are written again, under the dots directly after the start of the run. By that pattern,
+        // `marks_return` tells the undos of other users that the steps are back already.
+        for removal in removals {
+            self.take_at_least(seen, removal.run, removal.tally);
+        }
+        run
+    }
+}
+
+// Reads, which include the changes of the edit.
+impl RunsEditor<'_> {
+    /// Returns the sums of the increments and decrements that the edit sees.
+    pub(super) fn totals(self) -> Amounts {
+        match self.corrected_sums() {
+            Some(sums) => sums.into(),
+            None => self.seen().totals(),
+        }
+    }
+
+    /// Returns whether the edit sees no step that counts.
+    pub(super) fn is_empty(self) -> bool {
+        match self.corrected_sums() {
+            Some(sums) => sums.is_empty(),
+            None => self.seen().is_empty(),
+        }
+    }
+
+    /// Returns the records that the edit sees: its own, and those of the base that it has not superseded.
     pub(super) fn seen(self) -> Lists {
         self.select(None, |dot| self.tx.is_superseded(dot))
     }
 
-    /// Returns the sums of the increments and decrements that the edit sees.
-    pub(super) fn totals(self) -> (u128, u128) {
-        self.sums_of_many().map_or_else(|| self.seen().totals(), |sums| sums.totals())
+    /// Returns whether the edit is limited to an older state, and a run of that state has changed since.
+    ///
+    /// The edit then cannot tell the older sum, because the older tally of the run is gone.
+    #[cfg(feature = "derive")]
+    pub(super) fn is_stale(self) -> bool {
+        let Some(observed) = self.tx.observed else { return false };
+        let Some(base) = self.base else { return false };
+        base.read(None, |runs, taken| {
+            runs.iter()
+                .chain(taken)
+                .any(|record| observed.contains(record.run) && !self.tx.observes(record.dot))
+        })
     }
 
-    /// Returns whether the edit sees no increment that counts.
-    pub(super) fn is_empty(self) -> bool {
-        self.sums_of_many().map_or_else(|| self.seen().is_empty(), |sums| sums.is_empty())
-    }
-
-    /// Corrects the sums of a large base by the runs that the edit has changed. Returns `None` if all entries must be read.
-    fn sums_of_many(self) -> Option<Sums> {
+    /// Returns the stored sums of a large base, corrected by the runs that the edit has changed.
+    ///
+    /// This spares a read the copy of all records. Returns `None` if the caller must read them all.
+    fn corrected_sums(self) -> Option<Sums> {
+        // Only a base with many records stores its sums.
         let Some(Runs::Many(tree)) = self.base else { return None };
-        if !self.tx.sees_all() || self.tx.superseded_runs() > tree.len() {
+        // The sums include records that an edit of an older state may not see.
+        if !self.tx.sees_all() {
             return None;
         }
-        let mut changed = Vec::new();
-        self.tx.each_superseded(|dots| changed.extend(tree.owners(dots)));
+        // The search below visits every range of superseded dots, also those of other values in the document.
+        if self.tx.superseded_runs() > tree.len() {
+            return None;
+        }
+
+        // Find the owners of the runs whose records the edit has superseded or written.
+        let mut owners = Vec::new();
+        self.tx.each_superseded(|dots| owners.extend(tree.owners(dots)));
         self.scratch.borrow().read(None, |runs, taken| {
-            changed.extend(runs.iter().chain(taken).map(|record| record.run.replica));
+            owners.extend(runs.iter().chain(taken).map(|record| record.run.replica));
         });
-        sort::ascending(&mut changed);
-        changed.dedup();
+        // An owner that occurred twice would be corrected twice.
+        sort::ascending(&mut owners);
+        owners.dedup();
+
+        // Replace the share of each such owner: take out its runs of the base, and add those that the edit sees.
         let mut sums = *tree.sums();
-        for owner in changed {
-            for run in tree.lists(Some(owner)).tallies() {
-                sums.remove(run);
+        for owner in owners {
+            for tallies in tree.lists(Some(owner)).tallies() {
+                sums.remove(tallies);
             }
-            for run in self.select(Some(owner), |dot| self.tx.has_superseded(dot)).tallies() {
-                sums.add(run);
+            for tallies in self.select(Some(owner), |dot| self.tx.has_superseded(dot)).tallies() {
+                sums.add(tallies);
             }
         }
         Some(sums)
     }
 
-    /// Returns whether an observed run has changed since the observation. The edit then cannot tell the observed sum.
-    #[cfg(feature = "derive")]
-    pub(super) fn is_stale(self) -> bool {
-        let Some(observed) = self.tx.observed else { return false };
-        let has_changed = |record: &Record| observed.contains(record.run) && !self.tx.observes(record.dot);
-        self.base.is_some_and(|base| base.read(None, |runs, taken| runs.iter().chain(taken).any(has_changed)))
-    }
-
-    /// Adds one increment or decrement. Does nothing if both amounts are zero.
-    pub(super) fn step(self, plus: u64, minus: u64) {
-        self.step_by(plus.into(), minus.into());
-    }
-
-    /// Does the same for large amounts. Returns the first dot of the run.
-    pub(super) fn step_by(self, plus: u128, minus: u128) -> Option<Dot> {
-        if plus == 0 && minus == 0 {
-            return None;
-        }
-        let me = self.tx.replica();
-        // This reads all entries, even if the edit may see only an older screen. A prefix entry must not
-        // disappear before its run.
-        let own = self.select(Some(me), |dot| self.tx.has_superseded(dot));
-        let open = self.open_run(&own);
-        self.supersede_old(&own, open);
-
-        let dot = self.tx.mint();
-        let run = open.map_or(Dot::new(me, dot.seq()), |record| record.run);
-        let tally = open.map_or_else(Tally::default, |record| record.tally).step(plus, minus);
-        self.write(Record { run, tally, dot });
-        Some(run)
-    }
-
-    fn write(self, record: Record) {
-        self.tx.note_run(record.run.seq, RunEvent::Grew(record.tally.count));
-        self.scratch.borrow_mut().add(Kind::Run, record);
-    }
-
-    /// Returns the newest record of the run that the next increment continues.
-    fn open_run(self, own: &Lists) -> Option<&Record> {
-        let is_open = |record: &&Record| {
-            record.run.seq > self.tx.closed
-                && !self.tx.is_superseded(record.dot)
-                && own.longest_taken(record.run).count == 0
-                && self.may_continue(own, record)
-        };
-        own.newest().filter(is_open).last()
-    }
-
-    /// Returns whether no other copy of the document can have continued or ended the run of this record.
-    fn may_continue(self, own: &Lists, Record { run, tally, .. }: &Record) -> bool {
-        match self.tx.run_lengths {
-            Some(lengths) => self.tx.has_minted(run.seq) || lengths.may_continue(run.seq, tally.count),
-            // The document has all dots of the writer. But it can lack the removal of a run that a later one has replaced.
-            None => {
-                let is_last = own.runs.last().is_some_and(|last| last.run == *run);
-                (is_last || run.seq > self.tx.last_ended)
-                    && own.taken.last().is_none_or(|taken| taken.run < *run)
-            }
-        }
-    }
-
-    /// Supersedes the records of the open run, and all records about finished runs. The owner of a run knows all
-    /// of it, so no replica needs these records. Only those that [mark a return](marks_return) stay, for the undos of others.
-    fn supersede_old(self, own: &Lists, open: Option<&Record>) {
-        let is_finished = |run: Dot| {
-            let taken = own.longest_taken(run).count;
-            // If another copy has continued the run, the record of the removal must stay.
-            last_about(&own.runs, run).is_none_or(|newest| newest.tally.count <= taken)
-                && (self.tx.has_minted(run.seq)
-                    || self.tx.run_lengths.is_none_or(|lengths| lengths.is_whole(run.seq, taken)))
-        };
-        if own.taken.iter().any(|record| is_finished(record.run)) {
-            let all = self.select(None, |dot| self.tx.has_superseded(dot));
-            let is_mark = marks_return(&all.runs, &all.taken);
-            for record in own.taken.iter().filter(|record| is_finished(record.run) && !is_mark(record)) {
-                self.supersede(record.dot);
-                self.tx.note_run(record.run.seq, RunEvent::Ended);
-            }
-        }
-        for record in &own.runs {
-            if open.is_some_and(|open| open.run == record.run) || is_finished(record.run) {
-                self.supersede(record.dot);
-            }
-        }
-    }
-
-    /// Takes away the increments that the edit sees.
-    pub(super) fn reset(self) {
-        let seen = self.seen();
-        if seen.is_empty() {
-            return;
-        }
-        seen.newest().for_each(|record| self.take(&seen, record.run));
-    }
-
-    /// Replaces the `seen` records of a run by one that takes all their increments away.
-    pub(super) fn take(self, seen: &Lists, run: Dot) {
-        self.take_at_least(seen, run, Tally::default());
-    }
-
-    fn take_at_least(self, seen: &Lists, run: Dot, least: Tally) {
-        let all = about(&seen.runs, run).iter().chain(about(&seen.taken, run));
-        all.clone().for_each(|record| self.supersede(record.dot));
-        let tally = all.map(|record| record.tally).fold(least, Tally::max);
-        let record = Record { run, tally, dot: self.tx.mint() };
-        self.scratch.borrow_mut().add(Kind::Taken, record);
-    }
-
-    /// Begins a run in place of removed ones, and returns its first dot. The next dots repeat the records of their removal,
-    /// which tells other undos that they are back.
-    pub(super) fn restore(self, seen: &Lists, (plus, minus): (u128, u128), removals: &[Record]) -> Dot {
-        let dot = self.tx.mint();
-        let run = Dot::new(self.tx.replica(), dot.seq());
-        self.write(Record { run, tally: Tally::default().step(plus, minus), dot });
-        removals.iter().for_each(|removal| self.take_at_least(seen, removal.run, removal.tally));
-        run
-    }
-
-    /// Supersedes a record. The edit sees it, or only the writing replica still needed it.
-    fn supersede(self, dot: LocalDot) {
-        self.tx.supersede_total(dot);
-        self.scratch.borrow_mut().remove(dot);
-    }
-
-    /// Returns the records of the base and the edit that are not `gone`: all of them, or those for the runs
-    /// of one replica.
-    fn select(self, replica: Option<ReplicaId>, gone: impl Fn(LocalDot) -> bool) -> Lists {
-        let mut left = Lists::default();
-        let own = self.scratch.borrow();
-        let is_left = |record: &&Record| !gone(record.dot);
-        for records in self.base.into_iter().chain([&*own]) {
-            records.read(replica, |runs, taken| {
-                runs.iter().filter(is_left).for_each(|record| left.runs.push(*record));
-                taken.iter().filter(is_left).for_each(|record| left.taken.push(*record));
+    /// Copies the records of the base and the scratch, sorted, without those for which `is_gone` holds.
+    ///
+    /// With an `owner`, it copies only the records about the runs of that replica, whoever wrote them.
+    fn select(self, owner: Option<ReplicaId>, is_gone: impl Fn(LocalDot) -> bool) -> Lists {
+        let mut selected = Lists::default();
+        let scratch = self.scratch.borrow();
+        for records in self.base.into_iter().chain([&*scratch]) {
+            records.read(owner, |runs, taken| {
+                for record in runs {
+                    if !is_gone(record.dot) {
+                        selected.runs.push(*record);
+                    }
+                }
+                for prefix in taken {
+                    if !is_gone(prefix.dot) {
+                        selected.taken.push(*prefix);
+                    }
+                }
             });
         }
-        if !own.is_bottom() {
-            left.sort();
+        // Callers search the lists, and take the last record of a run as its newest. The base is sorted already,
+        // so only records of the scratch can be out of place.
+        if !scratch.is_bottom() {
+            selected.sort();
         }
-        left
+        selected
     }
 }

@@ -1,6 +1,6 @@
 //! The sums of a counter, from which single runs can be taken out again.
 
-use super::runs::Tally;
+use super::runs::{Amounts, Tally};
 
 /// The sums of the runs whose increments count.
 #[derive(Clone, Copy, Debug, Default)]
@@ -20,7 +20,7 @@ struct Wide {
 impl Sums {
     /// Adds a run, given as its newest tally and its longest removed prefix.
     pub(super) fn add(&mut self, (newest, taken): (Tally, Tally)) {
-        let (plus, minus) = newest.without(taken);
+        let Amounts { plus, minus } = newest.without(taken);
         self.runs += usize::from(taken.count < newest.count);
         self.plus.add(plus);
         self.minus.add(minus);
@@ -28,20 +28,27 @@ impl Sums {
 
     /// Takes out a run that was added with the same tallies.
     pub(super) fn remove(&mut self, (newest, taken): (Tally, Tally)) {
-        let (plus, minus) = newest.without(taken);
+        let Amounts { plus, minus } = newest.without(taken);
         self.runs -= usize::from(taken.count < newest.count);
         self.plus.remove(plus);
         self.minus.remove(minus);
     }
 
     /// Returns the sum of the increments and that of the decrements. Both saturate.
-    pub(super) fn totals(&self) -> (u128, u128) {
+    fn totals(&self) -> (u128, u128) {
         (self.plus.saturated(), self.minus.saturated())
     }
 
     /// Returns whether no increment counts.
     pub(super) fn is_empty(&self) -> bool {
         self.runs == 0
+    }
+}
+
+impl From<Sums> for Amounts {
+    fn from(sums: Sums) -> Self {
+        let (plus, minus) = sums.totals();
+        Self { plus, minus }
     }
 }
 

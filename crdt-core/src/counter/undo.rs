@@ -4,8 +4,8 @@ use alloc::vec::Vec;
 
 use super::bounded::{BoundedCounter, BoundedCounterEditor};
 use super::pn::net;
-use super::records::{Lists, Record, Runs, about, last_about, marks_return, sum};
-use super::runs::{RunsEditor, Tally};
+use super::records::{Lists, Record, Runs, last_of_run, marks_return, of_run, sum};
+use super::runs::{Amounts, RunsEditor, Tally};
 use crate::dot::Dot;
 use crate::view::Change;
 
@@ -17,14 +17,14 @@ impl RunsEditor<'_> {
         let mut removed = lists(change.removed());
         if !can_fall && change.drops_growth() {
             self.take_own_runs(change, &added, &removed);
-            removed.runs.retain(|old| last_about(&added.runs, old.run).is_none());
+            removed.runs.retain(|old| last_of_run(&added.runs, old.run).is_none());
             added.runs.clear();
         }
         let seen = self.seen();
         if let Some(withheld) = change.withheld().filter(|withheld| !withheld.is_bottom()) {
             // Removed increments stay away. A continued run still needs its old tally for the difference.
             removed = lists(Some(withheld));
-            removed.runs.retain(|old| last_about(&added.runs, old.run).is_some());
+            removed.runs.retain(|old| last_of_run(&added.runs, old.run).is_some());
         }
         let rivals = self.rival_removals(change, &added, &seen, &mut removed);
         let counts = |run: Dot, count: u64| {
@@ -38,23 +38,31 @@ impl RunsEditor<'_> {
         if steps().next().is_some() && !steps().any(|(run, count)| counts(run, count)) {
             return;
         }
-        let ((up, down), (old_up, old_down)) = (totals(&added, &added), totals(&removed, &added));
-        let (up, down) = (up.saturating_add(old_down), down.saturating_add(old_up));
+        let written = totals(&added, &added);
+        let replaced = totals(&removed, &added);
+        let up = written.plus.saturating_add(replaced.minus);
+        let down = written.minus.saturating_add(replaced.plus);
         if up > down && !can_fall {
             return;
         }
-        if let Some(runs) = whole_runs(change, [&added, &removed, &seen], net((up, down))) {
+        if let Some(runs) =
+            whole_runs(change, [&added, &removed, &seen], net(Amounts { plus: up, minus: down }))
+        {
             return runs.into_iter().for_each(|run| self.take(&seen, run));
         }
         // Increments with a sum of zero come back too. They keep a counter in its map, and other steps name their runs.
         let is_zero = can_fall && up == down && !(removed.is_empty() && added.runs.is_empty());
-        let steps = if is_zero { (1, 1) } else { (down.saturating_sub(up), up.saturating_sub(down)) };
+        let opposite = if is_zero {
+            Amounts { plus: 1, minus: 1 }
+        } else {
+            Amounts { plus: down.saturating_sub(up), minus: up.saturating_sub(down) }
+        };
         // If the change replaced increments by an equal sum, its own run stands for them from now on.
         let own = || added.runs.last().map(|record| change.name(record.run));
-        let new = if rivals.is_empty() || steps == (0, 0) {
-            self.step_by(steps.0, steps.1).or_else(own)
+        let new = if rivals.is_empty() || opposite == Amounts::ZERO {
+            self.step(opposite).or_else(own)
         } else {
-            Some(self.restore(&seen, steps, &rivals))
+            Some(self.restore(&seen, opposite, &rivals))
         };
         let Some(new) = new else { return };
         if !can_fall && removed.newest().any(|old| !change.has_recorded(old.run, old.dot.seq())) {
@@ -72,10 +80,10 @@ impl RunsEditor<'_> {
         let mut rests = Vec::new();
         for Record { run, tally, dot } in seen.newest() {
             let taken = seen.longest_taken(*run);
-            let (amount, _) = tally.without(taken);
+            let amount = tally.without(taken).plus;
             let part = |side: &Lists| {
                 let records = side.runs.iter().filter(|record| change.name(record.run) == *run);
-                sum(records.map(|record| (record.tally.plus, 0))).0
+                sum(records.map(|record| Amounts { plus: record.tally.plus, minus: 0 })).plus
             };
             let own = if change.has_recorded(*run, dot.seq()) {
                 amount
@@ -88,7 +96,7 @@ impl RunsEditor<'_> {
             }
         }
         for (old, rest) in rests {
-            if let Some(new) = self.step_by(rest, 0) {
+            if let Some(new) = self.step(Amounts { plus: rest, minus: 0 }) {
                 change.rename_run(old, new);
                 self.share(change, new);
             }
@@ -97,7 +105,7 @@ impl RunsEditor<'_> {
 
     /// Records that this edit has written increments of others into a run.
     fn share(self, change: &Change<'_, Runs>, run: Dot) {
-        if let Some(newest) = last_about(&self.seen().runs, run) {
+        if let Some(newest) = last_of_run(&self.seen().runs, run) {
             change.share(Dot::new(run.replica, newest.dot.seq()));
         }
     }
@@ -118,14 +126,14 @@ impl RunsEditor<'_> {
         let is_back = marks_return(&seen.runs, &seen.taken);
         for own in &added.taken {
             let is_own = |record: &Record| self.tx.ids().dot(record.dot) == change.added_dot(own.dot);
-            let equal = || about(&seen.taken, own.run).iter().filter(|record| record.tally == own.tally);
+            let equal = || of_run(&seen.taken, own.run).iter().filter(|record| record.tally == own.tally);
             let has_rival = equal().any(|record| !is_own(record));
-            let is_freed = about(&seen.taken, own.run).is_empty();
+            let is_freed = of_run(&seen.taken, own.run).is_empty();
             let may_have_rival =
-                (is_freed || added.runs.is_empty()) && last_about(&removed.runs, own.run).is_some();
+                (is_freed || added.runs.is_empty()) && last_of_run(&removed.runs, own.run).is_some();
             if has_rival && !equal().any(is_own) || equal().any(|record| !is_own(record) && is_back(record)) {
                 restored.push(own.run);
-            } else if (has_rival || may_have_rival) && last_about(&seen.runs, own.run).is_none() {
+            } else if (has_rival || may_have_rival) && last_of_run(&seen.runs, own.run).is_none() {
                 rivals.push(*own);
             }
         }
@@ -155,7 +163,7 @@ fn whole_runs(
     amount: i128,
 ) -> Option<Vec<Dot>> {
     let is_taken = |record: &Record| record.tally.count <= seen.longest_taken(record.run).count;
-    let is_over = |old: &Record| is_taken(old) && last_about(&added.runs, old.run).is_some();
+    let is_over = |old: &Record| is_taken(old) && last_of_run(&added.runs, old.run).is_some();
     if added.runs.is_empty() || !(removed.is_empty() || removed.newest().all(is_over)) {
         return None;
     }
@@ -165,7 +173,7 @@ fn whole_runs(
         // Later changes and their undos can be in other runs, for example after a restart.
         shown().collect()
     } else {
-        shown().filter(|record| last_about(&added.runs, record.run).is_some()).collect()
+        shown().filter(|record| last_of_run(&added.runs, record.run).is_some()).collect()
     };
     let totals = sum(runs.iter().map(|record| record.tally.without(seen.longest_taken(record.run))));
     (!runs.is_empty() && net(totals) == amount).then(|| runs.iter().map(|record| record.run).collect())
@@ -173,8 +181,8 @@ fn whole_runs(
 
 /// Returns the sums of one side of a step. If unrecorded changes have interrupted a joined step, it has a tally on each side
 /// for each of its parts.
-fn totals(side: &Lists, added: &Lists) -> (u128, u128) {
-    let is_part = |pair: &&[Record]| pair[0].run == pair[1].run && about(&added.runs, pair[0].run).len() > 1;
+fn totals(side: &Lists, added: &Lists) -> Amounts {
+    let is_part = |pair: &&[Record]| pair[0].run == pair[1].run && of_run(&added.runs, pair[0].run).len() > 1;
     let earlier = side.runs.windows(2).filter(is_part).map(|pair| pair[0].tally.without(Tally::default()));
     sum(earlier.chain([side.totals()]))
 }

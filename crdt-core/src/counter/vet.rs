@@ -1,6 +1,6 @@
 //! The entries that a guest may add to a counter.
 
-use super::records::{Runs, last_about};
+use super::records::{Runs, last_of_run};
 use super::runs::{RunEntry, Tally};
 use crate::dot::Dot;
 use crate::view::{Flaw, Vetting};
@@ -30,8 +30,8 @@ pub(super) fn vet(runs: Option<&Runs>, entry: &RunEntry, dot: Dot, of: Vetting<'
 /// Returns the highest tally of a run, and that of its prefixes. It takes logarithmic time.
 fn longest(runs: &Runs, run: Dot) -> [Option<Tally>; 2] {
     let records = match runs {
-        Runs::Few(lists) => [last_about(&lists.runs, run), last_about(&lists.taken, run)],
-        Runs::Many(tree) => tree.last_about(run),
+        Runs::Few(lists) => [last_of_run(&lists.runs, run), last_of_run(&lists.taken, run)],
+        Runs::Many(tree) => tree.last_of_run(run),
     };
     records.map(|record| Some(record?.tally))
 }
