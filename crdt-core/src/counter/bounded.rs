@@ -355,7 +355,8 @@ impl BoundedCounterEditor<'_> {
     }
 
     fn rewrite(&self, to: Option<ReplicaId>, change: impl FnOnce((u128, u128)) -> (u128, u128)) {
-        let (seen, line) = (self.seen(), Line { of: self.tx.replica(), to });
+        let seen = self.seen();
+        let line = Line { of: self.tx.replica(), to };
         let totals = change(seen.totals(line));
         for record in seen.records.iter().filter(|record| record.line == line) {
             self.tx.supersede_total(record.dot);
@@ -370,7 +371,8 @@ impl BoundedCounterEditor<'_> {
     ///
     /// This reads all entries, even if the edit may see only an older screen. Totals must not shrink.
     fn seen(&self) -> Lines {
-        let (mut seen, own) = (Lines::default(), self.scratch.records.borrow());
+        let mut seen = Lines::default();
+        let own = self.scratch.records.borrow();
         let is_left = |record: &&Record| !self.tx.has_superseded(record.dot);
         for records in self.base.into_iter().chain([&*own]) {
             records.read(|lines| {

@@ -122,7 +122,8 @@ impl RunsEditor<'_> {
         seen: &Lists,
         removed: &mut Lists,
     ) -> Vec<Record> {
-        let (mut rivals, mut restored) = (Vec::new(), Vec::new());
+        let mut rivals = Vec::new();
+        let mut restored = Vec::new();
         let is_back = marks_return(&seen.runs, &seen.taken);
         for own in &added.taken {
             let is_own = |record: &Record| self.tx.ids().dot(record.dot) == change.added_dot(own.dot);
@@ -194,9 +195,10 @@ fn lists(runs: Option<&Runs>) -> Lists {
 /// Returns sold units to the stock, and removes added ones. This replica removes only units that it has rights for.
 pub(super) fn take_back_rights(editor: &BoundedCounterEditor<'_>, change: &Change<'_, BoundedCounter>) {
     let totals = |counter: Option<&BoundedCounter>| counter.map_or((0, 0), BoundedCounter::totals);
-    let ((made, used), (old_made, old_used)) =
-        (totals(change.added()), totals(change.removed()).max(totals(change.withheld())));
-    let (made, used) = (made.saturating_sub(old_made), used.saturating_sub(old_used));
+    let (made, used) = totals(change.added());
+    let (old_made, old_used) = totals(change.removed()).max(totals(change.withheld()));
+    let made = made.saturating_sub(old_made);
+    let used = used.saturating_sub(old_used);
     let amount = |amount: u128| u64::try_from(amount).unwrap_or(u64::MAX);
     if used >= made {
         editor.add(amount(used - made));

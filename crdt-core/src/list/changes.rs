@@ -40,19 +40,24 @@ impl<V> List<V> {
     /// ```
     #[must_use]
     pub fn changes_since(&self, before: &Self) -> Vec<ListChange> {
-        let (old, new): (Vec<Dot>, Vec<Dot>) = (before.ids().collect(), self.ids().collect());
+        let old: Vec<Dot> = before.ids().collect();
+        let new: Vec<Dot> = self.ids().collect();
         let first = old.iter().zip(&new).take_while(|(one, two)| one == two).count();
-        let (old, new) = (&old[first..], &new[first..]);
+        let old = &old[first..];
+        let new = &new[first..];
         let last = old.iter().rev().zip(new.iter().rev()).take_while(|(one, two)| one == two).count();
-        let (old, new) = (&old[..old.len() - last], &new[..new.len() - last]);
+        let old = &old[..old.len() - last];
+        let new = &new[..new.len() - last];
 
         let mut changes = Vec::new();
-        let (mut from, mut at) = (0, 0);
+        let mut from = 0;
+        let mut at = 0;
         for (was, is) in staying(old, new).into_iter().chain([(old.len(), new.len())]) {
             if was > from || is > at {
                 changes.push(ListChange { at: first + at, removed: was - from, inserted: is - at });
             }
-            (from, at) = (was + 1, is + 1);
+            from = was + 1;
+            at = is + 1;
         }
         changes
     }

@@ -254,7 +254,8 @@ impl<'a, V: Crdt> ListEditor<'a, V> {
 
     /// Moves an item that was [lifted](Self::lift) to an old place. Returns the dot of the move.
     pub(super) fn put_down(&self, item: Dot, (place, old): (Spot, &[Spot])) -> Dot {
-        let (base, tx) = (self.sequence(), self.tx);
+        let base = self.sequence();
+        let tx = self.tx;
         let seq = self.with(|places| {
             self.place(places, item, |draft| draft.insert_again(base, tx, (place, old), false))
         });

@@ -103,7 +103,8 @@ impl<V: Crdt> Items<V> {
                 self.sequence.insert(spot, &[]);
             }
             let item = self.all.payload_mut(slot);
-            (item.shown, item.is_at_end) = (shown, is_at_end);
+            item.shown = shown;
+            item.is_at_end = is_at_end;
         }
         if is_over {
             self.all.take(slot);

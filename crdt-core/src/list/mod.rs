@@ -458,7 +458,8 @@ impl<V: Crdt> Crdt for List<V> {
     }
 
     fn vet(view: Option<&Self>, entry: &Self::Entry, dot: Dot, of: Vetting<'_>) -> Result<(), Flaw> {
-        let (items, item) = (view.map(|list| &list.items), entry.item(dot));
+        let items = view.map(|list| &list.items);
+        let item = entry.item(dot);
         match &entry.0 {
             Kind::Insertion(place) | Kind::Move { to: place, .. } => {
                 of.depth(place.path.depth(), items.map_or(0, |items| items.sequence.branches.deepest()))?;

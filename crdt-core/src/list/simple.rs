@@ -57,12 +57,14 @@ impl<V: Crdt> List<V> {
         place: Option<(Writer, u64, Stamp)>,
     ) -> ListSlot<V::Slot> {
         let items = &mut self.items;
-        let (item, mut branch) = (items.all.head_or_default(id), 0);
+        let item = items.all.head_or_default(id);
+        let mut branch = 0;
         let stored = items.all.payload_mut(item);
         stored.value = value;
         if let Some((writer, seq, stamp)) = place {
             branch = items.sequence.follow(&first_path(), writer);
-            let (spot, dot) = (Spot { branch, key: seq as i64 }, Dot::new(writer.id, seq));
+            let spot = Spot { branch, key: seq as i64 };
+            let dot = Dot::new(writer.id, seq);
             if id.is_name() {
                 stored.moves.insert((stamp, dot), spot);
                 items.moves.insert(dot, (item, stamp));

@@ -39,7 +39,8 @@ impl<V: Crdt> ListEditor<'_, V> {
     ///
     /// An item that others have written to stays. A move stays if others have moved the item since.
     pub(super) fn take_back(&self, change: &Change<'_, List<V>>) {
-        let (mut lost, mut returns) = (Vec::new(), Vec::new());
+        let mut lost = Vec::new();
+        let mut returns = Vec::new();
         for (item, part) in self.open_parts(change) {
             let content = change.of(part.map(value)).as_item_container();
             let was_removed = removed_insertion(part).is_some();

@@ -136,7 +136,8 @@ impl<K, V: Crdt> OrMap<K, V> {
     ) -> R {
         let Self { values, unknown, len, with_rights } = self;
         let value = values.payload_mut(slot);
-        let (showed, had_rights) = (shows(value, unknown, slot), has_gained_rights(value));
+        let showed = shows(value, unknown, slot);
+        let had_rights = has_gained_rights(value);
         let result = change(value, &mut At { unknown: &mut *unknown, holder: slot, ..*at });
         *len = *len + u32::from(shows(value, unknown, slot)) - u32::from(showed);
         *with_rights = *with_rights + u32::from(has_gained_rights(value)) - u32::from(had_rights);

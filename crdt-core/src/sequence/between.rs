@@ -58,7 +58,8 @@ impl Nodes<'_> {
         new: New,
         insertion: Insertion<'_>,
     ) -> Target {
-        let (first, last) = (new.seq, new.seq + new.len - 1);
+        let first = new.seq;
+        let last = new.seq + new.len - 1;
         let Around { left, right } = around;
         let is_fresh = matches!(insertion, Insertion::Fresh(_));
         let mut rules = Rules { owner: new.owner, is_fresh, deep: [DEEP; 2] };
@@ -107,7 +108,8 @@ impl Nodes<'_> {
             |branch| around.left.is_none_or(|left| self.compare(left, Spot { branch, key: low }).is_lt());
         let is_before =
             |branch| around.right.is_none_or(|right| self.compare(Spot { branch, key: high }, right).is_lt());
-        let (mut branch, mut found) = (self.main(from.branch), None);
+        let mut branch = self.main(from.branch);
+        let mut found = None;
         while branch != ROOT && (found.is_none() || self.depth(branch) >= deep) {
             // The keys move away from `from` with each level, so the other neighbour ends the search.
             if !(if low > 0 { is_before(branch) } else { is_after(branch) }) {
@@ -128,10 +130,13 @@ impl Nodes<'_> {
     /// Returns a sibling branch at a border from which two parts grow in turn. Each insertion there would otherwise add a
     /// level. Two siblings with distant ranks leave room for many more between them.
     fn at_border(&self, (left, right): (Spot, Spot), owner: u32) -> Option<Link> {
-        let (left, right) = (self.on_main(left), self.on_main(right));
+        let left = self.on_main(left);
+        let right = self.on_main(right);
         let common = self.common(left, right);
         if let Some((a, b)) = self.step(left.branch, common).zip(self.step(right.branch, common)) {
-            let (is_period, a, b) = (self.depth(a).is_multiple_of(PERIOD), self.link(a), self.link(b));
+            let is_period = self.depth(a).is_multiple_of(PERIOD);
+            let a = self.link(a);
+            let b = self.link(b);
             let distance = i64::from(b.rank) - i64::from(a.rank);
             if is_period && a.after == b.after && distance > i64::from(ROOM / 2) {
                 return Some(Link {
@@ -208,7 +213,8 @@ impl Nodes<'_> {
 
     /// Returns the deepest branch on the paths to both positions.
     fn common(&self, one: Spot, two: Spot) -> u32 {
-        let (a, b) = (self.main(one.branch), self.main(two.branch));
+        let a = self.main(one.branch);
+        let b = self.main(two.branch);
         if a == b || self.step(b, a).is_some() {
             a
         } else if self.step(a, b).is_some() {

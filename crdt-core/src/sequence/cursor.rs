@@ -20,7 +20,8 @@ pub(super) struct Cursor {
 impl Cursor {
     /// Returns the cursor behind the last change of an index, or `None` if no element is before it.
     pub(super) fn new(order: &Order, nodes: Nodes<'_>) -> Option<Self> {
-        let (left, gap) = (order.last_left()?, order.last_gap());
+        let left = order.last_left()?;
+        let gap = order.last_gap();
         let limit = limit(nodes, left.branch, order.around(gap).right);
         Some(Self { index: order.index_of(gap), left, limit })
     }
@@ -73,7 +74,8 @@ impl Cursor {
 /// Returns the largest key on a branch that is before `right`. An element of the branch is before it.
 fn limit(nodes: Nodes<'_>, branch: u32, right: Option<Spot>) -> i64 {
     let Some(right) = right else { return i64::MAX };
-    let (branch, other) = (nodes.main(branch), nodes.main(right.branch));
+    let branch = nodes.main(branch);
+    let other = nodes.main(right.branch);
     if branch == other {
         return right.key - 1;
     }
@@ -108,7 +110,8 @@ impl Sequence {
         if self.branches.nodes().get(branch).writer != Some(writer) || known.as_ref() != Some(path) {
             return None;
         }
-        let (new, left) = (piece(branch), cursor.left);
+        let new = piece(branch);
+        let left = cursor.left;
         cursor.insert(&mut self.order, new, text).then(|| {
             self.branches.hold_for(branch, new.len);
             // Only the first key after a removal can pass its hint.

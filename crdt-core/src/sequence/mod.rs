@@ -144,7 +144,8 @@ impl Sequence {
             let (part, rest) = text.split_at(bytes_of(text, len.into()));
             self.order.insert(gap, Piece { len, ..piece }, part.as_bytes());
             self.forget_removed(left, piece.at(0));
-            (piece, text) = (piece.from(len), rest);
+            piece = piece.from(len);
+            text = rest;
         }
     }
 
@@ -209,7 +210,8 @@ impl Sequence {
     /// Drops the hints between a new element and the one before it. The writer has gone on behind that removal.
     fn forget_removed(&mut self, left: Option<Spot>, new: Spot) {
         for at in (0..self.removed.len()).rev() {
-            let (nodes, hint) = (self.branches.nodes(), self.removed[at]);
+            let nodes = self.branches.nodes();
+            let hint = self.removed[at];
             if nodes.compare(hint, new).is_lt() && left.is_none_or(|left| nodes.compare(left, hint).is_lt()) {
                 self.branches.release(self.removed.remove(at).branch);
             }

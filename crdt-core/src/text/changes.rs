@@ -34,7 +34,8 @@ struct Run {
 
 impl Run {
     fn dots(self) -> (u64, u64) {
-        let (first, last) = (self.key.unsigned_abs(), (self.key + self.len as i64 - 1).unsigned_abs());
+        let first = self.key.unsigned_abs();
+        let last = (self.key + self.len as i64 - 1).unsigned_abs();
         (first.min(last), first.max(last))
     }
 }
@@ -61,13 +62,15 @@ impl Text {
     /// ```
     #[must_use]
     pub fn changes_since(&self, before: &Self) -> Vec<TextChange> {
-        let (mut old, mut new) = (runs(before.sequence()), runs(self.sequence()));
+        let mut old = runs(before.sequence());
+        let mut new = runs(self.sequence());
         let mut at = cut_common(&mut old, &mut new, false);
         // The index in the older state.
         let mut was = at;
         cut_common(&mut old, &mut new, true);
 
-        let (there, here) = (dots(&old), dots(&new));
+        let there = dots(&old);
+        let here = dots(&new);
         let mut changes: Vec<TextChange> = Vec::new();
         let is_kept =
             |run: &Run, other: &CausalContext| other.contains(Dot::new(run.writer, run.key.unsigned_abs()));

@@ -259,11 +259,13 @@ impl<'a> TextEditor<'a> {
             return (units <= self.len()).then_some(units);
         }
         self.with(|Changes { draft, characters, .. }| {
-            let (mut index, mut left) = (0, units);
+            let mut index = 0;
+            let mut left = units;
             for part in draft.parts(0, draft.len()) {
                 let size = |len| len + self.wide_in(characters, part, len);
                 // Find the largest number of characters of this part that fit into the remaining units.
-                let (mut least, mut most) = (0, part.len());
+                let mut least = 0;
+                let mut most = part.len();
                 while least < most {
                     let middle = most - (most - least) / 2;
                     if size(middle) <= left { least = middle } else { most = middle - 1 }

@@ -348,7 +348,8 @@ impl Text {
 
     /// Returns the entry of `count` characters with consecutive dots.
     fn copy(&self, first: LocalDot, count: u64, slot: TextSlot) -> TextEntry {
-        let (path, is_back) = (self.sequence().nodes().path(slot.branch >> 1), slot.is_back());
+        let path = self.sequence().nodes().path(slot.branch >> 1);
+        let is_back = slot.is_back();
         let mut text = String::with_capacity(count as usize);
         self.sequence().read_run(slot.piece(first, count), &mut text);
         if is_back {

@@ -59,7 +59,8 @@ impl Text {
         let wide_before = |end: usize| wide.partition_point(|at| *at < end);
         let mut open = Vec::from([(0, len)]);
         while let Some((from, to)) = open.pop() {
-            let (start, count) = (index(from), to - from);
+            let start = index(from);
+            let count = to - from;
             let (added, removed) = if is_added { (count, 0) } else { (0, count) };
             if count > 1 && index(to - 1) != start + added.saturating_sub(1) {
                 open.extend([(from, from + count / 2), (from + count / 2, to)]);

@@ -38,7 +38,8 @@ impl TextEditor<'_> {
             ranges.into_iter().rev().for_each(|range| self.remove(range));
         }
         let Some(removed) = change.removed().filter(|removed| !removed.is_empty()) else { return };
-        let (old, waiting) = (removed.sequence(), change.waiting().map_or(&EMPTY, Text::sequence));
+        let old = removed.sequence();
+        let waiting = change.waiting().map_or(&EMPTY, Text::sequence);
         let restored = self.restored(removed, change);
         for stretch in self.with(|changes| changes.draft.stretches(self.base, old, waiting, &restored)) {
             let (first, is_back) = self.with(|changes| {

@@ -281,7 +281,8 @@ impl<'a, T> Change<'a, T> {
 
     /// Returns a change of an item that consists of these [views](Self::views).
     pub(crate) fn of<V>(&self, [added, removed, waiting, withheld]: [Option<&'a V>; 4]) -> Change<'a, V> {
-        let (keeps_firsts, names) = (self.keeps_firsts, self.names);
+        let keeps_firsts = self.keeps_firsts;
+        let names = self.names;
         Change {
             added,
             removed,
@@ -383,7 +384,8 @@ impl<'a, T> Change<'a, T> {
         if added.iter().any(|dot| self.keeps(*dot)) {
             return Room::Taken;
         }
-        let (mut is_ours, mut others) = (false, Vec::new());
+        let mut is_ours = false;
+        let mut others = Vec::new();
         for dot in there.filter(|dot| !tx.is_superseded(*dot)) {
             if added.contains(&tx.ids().dot(dot)) {
                 tx.supersede(dot);

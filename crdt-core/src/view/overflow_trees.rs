@@ -58,7 +58,8 @@ impl OverflowTrees {
     /// Returns the last slot of a chain for which `is_before` holds. It must hold for the first slot. If it
     /// fails for a slot, it must fail for all later ones.
     pub(super) fn last_before(&self, first: u32, is_before: impl Fn(u32) -> bool) -> u32 {
-        let (mut last, mut next) = (first, self.path(first).last());
+        let mut last = first;
+        let mut next = self.path(first).last();
         while let Some(at) = next {
             let is_before = is_before(at);
             last = if is_before { at } else { last };

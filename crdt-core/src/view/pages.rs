@@ -277,6 +277,7 @@ impl<T> Page<T> {
         self.cells.retain(Cell::is_full);
         self.cells.shrink_to_fit();
         self.present = (!present.is_empty()).then(|| Box::new(present));
-        (self.free, self.holes) = (NONE, 0);
+        self.free = NONE;
+        self.holes = 0;
     }
 }

@@ -117,7 +117,8 @@ pub(crate) fn cut<T: Crdt>(
     let Some(Characters(Content::Run(run))) = characters.filter(|_| T::HAS_RUNS) else {
         return ranges.for_each(|_| each((*dot, entry.clone())));
     };
-    let (mut rest, mut next) = (run.0.as_str(), dot.seq);
+    let mut rest = run.0.as_str();
+    let mut next = dot.seq;
     for (first, last) in ranges {
         let len = last - first + 1;
         let mut part = entry.clone();
@@ -125,7 +126,8 @@ pub(crate) fn cut<T: Crdt>(
             rest = &rest[bytes_of(rest, first - next)..];
             let (text, after) = rest.split_at(bytes_of(rest, len));
             *characters = Characters::new(text.into(), len);
-            (rest, next) = (after, last + 1);
+            rest = after;
+            next = last + 1;
         }
         each((Dot::new(dot.replica, first), part));
     }
@@ -137,7 +139,8 @@ pub(crate) fn cut_out<T: Crdt>(
     seqs: Option<&Intervals>,
     each: &mut dyn FnMut((Dot, T::Entry)),
 ) {
-    let (first, last) = (entry.0.seq, last_seq::<T>(&entry));
+    let first = entry.0.seq;
+    let last = last_seq::<T>(&entry);
     match seqs {
         Some(seqs) if seqs.covers(first, last) => {}
         Some(seqs) if T::HAS_RUNS && first < last => {

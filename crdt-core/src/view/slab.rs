@@ -269,7 +269,8 @@ impl<T> Large<T> {
         let value = self.first[slot as usize].empty(slot, &mut self.free);
         self.first_full -= 1;
         if self.first_full == 0 {
-            (self.first, self.free) = (Vec::new(), NONE);
+            self.first = Vec::new();
+            self.free = NONE;
         }
         value
     }

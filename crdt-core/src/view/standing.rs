@@ -58,7 +58,8 @@ impl Standing {
 
     /// Adds a container on the outside.
     pub(crate) fn inside(self, container: Presence) -> Self {
-        let (shown, firm) = (self.shown.saturating_add(1), self.firm.saturating_add(1));
+        let shown = self.shown.saturating_add(1);
+        let firm = self.firm.saturating_add(1);
         match container {
             Presence::Absent => Self { shown: 0, firm: 0, is_cut: true, ..self },
             Presence::Loose => Self { shown, firm: 0, ..self },
@@ -73,7 +74,8 @@ impl Standing {
 
     /// Returns the standing with the containers that both have.
     pub(crate) fn least(self, other: Self) -> Self {
-        let (shown, firm) = (self.shown.min(other.shown), self.firm.min(other.firm));
+        let shown = self.shown.min(other.shown);
+        let firm = self.firm.min(other.firm);
         Self { shown, firm, is_cut: self.is_cut || other.is_cut, ..self }
     }
 }

@@ -70,7 +70,8 @@ impl Table {
     /// Returns the slot with this hash for which `is_it` holds.
     #[inline]
     pub(super) fn find(&self, hash: u64, mut is_it: impl FnMut(u32) -> bool) -> Option<u32> {
-        let (mark, slots) = (self.mark(hash), self.slots);
+        let mark = self.mark(hash);
+        let slots = self.slots;
         let cell = self.cells.find(hash, |cell| has_mark(*cell, mark, slots) && is_it(cell ^ mark))?;
         Some(cell ^ mark)
     }
@@ -83,7 +84,8 @@ impl Table {
         hash: u64,
         is_it: impl Fn(u32) -> bool,
     ) -> Result<u32, Vacancy<'_>> {
-        let (mark, slots) = (self.mark(hash), self.slots);
+        let mark = self.mark(hash);
+        let slots = self.slots;
         let is_cell = |cell: &u32| has_mark(*cell, mark, slots) && is_it(cell ^ mark);
         match self.cells.entry(hash, is_cell, no_room) {
             Entry::Occupied(cell) => Ok(cell.get() ^ mark),

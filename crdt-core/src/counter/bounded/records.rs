@@ -188,11 +188,13 @@ impl Lines {
     /// Returns the rights of these replicas together. Negative balances count. `of` is sorted.
     pub(super) fn together(&self, of: &[ReplicaId]) -> u128 {
         let is_one = |id: ReplicaId| of.binary_search(&id).is_ok();
-        let (mut got, mut gone) = (0u128, 0u128);
+        let mut got = 0u128;
+        let mut gone = 0u128;
         for Record { line, totals, .. } in self.newest() {
             if is_one(line.of) {
                 let (made, used) = if line.to.is_some() { (0, totals.0) } else { *totals };
-                (got, gone) = (got.saturating_add(made), gone.saturating_add(used));
+                got = got.saturating_add(made);
+                gone = gone.saturating_add(used);
             }
             if line.to.is_some_and(is_one) {
                 got = got.saturating_add(totals.0);

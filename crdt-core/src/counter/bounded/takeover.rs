@@ -57,7 +57,8 @@ impl BoundedCounterEditor<'_> {
 
     /// See [`Rights::mark_inherited`](crate::view::Rights::mark_inherited).
     pub(super) fn mark_one(&self, of: &[ReplicaId]) -> bool {
-        let (seen, own) = (self.balanced(), self.tx.replica());
+        let seen = self.balanced();
+        let own = self.tx.replica();
         if seen.together(of) > 0 {
             return false;
         }

@@ -132,7 +132,8 @@ impl Piece {
 
     /// Returns the lowest and the highest number of its dots.
     pub(crate) fn seqs(&self) -> (u64, u64) {
-        let (first, last) = (self.key.unsigned_abs(), (self.end() - 1).unsigned_abs());
+        let first = self.key.unsigned_abs();
+        let last = (self.end() - 1).unsigned_abs();
         (first.min(last), first.max(last))
     }
 
@@ -205,7 +206,8 @@ impl Nodes<'_> {
         if one.branch == two.branch {
             return one.key.cmp(&two.key);
         }
-        let (a, b) = (self.main(one.branch), self.main(two.branch));
+        let a = self.main(one.branch);
+        let b = self.main(two.branch);
         if a == b {
             let id = |spot: Spot| self.get(spot.branch).writer.map(|writer| writer.id);
             return one.key.cmp(&two.key).then_with(|| id(one).cmp(&id(two)));
@@ -228,9 +230,11 @@ impl Nodes<'_> {
         let mut b = self.ancestor(b, depth).unwrap_or(ROOT);
         while self.link(a).parent != self.link(b).parent {
             if self.get(a).jump == self.get(b).jump {
-                (a, b) = (self.link(a).parent, self.link(b).parent);
+                a = self.link(a).parent;
+                b = self.link(b).parent;
             } else {
-                (a, b) = (self.get(a).jump, self.get(b).jump);
+                a = self.get(a).jump;
+                b = self.get(b).jump;
             }
         }
         (a, b)
@@ -247,7 +251,8 @@ impl Nodes<'_> {
             }
             spot.key.saturating_sub(piece.key)
         } else {
-            let (a, b) = (self.main(spot.branch), self.main(piece.branch));
+            let a = self.main(spot.branch);
+            let b = self.main(piece.branch);
             if a == b {
                 // Of equal keys, the smaller id comes first.
                 let is_after = self.compare(spot, Spot { branch: piece.branch, key: spot.key }).is_gt();

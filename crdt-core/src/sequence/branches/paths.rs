@@ -61,7 +61,8 @@ impl Branches {
         }
         let tag = tag_of(writer.id);
         let has_tags = path.own() == tag;
-        let (mut at, mut unknown) = (ROOT, Vec::new());
+        let mut at = ROOT;
+        let mut unknown = Vec::new();
         for segment in core::iter::successors(path.before(), |path| path.before()) {
             if let Some(end) = self.end_of(segment).filter(|_| has_tags) {
                 self.hold(end);
@@ -123,7 +124,8 @@ impl Branches {
 
     /// Returns whether a branch is at the end of this path and has this writer. Returns false for deep paths.
     fn is_at(&self, branch: u32, path: &Path, writer: Writer) -> bool {
-        let (last, steps) = (&self.list[branch as usize], path.last_segment());
+        let last = &self.list[branch as usize];
+        let steps = path.last_segment();
         let is_as_deep = last.depth as usize == steps.len() && path.before().is_none();
         if !is_as_deep || last.writer.is_none_or(|other| other.id != writer.id) {
             return false;

@@ -75,7 +75,8 @@ impl Part {
 
 impl Default for Draft {
     fn default() -> Self {
-        let (runs, removed) = (Few::default(), Few::default());
+        let runs = Few::default();
+        let removed = Few::default();
         Self { seen: Seen::All, branches: Branches::EMPTY, runs, removed, cursor: None }
     }
 }
@@ -305,7 +306,8 @@ impl Draft {
         let mut first = None;
         let mut each_piece = |nodes: Nodes<'_>, piece: Piece| {
             first.get_or_insert(piece.at(0));
-            let (one, other) = (dot_at(nodes, piece.at(0)), dot_at(nodes, piece.at(piece.len - 1)));
+            let one = dot_at(nodes, piece.at(0));
+            let other = dot_at(nodes, piece.at(piece.len - 1));
             each(one.min(other), one.max(other).seq());
         };
         if let Seen::Parts(order) = &mut self.seen {
@@ -323,7 +325,8 @@ impl Draft {
                 let piece = order.remove(order.gap(from), left);
                 left -= piece.len;
                 if piece.branch == BASE {
-                    let (from, to) = (piece.key as usize, piece.end() as usize);
+                    let from = piece.key as usize;
+                    let to = piece.end() as usize;
                     base.order.pieces_in(from, to).for_each(|piece| each_piece(base.nodes(), piece));
                 } else {
                     each_piece(self.branches.nodes_on(&base.branches), piece);
@@ -398,7 +401,8 @@ impl Draft {
     /// Returns how many elements are before a position, and whether there is one at it.
     pub(crate) fn find_spot(&self, base: &Sequence, spot: Spot) -> (usize, bool) {
         let nodes = self.nodes(base);
-        let (mut low, mut high) = (0, self.len());
+        let mut low = 0;
+        let mut high = self.len();
         while low < high {
             let middle = low.midpoint(high);
             if nodes.compare(self.at(base, middle), spot).is_lt() {
@@ -426,7 +430,8 @@ impl Draft {
         self.runs.drain(|Run { seq, number, len, is_back, path, .. }| {
             let end = seq + len as u64 - 1;
             for (first, last) in live.overlapping(seq, end) {
-                let (first, last) = (first.max(seq), last.min(end));
+                let first = first.max(seq);
+                let last = last.min(end);
                 let from = number + (first - seq) as usize;
                 out(first, path.clone(), is_back, from..from + (last - first) as usize + 1);
             }
@@ -462,7 +467,8 @@ fn seen(base: &Sequence, tx: &Tx<'_>, is_seen: impl Fn(Spot) -> bool) -> Order {
         add(0, len);
         return order;
     }
-    let (mut from, mut at) = (0, 0);
+    let mut from = 0;
+    let mut at = 0;
     for piece in base.order.pieces() {
         for offset in 0..piece.len {
             if !is_seen(piece.at(offset)) {

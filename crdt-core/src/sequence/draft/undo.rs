@@ -163,18 +163,21 @@ impl Draft {
         waiting: &Sequence,
         restored: &Restored,
     ) -> Vec<Stretch> {
-        let (pieces, waiting) = (self.locate_pieces(base, removed), self.locate_pieces(base, waiting));
-        let (nodes, mut stretches) = (self.nodes(base), Vec::<Stretch>::new());
+        let pieces = self.locate_pieces(base, removed);
+        let waiting = self.locate_pieces(base, waiting);
+        let nodes = self.nodes(base);
+        let mut stretches = Vec::<Stretch>::new();
         let is_back = |spot| !restored.is_empty() && restored.contains(nodes, spot);
         let mut from = 0;
         for mut rest in pieces {
             while rest.len > 0 {
                 if is_back(rest.at(0)) {
-                    (from, rest) = (from + 1, rest.from(1));
+                    from += 1;
+                    rest = rest.from(1);
                     continue;
                 }
-                let (index, limit) =
-                    (self.find_spot(base, rest.at(0)).0, next_after(nodes, &waiting, rest.at(0)));
+                let index = self.find_spot(base, rest.at(0)).0;
+                let limit = next_after(nodes, &waiting, rest.at(0));
                 let others = self.piece_from(base, index).map(|next| next.at(0)).into_iter().chain(limit);
                 let len = others.map(|other| before(nodes, other, &rest)).min().unwrap_or(rest.len);
                 let len = (1..len).find(|at| is_back(rest.at(*at))).unwrap_or(len);
@@ -188,7 +191,8 @@ impl Draft {
                         if (stretch.index, stretch.limit, stretch.range.end) == (index, limit, from)
                             && goes_on(stretch.last) =>
                     {
-                        (stretch.range.end, stretch.last) = (from + len as usize, last);
+                        stretch.range.end = from + len as usize;
+                        stretch.last = last;
                     }
                     before => {
                         if let Some(before) = before.filter(|before| before.limit == limit) {
@@ -197,7 +201,8 @@ impl Draft {
                         stretches.push(Stretch { range: from..from + len as usize, last, limit, index });
                     }
                 }
-                (from, rest) = (from + len as usize, rest.from(len));
+                from += len as usize;
+                rest = rest.from(len);
             }
         }
         stretches

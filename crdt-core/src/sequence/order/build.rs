@@ -35,7 +35,8 @@ impl Builder {
             self.pieces.push(Piece { len, ..piece });
             self.text.extend_from_slice(part.as_bytes());
             self.width += Width::of(len, part.as_bytes());
-            (piece, text) = (piece.from(len), rest);
+            piece = piece.from(len);
+            text = rest;
         }
     }
 
@@ -49,7 +50,8 @@ impl Builder {
             NIL
         };
         // The copies have no unused capacity.
-        let (pieces, text) = (self.pieces.as_slice().into(), self.text.as_slice().into());
+        let pieces = self.pieces.as_slice().into();
+        let text = self.text.as_slice().into();
         leaves.push(Leaf { up: NIL, prev, next: NIL, width: self.width, pieces, text });
         self.order.width += self.width;
         self.pieces.clear();
@@ -83,7 +85,8 @@ impl Order {
         let mut inner = Inner { len: kids.len() as u32, over_leaves, ..Inner::EMPTY };
         let mut width = Width::default();
         for (place, (kid, of_kid)) in kids.iter().enumerate() {
-            (inner.kids[place], inner.widths[place]) = (*kid, *of_kid);
+            inner.kids[place] = *kid;
+            inner.widths[place] = *of_kid;
             width += *of_kid;
             self.set_up(*kid, over_leaves, at);
         }

@@ -117,13 +117,15 @@ impl Order {
     /// Changes the width of a leaf in all nodes above it.
     fn widen(&mut self, leaf: u32, change: impl Fn(&mut Width)) {
         change(&mut self.width);
-        let (mut kid, mut at) = (leaf, self.leaves[leaf as usize].up);
+        let mut kid = leaf;
+        let mut at = self.leaves[leaf as usize].up;
         while at != NIL {
             let inner = &mut self.inners[at as usize];
             let place = inner.place(kid);
             inner.last = place as u32;
             change(&mut inner.widths[place]);
-            (kid, at) = (at, inner.up);
+            kid = at;
+            at = inner.up;
         }
     }
 
@@ -175,7 +177,8 @@ impl Order {
         let mut at = up;
         if at == NIL {
             let mut root = Inner { len: 1, over_leaves: is_leaf, ..Inner::EMPTY };
-            (root.kids[0], root.widths[0]) = (old, self.width);
+            root.kids[0] = old;
+            root.widths[0] = self.width;
             at = put(&mut self.inners, &mut self.free_inners, root);
             self.root = at;
             self.set_up(old, is_leaf, at);
@@ -186,7 +189,8 @@ impl Order {
             }
         }
         let inner = &mut self.inners[at as usize];
-        let (place, len) = (inner.place(old), inner.len as usize);
+        let place = inner.place(old);
+        let len = inner.len as usize;
         inner.kids.copy_within(place + 1..len, place + 2);
         inner.widths.copy_within(place + 1..len, place + 2);
         inner.kids[place + 1] = new;
@@ -241,13 +245,15 @@ impl Order {
 
     fn forget(&mut self, leaf: u32) {
         let leaf_at = &mut self.leaves[leaf as usize];
-        (leaf_at.pieces, leaf_at.text) = (Vec::new(), Vec::new());
+        leaf_at.pieces = Vec::new();
+        leaf_at.text = Vec::new();
         self.free_leaves.push(leaf);
     }
 
     fn drop_kid(&mut self, at: u32, kid: u32) {
         let inner = &mut self.inners[at as usize];
-        let (place, len) = (inner.place(kid), inner.len as usize);
+        let place = inner.place(kid);
+        let len = inner.len as usize;
         inner.kids.copy_within(place + 1..len, place);
         inner.widths.copy_within(place + 1..len, place);
         inner.len -= 1;
@@ -270,8 +276,11 @@ impl Order {
             return;
         }
         let next = &mut self.leaves[next_at as usize];
-        let (mut pieces, mut text) = (mem::take(&mut next.pieces), mem::take(&mut next.text));
-        let (up, width, after) = (next.up, next.width, next.next);
+        let mut pieces = mem::take(&mut next.pieces);
+        let mut text = mem::take(&mut next.text);
+        let up = next.up;
+        let width = next.width;
+        let after = next.next;
         let leaf = &mut self.leaves[at as usize];
         leaf.pieces.append(&mut pieces);
         leaf.text.append(&mut text);

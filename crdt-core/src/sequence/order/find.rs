@@ -14,7 +14,8 @@ impl Order {
     /// Returns the leaf with the element before `index`, in units of `size`, and the width of all leaves
     /// before it.
     fn descend(&self, size: impl Fn(&Width) -> usize, index: usize) -> (u32, Width) {
-        let (mut at, mut start) = (self.root, Width::default());
+        let mut at = self.root;
+        let mut start = Width::default();
         let mut is_leaf = self.inners.is_empty();
         while !is_leaf {
             let inner = &self.inners[at as usize];
@@ -23,14 +24,16 @@ impl Order {
                 start += inner.widths[place];
                 place += 1;
             }
-            (at, is_leaf) = (inner.kids[place], inner.over_leaves);
+            at = inner.kids[place];
+            is_leaf = inner.over_leaves;
         }
         (at, start)
     }
 
     /// Returns the gap before element `at` of a leaf.
     pub(super) fn gap_in(&self, leaf: u32, at: u32) -> Gap {
-        let (mut piece, mut before) = (0, 0);
+        let mut piece = 0;
+        let mut before = 0;
         if let Some(found) = self.leaves.get(leaf as usize) {
             while piece + 1 < found.pieces.len() && at > before + found.pieces[piece].len {
                 before += found.pieces[piece].len;
@@ -99,11 +102,13 @@ impl Order {
     /// Returns the width of all leaves before this one.
     fn start_of(&self, leaf: u32) -> Width {
         let mut start = Width::default();
-        let (mut kid, mut at) = (leaf, self.leaves.get(leaf as usize).map_or(NIL, |leaf| leaf.up));
+        let mut kid = leaf;
+        let mut at = self.leaves.get(leaf as usize).map_or(NIL, |leaf| leaf.up);
         while at != NIL {
             let inner = &self.inners[at as usize];
             inner.widths[..inner.place(kid)].iter().for_each(|width| start += *width);
-            (kid, at) = (at, inner.up);
+            kid = at;
+            at = inner.up;
         }
         start
     }
@@ -188,7 +193,8 @@ impl Order {
             let Inner { kids, len, over_leaves, .. } = &self.inners[at as usize];
             let place =
                 last_not_after(*len as usize, |place| !is_before(self.first_of(kids[place], *over_leaves)));
-            (at, is_leaf) = (kids[place], *over_leaves);
+            at = kids[place];
+            is_leaf = *over_leaves;
         }
         let here = Gap { leaf: at, piece: 0, offset: 0, before: 0 };
         let Some(leaf) = self.leaves.get(at as usize).filter(|leaf| !leaf.pieces.is_empty()) else {
@@ -208,7 +214,8 @@ impl Order {
     fn first_of(&self, mut kid: u32, mut is_leaf: bool) -> Option<&Piece> {
         while !is_leaf {
             let inner = &self.inners[kid as usize];
-            (kid, is_leaf) = (inner.kids[0], inner.over_leaves);
+            kid = inner.kids[0];
+            is_leaf = inner.over_leaves;
         }
         self.leaves[kid as usize].pieces.first()
     }
@@ -216,7 +223,8 @@ impl Order {
 
 /// Returns the last place for which `holds` is true, or 0. It is true for all places up to that one.
 fn last_not_after(len: usize, holds: impl Fn(usize) -> bool) -> usize {
-    let (mut low, mut high) = (0, len);
+    let mut low = 0;
+    let mut high = len;
     while high - low > 1 {
         let middle = low.midpoint(high);
         if holds(middle) {

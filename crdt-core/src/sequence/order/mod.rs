@@ -130,7 +130,8 @@ impl Order {
         let mut is_leaf = self.inners.is_empty();
         while !is_leaf {
             let inner = &self.inners[at as usize];
-            (at, is_leaf) = (inner.kids[0], inner.over_leaves);
+            at = inner.kids[0];
+            is_leaf = inner.over_leaves;
         }
         at
     }
