@@ -189,7 +189,11 @@ impl Crdt for BoundedCounter {
     }
 
     fn siblings(&self, _dot: LocalDot, (): (), each: &mut dyn FnMut(LocalDot)) {
-        self.records.read(|lines| lines.records.iter().for_each(|record| each(record.dot)));
+        self.records.read(|lines| {
+            for record in &lines.records {
+                each(record.dot);
+            }
+        });
     }
 
     fn is_bottom(&self) -> bool {
@@ -218,7 +222,11 @@ impl Crdt for BoundedCounter {
 
     fn drain(scratch: &mut Self::Scratch, mut out: impl FnMut(u64, RightsEntry)) {
         let records = scratch.records.get_mut();
-        records.read(|lines| lines.records.iter().for_each(|record| out(record.dot.seq(), record.entry())));
+        records.read(|lines| {
+            for record in &lines.records {
+                out(record.dot.seq(), record.entry());
+            }
+        });
     }
 
     fn take_back(editor: &Self::Editor<'_>, change: &Change<'_, Self>) {
@@ -237,9 +245,12 @@ impl Crdt for BoundedCounter {
 
     /// `u64::MAX` stands for a transfer. It lacked nothing.
     fn rights_drawn(scratch: &RightsScratch, each: &mut dyn FnMut(RightsEntry, u64)) {
-        let lacking = scratch.drawn.get().map(|lacking| lacking.min(u64::MAX - 1));
-        let transfer = scratch.transferred.get().then_some(u64::MAX);
-        lacking.into_iter().chain(transfer).for_each(|lacking| each(HERE, lacking));
+        if let Some(lacking) = scratch.drawn.get() {
+            each(HERE, lacking.min(u64::MAX - 1));
+        }
+        if scratch.transferred.get() {
+            each(HERE, u64::MAX);
+        }
     }
 }
 
@@ -373,10 +384,13 @@ impl BoundedCounterEditor<'_> {
     fn seen(&self) -> Lines {
         let mut seen = Lines::default();
         let own = self.scratch.records.borrow();
-        let is_left = |record: &&Record| !self.tx.has_superseded(record.dot);
         for records in self.base.into_iter().chain([&*own]) {
             records.read(|lines| {
-                lines.records.iter().filter(is_left).for_each(|record| seen.records.push(*record));
+                for record in &lines.records {
+                    if !self.tx.has_superseded(record.dot) {
+                        seen.records.push(*record);
+                    }
+                }
             });
         }
         // A writer supersedes all entries of a line. So the entries of a line are in only one of the two

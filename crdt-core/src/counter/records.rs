@@ -94,7 +94,9 @@ impl Runs {
     fn add_to_many(&mut self, kind: Kind, record: Record) {
         if let Self::Few(lists) = self {
             let mut tree = Box::<OverflowTree>::default();
-            lists.iter().for_each(|(kind, record)| tree.add(kind, *record));
+            for (kind, record) in lists.iter() {
+                tree.add(kind, *record);
+            }
             *self = Self::Many(tree);
         }
         if let Self::Many(tree) = self {
@@ -135,7 +137,11 @@ impl Runs {
     }
 
     pub(super) fn each_dot(&self, each: &mut dyn FnMut(LocalDot)) {
-        self.read(None, |runs, taken| runs.iter().chain(taken).for_each(|record| each(record.dot)));
+        self.read(None, |runs, taken| {
+            for record in runs.iter().chain(taken) {
+                each(record.dot);
+            }
+        });
     }
 
     /// Returns the sums of all increments and decrements that count.
@@ -194,8 +200,12 @@ impl Runs {
     /// Passes each entry to `out`, with the sequence number of its dot.
     pub(super) fn drain(&mut self, mut out: impl FnMut(u64, RunEntry)) {
         self.read(None, |runs, taken| {
-            runs.iter().for_each(|record| out(record.dot.seq(), record.entry(Kind::Run)));
-            taken.iter().for_each(|record| out(record.dot.seq(), record.entry(Kind::Taken)));
+            for record in runs {
+                out(record.dot.seq(), record.entry(Kind::Run));
+            }
+            for record in taken {
+                out(record.dot.seq(), record.entry(Kind::Taken));
+            }
         });
     }
 }

@@ -27,15 +27,7 @@ impl RunsEditor<'_> {
             removed.runs.retain(|old| last_of_run(&added.runs, old.run).is_some());
         }
         let rivals = self.rival_removals(change, &added, &seen, &mut removed);
-        let counts = |run: Dot, count: u64| {
-            let now = change.name(run);
-            // A later removal takes restored increments first, because they are at the start of their new
-            // run.
-            let count = if now == run { count } else { 1 };
-            seen.newest().any(|record| record.run == now) && seen.longest_taken(now).count < count
-        };
-        let steps = || added.newest().map(|record| (record.run, record.tally.count));
-        if steps().next().is_some() && !steps().any(|(run, count)| counts(run, count)) {
+        if !added.runs.is_empty() && !added.newest().any(|record| still_counts(change, &seen, record)) {
             return;
         }
         let written = totals(&added, &added);
@@ -45,22 +37,24 @@ impl RunsEditor<'_> {
         if up > down && !can_fall {
             return;
         }
-        if let Some(runs) =
-            whole_runs(change, [&added, &removed, &seen], net(Amounts { plus: up, minus: down }))
-        {
-            return runs.into_iter().for_each(|run| self.take(&seen, run));
+        let amount = net(Amounts { plus: up, minus: down });
+        if let Some(runs) = whole_runs(change, [&added, &removed, &seen], amount) {
+            for run in runs {
+                self.take(&seen, run);
+            }
+            return;
         }
         // Increments with a sum of zero come back too. They keep a counter in its map, and other steps name their runs.
-        let is_zero = can_fall && up == down && !(removed.is_empty() && added.runs.is_empty());
+        let has_steps = !removed.is_empty() || !added.runs.is_empty();
+        let is_zero = can_fall && up == down && has_steps;
         let opposite = if is_zero {
             Amounts { plus: 1, minus: 1 }
         } else {
             Amounts { plus: down.saturating_sub(up), minus: up.saturating_sub(down) }
         };
-        // If the change replaced increments by an equal sum, its own run stands for them from now on.
-        let own = || added.runs.last().map(|record| change.name(record.run));
         let new = if rivals.is_empty() || opposite == Amounts::ZERO {
-            self.step(opposite).or_else(own)
+            // If the change replaced increments by an equal sum, its own run stands for them from now on.
+            self.step(opposite).or_else(|| added.runs.last().map(|record| change.name(record.run)))
         } else {
             Some(self.restore(&seen, opposite, &rivals))
         };
@@ -132,7 +126,8 @@ impl RunsEditor<'_> {
             let is_freed = of_run(&seen.taken, own.run).is_empty();
             let may_have_rival =
                 (is_freed || added.runs.is_empty()) && last_of_run(&removed.runs, own.run).is_some();
-            if has_rival && !equal().any(is_own) || equal().any(|record| !is_own(record) && is_back(record)) {
+            let is_replaced = has_rival && !equal().any(is_own);
+            if is_replaced || equal().any(|record| !is_own(record) && is_back(record)) {
                 restored.push(own.run);
             } else if (has_rival || may_have_rival) && last_of_run(&seen.runs, own.run).is_none() {
                 rivals.push(*own);
@@ -155,6 +150,14 @@ impl super::PnCounterEditor<'_> {
     }
 }
 
+/// Returns whether no removal has taken away the steps up to a record that the change added.
+fn still_counts(change: &Change<'_, Runs>, seen: &Lists, added: &Record) -> bool {
+    let run = change.name(added.run);
+    // A later removal takes restored increments first, because they are at the start of their new run.
+    let count = if run == added.run { added.tally.count } else { 1 };
+    seen.newest().any(|record| record.run == run) && seen.longest_taken(run).count < count
+}
+
 /// Returns the runs that an undo can take away whole. The counter then disappears if it was not there before.
 ///
 /// `amount` is the sum of the change.
@@ -164,8 +167,12 @@ fn whole_runs(
     amount: i128,
 ) -> Option<Vec<Dot>> {
     let is_taken = |record: &Record| record.tally.count <= seen.longest_taken(record.run).count;
-    let is_over = |old: &Record| is_taken(old) && last_of_run(&added.runs, old.run).is_some();
-    if added.runs.is_empty() || !(removed.is_empty() || removed.newest().all(is_over)) {
+    if added.runs.is_empty() {
+        return None;
+    }
+    let are_old_runs_over = removed.is_empty()
+        || removed.newest().all(|old| is_taken(old) && last_of_run(&added.runs, old.run).is_some());
+    if !are_old_runs_over {
         return None;
     }
     let shown = || seen.newest().filter(|record| !is_taken(record));
@@ -177,7 +184,10 @@ fn whole_runs(
         shown().filter(|record| last_of_run(&added.runs, record.run).is_some()).collect()
     };
     let totals = sum(runs.iter().map(|record| record.tally.without(seen.longest_taken(record.run))));
-    (!runs.is_empty() && net(totals) == amount).then(|| runs.iter().map(|record| record.run).collect())
+    if runs.is_empty() || net(totals) != amount {
+        return None;
+    }
+    Some(runs.iter().map(|record| record.run).collect())
 }
 
 /// Returns the sums of one side of a step. If unrecorded changes have interrupted a joined step, it has a tally on each side

@@ -16,15 +16,19 @@ pub(super) fn vet(runs: Option<&Runs>, entry: &RunEntry, dot: Dot, of: Vetting<'
         }
         RunEntry::Taken { run, .. } if of.is_own(run.replica) => Ok(()),
         RunEntry::Taken { run, tally } => {
-            let includes = |known: Tally| {
-                known.count >= tally.count && known.plus >= tally.plus && known.minus >= tally.minus
-            };
-            if runs.is_some_and(|runs| longest(runs, run).into_iter().flatten().any(includes)) {
+            let is_known = runs.is_some_and(|runs| {
+                longest(runs, run).into_iter().flatten().any(|known| includes(known, tally))
+            });
+            if is_known {
                 return Ok(());
             }
             of.names(run).and(Err(Flaw::Moot))
         }
     }
+}
+
+fn includes(known: Tally, prefix: Tally) -> bool {
+    known.count >= prefix.count && known.plus >= prefix.plus && known.minus >= prefix.minus
 }
 
 /// Returns the highest tally of a run, and that of its prefixes. It takes logarithmic time.

@@ -220,7 +220,9 @@ impl<'a, V: Crdt> ListEditor<'a, V> {
             V::reset(&value);
         }
         if let Some((base, (slot, _))) = self.base.zip(self.stored(item)) {
-            base.items.unknown.dots(slot).for_each(|dot| self.tx.supersede(dot));
+            for dot in base.items.unknown.dots(slot) {
+                self.tx.supersede(dot);
+            }
         }
     }
 
@@ -335,7 +337,9 @@ impl<'a, V: Crdt> ListEditor<'a, V> {
     where
         V: Reset,
     {
-        (len..self.len()).rev().for_each(|at| self.remove(at));
+        for at in (len..self.len()).rev() {
+            self.remove(at);
+        }
     }
 
     /// Removes every item, and [drops the leftovers](Self::drop_leftovers).
@@ -343,7 +347,9 @@ impl<'a, V: Crdt> ListEditor<'a, V> {
     where
         V: Reset,
     {
-        (0..self.len()).rev().for_each(|at| self.remove(at));
+        for at in (0..self.len()).rev() {
+            self.remove(at);
+        }
         self.drop_leftovers();
     }
 
@@ -377,7 +383,10 @@ impl<'a, V: Crdt> ListEditor<'a, V> {
     /// Returns the [id](List::id) of the item at an index.
     #[must_use]
     pub fn id(&self, at: usize) -> Option<Dot> {
-        (at < self.len()).then(|| self.with(|places| self.item_at(places, at)))
+        if at >= self.len() {
+            return None;
+        }
+        Some(self.with(|places| self.item_at(places, at)))
     }
 
     /// Returns the index of the item with this id, if it is in the list.
@@ -456,7 +465,9 @@ impl<'a, V: Crdt> ListEditor<'a, V> {
     /// Takes away the moves of an item that the edit sees. Where it was inserted stays: that makes it an item.
     fn supersede_moves(&self, places: &mut Places, item: Dot) {
         if let Some((_, item)) = self.stored(item) {
-            item.moves.values().for_each(|spot| self.tx.supersede(self.sequence().dot(*spot)));
+            for spot in item.moves.values() {
+                self.tx.supersede(self.sequence().dot(*spot));
+            }
         }
         let Some(number) = places.last_of(item) else { return };
         places.last.remove(&item);
@@ -488,10 +499,9 @@ impl<'a, V: Crdt> ListEditor<'a, V> {
         let mut places = self.scratch.places.borrow_mut();
         if !places.draft.is_open() {
             places.me = Some(self.tx.replica());
-            let slot_at = |spot: Spot| self.base.map(|base| base.items.slot_at(spot));
-            places
-                .draft
-                .open(self.sequence(), self.tx, |spot| slot_at(spot).is_some_and(|slot| self.sees(slot)));
+            places.draft.open(self.sequence(), self.tx, |spot| {
+                self.base.is_some_and(|base| self.sees(base.items.slot_at(spot)))
+            });
         }
         change(&mut places)
     }
@@ -520,8 +530,10 @@ impl Places {
 
     /// Returns the number of the last new place of an item.
     fn last_of(&self, item: Dot) -> Option<usize> {
-        let scan = || self.new.iter().take(SCANNED).rposition(|new| new.is_last && new.item == item);
-        self.last.get(&item).copied().or_else(scan)
+        if let Some(number) = self.last.get(&item) {
+            return Some(*number);
+        }
+        self.new.iter().take(SCANNED).rposition(|new| new.is_last && new.item == item)
     }
 }
 

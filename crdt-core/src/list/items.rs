@@ -60,9 +60,12 @@ impl<V> Items<V> {
     pub(super) fn slot_at(&self, spot: Spot) -> u32 {
         let dot = self.sequence.global_dot(spot);
         // Forged content can name the dot of a move as its item. Such an item has another position than the move.
-        let is_here = |slot: &u32| self.all.get(*slot).1.shown == Some(spot);
-        let moved = self.moves.get(&dot).map(|(slot, _)| *slot).filter(is_here);
-        moved.or_else(|| self.all.head(&dot)).expect("a place belongs to an item")
+        if let Some(&(slot, _)) = self.moves.get(&dot)
+            && self.all.get(slot).1.shown == Some(spot)
+        {
+            return slot;
+        }
+        self.all.head(&dot).expect("a place belongs to an item")
     }
 
     /// Returns the slots of the items in their order.
@@ -74,7 +77,10 @@ impl<V> Items<V> {
 
     /// Returns the slot of the item at an index.
     pub(super) fn slot(&self, at: usize) -> Option<u32> {
-        (at < self.sequence.order.len()).then(|| self.slot_at(self.sequence.order.at(at)))
+        if at >= self.sequence.order.len() {
+            return None;
+        }
+        Some(self.slot_at(self.sequence.order.at(at)))
     }
 
     pub(super) fn index_of(&self, item: Dot) -> Option<usize> {
@@ -93,7 +99,7 @@ impl<V: Crdt> Items<V> {
         // A move alone keeps no item that was removed.
         let shows = item.inserted.is_some() || has_content;
         let is_at_end = shows && place.is_none();
-        let place = place.filter(|_| shows);
+        let place = if shows { place } else { None };
         if is_at_end != item.is_at_end || (!is_at_end && place != item.shown) {
             if let Some(spot) = item.shown {
                 self.sequence.remove(spot);

@@ -388,12 +388,9 @@ impl<V: Crdt> Crdt for List<V> {
 
     fn heap_bytes(&self) -> usize {
         let Items { all, unknown, moves, sequence, .. } = &self.items;
-        let of = |item: &Item<V>| item.value.heap_bytes() + item.moves.heap_bytes();
-        all.heap_bytes()
-            + unknown.heap_bytes()
-            + moves.allocation_size()
-            + sequence.heap_bytes()
-            + all.heads().map(|(_, _, item)| of(item)).sum::<usize>()
+        let in_items: usize =
+            all.heads().map(|(_, _, item)| item.value.heap_bytes() + item.moves.heap_bytes()).sum();
+        all.heap_bytes() + unknown.heap_bytes() + moves.allocation_size() + sequence.heap_bytes() + in_items
     }
 
     fn stamp(ListEntry(entry): &Self::Entry) -> Option<Stamp> {

@@ -48,10 +48,8 @@ impl<V: Crdt> ListEditor<'_, V> {
                 let is_restored = self.is_restored(item);
                 let is_created = is_created(item.is_name() || is_restored, part, change);
                 V::take_back(&self.item(item), &content.as_item(is_created, is_restored));
-                let has_only_moves =
-                    || self.stored(item).is_some_and(|(_, stored)| stored.inserted.is_none());
-                if (is_created || has_moves(part[0]) && has_only_moves()) && V::reads_empty(&self.item(item))
-                {
+                let is_placed_by_change = is_created || (has_moves(part[0]) && self.has_only_moves(item));
+                if is_placed_by_change && V::reads_empty(&self.item(item)) {
                     self.withdraw(at);
                 } else if !is_created {
                     returns.extend(self.return_of(item, part, change));
@@ -88,21 +86,31 @@ impl<V: Crdt> ListEditor<'_, V> {
         }
     }
 
+    /// Returns whether the list has the item without its insertion.
+    fn has_only_moves(&self, item: Dot) -> bool {
+        self.stored(item).is_some_and(|(_, stored)| stored.inserted.is_none())
+    }
+
     /// Returns the parts of a change, without the removed items that are back under another id.
     fn open_parts<'a>(&self, change: &Change<'a, List<V>>) -> impl Iterator<Item = (Dot, Part<'a, V>)> {
         let parts = parts(change);
-        let insertion = |part: &Part<'_, V>| removed_insertion(*part);
-        let place = |part| Some(self.place_of(insertion(part)?, &change.removed()?.items));
-        let places: Vec<Spot> = parts.values().filter_map(place).collect();
+        let places: Vec<Spot> = parts
+            .values()
+            .filter_map(|part| Some(self.place_of(removed_insertion(*part)?, &change.removed()?.items)))
+            .collect();
         let are_back =
             if places.is_empty() { Vec::new() } else { self.are_back(&places, &|id| change.knows(id)) };
         let mut are_back = are_back.into_iter();
-        parts.into_iter().filter(move |(_, part)| insertion(part).is_none() || are_back.next() == Some(false))
+        parts
+            .into_iter()
+            .filter(move |(_, part)| removed_insertion(*part).is_none() || are_back.next() == Some(false))
     }
 
     fn move_back(&self, returns: Vec<Return>, change: &Change<'_, List<V>>) {
         let old = self.old_places(change, &returns);
-        returns.iter().for_each(|back| self.lift(back.item));
+        for back in &returns {
+            self.lift(back.item);
+        }
         for Return { item, place, moves, .. } in returns {
             let new = self.put_down(item, (place, &old));
             let removed = change.removed().and_then(|list| list.items.all.find(&item));
@@ -162,8 +170,10 @@ impl<V: Crdt> ListEditor<'_, V> {
         }
         // Without an insertion, the concurrent move of the undo that restored the item has its place.
         let first = stored.inserted.or(stored.moves.values().nth_back(1).copied());
-        let first = || first.map_or_else(|| self.to_end(item), |place| Return::to(item, place));
-        Some(self.way_back(item, part, change).unwrap_or_else(first))
+        if let Some(back) = self.way_back(item, part, change) {
+            return Some(back);
+        }
+        Some(first.map_or_else(|| self.to_end(item), |place| Return::to(item, place)))
     }
 
     /// Returns the way of a removed item to its last place. Returns `None` if the item still has that place.
@@ -177,7 +187,7 @@ impl<V: Crdt> ListEditor<'_, V> {
         let stored = self.stored(item);
         let has_place =
             stored.is_some_and(|(_, stored)| stored.inserted.is_some() || !stored.moves.is_empty());
-        (!has_place).then(|| self.to_end(item))
+        if has_place { None } else { Some(self.to_end(item)) }
     }
 
     fn to_end(&self, item: Dot) -> Return {

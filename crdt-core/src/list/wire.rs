@@ -115,7 +115,10 @@ impl<V: Wire> Wire for List<V> {
     }
 
     fn group(ListSlot { item, part }: Self::Slot) -> Option<Group> {
-        matches!(part, Part::Content(_)).then(|| Group::of_key(item))
+        match part {
+            Part::Content(_) => Some(Group::of_key(item)),
+            Part::Position(_) => None,
+        }
     }
 }
 

@@ -106,7 +106,9 @@ impl<K, V: Crdt> OrMap<K, V> {
     #[cfg(feature = "derive")]
     pub(crate) fn change_all(&mut self, at: &At<'_>, change: &dyn Fn(&mut V, &mut At<'_>)) {
         let slots: Vec<u32> = self.values.heads().map(|(slot, ..)| slot).collect();
-        slots.into_iter().for_each(|slot| self.change(slot, at, change));
+        for slot in slots {
+            self.change(slot, at, change);
+        }
     }
 
     /// Returns the key in a slot.
@@ -276,8 +278,9 @@ impl<K: Hash + Eq + Clone + 'static, V: Crdt> Crdt for OrMap<K, V> {
     ) -> Self::Slot {
         let (key, from, look) = other.value(look, slot);
         let slot = self.values.head_or_default_copy(key);
-        let insert = |value: &mut V, at: &mut At<'_>| value.take_in_from(at, dot, from, look, (there, inner));
-        (slot, self.change(slot, at, insert))
+        let inner_slot =
+            self.change(slot, at, |value, at| value.take_in_from(at, dot, from, look, (there, inner)));
+        (slot, inner_slot)
     }
 
     fn look_ahead(&self, other: &Self, (slot, inner): Self::Slot) -> u32 {

@@ -126,9 +126,11 @@ impl<V> MvRegisterEditor<'_, V> {
     {
         let choice = self.inner.read(|siblings| {
             let values = distinct(siblings.iter().rev().copied());
-            (values.len() > 1).then(|| choose(&values))
+            if values.len() > 1 { Some(choose(&values)) } else { None }
         });
-        choice.map(|value| self.set(value)).is_some()
+        let Some(value) = choice else { return false };
+        self.set(value);
+        true
     }
 
     /// Removes the values that this replica has seen. A concurrent write stays.

@@ -112,7 +112,8 @@ impl Nodes<'_> {
         let mut found = None;
         while branch != ROOT && (found.is_none() || self.depth(branch) >= deep) {
             // The keys move away from `from` with each level, so the other neighbour ends the search.
-            if !(if low > 0 { is_before(branch) } else { is_after(branch) }) {
+            let is_within_reach = if low > 0 { is_before(branch) } else { is_after(branch) };
+            if !is_within_reach {
                 break;
             }
             let link = self.link(branch);
@@ -150,7 +151,10 @@ impl Nodes<'_> {
             let old = self.link(seed.branch);
             let may_begin =
                 self.depth(seed.branch).is_multiple_of(PERIOD) && old.rank.unsigned_abs() < ROOM as u32 / 2;
-            let link = may_begin.then(|| Link { rank: old.rank + room, owner, ..old })?;
+            if !may_begin {
+                return None;
+            }
+            let link = Link { rank: old.rank + room, owner, ..old };
             (self.is_behind(link, left) && self.is_ahead(link, right)).then_some(link)
         })
     }

@@ -89,7 +89,11 @@ impl Sequence {
         let (cursor, path) = self.cursor.as_ref()?;
         let branch = cursor.goes_on(index, self.nodes(), keys)?;
         let is_own = self.nodes().get(branch).writer.is_some_and(|owner| owner.id == writer);
-        is_own.then(|| (branch, path.clone().unwrap_or_else(|| self.nodes().path(branch))))
+        if !is_own {
+            return None;
+        }
+        let path = path.clone().unwrap_or_else(|| self.nodes().path(branch));
+        Some((branch, path))
     }
 
     /// Returns the element before an index, if the last change was there.
@@ -112,14 +116,15 @@ impl Sequence {
         }
         let new = piece(branch);
         let left = cursor.left;
-        cursor.insert(&mut self.order, new, text).then(|| {
-            self.branches.hold_for(branch, new.len);
-            // Only the first key after a removal can pass its hint.
-            if self.removed.last().is_some_and(|last| last.branch == branch && last.key > left.key) {
-                self.forget_removed(Some(left), new.at(0));
-            }
-            branch
-        })
+        if !cursor.insert(&mut self.order, new, text) {
+            return None;
+        }
+        self.branches.hold_for(branch, new.len);
+        // Only the first key after a removal can pass its hint.
+        if self.removed.last().is_some_and(|last| last.branch == branch && last.key > left.key) {
+            self.forget_removed(Some(left), new.at(0));
+        }
+        Some(branch)
     }
 
     /// Removes the element before the cursor. Returns false if this is another one.

@@ -189,12 +189,7 @@ impl Sequence {
         if let Some(last) = self.removed.last_mut() {
             let nodes = self.branches.nodes();
             let is_next = last.branch == spot.branch && last.key.abs_diff(spot.key) == 1;
-            let is_here = || {
-                let Around { left, right } = self.order.around(self.order.last_gap());
-                left.is_none_or(|left| nodes.compare(left, *last).is_lt())
-                    && right.is_none_or(|right| nodes.compare(*last, right).is_lt())
-            };
-            if is_next || is_here() {
+            if is_next || is_in_last_gap(&self.order, nodes, *last) {
                 let is_first = nodes.compare(spot, *last).is_lt();
                 let other = if is_first { core::mem::replace(last, spot) } else { spot };
                 return self.branches.release(other.branch);
@@ -301,4 +296,11 @@ pub(crate) fn key_of(dot: LocalDot, is_back: bool) -> i64 {
     // A decoder refuses numbers above 2^62, and no replica writes that many entries.
     let key = dot.seq() as i64;
     if is_back { -key } else { key }
+}
+
+/// Returns whether a position lies between the two elements around the last gap of `order`.
+fn is_in_last_gap(order: &Order, nodes: Nodes<'_>, spot: Spot) -> bool {
+    let Around { left, right } = order.around(order.last_gap());
+    left.is_none_or(|left| nodes.compare(left, spot).is_lt())
+        && right.is_none_or(|right| nodes.compare(spot, right).is_lt())
 }

@@ -131,6 +131,12 @@ impl Drop for Segment {
 /// Two replicas with equal tags share branches. The ids of their dots then decide the order. Equal tags can
 /// only mix concurrent text of the two replicas.
 pub(crate) fn tag_of(id: ReplicaId) -> u32 {
-    let hash = |hash: u32, byte: &u8| (hash ^ u32::from(*byte)).wrapping_mul(0x0100_0193);
-    id.as_bytes().iter().fold(0x811c_9dc5, hash).max(1)
+    const FNV_OFFSET_BASIS: u32 = 0x811c_9dc5;
+    const FNV_PRIME: u32 = 0x0100_0193;
+
+    let mut hash = FNV_OFFSET_BASIS;
+    for byte in id.as_bytes() {
+        hash = (hash ^ u32::from(*byte)).wrapping_mul(FNV_PRIME);
+    }
+    hash.max(1)
 }

@@ -111,9 +111,9 @@ impl<K: Hash + Eq> GSetEditor<'_, K> {
 
     /// Inserts all these elements.
     pub fn extend(&self, elements: impl IntoIterator<Item = K>) {
-        elements.into_iter().for_each(|element| {
+        for element in elements {
             self.insert(element);
-        });
+        }
     }
 
     /// Iterates over copies of the elements, with the changes so far. You can edit the set during the loop.

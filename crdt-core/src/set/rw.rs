@@ -107,7 +107,9 @@ impl<K: Hash + Eq + Clone + 'static> RwSetEditor<'_, K> {
 
     /// Inserts all these elements.
     pub fn extend(&self, elements: impl IntoIterator<Item = K>) {
-        elements.into_iter().for_each(|element| self.insert(element));
+        for element in elements {
+            self.insert(element);
+        }
     }
 
     /// Removes the element and wins over concurrent insertions. Returns whether it was in the set.

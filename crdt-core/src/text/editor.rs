@@ -219,7 +219,10 @@ impl<'a> TextEditor<'a> {
         check(at, self.len());
         let parts = (at..).step_by(STEP).map_while(move |from| {
             let len = self.len();
-            (from < len).then(|| self.slice(from..len.min(from + STEP)).chars().collect::<Vec<_>>())
+            if from >= len {
+                return None;
+            }
+            Some(self.slice(from..len.min(from + STEP)).chars().collect::<Vec<_>>())
         });
         parts.flatten()
     }
@@ -244,8 +247,9 @@ impl<'a> TextEditor<'a> {
             return at;
         }
         self.with(|changes| {
-            let wide = |part: Part| self.wide_in(&changes.characters, part, part.len());
-            at + changes.draft.parts(0, at).map(wide).sum::<usize>()
+            let parts = changes.draft.parts(0, at);
+            let wide: usize = parts.map(|part| self.wide_in(&changes.characters, part, part.len())).sum();
+            at + wide
         })
     }
 

@@ -12,33 +12,40 @@ use crate::view::LocalDot;
 /// Added characters at these indices of the present text, and the characters and UTF-16 units that were removed there.
 struct Part {
     added: Range<usize>,
-    removed: (usize, usize),
+    removed: usize,
+    removed_utf16: usize,
 }
 
 impl Text {
     /// Returns the changes that have led to this text. The added entries are in it, and the others are gone.
     pub(crate) fn changes_by(&self, entries: &[(Dot, TextEntry, bool)]) -> Vec<TextChange> {
         let mut parts = Vec::new();
-        entries.iter().for_each(|(dot, entry, is_added)| self.divide(*dot, entry, *is_added, &mut parts));
+        for (dot, entry, is_added) in entries {
+            self.divide(*dot, entry, *is_added, &mut parts);
+        }
         sort::by_key(&mut parts, |part| part.added.start);
         let mut joined: Vec<Part> = Vec::new();
         for part in parts {
             match joined.last_mut().filter(|last| part.added.start <= last.added.end) {
                 Some(last) => {
                     last.added.end = last.added.end.max(part.added.end);
-                    last.removed = (last.removed.0 + part.removed.0, last.removed.1 + part.removed.1);
+                    last.removed += part.removed;
+                    last.removed_utf16 += part.removed_utf16;
                 }
                 None => joined.push(part),
             }
         }
-        let change = |Part { added, removed: (removed, removed_utf16) }| TextChange {
+        joined.into_iter().map(|part| self.change_of(part)).collect()
+    }
+
+    fn change_of(&self, Part { added, removed, removed_utf16 }: Part) -> TextChange {
+        TextChange {
             at: added.start,
             at_utf16: self.char_to_utf16(added.start),
             removed,
             removed_utf16,
             inserted: self.slice(added),
-        };
-        joined.into_iter().map(change).collect()
+        }
     }
 
     /// Divides a run where other characters stand inside it.
@@ -49,7 +56,8 @@ impl Text {
             let element = Element { path: entry.path.clone(), replica: dot.replica, key: first + at as i64 };
             self.sequence().find(&element).0
         };
-        let (mut buffer, mut wide) = ([0; 4], Vec::new());
+        let mut buffer = [0; 4];
+        let mut wide = Vec::new();
         if !is_added {
             let characters = entry.characters.as_str(&mut buffer).chars().enumerate();
             let offsets = characters.filter(|(_, character)| character.len_utf16() == 2);
@@ -65,8 +73,8 @@ impl Text {
             if count > 1 && index(to - 1) != start + added.saturating_sub(1) {
                 open.extend([(from, from + count / 2), (from + count / 2, to)]);
             } else {
-                let units = removed + wide_before(to) - wide_before(from);
-                parts.push(Part { added: start..start + added, removed: (removed, units) });
+                let removed_utf16 = removed + wide_before(to) - wide_before(from);
+                parts.push(Part { added: start..start + added, removed, removed_utf16 });
             }
         }
     }

@@ -17,8 +17,14 @@ impl TextEditor<'_> {
         let mut later = added.sequence().clone();
         let spots =
             added.sequence().order.pieces().flat_map(|piece| (0..piece.len).map(move |at| piece.at(at)));
-        spots.enumerate().filter(|(at, _)| !is_typed(*at)).for_each(|(_, spot)| later.remove(spot));
-        ranges(&later).into_iter().rev().for_each(|range| self.remove(range));
+        for (at, spot) in spots.enumerate() {
+            if !is_typed(at) {
+                later.remove(spot);
+            }
+        }
+        for range in ranges(&later).into_iter().rev() {
+            self.remove(range);
+        }
         true
     }
 
@@ -35,7 +41,9 @@ impl TextEditor<'_> {
             }
             let ranges = self.with(|changes| changes.draft.ranges_of(self.base, added.sequence()));
             // From the end, so that the other indices stay.
-            ranges.into_iter().rev().for_each(|range| self.remove(range));
+            for range in ranges.into_iter().rev() {
+                self.remove(range);
+            }
         }
         let Some(removed) = change.removed().filter(|removed| !removed.is_empty()) else { return };
         let old = removed.sequence();

@@ -94,7 +94,11 @@ impl Renames {
     pub(crate) fn extend(&mut self, pairs: &[(Dot, Dot)]) {
         if !pairs.is_empty() {
             let mut new = sort::map_of(pairs.iter().copied());
-            self.names.values_mut().for_each(|name| *name = new.get(name).copied().unwrap_or(*name));
+            for name in self.names.values_mut() {
+                if let Some(renamed) = new.get(name) {
+                    *name = *renamed;
+                }
+            }
             self.names.append(&mut new);
         }
     }
@@ -259,11 +263,15 @@ impl<'a, T> Change<'a, T> {
         T: Crdt,
     {
         let is_own = |dot: Dot| self.names.lineage.recorded.contains(dot);
-        // If an undo has put the value of another user in place of the own one, its redo replaces that value again.
-        let goes = |dot| if is_own(dot) { self.drops_growth() } else { self.names.added_dots.contains(dot) };
         if self.drops_growth() || self.removed.is_some_and(|removed| !removed.is_bottom()) {
-            for dot in there.filter(|dot| goes(tx.ids().dot(*dot))) {
-                tx.supersede(dot);
+            for local in there {
+                let dot = tx.ids().dot(local);
+                // If an undo has put the value of another user in place of the own one, its redo replaces that value again.
+                let goes =
+                    if is_own(dot) { self.drops_growth() } else { self.names.added_dots.contains(dot) };
+                if goes {
+                    tx.supersede(local);
+                }
             }
         }
         let earlier = self.names.renewed.borrow().entries.len();
@@ -281,19 +289,17 @@ impl<'a, T> Change<'a, T> {
 
     /// Returns a change of an item that consists of these [views](Self::views).
     pub(crate) fn of<V>(&self, [added, removed, waiting, withheld]: [Option<&'a V>; 4]) -> Change<'a, V> {
-        let keeps_firsts = self.keeps_firsts;
-        let names = self.names;
         Change {
             added,
             removed,
             waiting,
             withheld,
-            keeps_firsts,
+            keeps_firsts: self.keeps_firsts,
             is_new_item: false,
             is_restored_item: false,
             is_created: self.is_created,
             needs_insertion: self.needs_insertion,
-            names,
+            names: self.names,
         }
     }
 

@@ -77,8 +77,12 @@ impl<K: Hash + Eq, V: Default> Frozen<K, V> {
             }
         }
         let others = self.others.get_or_init(Box::default);
-        let new = || Box::new(Node::new(key.to_owned(), others.len.replace(others.len.get() + 1)));
-        &others.cell(key).get_or_init(new).value
+        let node = others.cell(key).get_or_init(|| {
+            let key = key.to_owned();
+            let number = others.len.replace(others.len.get() + 1);
+            Box::new(Node::new(key, number))
+        });
+        &node.value
     }
 }
 
@@ -117,7 +121,9 @@ impl<K, V> Trie<K, V> {
                 None => end(node),
             }
         }
-        ordered.into_iter().flatten().for_each(end);
+        for node in ordered.into_iter().flatten() {
+            end(node);
+        }
     }
 }
 
@@ -146,7 +152,9 @@ impl<K, V> Frozen<K, V> {
             open += 1;
         }
         sort::by_key(&mut nodes, |node| node.number);
-        nodes.into_iter().for_each(|node| each(&node.key, &node.value));
+        for node in nodes {
+            each(&node.key, &node.value);
+        }
     }
 
     /// Passes every key and value to `each`, in no particular order. The map must not be used afterwards.

@@ -76,8 +76,12 @@ impl<K, P> Default for Keyed<K, P> {
 /// Prints every key with its payloads in order.
 impl<K: fmt::Debug, P: fmt::Debug> fmt::Debug for Keyed<K, P> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let payloads = |slot| self.chain(slot).map(|(_, payload)| payload).collect::<Vec<_>>();
-        f.debug_map().entries(self.heads().map(|(slot, key, _)| (key, payloads(slot)))).finish()
+        let mut map = f.debug_map();
+        for (head, key, _) in self.heads() {
+            let payloads: Vec<&P> = self.chain(head).map(|(_, payload)| payload).collect();
+            map.entry(key, &payloads);
+        }
+        map.finish()
     }
 }
 
@@ -133,8 +137,11 @@ impl<K, P> Keyed<K, P> {
     /// Iterates over the chain of a key from `slot` on. Returns nothing for `NONE`.
     fn chain_from(&self, mut slot: u32) -> impl Iterator<Item = (u32, &P)> + '_ {
         core::iter::from_fn(move || {
+            if slot == NONE {
+                return None;
+            }
             let at = slot;
-            let cell = (at != NONE).then(|| self.slab.get(at))?;
+            let cell = self.slab.get(at);
             slot = cell.link & !FOLLOWER;
             Some((at, &cell.payload))
         })
@@ -377,10 +384,11 @@ impl<K: Hash + Eq, P> Keyed<K, P> {
         // The limits are far from full and from empty, so a few changes do not rebuild the table again and
         // again. A new table visits every cell. The condition therefore counts cells and not keys.
         let cells = self.slab.len();
-        let is_roomy = |table: &Table| table.capacity() > 2 * FEW.max(cells * 4 / 3);
         if self.is_empty() {
             self.table = None;
-        } else if self.table.as_deref().is_some_and(is_roomy) {
+        } else if let Some(table) = &self.table
+            && table.capacity() > 2 * FEW.max(cells * 4 / 3)
+        {
             self.build_table();
         }
         (cell.key, cell.payload)
@@ -421,8 +429,10 @@ impl<K: Hash + Eq, P> Keyed<K, P> {
         let table = table.as_mut().expect("a key with many payloads has a table");
         let trees = table.trees.get_or_insert_default();
         if !trees.holds(head) {
-            let link = |&slot: &u32| Some(slab.get(slot).link & !FOLLOWER);
-            trees.add_chain(successors(Some(head), |slot| link(slot).filter(|&next| next != NONE)));
+            trees.add_chain(successors(Some(head), |&slot| {
+                let next = slab.get(slot).link & !FOLLOWER;
+                (next != NONE).then_some(next)
+            }));
         }
         (trees, slab)
     }

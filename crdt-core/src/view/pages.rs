@@ -273,10 +273,12 @@ impl<T> Page<T> {
     #[inline(never)]
     fn squeeze(&mut self) {
         let mut present = Bits::default();
-        self.iter().for_each(|(slot, _)| present.set(slot.into()));
+        for (slot, _) in self.iter() {
+            present.set(slot.into());
+        }
         self.cells.retain(Cell::is_full);
         self.cells.shrink_to_fit();
-        self.present = (!present.is_empty()).then(|| Box::new(present));
+        self.present = if present.is_empty() { None } else { Some(Box::new(present)) };
         self.free = NONE;
         self.holes = 0;
     }

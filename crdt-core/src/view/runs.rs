@@ -114,15 +114,23 @@ pub(crate) fn cut<T: Crdt>(
     each: &mut dyn FnMut((Dot, T::Entry)),
 ) {
     let characters = T::positioned(entry).and_then(|found| found.characters);
-    let Some(Characters(Content::Run(run))) = characters.filter(|_| T::HAS_RUNS) else {
-        return ranges.for_each(|_| each((*dot, entry.clone())));
+    let run = match characters {
+        Some(Characters(Content::Run(run))) if T::HAS_RUNS => run,
+        _ => {
+            for _ in ranges {
+                each((*dot, entry.clone()));
+            }
+            return;
+        }
     };
     let mut rest = run.0.as_str();
     let mut next = dot.seq;
     for (first, last) in ranges {
         let len = last - first + 1;
         let mut part = entry.clone();
-        if let Some(characters) = T::characters_mut(&mut part).filter(|_| len < run.1) {
+        if let Some(characters) = T::characters_mut(&mut part)
+            && len < run.1
+        {
             rest = &rest[bytes_of(rest, first - next)..];
             let (text, after) = rest.split_at(bytes_of(rest, len));
             *characters = Characters::new(text.into(), len);

@@ -52,7 +52,9 @@ impl<E> Siblings<E> {
     fn insert_many(&mut self, new: (LocalDot, E), precedes: impl Fn(&(LocalDot, E), &(LocalDot, E)) -> bool) {
         if let Self::Few(list) = self {
             let mut tree = ColdBox::new(OverflowTree { entries: Keyed::default(), slots: BTreeMap::new() });
-            mem::take(list).into_iter().for_each(|entry| tree.insert(entry, &precedes));
+            for entry in mem::take(list) {
+                tree.insert(entry, &precedes);
+            }
             *self = Self::Many(tree);
         }
         if let Self::Many(tree) = self {

@@ -64,6 +64,11 @@ fn block_of(dot: LocalDot) -> (LocalDot, u8) {
     (LocalDot::new(dot.replica(), dot.seq() & !0xff), dot.seq() as u8)
 }
 
+/// Returns whether two entries have the same tag and length, and agree in their first `head` bytes.
+fn has_same_head(old: &Opaque, new: &Opaque, head: usize) -> bool {
+    old.tag == new.tag && old.bytes.len() == new.bytes.len() && old.bytes[..head] == new.bytes[..head]
+}
+
 impl Block {
     fn find(&self, low: u8) -> Result<usize, usize> {
         self.entries.binary_search_by_key(&low, |entry| entry.low)
@@ -71,27 +76,30 @@ impl Block {
 
     fn insert(&mut self, low: u8, new: Opaque) {
         self.remove(low);
-        let (head, mut tail) = (new.bytes.len().saturating_sub(TAIL), [0; TAIL]);
+        let head = new.bytes.len().saturating_sub(TAIL);
+        let mut tail = [0; TAIL];
         tail[..new.bytes.len() - head].copy_from_slice(&new.bytes[head..]);
-        let fits = |old: &Opaque| {
-            (old.tag, old.bytes.len()) == (new.tag, new.bytes.len()) && old.bytes[..head] == new.bytes[..head]
-        };
         // A piece of a text needs one model for each length of a character.
         let mut recent = (0..self.models.len()).rev().take(TAIL);
-        let shared = recent.find(|at| new.tag != LEDGER_TAG && fits(&self.models[*at].0));
-        let model = shared.unwrap_or_else(|| {
-            // So a block never has more models than dots.
-            let has_free = self.entries.len() < self.models.len();
-            let free = has_free.then(|| self.models.iter().position(|(_, uses)| *uses == 0)).flatten();
-            match free {
-                Some(free) => self.models[free].0 = new,
-                None => push_tight(&mut self.models, (new, 0)),
-            }
-            free.unwrap_or(self.models.len() - 1)
-        });
+        let shared =
+            recent.find(|at| new.tag != LEDGER_TAG && has_same_head(&self.models[*at].0, &new, head));
+        let model = shared.unwrap_or_else(|| self.add_model(new));
         self.models[model].1 += 1;
         let (Ok(at) | Err(at)) = self.find(low);
         self.entries.insert(at, Entry { low, model: model as u8, tail });
+    }
+
+    /// Stores a model without uses, and returns its index.
+    fn add_model(&mut self, model: Opaque) -> usize {
+        // An unused model is replaced, so a block never has more models than dots.
+        if self.entries.len() < self.models.len()
+            && let Some(free) = self.models.iter().position(|(_, uses)| *uses == 0)
+        {
+            self.models[free].0 = model;
+            return free;
+        }
+        push_tight(&mut self.models, (model, 0));
+        self.models.len() - 1
     }
 
     fn remove(&mut self, low: u8) {
@@ -107,7 +115,9 @@ impl Block {
         let Entry { model, tail, .. } = self.entries[self.find(low).ok()?];
         let mut entry = self.models[usize::from(model)].0.clone();
         let head = entry.bytes.len().saturating_sub(TAIL);
-        entry.bytes[head..].iter_mut().zip(tail).for_each(|(byte, own)| *byte = own);
+        for (byte, own) in entry.bytes[head..].iter_mut().zip(tail) {
+            *byte = own;
+        }
         Some(entry)
     }
 

@@ -69,7 +69,9 @@ impl Records {
     fn add_to_many(&mut self, record: Record) {
         if let Self::Few(Lines { records }) = self {
             let mut tree = Box::<OverflowTree>::default();
-            records.iter().for_each(|record| tree.add(*record));
+            for record in records {
+                tree.add(*record);
+            }
             *self = Self::Many(tree);
         }
         if let Self::Many(tree) = self {

@@ -63,13 +63,12 @@ impl BoundedCounterEditor<'_> {
             return false;
         }
         let ended = seen.ended();
-        let is_open = |id: &ReplicaId| of.binary_search(id).is_ok() && ended.binary_search(id).is_err();
-        let mut open: Vec<ReplicaId> = seen
-            .balances()
-            .into_iter()
-            .filter(|(id, (got, gone))| got != gone && is_open(id))
-            .map(|(id, _)| id)
-            .collect();
+        let mut open = Vec::new();
+        for (id, (got, gone)) in seen.balances() {
+            if got != gone && of.binary_search(&id).is_ok() && ended.binary_search(&id).is_err() {
+                open.push(id);
+            }
+        }
         // The mark of another id ends the writer too.
         if open.len() > 1 {
             open.retain(|id| *id != own);

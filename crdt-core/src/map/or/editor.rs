@@ -35,13 +35,14 @@ impl<'a, K: Hash + Eq, V: Crdt> OrMapEditor<'a, K, V> {
         K: Borrow<Q>,
         Q: Hash + Eq + ToOwned<Owned = K> + ?Sized,
     {
-        self.contains_key(key).then(|| self.entry(key))
+        if self.contains_key(key) { Some(self.entry(key)) } else { None }
     }
 
     /// Returns the stored value of a key, unless the edit has opened it.
     #[cfg(feature = "derive")]
     pub(crate) fn unopened(&self, key: &K) -> Option<&'a V> {
-        self.base_value(key).filter(|_| self.scratch.get(key).is_none())
+        let value = self.base_value(key)?;
+        self.scratch.get(key).is_none().then_some(value)
     }
 
     /// Returns whether the key is in the map, with the changes so far.
@@ -137,9 +138,9 @@ impl<'a, K: Hash + Eq, V: Crdt> OrMapEditor<'a, K, V> {
         // Include keys whose value reads empty: an edit with an older observation may see content there.
         let stored = self.base.into_iter().flat_map(|base| base.values.heads()).map(|(_, key, _)| key);
         stored.filter(|key| self.contains_key(*key)).for_each(&mut each);
-        let is_new = |key: &K| self.base_value(key).is_none();
         self.scratch.for_each(|key, _| {
-            if is_new(key) && self.contains_key(key) {
+            let is_new = self.base_value(key).is_none();
+            if is_new && self.contains_key(key) {
                 each(key);
             }
         });
@@ -178,7 +179,9 @@ impl<K: Hash + Eq, V: Crdt> OrMapEditor<'_, K, V> {
         let was_in = self.contains_key(key);
         if was_in || self.base_value(key).is_some_and(V::is_leftover) {
             V::reset(&self.entry(key));
-            self.unknown(key).for_each(|dot| self.tx.supersede(dot));
+            for dot in self.unknown(key) {
+                self.tx.supersede(dot);
+            }
         }
         was_in
     }
@@ -189,7 +192,9 @@ impl<K: Hash + Eq, V: Crdt> OrMapEditor<'_, K, V> {
         K: Clone,
         V: Reset,
     {
-        self.keys().iter().for_each(|key| _ = self.remove(key));
+        for key in &self.keys() {
+            self.remove(key);
+        }
         self.drop_leftovers();
     }
 

@@ -327,13 +327,14 @@ impl Branches {
     pub(crate) fn find(&self, link: Link, writer: Option<Writer>) -> Option<u32> {
         let fits = |branch: u32| {
             let at = &self.list[(branch - self.first) as usize];
-            at.link == link
-                && at.users != 0
-                && match writer {
-                    None => at.main == branch,
-                    // A branch without a writer gets this one.
-                    Some(new) => at.writer.is_none_or(|writer| writer.id == new.id),
-                }
+            if at.link != link || at.users == 0 {
+                return false;
+            }
+            match writer {
+                None => at.main == branch,
+                // A branch without a writer gets this one.
+                Some(new) => at.writer.is_none_or(|writer| writer.id == new.id),
+            }
         };
         match &self.table {
             Some(table) => table.branches.find(table.hasher.hash_one(link), |at| fits(*at)).copied(),
@@ -372,7 +373,7 @@ impl Branches {
         let jump = if is_even { near.jump } else { link.parent };
         let depth = parent.depth + 1;
         let at = self.free.unwrap_or(self.first + self.list.len() as u32);
-        let path = (depth as usize).is_multiple_of(SEGMENT).then(|| nodes.path_to(link));
+        let path = if (depth as usize).is_multiple_of(SEGMENT) { Some(nodes.path_to(link)) } else { None };
         let branch = Branch { link, depth, jump, users: 1, main: main.unwrap_or(at), writer, path };
         self.deepest = self.deepest.max(depth);
         self.hold(main.unwrap_or(link.parent));
@@ -447,9 +448,9 @@ impl Branches {
     }
 
     pub(crate) fn heap_bytes(&self) -> usize {
-        let table = |table: &Table| {
+        let in_table = self.table.as_deref().map_or(0, |table| {
             size_of::<Table>() + table.branches.allocation_size() + table.followed.heap_bytes()
-        };
-        self.list.capacity() * size_of::<Branch>() + self.table.as_deref().map_or(0, table)
+        });
+        self.list.capacity() * size_of::<Branch>() + in_table
     }
 }

@@ -64,7 +64,9 @@ impl Branches {
         let mut at = ROOT;
         let mut unknown = Vec::new();
         for segment in core::iter::successors(path.before(), |path| path.before()) {
-            if let Some(end) = self.end_of(segment).filter(|_| has_tags) {
+            if let Some(end) = self.end_of(segment)
+                && has_tags
+            {
                 self.hold(end);
                 at = end;
                 break;
@@ -84,7 +86,9 @@ impl Branches {
     fn descend(&mut self, mut at: u32, path: &Path, own: (u32, u32), writer: Option<Writer>) -> u32 {
         let steps = path.last_segment();
         for (place, step) in steps.iter().enumerate() {
-            let next = self.intern(None, link(at, *step, own), writer.filter(|_| place + 1 == steps.len()));
+            let is_last = place + 1 == steps.len();
+            let writer = if is_last { writer } else { None };
+            let next = self.intern(None, link(at, *step, own), writer);
             if at != ROOT {
                 self.release(at);
             }

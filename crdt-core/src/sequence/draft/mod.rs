@@ -75,9 +75,13 @@ impl Part {
 
 impl Default for Draft {
     fn default() -> Self {
-        let runs = Few::default();
-        let removed = Few::default();
-        Self { seen: Seen::All, branches: Branches::EMPTY, runs, removed, cursor: None }
+        Self {
+            seen: Seen::All,
+            branches: Branches::EMPTY,
+            runs: Few::default(),
+            removed: Few::default(),
+            cursor: None,
+        }
     }
 }
 
@@ -107,10 +111,9 @@ impl Draft {
             Seen::One { from, to, new } => {
                 let mut order = Order::EMPTY;
                 let parts = [part(0, from), new, part(to, base.order.len())];
-                parts
-                    .into_iter()
-                    .flatten()
-                    .for_each(|piece| order.insert(order.gap(order.len()), piece, &[]));
+                for piece in parts.into_iter().flatten() {
+                    order.insert(order.gap(order.len()), piece, &[]);
+                }
                 order
             }
             Seen::Parts(_) => return,
@@ -186,15 +189,8 @@ impl Draft {
             }
         };
         let new = New { owner: tag_of(tx.replica()), seq: seq as i64, len: len as i64 };
-        let in_word = || {
-            let Some((last, first)) = characters.last().zip(characters.iter().nth_back(len - 1)) else {
-                return [false; 2];
-            };
-            [(around.left, first), (around.right, last)].map(|(spot, new)| {
-                let old = || self.character(base, tx.replica(), spot?, characters);
-                !new.is_whitespace() && old().is_some_and(|old| !old.is_whitespace())
-            })
-        };
+        // Few insertions need these two answers, so they are computed on demand.
+        let in_word = || self.joins_words(base, tx, around, characters, len);
         let removed = || self.removed_in(base, around);
         let target = self.nodes(base).between(around, removed, new, Insertion::Fresh(&in_word));
         let piece = self.piece_at(base, tx, target, new);
@@ -208,6 +204,27 @@ impl Draft {
             (seen, _) => *seen = Seen::One { from: at, to: at, new: Some(piece) },
         }
         (seq, piece.key < 0)
+    }
+
+    /// Returns for the left and the right neighbour whether it forms a word with the last `len` of the `characters`.
+    fn joins_words(
+        &self,
+        base: &Sequence,
+        tx: &Tx<'_>,
+        around: Around,
+        characters: &[char],
+        len: usize,
+    ) -> [bool; 2] {
+        let Some((last, first)) = characters.last().zip(characters.iter().nth_back(len - 1)) else {
+            return [false; 2];
+        };
+        [(around.left, first), (around.right, last)].map(|(neighbour, new)| {
+            if new.is_whitespace() {
+                return false;
+            }
+            let old = neighbour.and_then(|spot| self.character(base, tx.replica(), spot, characters));
+            old.is_some_and(|old| !old.is_whitespace())
+        })
     }
 
     /// Inserts new elements behind the last insertion, if they continue its branch. Returns false otherwise.
@@ -239,9 +256,9 @@ impl Draft {
     /// Returns the character of an element. `new` are those of the new elements.
     fn character(&self, base: &Sequence, writer: ReplicaId, spot: Spot, new: &[char]) -> Option<char> {
         let is_own = self.nodes(base).get(spot.branch).writer.is_some_and(|owner| owner.id == writer);
-        match self.number(spot.key.unsigned_abs()).filter(|_| is_own) {
-            Some(number) => new.get(number).copied(),
-            None => base.order.character(base.order.find(base.nodes(), spot)),
+        match self.number(spot.key.unsigned_abs()) {
+            Some(number) if is_own => new.get(number).copied(),
+            _ => base.order.character(base.order.find(base.nodes(), spot)),
         }
     }
 
@@ -314,12 +331,15 @@ impl Draft {
             let mut left = (to - from) as u32;
             let mut cursor = self.cursor.take();
             if let Some(at) = &mut cursor
-                && let Some(Spot { branch, key }) = at.before(to).filter(|_| left == 1)
+                && let Some(Spot { branch, key }) = at.before(to)
+                && left == 1
                 && let Some(stays) = at.remove(order)
             {
                 each_piece(self.branches.nodes_on(&base.branches), Piece { key, branch, len: 1 });
                 left = 0;
-                self.cursor = cursor.filter(|_| stays);
+                if stays {
+                    self.cursor = cursor;
+                }
             }
             while left > 0 {
                 let piece = order.remove(order.gap(from), left);
@@ -327,16 +347,22 @@ impl Draft {
                 if piece.branch == BASE {
                     let from = piece.key as usize;
                     let to = piece.end() as usize;
-                    base.order.pieces_in(from, to).for_each(|piece| each_piece(base.nodes(), piece));
+                    for piece in base.order.pieces_in(from, to) {
+                        each_piece(base.nodes(), piece);
+                    }
                 } else {
                     each_piece(self.branches.nodes_on(&base.branches), piece);
                 }
             }
         } else if from < to {
-            if let Some(Spot { branch, key }) = base.before(to).filter(|_| to - from == 1) {
+            if let Some(Spot { branch, key }) = base.before(to)
+                && to - from == 1
+            {
                 each_piece(base.nodes(), Piece { key, branch, len: 1 });
             } else {
-                base.order.pieces_in(from, to).for_each(|piece| each_piece(base.nodes(), piece));
+                for piece in base.order.pieces_in(from, to) {
+                    each_piece(base.nodes(), piece);
+                }
             }
             self.branches = Branches::on(&base.branches);
             self.seen = Seen::One { from, to, new: None };
@@ -442,7 +468,9 @@ impl Draft {
     /// negative, and its number among the new elements.
     pub(crate) fn drain_all(&mut self, mut out: impl FnMut(u64, Path, bool, usize)) {
         self.runs.drain(|Run { seq, number, len, is_back, path, .. }| {
-            (0..len - 1).for_each(|at| out(seq + at as u64, path.clone(), is_back, number + at));
+            for at in 0..len - 1 {
+                out(seq + at as u64, path.clone(), is_back, number + at);
+            }
             // The last one gets the path itself, so that a single one needs no copy.
             out(seq + len as u64 - 1, path, is_back, number + len - 1);
         });
@@ -451,7 +479,10 @@ impl Draft {
 
 /// Returns this range of elements of the document as a piece. Returns `None` if the range is empty.
 fn part(from: usize, to: usize) -> Option<Piece> {
-    (from < to).then(|| Piece { key: from as i64, branch: BASE, len: (to - from) as u32 })
+    if from >= to {
+        return None;
+    }
+    Some(Piece { key: from as i64, branch: BASE, len: (to - from) as u32 })
 }
 
 /// Returns the elements of the document that are visible to an edit.

@@ -131,9 +131,11 @@ impl Draft {
                 } else {
                     before(self.nodes(base), next.at(0), &rest)
                 };
-                match ranges.last_mut() {
-                    Some(last) if is_there && last.end == index => last.end += len as usize,
-                    _ => ranges.extend(is_there.then_some(index..index + len as usize)),
+                if is_there {
+                    match ranges.last_mut() {
+                        Some(last) if last.end == index => last.end += len as usize,
+                        _ => ranges.push(index..index + len as usize),
+                    }
                 }
                 rest = rest.from(len);
             }
@@ -184,7 +186,8 @@ impl Draft {
                 let last = rest.at(len - 1);
                 let is_deep = |spot: Spot| nodes.depth(spot.branch) >= DEEPEST;
                 let goes_on = |end: Spot| {
-                    Spot { key: end.key + 1, ..end } == rest.at(0) || is_deep(end) && is_deep(last)
+                    let is_adjacent = Spot { key: end.key + 1, ..end } == rest.at(0);
+                    is_adjacent || (is_deep(end) && is_deep(last))
                 };
                 match stretches.last_mut() {
                     Some(stretch)

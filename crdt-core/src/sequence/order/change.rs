@@ -217,10 +217,14 @@ impl Order {
         old.len = (KIDS / 2) as u32;
         let over_leaves = old.over_leaves;
         let mut width = Width::default();
-        new.widths[..KIDS / 2].iter().for_each(|part| width += *part);
+        for part in &new.widths[..KIDS / 2] {
+            width += *part;
+        }
         let kids = new.kids;
         let new_at = put(&mut self.inners, &mut self.free_inners, new);
-        kids[..KIDS / 2].iter().for_each(|kid| self.set_up(*kid, over_leaves, new_at));
+        for kid in &kids[..KIDS / 2] {
+            self.set_up(*kid, over_leaves, new_at);
+        }
         self.add_kid((at, new_at), width, false);
         new_at
     }

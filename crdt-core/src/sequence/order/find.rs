@@ -106,7 +106,9 @@ impl Order {
         let mut at = self.leaves.get(leaf as usize).map_or(NIL, |leaf| leaf.up);
         while at != NIL {
             let inner = &self.inners[at as usize];
-            inner.widths[..inner.place(kid)].iter().for_each(|width| start += *width);
+            for width in &inner.widths[..inner.place(kid)] {
+                start += *width;
+            }
             kid = at;
             at = inner.up;
         }

@@ -202,10 +202,14 @@ impl Order {
     }
 
     pub(crate) fn heap_bytes(&self) -> usize {
-        let of = |leaf: &Leaf| leaf.pieces.capacity() * size_of::<Piece>() + leaf.text.capacity();
+        let in_leaves: usize = self
+            .leaves
+            .iter()
+            .map(|leaf| leaf.pieces.capacity() * size_of::<Piece>() + leaf.text.capacity())
+            .sum();
         self.leaves.capacity() * size_of::<Leaf>()
             + self.inners.capacity() * size_of::<Inner>()
-            + self.leaves.iter().map(of).sum::<usize>()
+            + in_leaves
             + (self.free_leaves.capacity() + self.free_inners.capacity()) * size_of::<u32>()
     }
 }
