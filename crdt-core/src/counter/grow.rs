@@ -1,9 +1,9 @@
 //! The counter that only grows.
 //!
-//! Each replica keeps a running total of its own additions, a *run*, and each addition replaces the entry with
-//! that total. No replica adds to the run of another one, so concurrent additions never conflict. A duplicate
-//! of an update does not count twice, because totals replace each other. The value is the sum of all runs,
-//! without the parts that resets have taken.
+//! Each replica keeps a running total of its own additions, a *run*, and each addition replaces the entry
+//! with that total. No replica adds to the run of another one, so concurrent additions never conflict. A
+//! duplicate of an update does not count twice, because totals replace each other. The value is the sum of
+//! all runs, without the parts that resets have taken.
 //!
 //! The module `runs` has these rules. This file offers only their increments, so the value falls only by a
 //! reset or a removal.
@@ -70,8 +70,8 @@ impl fmt::Debug for GCounter {
     }
 }
 
-// This implements `Crdt` and `Reset`. An undo cannot subtract here, so it leaves the increments, unless they go
-// with their key or item.
+// This implements `Crdt` and `Reset`. An undo cannot subtract here, so it leaves the increments, unless they
+// go with their key or item.
 counter_of_runs!(GCounter, GCounterEditor, can_fall: false);
 
 /// Changes a [`GCounter`] within one update.
@@ -84,7 +84,8 @@ impl GCounterEditor<'_> {
     /// Adds `amount`. Zero changes and sends nothing.
     #[doc(alias("increment", "inc"))]
     pub fn add(&self, amount: u64) {
-        // The delta carries the new total of the run, not `amount`. So it also covers earlier deltas of the run that are late.
+        // The delta carries the new total of the run, not `amount`. So it also covers earlier deltas of the
+        // run that are late.
         self.runs.increment(amount);
     }
 
@@ -96,10 +97,11 @@ impl GCounterEditor<'_> {
 
     /// Removes the increments that this replica has seen. Concurrent increments stay completely.
     ///
-    /// If deltas arrive out of order, another replica can show removed increments until the missing delta arrives.
+    /// If deltas arrive out of order, another replica can show removed increments until the missing delta
+    /// arrives.
     pub fn reset(&self) {
-        // This records how much of each run the edit saw. A concurrent increment carries the whole total of its
-        // run, and reads subtract the recorded part from it.
+        // This records how much of each run the edit saw. A concurrent increment carries the whole total of
+        // its run, and reads subtract the recorded part from it.
         self.runs.reset();
     }
 }

@@ -1,10 +1,12 @@
 //! The counter that goes up and down.
 //!
-//! Each replica keeps a running total of its own changes, a *run*, and each change replaces the entry with that
-//! total. No replica changes the run of another one, so concurrent changes never conflict. A run has one sum
-//! for its increments and one for its decrements. Both only grow, so a reset can record how much of each it saw.
+//! Each replica keeps a running total of its own changes, a *run*, and each change replaces the entry with
+//! that total. No replica changes the run of another one, so concurrent changes never conflict. A run has one
+//! sum for its increments and one for its decrements. Both only grow, so a reset can record how much of each
+//! it saw.
 //!
-//! The module `runs` has these rules. This file turns the two unsigned sums of all runs into one signed value.
+//! The module `runs` has these rules. This file turns the two unsigned sums of all runs into one signed
+//! value.
 
 use core::fmt;
 
@@ -49,8 +51,8 @@ pub struct PnCounter {
 }
 
 impl PnCounter {
-    /// Returns the sum. It saturates at the limits of `i128`, which no history reaches. The time does not grow with
-    /// the number of writers.
+    /// Returns the sum. It saturates at the limits of `i128`, which no history reaches. The time does not
+    /// grow with the number of writers.
     #[must_use]
     pub fn value(&self) -> i128 {
         net(self.runs.totals())
@@ -59,7 +61,8 @@ impl PnCounter {
     /// Returns whether the value is empty: there was no increment, or all were removed.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        // This differs from a value of zero. After `add(1)` and `sub(1)`, the counter still keeps its key in a map.
+        // This differs from a value of zero. After `add(1)` and `sub(1)`, the counter still keeps its key in
+        // a map.
         self.runs.is_empty()
     }
 }
@@ -116,7 +119,8 @@ impl PnCounterEditor<'_> {
 
     /// Removes the increments that this replica has seen. Concurrent increments stay completely.
     ///
-    /// If deltas arrive out of order, another replica can show removed increments until the missing delta arrives.
+    /// If deltas arrive out of order, another replica can show removed increments until the missing delta
+    /// arrives.
     pub fn reset(&self) {
         // Subtracting the value would not do: two concurrent resets would subtract it twice. This records how
         // much of each run the edit saw, and of several such records only the longest counts.

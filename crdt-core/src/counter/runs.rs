@@ -1,13 +1,13 @@
 //! Running totals: how an edit adds to a counter, and how it removes what it has seen.
 //!
 //! Consecutive steps of one replica form a *run*. A step is an increment or a decrement, and the *dot* (the
-//! unique id) of the first step names the run. Each step writes a new entry with the *tally* of the whole run,
-//! and *supersedes* the previous entry, which ends that one on every replica. So a run of any length has one
-//! live entry, and the counter is the sum of the newest tallies of all runs.
+//! unique id) of the first step names the run. Each step writes a new entry with the *tally* of the whole
+//! run, and *supersedes* the previous entry, which ends that one on every replica. So a run of any length has
+//! one live entry, and the counter is the sum of the newest tallies of all runs.
 //!
 //! A removal must not take steps that it has not seen. Superseding the entry of a run is not enough for that:
-//! a concurrent step would bring the whole tally back. So a removal also records the *prefix* of each run that
-//! it saw, and reads subtract the longest prefix:
+//! a concurrent step would bring the whole tally back. So a removal also records the *prefix* of each run
+//! that it saw, and reads subtract the longest prefix:
 //!
 //! | edit | new entry | value after the merge |
 //! |---|---|---|
@@ -19,7 +19,8 @@
 //!
 //! - Only the owner of a run continues it, and only from its newest tally. So of two tallies of one run, the
 //!   longer includes the shorter, and they are never added.
-//! - A prefix stays until no further step of its run can arrive. Otherwise that step would revive the removed ones.
+//! - A prefix stays until no further step of its run can arrive. Otherwise that step would revive the removed
+//!   ones.
 //!
 //! Beginning a new run is always correct, and only costs one more entry. So each doubt leads to a new run.
 
@@ -107,7 +108,8 @@ impl Amounts {
 /// It never changes the counter (I6). A [`Record`] is an entry together with its dot.
 #[derive(Clone, Copy)]
 pub(super) struct RunsEditor<'a> {
-    /// The records before the edit, or `None` for a counter without any. They include those that the edit supersedes.
+    /// The records before the edit, or `None` for a counter without any. They include those that the edit
+    /// supersedes.
     pub(super) base: Option<&'a Runs>,
     /// The records that the edit has written. They become the delta.
     pub(super) scratch: &'a RefCell<Runs>,
@@ -152,7 +154,8 @@ impl RunsEditor<'_> {
         Some(run)
     }
 
-    /// Returns the newest record of the run that the next step continues, or `None` if it must begin a new run.
+    /// Returns the newest record of the run that the next step continues, or `None` if it must begin a new
+    /// run.
     ///
     /// `own` has the records of this replica's runs. Of several open runs, the latest continues.
     fn open_run(self, own: &Lists) -> Option<&Record> {
@@ -166,8 +169,8 @@ impl RunsEditor<'_> {
         if newest.run.seq <= self.tx.closed {
             return false;
         }
-        // The edit is limited to an older state without this record. The new tally would show it steps that it
-        // may not see.
+        // The edit is limited to an older state without this record. The new tally would show it steps that
+        // it may not see.
         if self.tx.is_superseded(newest.dot) {
             return false;
         }
@@ -185,13 +188,14 @@ impl RunsEditor<'_> {
     fn is_current(self, own: &Lists, newest: &Record) -> bool {
         let run = newest.run;
         if let Some(lengths) = self.tx.run_lengths {
-            // The replica has met a copy that lacked some of its writes, and remembers the lengths of its runs
-            // since then. A run that began in this edit is not among them yet, but no other copy has it.
+            // The replica has met a copy that lacked some of its writes, and remembers the lengths of its
+            // runs since then. A run that began in this edit is not among them yet, but no other copy has it.
             return self.tx.has_minted(run.seq) || lengths.may_continue(run.seq, newest.tally.count);
         }
 
         // The document has all dots of the writer, so the tally is the newest. But the document can lack the
-        // removal of a run that a later run has replaced, and the writer may have dropped that prefix already.
+        // removal of a run that a later run has replaced, and the writer may have dropped that prefix
+        // already.
         let is_last_run = own.runs.last().is_some_and(|last| last.run == run);
         let may_have_ended = !is_last_run && run.seq <= self.tx.last_ended;
         if may_have_ended {
@@ -201,7 +205,8 @@ impl RunsEditor<'_> {
         own.taken.last().is_none_or(|prefix| prefix.run < run)
     }
 
-    /// Supersedes the records that a step makes obsolete: those of the `open` run, and those of finished runs.
+    /// Supersedes the records that a step makes obsolete: those of the `open` run, and those of finished
+    /// runs.
     fn supersede_obsolete(self, own: &Lists, open: Option<&Record>) {
         // Usually no removal has touched the own runs. Then the records of other replicas need not be read.
         if own.taken.iter().any(|prefix| self.is_finished(own, prefix.run)) {
@@ -285,8 +290,8 @@ impl RunsEditor<'_> {
 
     /// Does the same with a prefix that is no shorter than `minimum`.
     fn take_at_least(self, seen: &Lists, run: Dot, minimum: Tally) {
-        // The new prefix must cover the older prefixes too, because it supersedes them. One of them can be longer
-        // than the newest record of the run here. Tallies compare by their number of steps first.
+        // The new prefix must cover the older prefixes too, because it supersedes them. One of them can be
+        // longer than the newest record of the run here. Tallies compare by their number of steps first.
         let mut longest = minimum;
         for record in of_run(&seen.runs, run).iter().chain(of_run(&seen.taken, run)) {
             self.supersede(record.dot);
@@ -305,8 +310,8 @@ impl RunsEditor<'_> {
         let run = Dot::new(self.tx.replica(), dot.seq());
         self.write_run(Record { run, tally: Tally::default().with_step(amounts), dot });
 
-        // The prefixes are written again, under the dots directly after the start of the run. By that pattern,
-        // `marks_return` tells the undos of other users that the steps are back already.
+        // The prefixes are written again, under the dots directly after the start of the run. By that
+        // pattern, `marks_return` tells the undos of other users that the steps are back already.
         for removal in removals {
             self.take_at_least(seen, removal.run, removal.tally);
         }
@@ -376,7 +381,8 @@ impl RunsEditor<'_> {
         sort::ascending(&mut owners);
         owners.dedup();
 
-        // Replace the share of each such owner: take out its runs of the base, and add those that the edit sees.
+        // Replace the share of each such owner: take out its runs of the base, and add those that the edit
+        // sees.
         let mut sums = *tree.sums();
         for owner in owners {
             for tallies in tree.lists(Some(owner)).tallies() {
@@ -409,8 +415,8 @@ impl RunsEditor<'_> {
                 }
             });
         }
-        // Callers search the lists, and take the last record of a run as its newest. The base is sorted already,
-        // so only records of the scratch can be out of place.
+        // Callers search the lists, and take the last record of a run as its newest. The base is sorted
+        // already, so only records of the scratch can be out of place.
         if !scratch.is_bottom() {
             selected.sort();
         }

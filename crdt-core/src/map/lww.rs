@@ -1,18 +1,18 @@
 //! The map in which the last write of each key wins.
 //!
-//! Each write is an entry under a new *dot*, the unique id of that write. It *supersedes* the writes of its key
-//! that its replica has seen, which ends them on every replica. Concurrent writes all stay, and the one with
-//! the largest timestamp and dot is the *winner*. A removal is a write without a value, a *tombstone*, so it
-//! can beat an older insertion that arrives later.
+//! Each write is an entry under a new *dot*, the unique id of that write. It *supersedes* the writes of its
+//! key that its replica has seen, which ends them on every replica. Concurrent writes all stay, and the one
+//! with the largest timestamp and dot is the *winner*. A removal is a write without a value, a *tombstone*,
+//! so it can beat an older insertion that arrives later.
 //!
 //! [`LwwMap`] only indexes the live entries, and keeps two invariants:
 //!
-//! - The writes of a key form a chain that is sorted by [`outranks`]. So its *head* is the winner, in whatever
-//!   order the writes arrived (I3).
+//! - The writes of a key form a chain that is sorted by [`outranks`]. So its *head* is the winner, in
+//!   whatever order the writes arrived (I3).
 //! - `len` is the number of chains whose head has a value.
 //!
-//! [`LwwMapEditor`] never changes the map (I6). It reads the *base*, which is the map before the edit, and puts
-//! new writes into a *scratch* map, which becomes the delta.
+//! [`LwwMapEditor`] never changes the map (I6). It reads the *base*, which is the map before the edit, and
+//! puts new writes into a *scratch* map, which becomes the delta.
 
 mod undo;
 
@@ -36,9 +36,9 @@ use crate::view::{At, Change, Crdt, Ids, Keyed, LocalDot, Look, Reset, Tx};
 /// | different keys | both |
 ///
 /// A removal leaves a tombstone with a timestamp. Nodes of `crdt-sync` remove it when every member has it. If
-/// members are often away for long, `OrMap<K, LwwRegister<V>>` needs less memory. But there, each write that a removal has not
-/// seen brings the key back. A value that lost stays readable until the next write of its key. There is at most one per
-/// copy of the document.
+/// members are often away for long, `OrMap<K, LwwRegister<V>>` needs less memory. But there, each write that
+/// a removal has not seen brings the key back. A value that lost stays readable until the next write of its
+/// key. There is at most one per copy of the document.
 ///
 /// The settings of a user on two devices:
 ///
@@ -185,7 +185,8 @@ impl<K: Hash + Eq, V> LwwMap<K, V> {
 
     /// Adds a write at its rank in the chain of its key. Returns its slot.
     fn add(&mut self, ids: &Ids, key: K, write: Write<V>) -> u32 {
-        // A write that loses is kept too. It shows if the winner is superseded by an edit that has not seen it.
+        // A write that loses is kept too. It shows if the winner is superseded by an edit that has not seen
+        // it.
         let rank = write.rank();
         let slot = self.writes.add(key, write, |rival| outranks(ids, rank, rival.rank()));
         // Only a new winner can change whether the key has a value.
@@ -208,7 +209,8 @@ impl<K: Hash + Eq, V> LwwMap<K, V> {
         self.count_new_winner(slot);
     }
 
-    /// Updates `len` after the write in `head` has displaced the previous winner of its key, if there was one.
+    /// Updates `len` after the write in `head` has displaced the previous winner of its key, if there was
+    /// one.
     #[inline]
     fn count_new_winner(&mut self, head: u32) {
         self.len = self.len + self.values_in(head) - self.values_in_runner_up(head);
@@ -326,7 +328,8 @@ impl<K: Hash + Eq + Clone + 'static, V: Clone + 'static> Crdt for LwwMap<K, V> {
             if winner.has_value() {
                 continue;
             }
-            // The writes that lost must go with the tombstone. Otherwise one of them would bring the key back.
+            // The writes that lost must go with the tombstone. Otherwise one of them would bring the key
+            // back.
             dots.clear();
             dots.extend(self.writes.chain(head).map(|(_, write)| write.dot));
             each(&dots);
@@ -344,14 +347,16 @@ impl<K: Hash + Eq + Clone + 'static, V: Clone + 'static> Crdt for LwwMap<K, V> {
 
 impl<K: Hash + Eq + Clone + 'static, V: Clone + 'static> Reset for LwwMap<K, V> {
     fn reset(editor: &Self::Editor<'_>) {
-        // Unlike `clear`, this writes no tombstones. They would beat concurrent writes, which a reset must keep.
+        // Unlike `clear`, this writes no tombstones. They would beat concurrent writes, which a reset must
+        // keep.
         editor.supersede_all();
     }
 }
 
 /// Changes an [`LwwMap`] within one update.
 pub struct LwwMapEditor<'a, K, V> {
-    /// The map before the edit, or `None` if it has no entry yet. It keeps the writes that the edit supersedes.
+    /// The map before the edit, or `None` if it has no entry yet. It keeps the writes that the edit
+    /// supersedes.
     base: Option<&'a LwwMap<K, V>>,
     /// The writes of this edit. Only an undo puts more than one under a key.
     scratch: &'a RefCell<LwwMap<K, V>>,
@@ -469,8 +474,8 @@ impl<K: Hash + Eq, V> LwwMapEditor<'_, K, V> {
         self.base_keys().chain(scratch.keys()).cloned().collect()
     }
 
-    /// Iterates over copies of the keys and values, including the changes of this update. The map can be edited during
-    /// the loop.
+    /// Iterates over copies of the keys and values, including the changes of this update. The map can be
+    /// edited during the loop.
     pub fn iter(&self) -> impl Iterator<Item = (K, V)> + '_
     where
         K: Clone,
@@ -488,24 +493,26 @@ impl<K: Hash + Eq, V> LwwMapEditor<'_, K, V> {
     fn write(&self, key: K, value: Option<V>) {
         let previous_stamp = self.supersede_key(&key);
         let dot = self.tx.mint();
-        // The local clock can be behind that of the previous winner. With a smaller timestamp, this write could
-        // lose against a concurrent one that the previous winner had beaten.
+        // The local clock can be behind that of the previous winner. With a smaller timestamp, this write
+        // could lose against a concurrent one that the previous winner had beaten.
         let stamp = self.tx.stamp(previous_stamp);
         debug_assert!(Some(stamp) >= previous_stamp, "a write is never older than the one that it replaces");
         self.scratch.borrow_mut().add_first(key, Write { dot, stamped: Stamped { stamp, value } });
     }
 
-    /// Supersedes the writes of a key in the base and in the scratch. Returns the timestamp of the base's winner.
+    /// Supersedes the writes of a key in the base and in the scratch. Returns the timestamp of the base's
+    /// winner.
     fn supersede_key(&self, key: &K) -> Option<Stamp> {
-        // The losers go with the winner, which resolves their conflict. The first write has the largest timestamp.
+        // The losers go with the winner, which resolves their conflict. The first write has the largest
+        // timestamp.
         let mut winner_stamp = None;
         for write in self.base.into_iter().flat_map(|base| base.chain(key)) {
             winner_stamp = winner_stamp.or(Some(write.stamped.stamp));
             self.tx.supersede(write.dot);
         }
 
-        // An earlier write of this edit must not reach the delta. Its dot is already used, so the delta lists it
-        // as dead.
+        // An earlier write of this edit must not reach the delta. Its dot is already used, so the delta lists
+        // it as dead.
         let mut scratch = self.scratch.borrow_mut();
         if let Some(slot) = scratch.writes.head(key) {
             self.tx.supersede(scratch.take(slot).dot);
@@ -532,8 +539,8 @@ impl<K: Hash + Eq, V> LwwMapEditor<'_, K, V> {
     where
         K: Borrow<Q>,
     {
-        // A write of this edit decides, even a tombstone. Without one, the winner is the first write of the base
-        // that the edit has not superseded.
+        // A write of this edit decides, even a tombstone. Without one, the winner is the first write of the
+        // base that the edit has not superseded.
         let scratch = self.scratch.borrow();
         let winner = scratch.winner(key).or_else(|| {
             let mut base_writes = self.base.into_iter().flat_map(|base| base.chain(key));
@@ -542,8 +549,8 @@ impl<K: Hash + Eq, V> LwwMapEditor<'_, K, V> {
         winner?.value().map(read)
     }
 
-    /// Returns the keys whose first remaining write in the base has a value. A key that the edit has written has
-    /// no remaining write there.
+    /// Returns the keys whose first remaining write in the base has a value. A key that the edit has written
+    /// has no remaining write there.
     fn base_keys(&self) -> impl Iterator<Item = &K> + '_ {
         self.base.into_iter().flat_map(move |base| {
             base.writes.heads().filter_map(move |(head, key, _)| {

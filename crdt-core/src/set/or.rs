@@ -225,7 +225,8 @@ impl<K: Hash + Eq> OrSetEditor<'_, K> {
         // The new dot replaces the seen ones. Otherwise each repeated insertion would leave one more entry.
         self.supersede_element(&element);
 
-        // Even a present element needs a new dot, because a concurrent removal may supersede all its old ones.
+        // Even a present element needs a new dot, because a concurrent removal may supersede all its old
+        // ones.
         let dot = self.tx.mint();
         // `add_lacking` does not search for the element, which the first step has taken out of the scratch.
         self.scratch.borrow_mut().elements.add_lacking(element, dot);
@@ -305,7 +306,8 @@ impl<K: Hash + Eq> OrSetEditor<'_, K> {
                 }
             }
         }
-        // Earlier insertions of this edit go too. Their dots are already used, so the delta lists them as dead.
+        // Earlier insertions of this edit go too. Their dots are already used, so the delta lists them as
+        // dead.
         self.scratch.borrow_mut().elements.drain(|_, dot| self.tx.supersede(dot));
     }
 

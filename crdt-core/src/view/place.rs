@@ -40,7 +40,8 @@ pub trait Order<E>: 'static {
         None
     }
 
-    /// Lets an entry that an undo brings back win against one with the same timestamp, if the order allows that.
+    /// Lets an entry that an undo brings back win against one with the same timestamp, if the order allows
+    /// that.
     #[doc(hidden)]
     fn break_tie(entry: &mut E) {
         let _ = entry;
@@ -326,7 +327,7 @@ impl<E: Clone, O: Order<E>> PlaceEditor<'_, E, O> {
         let room = change.clear(self.tx, added_dots, self.base_dots());
         let latest_remaining = self.fold_seen(None, |latest, _, entry| O::stamp(entry).max(latest));
 
-        // Then restore the removed entries, from the last to the first. The former winner so gets the largest
+        // Then restore the removed entries, from the last to the first. The former winner thus gets the largest
         // dot, and still wins if the dots decide the order.
         let removed = change.removed().into_iter().flat_map(|place| place.siblings.iter().rev());
         for (old_dot, mut entry) in removed.cloned() {
