@@ -1,6 +1,7 @@
 //! The entries that a guest may add to a counter.
 
-use super::runs::{RunEntry, Runs, Tally, last_about};
+use super::records::{Runs, last_of_run};
+use super::runs::{RunEntry, Tally};
 use crate::dot::Dot;
 use crate::view::{Flaw, Vetting};
 
@@ -15,10 +16,10 @@ pub(super) fn vet(runs: Option<&Runs>, entry: &RunEntry, dot: Dot, of: Vetting<'
         }
         RunEntry::Taken { run, .. } if of.is_own(run.replica) => Ok(()),
         RunEntry::Taken { run, tally } => {
-            let includes = |known: Tally| {
-                known.count >= tally.count && known.plus >= tally.plus && known.minus >= tally.minus
-            };
-            if runs.is_some_and(|runs| longest(runs, run).into_iter().flatten().any(includes)) {
+            let is_known = runs.is_some_and(|runs| {
+                longest(runs, run).into_iter().flatten().any(|known| includes(known, tally))
+            });
+            if is_known {
                 return Ok(());
             }
             of.names(run).and(Err(Flaw::Moot))
@@ -26,11 +27,15 @@ pub(super) fn vet(runs: Option<&Runs>, entry: &RunEntry, dot: Dot, of: Vetting<'
     }
 }
 
+fn includes(known: Tally, prefix: Tally) -> bool {
+    known.count >= prefix.count && known.plus >= prefix.plus && known.minus >= prefix.minus
+}
+
 /// Returns the highest tally of a run, and that of its prefixes. It takes logarithmic time.
 fn longest(runs: &Runs, run: Dot) -> [Option<Tally>; 2] {
     let records = match runs {
-        Runs::Few(lists) => [last_about(&lists.runs, run), last_about(&lists.taken, run)],
-        Runs::Many(tree) => tree.last_about(run),
+        Runs::Few(lists) => [last_of_run(&lists.runs, run), last_of_run(&lists.taken, run)],
+        Runs::Many(tree) => tree.last_of_run(run),
     };
     records.map(|record| Some(record?.tally))
 }

@@ -388,12 +388,9 @@ impl<V: Crdt> Crdt for List<V> {
 
     fn heap_bytes(&self) -> usize {
         let Items { all, unknown, moves, sequence, .. } = &self.items;
-        let of = |item: &Item<V>| item.value.heap_bytes() + item.moves.heap_bytes();
-        all.heap_bytes()
-            + unknown.heap_bytes()
-            + moves.allocation_size()
-            + sequence.heap_bytes()
-            + all.heads().map(|(_, _, item)| of(item)).sum::<usize>()
+        let in_items: usize =
+            all.heads().map(|(_, _, item)| item.value.heap_bytes() + item.moves.heap_bytes()).sum();
+        all.heap_bytes() + unknown.heap_bytes() + moves.allocation_size() + sequence.heap_bytes() + in_items
     }
 
     fn stamp(ListEntry(entry): &Self::Entry) -> Option<Stamp> {
@@ -458,7 +455,8 @@ impl<V: Crdt> Crdt for List<V> {
     }
 
     fn vet(view: Option<&Self>, entry: &Self::Entry, dot: Dot, of: Vetting<'_>) -> Result<(), Flaw> {
-        let (items, item) = (view.map(|list| &list.items), entry.item(dot));
+        let items = view.map(|list| &list.items);
+        let item = entry.item(dot);
         match &entry.0 {
             Kind::Insertion(place) | Kind::Move { to: place, .. } => {
                 of.depth(place.path.depth(), items.map_or(0, |items| items.sequence.branches.deepest()))?;

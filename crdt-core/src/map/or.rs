@@ -106,7 +106,9 @@ impl<K, V: Crdt> OrMap<K, V> {
     #[cfg(feature = "derive")]
     pub(crate) fn change_all(&mut self, at: &At<'_>, change: &dyn Fn(&mut V, &mut At<'_>)) {
         let slots: Vec<u32> = self.values.heads().map(|(slot, ..)| slot).collect();
-        slots.into_iter().for_each(|slot| self.change(slot, at, change));
+        for slot in slots {
+            self.change(slot, at, change);
+        }
     }
 
     /// Returns the key in a slot.
@@ -136,7 +138,8 @@ impl<K, V: Crdt> OrMap<K, V> {
     ) -> R {
         let Self { values, unknown, len, with_rights } = self;
         let value = values.payload_mut(slot);
-        let (showed, had_rights) = (shows(value, unknown, slot), has_gained_rights(value));
+        let showed = shows(value, unknown, slot);
+        let had_rights = has_gained_rights(value);
         let result = change(value, &mut At { unknown: &mut *unknown, holder: slot, ..*at });
         *len = *len + u32::from(shows(value, unknown, slot)) - u32::from(showed);
         *with_rights = *with_rights + u32::from(has_gained_rights(value)) - u32::from(had_rights);
@@ -275,8 +278,9 @@ impl<K: Hash + Eq + Clone + 'static, V: Crdt> Crdt for OrMap<K, V> {
     ) -> Self::Slot {
         let (key, from, look) = other.value(look, slot);
         let slot = self.values.head_or_default_copy(key);
-        let insert = |value: &mut V, at: &mut At<'_>| value.take_in_from(at, dot, from, look, (there, inner));
-        (slot, self.change(slot, at, insert))
+        let inner_slot =
+            self.change(slot, at, |value, at| value.take_in_from(at, dot, from, look, (there, inner)));
+        (slot, inner_slot)
     }
 
     fn look_ahead(&self, other: &Self, (slot, inner): Self::Slot) -> u32 {

@@ -219,7 +219,10 @@ impl<'a> TextEditor<'a> {
         check(at, self.len());
         let parts = (at..).step_by(STEP).map_while(move |from| {
             let len = self.len();
-            (from < len).then(|| self.slice(from..len.min(from + STEP)).chars().collect::<Vec<_>>())
+            if from >= len {
+                return None;
+            }
+            Some(self.slice(from..len.min(from + STEP)).chars().collect::<Vec<_>>())
         });
         parts.flatten()
     }
@@ -244,8 +247,9 @@ impl<'a> TextEditor<'a> {
             return at;
         }
         self.with(|changes| {
-            let wide = |part: Part| self.wide_in(&changes.characters, part, part.len());
-            at + changes.draft.parts(0, at).map(wide).sum::<usize>()
+            let parts = changes.draft.parts(0, at);
+            let wide: usize = parts.map(|part| self.wide_in(&changes.characters, part, part.len())).sum();
+            at + wide
         })
     }
 
@@ -259,11 +263,13 @@ impl<'a> TextEditor<'a> {
             return (units <= self.len()).then_some(units);
         }
         self.with(|Changes { draft, characters, .. }| {
-            let (mut index, mut left) = (0, units);
+            let mut index = 0;
+            let mut left = units;
             for part in draft.parts(0, draft.len()) {
                 let size = |len| len + self.wide_in(characters, part, len);
                 // Find the largest number of characters of this part that fit into the remaining units.
-                let (mut least, mut most) = (0, part.len());
+                let mut least = 0;
+                let mut most = part.len();
                 while least < most {
                     let middle = most - (most - least) / 2;
                     if size(middle) <= left { least = middle } else { most = middle - 1 }

@@ -6,7 +6,8 @@
 
 use alloc::vec::Vec;
 
-use super::{BoundedCounterEditor, Line, Lines, Record};
+use super::BoundedCounterEditor;
+use super::records::{Line, Lines, Record};
 use crate::dot::ReplicaId;
 use crate::sort;
 
@@ -56,18 +57,18 @@ impl BoundedCounterEditor<'_> {
 
     /// See [`Rights::mark_inherited`](crate::view::Rights::mark_inherited).
     pub(super) fn mark_one(&self, of: &[ReplicaId]) -> bool {
-        let (seen, own) = (self.balanced(), self.tx.replica());
+        let seen = self.balanced();
+        let own = self.tx.replica();
         if seen.together(of) > 0 {
             return false;
         }
         let ended = seen.ended();
-        let is_open = |id: &ReplicaId| of.binary_search(id).is_ok() && ended.binary_search(id).is_err();
-        let mut open: Vec<ReplicaId> = seen
-            .balances()
-            .into_iter()
-            .filter(|(id, (got, gone))| got != gone && is_open(id))
-            .map(|(id, _)| id)
-            .collect();
+        let mut open = Vec::new();
+        for (id, (got, gone)) in seen.balances() {
+            if got != gone && of.binary_search(&id).is_ok() && ended.binary_search(&id).is_err() {
+                open.push(id);
+            }
+        }
         // The mark of another id ends the writer too.
         if open.len() > 1 {
             open.retain(|id| *id != own);

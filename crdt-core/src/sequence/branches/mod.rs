@@ -132,7 +132,8 @@ impl Piece {
 
     /// Returns the lowest and the highest number of its dots.
     pub(crate) fn seqs(&self) -> (u64, u64) {
-        let (first, last) = (self.key.unsigned_abs(), (self.end() - 1).unsigned_abs());
+        let first = self.key.unsigned_abs();
+        let last = (self.end() - 1).unsigned_abs();
         (first.min(last), first.max(last))
     }
 
@@ -205,7 +206,8 @@ impl Nodes<'_> {
         if one.branch == two.branch {
             return one.key.cmp(&two.key);
         }
-        let (a, b) = (self.main(one.branch), self.main(two.branch));
+        let a = self.main(one.branch);
+        let b = self.main(two.branch);
         if a == b {
             let id = |spot: Spot| self.get(spot.branch).writer.map(|writer| writer.id);
             return one.key.cmp(&two.key).then_with(|| id(one).cmp(&id(two)));
@@ -228,9 +230,11 @@ impl Nodes<'_> {
         let mut b = self.ancestor(b, depth).unwrap_or(ROOT);
         while self.link(a).parent != self.link(b).parent {
             if self.get(a).jump == self.get(b).jump {
-                (a, b) = (self.link(a).parent, self.link(b).parent);
+                a = self.link(a).parent;
+                b = self.link(b).parent;
             } else {
-                (a, b) = (self.get(a).jump, self.get(b).jump);
+                a = self.get(a).jump;
+                b = self.get(b).jump;
             }
         }
         (a, b)
@@ -247,7 +251,8 @@ impl Nodes<'_> {
             }
             spot.key.saturating_sub(piece.key)
         } else {
-            let (a, b) = (self.main(spot.branch), self.main(piece.branch));
+            let a = self.main(spot.branch);
+            let b = self.main(piece.branch);
             if a == b {
                 // Of equal keys, the smaller id comes first.
                 let is_after = self.compare(spot, Spot { branch: piece.branch, key: spot.key }).is_gt();
@@ -322,13 +327,14 @@ impl Branches {
     pub(crate) fn find(&self, link: Link, writer: Option<Writer>) -> Option<u32> {
         let fits = |branch: u32| {
             let at = &self.list[(branch - self.first) as usize];
-            at.link == link
-                && at.users != 0
-                && match writer {
-                    None => at.main == branch,
-                    // A branch without a writer gets this one.
-                    Some(new) => at.writer.is_none_or(|writer| writer.id == new.id),
-                }
+            if at.link != link || at.users == 0 {
+                return false;
+            }
+            match writer {
+                None => at.main == branch,
+                // A branch without a writer gets this one.
+                Some(new) => at.writer.is_none_or(|writer| writer.id == new.id),
+            }
         };
         match &self.table {
             Some(table) => table.branches.find(table.hasher.hash_one(link), |at| fits(*at)).copied(),
@@ -367,7 +373,7 @@ impl Branches {
         let jump = if is_even { near.jump } else { link.parent };
         let depth = parent.depth + 1;
         let at = self.free.unwrap_or(self.first + self.list.len() as u32);
-        let path = (depth as usize).is_multiple_of(SEGMENT).then(|| nodes.path_to(link));
+        let path = if (depth as usize).is_multiple_of(SEGMENT) { Some(nodes.path_to(link)) } else { None };
         let branch = Branch { link, depth, jump, users: 1, main: main.unwrap_or(at), writer, path };
         self.deepest = self.deepest.max(depth);
         self.hold(main.unwrap_or(link.parent));
@@ -442,9 +448,9 @@ impl Branches {
     }
 
     pub(crate) fn heap_bytes(&self) -> usize {
-        let table = |table: &Table| {
+        let in_table = self.table.as_deref().map_or(0, |table| {
             size_of::<Table>() + table.branches.allocation_size() + table.followed.heap_bytes()
-        };
-        self.list.capacity() * size_of::<Branch>() + self.table.as_deref().map_or(0, table)
+        });
+        self.list.capacity() * size_of::<Branch>() + in_table
     }
 }

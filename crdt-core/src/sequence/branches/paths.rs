@@ -61,9 +61,12 @@ impl Branches {
         }
         let tag = tag_of(writer.id);
         let has_tags = path.own() == tag;
-        let (mut at, mut unknown) = (ROOT, Vec::new());
+        let mut at = ROOT;
+        let mut unknown = Vec::new();
         for segment in core::iter::successors(path.before(), |path| path.before()) {
-            if let Some(end) = self.end_of(segment).filter(|_| has_tags) {
+            if let Some(end) = self.end_of(segment)
+                && has_tags
+            {
                 self.hold(end);
                 at = end;
                 break;
@@ -83,7 +86,9 @@ impl Branches {
     fn descend(&mut self, mut at: u32, path: &Path, own: (u32, u32), writer: Option<Writer>) -> u32 {
         let steps = path.last_segment();
         for (place, step) in steps.iter().enumerate() {
-            let next = self.intern(None, link(at, *step, own), writer.filter(|_| place + 1 == steps.len()));
+            let is_last = place + 1 == steps.len();
+            let writer = if is_last { writer } else { None };
+            let next = self.intern(None, link(at, *step, own), writer);
             if at != ROOT {
                 self.release(at);
             }
@@ -123,7 +128,8 @@ impl Branches {
 
     /// Returns whether a branch is at the end of this path and has this writer. Returns false for deep paths.
     fn is_at(&self, branch: u32, path: &Path, writer: Writer) -> bool {
-        let (last, steps) = (&self.list[branch as usize], path.last_segment());
+        let last = &self.list[branch as usize];
+        let steps = path.last_segment();
         let is_as_deep = last.depth as usize == steps.len() && path.before().is_none();
         if !is_as_deep || last.writer.is_none_or(|other| other.id != writer.id) {
             return false;

@@ -1,0 +1,40 @@
+//! Changes of a last-write-wins map that an undo takes back.
+
+use alloc::vec::Vec;
+use core::hash::Hash;
+
+use super::{LwwMap, LwwMapEditor, Write};
+use crate::view::Change;
+
+impl<K: Hash + Eq, V> LwwMapEditor<'_, K, V> {
+    /// Takes back the writes of each key. The ones that they replaced come back with their stamps.
+    pub(super) fn take_back(&self, change: &Change<'_, LwwMap<K, V>>)
+    where
+        K: Clone,
+        V: Clone,
+    {
+        let changed = change.part(|map| Some(&map.writes));
+        for key in changed.keys() {
+            // First supersede the writes that the change added. `room` tells whether others have written the key.
+            let base = self.base.map(|base| &base.writes);
+            let room = changed.clear_key(self.tx, key, base, |write| write.dot);
+            let base_writes = base.into_iter().flat_map(|base| base.chain_of(key));
+            let remaining = base_writes.filter(|(_, write)| !self.tx.is_superseded(write.dot));
+            let latest_remaining = remaining.map(|(_, write)| write.stamped.stamp).max();
+
+            // Then restore the removed writes. The winner gets the largest dot, so that they keep their order.
+            let removed: Vec<_> = changed.removed_at(key).collect();
+            for old in removed.into_iter().rev() {
+                let mut stamped = old.stamped.clone();
+                if room.is_tie(Some(stamped.stamp), latest_remaining) {
+                    stamped.stamp = stamped.stamp.next();
+                }
+                if room.admits(Some(stamped.stamp), latest_remaining) {
+                    let dot = self.tx.mint();
+                    change.renew(self.tx, old.dot, dot.seq());
+                    self.scratch.borrow_mut().add_winner(key.clone(), Write { dot, stamped });
+                }
+            }
+        }
+    }
+}
