@@ -7,10 +7,8 @@
 use crdt_core::clock::CausalContext;
 
 use super::Machine;
-use crate::proto::frame::{
-    self, Kind, UpdatesWriter, compares_types, needs_shapes, reads_format, tree_features,
-};
-use crate::proto::peer::Phase;
+use crate::proto::frame::{self, Kind, UpdatesWriter, reads_format, tree_features};
+use crate::proto::peer::handshake::Phase;
 use crate::proto::peer_id::PeerId;
 use crate::proto::time::Now;
 use crate::proto::wire::{Reader, Writer, vector};
@@ -54,14 +52,13 @@ impl Machine {
         let (kind, body) = frame::open(from.rest(), &self.config).ok()?;
         let fits = kind == Kind::Updates
             && reads_format(self.format_features(), format)
-            && !needs_shapes(self.peers.get(&id)?.shape_features, format)
+            && !self.peers.get(&id)?.handshake.needs_shapes(format)
             && before == self.state.hash();
         let peer = self.peers.get_mut(&id)?;
         if !fits || !peer.is_member() || !matches!(peer.phase, Phase::Greeting { .. }) {
             return None;
         }
-        peer.sent_early_data = true;
-        peer.confirms_type = compares_types(peer.shape_features, format);
+        peer.handshake.accept_early_data(format);
         peer.hurry(now.mono);
         // Agreements must include the writer, even if its hello never comes (I34).
         self.roster.greeted(id, &peer.name, false, &self.config);

@@ -242,7 +242,7 @@ impl Machine {
 
     pub(super) fn begin_guests_round(&mut self) {
         for peer in self.peers.values_mut() {
-            let is_known = peer.is_live() && !peer.vector_follows;
+            let is_known = peer.is_live_with_vector();
             peer.checked.iter_mut().for_each(|link| link.in_round = is_known.then_some(link.changes));
         }
     }
@@ -296,11 +296,7 @@ impl Machine {
         let has_none = self.content == Content::Nothing;
         let has_all = |peer: &Peer| {
             let has_updates = has_none || peer.holdings.beyond(self.state.held()) == 0;
-            peer.is_member()
-                && peer.is_live()
-                && !peer.vector_follows
-                && has_updates
-                && !self.state.has_old_fragment()
+            peer.is_member() && peer.is_live_with_vector() && has_updates && !self.state.has_old_fragment()
         };
         let donor = |(id, peer): (&PeerId, &Peer)| Donor {
             name: peer.name.clone(),

@@ -9,8 +9,9 @@ use crate::proto::error::PeerError;
 use crate::proto::event::Event;
 use crate::proto::frame::{self, Digest, Frame, Kind, Level, Packed, Updates, group};
 use crate::proto::log::Update;
+use crate::proto::peer::Role;
+use crate::proto::peer::handshake::Phase;
 use crate::proto::peer::known_updates::Answer;
-use crate::proto::peer::{Phase, Role};
 use crate::proto::peer_id::PeerId;
 use crate::proto::time::Now;
 use crate::proto::transfer::receiver::DonorState;
@@ -77,9 +78,9 @@ impl Machine {
 
     /// Returns whether the frame brought new data.
     fn process_frame(&mut self, id: PeerId, bytes: &[u8], now: Now) -> Result<bool, PeerError> {
-        let phase = self.peers.get(&id).map(|peer| peer.phase);
+        let phase = self.peers.get(&id).map(|peer| &peer.phase);
         let (kind, mut body) = match phase {
-            None | Some(Phase::Failed) => return Err(PeerError::UnknownPeer { peer: id }),
+            None | Some(Phase::Failed { .. }) => return Err(PeerError::UnknownPeer { peer: id }),
             Some(_) => frame::open(bytes, &self.config)?,
         };
 
@@ -453,7 +454,9 @@ impl Machine {
                 peer.holdings.limit(self.state.held(), self.config.max_runs);
                 self.mesh_after_report(id, Level::Stored);
             }
-            Frame::Buckets(buckets) => peer.waiting.rest = peer.owes_vector.then(|| Box::new(buckets)),
+            Frame::Buckets(buckets) => {
+                peer.waiting.rest = peer.handshake.owes_vector().then(|| Box::new(buckets))
+            }
             Frame::Rest(rest) => self.handle_rest(id, &rest),
             Frame::Prune(origins) => peer.handle_prune(&origins, self.state.log(), now.mono, &self.config),
             // If its space for deferred updates is full, the node does not answer. The peer would otherwise
@@ -512,7 +515,7 @@ impl Machine {
     /// Draws the consequences of a report or an answer.
     pub(super) fn handle_report(&mut self, id: PeerId) {
         let Some(peer) = self.peers.get_mut(&id) else { return };
-        peer.vector_follows = false;
+        peer.vector_arrived();
         peer.holdings.limit(self.state.held(), self.config.max_runs);
         peer.follow_report(self.state.log(), self.now);
         self.mesh_after_report(id, Level::Applied);
@@ -554,11 +557,11 @@ impl Machine {
     }
 
     fn process_datagram(&mut self, id: PeerId, bytes: &[u8], now: Now) -> Result<(), PeerError> {
-        let digest = match self.peers.get(&id).map(|peer| peer.phase) {
-            None | Some(Phase::Failed) => return Err(PeerError::UnknownPeer { peer: id }),
+        let digest = match self.peers.get(&id).map(|peer| &peer.phase) {
+            None | Some(Phase::Failed { .. }) => return Err(PeerError::UnknownPeer { peer: id }),
             // The datagram overtook the hello.
             Some(Phase::Greeting { .. }) => return Ok(()),
-            Some(Phase::Live) => Digest::decode(bytes, &self.config)?,
+            Some(Phase::Live { .. }) => Digest::decode(bytes, &self.config)?,
         };
         self.handle_digest(id, digest, now);
         Ok(())

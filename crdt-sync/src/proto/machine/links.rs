@@ -9,12 +9,11 @@ use crate::proto::activity::Activity;
 use crate::proto::config::{CAN_BE_MEMBER, PeerLimits};
 use crate::proto::error::PeerError;
 use crate::proto::event::Event;
-use crate::proto::frame::{
-    Frame, Hello, IS_FROZEN, OFFERS_CHANGES, VECTOR_FOLLOWS, compares_types, needs_shapes,
-};
+use crate::proto::frame::{Frame, Hello, IS_FROZEN, OFFERS_CHANGES, VECTOR_FOLLOWS};
 use crate::proto::peer::capabilities::Capabilities;
+use crate::proto::peer::handshake::{Handshake, Phase};
 use crate::proto::peer::relay::Relay;
-use crate::proto::peer::{Peer, Phase, Role};
+use crate::proto::peer::{Peer, Role};
 use crate::proto::peer_id::PeerId;
 use crate::proto::time::Now;
 use crate::proto::wire::vector::{self, Buckets, Rest};
@@ -39,9 +38,8 @@ impl Machine {
         let deadline = now.mono.saturating_add(self.config.hello_timeout);
         let relay = Relay::new(now.mono, &self.config);
         let limits = self.strict.get(name).copied().unwrap_or(self.config.accepts());
-        let mut new = Peer::new((name, role), limits, deadline, self.state.log().start(), relay);
-        new.shape_features = self.shape_features();
-        self.peers.insert(peer, new);
+        let handshake = Handshake::new(limits, self.shape_features());
+        self.peers.insert(peer, Peer::new(name, role, handshake, deadline, self.state.log().start(), relay));
     }
 
     /// Lets the timers of a connected peer follow the measurements of its link.
@@ -55,7 +53,7 @@ impl Machine {
     pub(crate) fn first_release_peers(&self) -> Vec<PeerId> {
         self.peers
             .iter()
-            .filter(|(_, peer)| peer.greeted && !peer.capabilities.limits_each_link)
+            .filter(|(_, peer)| peer.is_greeted() && !peer.capabilities.limits_each_link)
             .map(|(id, _)| *id)
             .collect()
     }
@@ -70,7 +68,7 @@ impl Machine {
             self.roster.disconnected(peer);
         }
         if let Some(gone) = self.peers.remove(&peer)
-            && gone.greeted
+            && gone.is_greeted()
         {
             self.tell(Event::PeerDown { peer, name: gone.name.clone() });
             if CAN_BE_MEMBER && gone.is_member() {
@@ -93,17 +91,18 @@ impl Machine {
             self.escrow.forget(peer);
         }
         if let Some(peer) = self.peers.get_mut(&peer) {
-            peer.phase = Phase::Failed;
+            peer.fail();
         }
         self.trim();
     }
 
     pub(super) fn handle_hello(&mut self, id: PeerId, frame: &[u8], now: Now) -> Result<(), PeerError> {
         let Some(peer) = self.peers.get_mut(&id) else { return Err(PeerError::UnknownPeer { peer: id }) };
-        if peer.is_live() || CAN_BE_MEMBER && peer.unchecked_hello.is_some() {
+        let Phase::Greeting { deadline, unchecked_hello: None } = peer.phase else {
             return Err(PeerError::Unexpected { frame: "hello" });
-        }
-        let hello = match Hello::decode(frame, &peer.name, &peer.told_limits, &self.config) {
+        };
+        let told_limits = peer.handshake.told_limits();
+        let hello = match Hello::decode(frame, &peer.name, &told_limits, &self.config) {
             Err(error @ PeerError::LimitMismatch { .. }) if CAN_BE_MEMBER => {
                 let limits = Hello::strict_limits(frame, &peer.name, &self.config);
                 let name = peer.name.clone();
@@ -112,7 +111,7 @@ impl Machine {
             }
             // The application chooses the name of a guest, for example that of its user.
             Err(PeerError::Name { announced, .. }) if CAN_BE_MEMBER && !peer.is_member() => {
-                Hello::decode(frame, &announced, &peer.told_limits, &self.config)?
+                Hello::decode(frame, &announced, &told_limits, &self.config)?
             }
             hello => hello?,
         };
@@ -120,9 +119,9 @@ impl Machine {
             return Err(PeerError::OwnReflection);
         }
         peer.set_limits(hello.accepts, self.config.max_update_bytes);
-        if CAN_BE_MEMBER && needs_shapes(peer.shape_features, hello.features) {
+        if CAN_BE_MEMBER && peer.handshake.needs_shapes(hello.features) {
             peer.waiting.shape = true;
-            peer.unchecked_hello = Some(Box::new(hello));
+            peer.phase = Phase::Greeting { deadline, unchecked_hello: Some(Box::new(hello)) };
         } else {
             self.accept_hello(id, &hello, now);
         }
@@ -135,18 +134,17 @@ impl Machine {
         peer.checked.take_if(|_| hello.features & OFFERS_CHANGES == 0);
         let compact = self.state.doc().is_compact().then(|| self.state.doc().shape());
         peer.capabilities = Capabilities::of(hello, peer, compact.as_ref(), self.offering.is_some());
-        peer.vector_follows = hello.features & VECTOR_FOLLOWS != 0;
-        peer.waiting.buckets = peer.capabilities.takes_buckets && peer.vector_follows;
+        let vector_follows = hello.features & VECTOR_FOLLOWS != 0;
+        peer.waiting.buckets = peer.capabilities.takes_buckets && vector_follows;
         if peer.capabilities.limits_each_link {
-            peer.waiting.limits = peer.told_limits != self.config.accepts();
+            peer.waiting.limits = peer.handshake.told_limits() != self.config.accepts();
             if CAN_BE_MEMBER {
                 self.strict.remove(&peer.name);
             }
         }
-        peer.phase = Phase::Live;
-        peer.greeted = true;
+        peer.phase = Phase::Live { vector_follows };
         if CAN_BE_MEMBER {
-            peer.confirms_type = compares_types(peer.shape_features, hello.features);
+            peer.handshake.accept_type(hello.features);
         }
         peer.transfers.has_other_donors &= hello.features & IS_FROZEN == 0;
         peer.partial = hello.partial;
@@ -159,7 +157,7 @@ impl Machine {
         peer.rewind(self.state.log().start());
         peer.advance_reported(self.state.log());
         let (name, is_member) = (peer.name.clone(), peer.is_member());
-        if hello.features & VECTOR_FOLLOWS == 0 {
+        if !vector_follows {
             self.prefer_state(id);
         }
         self.tell(Event::PeerUp { peer: id, name: name.clone() });
@@ -213,12 +211,12 @@ impl Machine {
         let peer = self.peers.get_mut(&id)?;
         let held = self.state.held();
         if std::mem::take(&mut peer.waiting.buckets) {
-            peer.hashed = Some(held.clone());
+            peer.handshake.buckets_sent(held.clone());
             return Some(Frame::Buckets(Buckets::of(held)).encode());
         }
         let buckets = peer.waiting.rest.take()?;
         let durable = self.disk.as_ref().and_then(|disk| disk.durable()).map(AsRef::as_ref);
-        peer.owes_vector = false;
+        peer.handshake.vector_sent();
         peer.told = CausalContext::clone(held);
         if let Some(durable) = durable {
             peer.told_durable = durable.clone();
@@ -229,9 +227,9 @@ impl Machine {
     /// Processes the peer's vector. An answer without a request is ignored.
     pub(super) fn handle_rest(&mut self, id: PeerId, rest: &Rest) {
         let Some(peer) = self.peers.get_mut(&id) else { return };
-        let Some(hashed) = peer.hashed.take() else { return };
+        let Some(hashed) = peer.handshake.take_hashed_vector() else { return };
         let updates = rest.vector(&hashed);
-        peer.vector_follows = false;
+        peer.vector_arrived();
         peer.holdings.reported(&updates);
         if let Some(unstored) = &rest.unstored {
             peer.holdings.stored(&updates.difference(unstored));

@@ -16,8 +16,9 @@ use crate::proto::frame::{
     VECTOR_FOLLOWS, after, group, is_told_by_short,
 };
 use crate::proto::log::Update;
+use crate::proto::peer::handshake::Phase;
 use crate::proto::peer::push::Next;
-use crate::proto::peer::{Peer, Phase, Role};
+use crate::proto::peer::{Peer, Role};
 use crate::proto::peer_id::PeerId;
 use crate::proto::rights::Want;
 use crate::proto::time::Now;
@@ -55,13 +56,13 @@ impl Machine {
     fn next_frame(&mut self, id: PeerId, budget: usize, now: Now) -> Option<Vec<u8>> {
         let peer = self.peers.get_mut(&id)?;
         match peer.phase {
-            Phase::Failed => return None,
+            Phase::Failed { .. } => return None,
             _ if std::mem::take(&mut peer.waiting.hello) => return self.hello(id),
             _ if CAN_BE_MEMBER && std::mem::take(&mut peer.waiting.shape) => return self.shape_frame(id),
             Phase::Greeting { .. } if peer.reports_early() => return self.report(id),
             Phase::Greeting { .. } => return None,
-            Phase::Live if self.awaits_listing => return None,
-            Phase::Live => {}
+            Phase::Live { .. } if self.awaits_listing => return None,
+            Phase::Live { .. } => {}
         }
         let (room, in_parts) =
             (peer.accepts.frame_bytes().min(self.config.max_frame), peer.capabilities.limits_each_link);
@@ -93,11 +94,13 @@ impl Machine {
 
     fn hello(&mut self, id: PeerId) -> Option<Vec<u8>> {
         let peer = self.peers.get_mut(&id)?;
-        let (applied, accepts) = (self.state.applied(), peer.told_limits);
+        let (applied, accepts) = (self.state.applied(), peer.handshake.told_limits());
         let sample = sample(applied, accepts);
         let follows = sample.is_some();
         let updates = sample.unwrap_or_else(|| applied.as_ref().clone());
-        peer.owes_vector = follows;
+        if follows {
+            peer.handshake.defer_vector();
+        }
         // The fingerprint covers applied updates only. The next report therefore includes the deferred ones.
         peer.waiting.applied = follows || self.state.is_frozen();
         peer.told = if follows { CausalContext::default() } else { updates.clone() };
@@ -107,7 +110,7 @@ impl Machine {
         let frozen = if self.state.is_frozen() { IS_FROZEN } else { 0 };
         let is_member = peer.is_member();
         let hello = Hello {
-            features: peer.shape_features
+            features: peer.handshake.shape_features()
                 | self.escrow_features()
                 | TAKES_GROUPS
                 | self.format_features()
@@ -141,9 +144,10 @@ impl Machine {
         self.follow_with_store(id);
         let peer = self.peers.get_mut(&id)?;
         let waiting = &mut peer.waiting;
-        if peer.owes_vector && (waiting.answer.is_some() || waiting.answer_all.is_some()) {
+        if peer.handshake.owes_vector() && (waiting.answer.is_some() || waiting.answer_all.is_some()) {
             // The answer names all updates, even if the request for the vector was lost.
-            (peer.owes_vector, waiting.durable) = (false, true);
+            peer.handshake.vector_sent();
+            waiting.durable = true;
         }
         let all = waiting
             .answer_all
@@ -206,7 +210,7 @@ impl Machine {
         let undurable_from = self.undurable_from();
         let is_stopping = self.is_stopping();
         let peer = self.peers.get_mut(&id)?;
-        if peer.vector_follows || !peer.capabilities.takes_updates {
+        if peer.vector_follows() || !peer.capabilities.takes_updates {
             return None;
         }
         let (log, ids) = (self.state.log(), self.state.held());

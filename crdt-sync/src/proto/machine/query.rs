@@ -10,7 +10,8 @@ use siphasher::sip::SipHasher24;
 
 use super::Machine;
 use crate::proto::config::{CAN_BE_MEMBER, Config};
-use crate::proto::peer::{Peer, Phase, Role};
+use crate::proto::peer::handshake::Phase;
+use crate::proto::peer::{Peer, Role};
 use crate::proto::peer_id::PeerId;
 use crate::proto::status::{AbsentPeer, PeerState, PeerStatus, Status};
 use crate::proto::time::Now;
@@ -81,7 +82,7 @@ impl Machine {
     /// Returns whether this node has received everything that one of its peers had.
     pub(crate) fn has_all_of_a_peer(&self) -> bool {
         let held = self.state.held();
-        let has_all = |peer: &Peer| peer.is_live() && !peer.vector_follows && peer.holdings.beyond(held) == 0;
+        let has_all = |peer: &Peer| peer.is_live_with_vector() && peer.holdings.beyond(held) == 0;
         !self.state.has_old_fragment() && self.peers.values().any(has_all)
     }
 
@@ -90,7 +91,7 @@ impl Machine {
         let members = self.peers.iter().filter(|(_, peer)| peer.is_member() && peer.is_live());
         members.map(|(id, peer)| Source {
             id: *id,
-            updates: (!peer.vector_follows).then(|| peer.holdings.applied()),
+            updates: (!peer.vector_follows()).then(|| peer.holdings.applied()),
             is_sure: !peer.capabilities.is_unsure && !peer.capabilities.has_no_document,
         })
     }
@@ -103,7 +104,7 @@ impl Machine {
     /// Returns the lag of a peer, and whether this node has everything that the peer has. Returns `None` until the peer
     /// has reported its updates.
     pub(crate) fn standing(&self, id: PeerId, now: Duration) -> Option<(PeerStatus, bool)> {
-        let peer = self.peers.get(&id).filter(|peer| peer.is_live() && !peer.vector_follows)?;
+        let peer = self.peers.get(&id).filter(|peer| peer.is_live_with_vector())?;
         let mut status = self.peer_status(id, peer, now);
         if self.left_with.is_some() {
             status.lag_updates = Some(self.owed().updates().difference(peer.holdings.applied()).len());
@@ -117,8 +118,7 @@ impl Machine {
     /// or is no copy.
     pub(crate) fn has_stored(&self, id: PeerId, updates: &CausalContext) -> Option<bool> {
         let peer = self.peers.get(&id)?;
-        let is_copy =
-            peer.is_live() && !peer.vector_follows && peer.is_member() && peer.capabilities.takes_updates;
+        let is_copy = peer.is_live_with_vector() && peer.is_member() && peer.capabilities.takes_updates;
         is_copy.then(|| peer.holdings.kept().is_superset(updates))
     }
 
@@ -135,7 +135,7 @@ impl Machine {
             let sent =
                 !peer.capabilities.takes_updates || self.state.missing(peer.holdings.applied()).is_empty();
             let received = peer.role == Role::Reader || peer.holdings.beyond(held) == 0;
-            peer.is_live() && !peer.vector_follows && sent && received && !peer.transfers.diverged
+            peer.is_live_with_vector() && sent && received && !peer.transfers.diverged
         };
         let is_busy = self.state.is_frozen()
             || self.state.has_old_fragment()
@@ -245,7 +245,7 @@ impl Machine {
 
     fn absent(&self, now: Duration) -> Vec<AbsentPeer> {
         let connected: BTreeSet<&str> =
-            self.peers.values().filter(|peer| peer.greeted).map(|peer| peer.name.as_str()).collect();
+            self.peers.values().filter(|peer| peer.is_greeted()).map(|peer| peer.name.as_str()).collect();
         // With few links, links to running members end all the time. These members get everything from others.
         let is_away = |name: &str| !self.config.few_links || !self.members.is_here(name);
         self.absent.lags(|name| !connected.contains(name) && is_away(name), self.state.own(), now)
@@ -254,11 +254,11 @@ impl Machine {
     fn peer_status(&self, id: PeerId, peer: &Peer, now: Duration) -> PeerStatus {
         let state = match peer.phase {
             Phase::Greeting { .. } => PeerState::Greeting,
-            Phase::Live if peer.gap => PeerState::Reconciling,
-            Phase::Live => PeerState::Live,
-            Phase::Failed => PeerState::Failed,
+            Phase::Live { .. } if peer.gap => PeerState::Reconciling,
+            Phase::Live { .. } => PeerState::Live,
+            Phase::Failed { .. } => PeerState::Failed,
         };
-        let (live, applied) = (peer.is_live() && !peer.vector_follows, peer.holdings.applied());
+        let (live, applied) = (peer.is_live_with_vector(), peer.holdings.applied());
         let lag_updates = live.then(|| self.state.missing(applied).len());
         let lacking = self.state.log().lacking(applied, peer.reported, lag_updates.unwrap_or(0));
         PeerStatus {

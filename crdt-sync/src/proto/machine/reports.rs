@@ -49,7 +49,7 @@ impl Machine {
     /// Reports the updates that this node has received since its last report to the peer.
     pub(super) fn report(&mut self, id: PeerId) -> Option<Vec<u8>> {
         let peer = self.peers.get_mut(&id)?;
-        if peer.owes_vector && peer.capabilities.takes_buckets {
+        if peer.handshake.owes_vector() && peer.capabilities.takes_buckets {
             // The peer is about to ask for the vector, and the answer includes both reports.
             (peer.waiting.applied, peer.waiting.durable) = (false, false);
         }

@@ -14,7 +14,7 @@ impl Machine {
     #[cfg(feature = "quic")]
     pub(crate) fn skip_type_check(&mut self, id: PeerId) {
         if let Some(peer) = self.peers.get_mut(&id) {
-            peer.shape_features = 0;
+            peer.handshake.skip_type_check();
         }
     }
 
@@ -34,16 +34,16 @@ impl Machine {
     /// Lets the store record the type once the document has data, if this peer's type fits it.
     pub(super) fn keep_confirmed_shape(&mut self, id: PeerId) {
         if let Some(peer) = self.peers.get_mut(&id)
-            && peer.confirms_type
+            && peer.handshake.confirms_type()
             && self.state.doc().live_len() > 0
         {
-            peer.confirms_type = false;
+            peer.handshake.type_recorded();
             self.keep_shape();
         }
     }
 
     pub(super) fn handle_shape(&mut self, id: PeerId, theirs: &[u8], now: Now) -> Result<(), PeerError> {
-        let hello = self.peers.get_mut(&id).and_then(|peer| peer.unchecked_hello.take());
+        let hello = self.peers.get_mut(&id).and_then(|peer| peer.take_unchecked_hello());
         let hello = hello.ok_or(PeerError::Unexpected { frame: Kind::Shape.name() })?;
         self.state.doc().shape().check(theirs).map_err(|error| match error {
             // The peer sees only the beginning of the text, so the field must come early.

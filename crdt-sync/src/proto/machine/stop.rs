@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crdt_core::clock::CausalContext;
 
 use super::Machine;
-use crate::proto::peer::{Peer, Phase};
+use crate::proto::peer::Peer;
 use crate::proto::time::Now;
 use crate::proto::token::Token;
 use crate::proto::wire::vector;
@@ -54,7 +54,7 @@ impl Machine {
     /// Returns whether each connected member has applied these updates.
     pub(crate) fn is_received_by_all(&self, token: &Token) -> bool {
         let has = |peer: &Peer| peer.is_live() && peer.holdings.applied().is_superset(token.updates());
-        self.peers.values().filter(|peer| peer.is_member() && peer.phase != Phase::Failed).all(has)
+        self.peers.values().filter(|peer| peer.is_member() && !peer.has_failed()).all(has)
     }
 
     /// Returns whether the store, if there is one, has the [owed](Self::owed) updates.

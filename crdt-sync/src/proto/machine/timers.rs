@@ -10,7 +10,8 @@ use crate::proto::error::PeerError;
 use crate::proto::event::WalkOutcome;
 use crate::proto::frame::AbortReason;
 use crate::proto::log::Position;
-use crate::proto::peer::{Peer, Phase};
+use crate::proto::peer::Peer;
+use crate::proto::peer::handshake::Phase;
 use crate::proto::peer_id::PeerId;
 use crate::proto::persist::Disk;
 use crate::proto::time::Now;
@@ -54,14 +55,14 @@ impl Machine {
 
     fn peer_due(&self, id: PeerId, peer: &Peer) -> Option<Duration> {
         match peer.phase {
-            Phase::Greeting { deadline } => Some(deadline),
-            Phase::Live => {
+            Phase::Greeting { deadline, .. } => Some(deadline),
+            Phase::Live { .. } => {
                 let offer = self.may_offer(id, peer).then_some(peer.transfers.offer_at);
                 let due =
                     offer.into_iter().chain(peer.relay_due(self.state.log())).chain(peer.gathers_until).min();
                 if CAN_BE_MEMBER { due.into_iter().chain(peer.late_report).min() } else { due }
             }
-            Phase::Failed => None,
+            Phase::Failed { .. } => None,
         }
     }
 
@@ -115,7 +116,7 @@ impl Machine {
             let Some(link) = &peer.activity else { continue };
             let [sent, received] =
                 [&link.sent, &link.received].map(|flow| flow.progressed() + link.allowance());
-            if let Phase::Greeting { deadline } = &mut peer.phase {
+            if let Phase::Greeting { deadline, .. } = &mut peer.phase {
                 *deadline = (received + self.config.hello_timeout).max(*deadline);
             }
             if self.receiver.deadline().is_some_and(|deadline| deadline <= now.mono) {
@@ -139,7 +140,8 @@ impl Machine {
     }
 
     fn refuse_silent_peers(&mut self, now: Now) {
-        let silent = |peer: &Peer| matches!(peer.phase, Phase::Greeting { deadline } if deadline <= now.mono);
+        let silent =
+            |peer: &Peer| matches!(peer.phase, Phase::Greeting { deadline, .. } if deadline <= now.mono);
         let silent = self.peers.iter().filter(|(_, peer)| silent(peer));
         let silent: Vec<PeerId> = silent.map(|(id, _)| *id).collect();
         for id in silent {

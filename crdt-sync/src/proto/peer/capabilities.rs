@@ -61,7 +61,7 @@ impl Capabilities {
         compact: Option<&Shape>,
         offers_changes: bool,
     ) -> Self {
-        debug_assert!(!peer.greeted, "a connection has one hello");
+        debug_assert!(!peer.is_greeted(), "a connection has one hello");
         let has = |feature: u64| hello.features & feature != 0;
         Self {
             takes_updates: !has(READ_ONLY),

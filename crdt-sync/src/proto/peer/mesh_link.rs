@@ -67,7 +67,7 @@ impl Peer {
 
     /// Returns whether this is a member of the mesh that can lack only updates of the last moments.
     pub(in crate::proto) fn is_confirmed_until(&mut self, log: &Log, time: Duration) -> bool {
-        if self.mesh_link().is_none() || self.gap || self.vector_follows || self.holdings.is_asked() {
+        if self.mesh_link().is_none() || self.gap || self.vector_follows() || self.holdings.is_asked() {
             return false;
         }
         self.advance_reported(log);

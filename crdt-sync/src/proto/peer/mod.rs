@@ -4,6 +4,7 @@ pub(in crate::proto) mod anti_entropy;
 pub(in crate::proto) mod capabilities;
 pub(in crate::proto) mod checked;
 pub(in crate::proto) mod disconnected;
+pub(in crate::proto) mod handshake;
 pub(in crate::proto) mod intake;
 pub(in crate::proto) mod known_updates;
 pub(in crate::proto) mod mesh_link;
@@ -22,10 +23,11 @@ use crdt_core::{Dot, ReplicaId, Span};
 use super::activity::Activity;
 use super::config::CAN_BE_MEMBER;
 use super::config::PeerLimits;
-use super::frame::{AbortReason, Hello, Parts, Stems};
+use super::frame::{AbortReason, Parts, Stems};
 use super::log::{Log, Position, Update};
 use super::peer::capabilities::Capabilities;
 use super::peer::checked::CheckedLink;
+use super::peer::handshake::{Handshake, Phase};
 use super::peer::intake::Intake;
 use super::peer::known_updates::Holdings;
 use super::peer::mesh_link::MeshLink;
@@ -48,22 +50,13 @@ pub(super) struct Peer {
     /// Set if it is a guest whose changes this host accepts.
     pub(super) checked: Option<Box<CheckedLink>>,
     pub(super) phase: Phase,
+    pub(super) handshake: Handshake,
     /// Whether a frame has arrived since the last look for absent members.
     pub(super) is_heard: bool,
-    /// The features with which this node offers to compare the types, or 0.
-    pub(super) shape_features: u64,
-    /// Whether its type fits, and the store has yet to record this node's type for that reason.
-    pub(super) confirms_type: bool,
-    /// Its hello, until its shape has passed the check.
-    pub(super) unchecked_hello: Option<Box<Hello>>,
-    /// Whether its hello was valid.
-    pub(super) greeted: bool,
     /// Updates in the log that it gets by a state transfer: that is cheaper, or they are too large in its format.
     pub(super) skipped: CausalContext,
     pub(super) sent_stems: Stems,
     pub(super) received_stems: Stems,
-    /// The limits that this node has announced to the peer.
-    pub(super) told_limits: PeerLimits,
     /// The limits that the peer has announced.
     pub(super) accepts: PeerLimits,
     /// The size of the largest update that it accepts, in bytes, if it accepts less than this node.
@@ -72,12 +65,6 @@ pub(super) struct Peer {
     pub(super) too_large: Option<TooLarge>,
     /// The part of a state transfer that is too large for the peer.
     pub(super) stuck: Option<TooLarge>,
-    /// Whether its vector did not fit into its hello and has not arrived yet.
-    pub(super) vector_follows: bool,
-    /// Whether the vector of this node did not fit into its hello and has not been sent as an answer yet.
-    pub(super) owes_vector: bool,
-    /// The vector whose buckets this node has sent, until the peer answers.
-    pub(super) hashed: Option<Arc<CausalContext>>,
     pub(super) parts: Parts,
     /// The updates that the peer has.
     pub(super) holdings: Holdings,
@@ -123,8 +110,6 @@ pub(super) struct Peer {
     pub(super) owes_answer: bool,
     /// A caller on either side waits for this document until then.
     pub(super) urgent_until: Duration,
-    /// Whether this node has accepted updates of the peer before its hello.
-    pub(super) sent_early_data: bool,
     pub(super) meter: Meter,
     pub(super) waiting: Waiting,
     pub(super) transfers: Transfers,
@@ -157,19 +142,6 @@ pub(super) enum Role {
     Guest,
     /// A guest whose updates this node refuses.
     Reader,
-}
-
-/// The phase of a connection.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Phase {
-    /// The peer must send its hello before `deadline`.
-    Greeting {
-        deadline: Duration,
-    },
-    Live,
-    /// This node has refused a message of the peer. It no longer sends or accepts anything on this
-    /// connection.
-    Failed,
 }
 
 /// Small messages that wait to be sent, at most one of each kind.
@@ -273,8 +245,9 @@ pub(super) struct Transfers {
 
 impl Peer {
     pub(super) fn new(
-        (name, role): (&str, Role),
-        limits: PeerLimits,
+        name: &str,
+        role: Role,
+        handshake: Handshake,
         deadline: Duration,
         cursor: Position,
         relay: Relay,
@@ -284,22 +257,15 @@ impl Peer {
             role,
             capabilities: Capabilities::before_hello(),
             checked: None,
-            phase: Phase::Greeting { deadline },
-            shape_features: 0,
-            confirms_type: false,
-            unchecked_hello: None,
-            greeted: false,
+            phase: Phase::Greeting { deadline, unchecked_hello: None },
             skipped: CausalContext::default(),
             sent_stems: Stems::default(),
             received_stems: Stems::default(),
-            told_limits: limits,
-            accepts: limits,
+            accepts: handshake.told_limits(),
+            handshake,
             max_update: None,
             too_large: None,
             stuck: None,
-            vector_follows: false,
-            owes_vector: false,
-            hashed: None,
             parts: Parts::default(),
             holdings: Holdings::default(),
             told: CausalContext::default(),
@@ -325,16 +291,11 @@ impl Peer {
             is_substream: false,
             owes_answer: false,
             urgent_until: Duration::ZERO,
-            sent_early_data: false,
             meter: Meter::default(),
             waiting: Waiting { hello: true, ..Waiting::default() },
             transfers: Transfers::default(),
             share: Share::default(),
         }
-    }
-
-    pub(super) fn is_live(&self) -> bool {
-        self.phase == Phase::Live
     }
 
     /// Returns the time that the link adds to a wait for an answer.
@@ -349,7 +310,7 @@ impl Peer {
 
     /// Returns whether a report about early data is due. It does not wait for the hello of the peer.
     pub(super) fn reports_early(&self) -> bool {
-        self.sent_early_data && !self.owes_vector && (self.waiting.applied || self.waiting.durable)
+        self.handshake.allows_early_report() && (self.waiting.applied || self.waiting.durable)
     }
 
     pub(super) fn is_member(&self) -> bool {
@@ -402,7 +363,7 @@ impl Peer {
 
     /// Returns whether this node sends updates to the peer, now or after its hello.
     pub(super) fn reads_log(&self) -> bool {
-        self.phase != Phase::Failed && self.capabilities.takes_updates && !self.capabilities.has_no_document
+        !self.has_failed() && self.capabilities.takes_updates && !self.capabilities.has_no_document
     }
 
     /// Returns whether the peer accepts the update as it is in the log. Other updates reach it by a state
@@ -502,9 +463,9 @@ impl Peer {
     /// Returns whether there may be something to send. It can be wrongly true, but never wrongly false.
     pub(super) fn is_ready(&mut self, log: &Log, claims: u64, now: Duration, is_stopping: bool) -> bool {
         match self.phase {
-            Phase::Failed => false,
+            Phase::Failed { .. } => false,
             Phase::Greeting { .. } => self.waiting.hello || self.waiting.shape || self.reports_early(),
-            Phase::Live => {
+            Phase::Live { .. } => {
                 let may_have_gap = self.cursor < log.start() || self.claims_seen != Some(claims);
                 let waits = self.waiting.is_something() || self.parts.is_sending();
                 waits || may_have_gap || !matches!(self.next(log, now, is_stopping), Next::Nothing)

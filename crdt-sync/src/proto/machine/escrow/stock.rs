@@ -64,7 +64,7 @@ impl Machine {
         let takers: Vec<&Peer> = self.peers.values().filter(|peer| self.takes_share(peer)).collect();
         let ids: BTreeMap<ReplicaId, &Peer> =
             takers.into_iter().filter_map(|peer| Some((peer.share.writer?, peer))).collect();
-        let has_no_vector = ids.values().any(|peer| peer.vector_follows);
+        let has_no_vector = ids.values().any(|peer| peer.vector_follows());
         // A missing update can be the takeover of a new start, or a share. Its arrival causes the next look.
         let has_more =
             |peer: &&Peer| peer.holdings.beyond(self.state.held()) > 0 || self.awaits_share_of(&peer.name);
