@@ -9,6 +9,7 @@ use crdt_core::clock::CausalContext;
 use super::Machine;
 use crate::proto::frame::{self, Kind, UpdatesWriter, reads_format, tree_features};
 use crate::proto::peer::handshake::Phase;
+use crate::proto::peer::queue::Message;
 use crate::proto::peer_id::PeerId;
 use crate::proto::time::Now;
 use crate::proto::wire::{Reader, Writer, vector};
@@ -64,7 +65,7 @@ impl Machine {
         self.roster.greeted(id, &peer.name, false, &self.config);
         let taken = self.handle_updates(id, (kind, body), &[], now);
         self.keep_confirmed_shape(id);
-        self.peers.get_mut(&id)?.waiting.applied = true;
+        self.peers.get_mut(&id)?.queue.add(Message::Applied);
         self.flush_store(&self.token(), now);
         taken.ok().map(drop)
     }

@@ -3,6 +3,7 @@
 use super::{Content, Machine};
 use crate::proto::event::WalkOutcome;
 use crate::proto::log::Update;
+use crate::proto::peer::queue::DigestKind;
 use crate::proto::peer_id::PeerId;
 use crate::proto::time::Now;
 
@@ -11,7 +12,7 @@ impl Machine {
         self.now = now.mono;
         self.stop_receiving(WalkOutcome::Cut, now);
         for peer in self.peers.values_mut() {
-            (peer.waiting.request, peer.waiting.compared) = (None, None);
+            peer.queue.cancel_receiver_messages();
         }
         self.state.freeze();
     }
@@ -39,7 +40,7 @@ impl Machine {
         // The node may have dropped updates during the freeze. Peers up to version 0.1.5 find them by an exchange.
         for peer in self.peers.values_mut().filter(|peer| peer.is_live()) {
             peer.repeat_rewind();
-            peer.waiting.digest.get_or_insert(false);
+            peer.queue.add_digest(DigestKind::Question);
         }
         self.escrow_after_input(now);
         self.seek_transfer(now);

@@ -18,6 +18,7 @@ use crate::proto::event::Event;
 use crate::proto::frame::{Kind, changes};
 use crate::proto::log::Position;
 use crate::proto::peer::checked::CheckedLink;
+use crate::proto::peer::queue::Message;
 use crate::proto::peer::{Peer, Role};
 use crate::proto::peer_id::PeerId;
 use crate::proto::persist::Disk;
@@ -76,7 +77,7 @@ impl Machine {
         let Some(peer) = self.peers.get_mut(&id) else { return };
         let Some(link) = &mut peer.checked else { return };
         link.answers.push_back((Answer::Welcome { user: peer.name.clone(), wall_ms: now.wall_ms }, 0));
-        peer.waiting.answers = true;
+        peer.queue.add(Message::Answers);
         self.guests.had_guests = true;
         self.roster.admit_guests();
     }
@@ -183,14 +184,14 @@ impl Machine {
         }
         link.changes += 1;
         link.answers.push_back(answer);
-        peer.waiting.answers = true;
+        peer.queue.add(Message::Answers);
     }
 
     /// Returns the answers that need not wait for the store.
     pub(super) fn answers_frame(&mut self, id: PeerId) -> Option<Vec<u8>> {
         let stored = self.disk.as_ref().map_or(Position::MAX, Disk::cursor);
-        let peer = self.peers.get_mut(&id).filter(|peer| peer.waiting.answers)?;
-        peer.waiting.answers = false;
+        let peer = self.peers.get_mut(&id).filter(|peer| peer.queue.has(Message::Answers))?;
+        peer.queue.cancel(Message::Answers);
         let answers = &mut peer.checked.as_mut()?.answers;
         let ready = answers.iter().take_while(|(_, until)| *until <= stored).count();
         changes::encode_answers(answers.drain(..ready).map(|(answer, _)| answer))
@@ -258,7 +259,7 @@ impl Machine {
             link.agreed = Some(changes);
             link.answers.retain(|(answer, _)| !matches!(answer, Answer::Agreed { .. }));
             link.answers.push_back((Answer::Agreed { changes, has_lost_updates }, 0));
-            peer.waiting.answers = true;
+            peer.queue.add(Message::Answers);
         }
     }
 

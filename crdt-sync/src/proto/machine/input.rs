@@ -12,6 +12,7 @@ use crate::proto::log::Update;
 use crate::proto::peer::Role;
 use crate::proto::peer::handshake::Phase;
 use crate::proto::peer::known_updates::Answer;
+use crate::proto::peer::queue::{DigestKind, Message};
 use crate::proto::peer_id::PeerId;
 use crate::proto::time::Now;
 use crate::proto::transfer::receiver::DonorState;
@@ -220,7 +221,7 @@ impl Machine {
         self.start_dropping(from);
         // The exchange tells this node the ids of the lost updates, and lets a peer up to version 0.1.5 send them again.
         if let Some(peer) = self.peers.get_mut(&from) {
-            peer.waiting.digest.get_or_insert(false);
+            peer.queue.add_digest(DigestKind::Question);
         }
     }
 
@@ -382,7 +383,7 @@ impl Machine {
             let stops =
                 if insists { !is_sender && peer.holdings.known().contains(update) } else { is_sender };
             if stops {
-                peer.waiting.prune.insert(origin);
+                peer.queue.prune.insert(origin);
             }
         }
     }
@@ -455,18 +456,18 @@ impl Machine {
                 self.mesh_after_report(id, Level::Stored);
             }
             Frame::Buckets(buckets) => {
-                peer.waiting.rest = peer.handshake.owes_vector().then(|| Box::new(buckets))
+                peer.queue.rest = peer.handshake.owes_vector().then(|| Box::new(buckets))
             }
             Frame::Rest(rest) => self.handle_rest(id, &rest),
             Frame::Prune(origins) => peer.handle_prune(&origins, self.state.log(), now.mono, &self.config),
             // If its space for deferred updates is full, the node does not answer. The peer would otherwise
             // send the missing updates again and again, and the node would drop them.
             Frame::Ask { id } => {
-                peer.waiting.answer = Some(id).filter(|_| !self.state.is_full());
+                peer.queue.answer = Some(id).filter(|_| !self.state.is_full());
                 // A stream that loses frames can lose the request or its answer.
                 peer.repeat_rewind();
             }
-            Frame::All { id } => peer.waiting.answer_all = Some(id).filter(|_| !self.state.is_full()),
+            Frame::All { id } => peer.queue.answer_all = Some(id).filter(|_| !self.state.is_full()),
             Frame::Vector { id: question, updates } => {
                 let answer = peer.holdings.answered(question, updates);
                 self.handle_answer(id, answer);
@@ -478,7 +479,9 @@ impl Machine {
             Frame::Limits(accepts) => peer.set_limits(accepts, self.config.max_update_bytes),
             Frame::Offer(updates) => {
                 // In a mesh, the peer may only lack a report.
-                peer.waiting.applied |= peer.mesh.is_some();
+                if peer.mesh.is_some() {
+                    peer.queue.add(Message::Applied);
+                }
                 // A few ids are enough to know that a state transfer is needed.
                 let lacking = updates.difference(self.state.applied());
                 peer.transfers.offered =
@@ -533,7 +536,7 @@ impl Machine {
                 peer.reported = peer.cursor;
                 peer.advance_reported(self.state.log());
             }
-            Answer::Unclear => peer.waiting.ask_all = true,
+            Answer::Unclear => peer.queue.add(Message::AskAll),
         }
         peer.share(self.state.applied());
         self.mesh_after_answer(id);
@@ -574,7 +577,7 @@ impl Machine {
         let Some(peer) = self.peers.get_mut(&id) else { return };
         peer.partial = digest.partial;
         if !digest.answer {
-            peer.waiting.digest = Some(true);
+            peer.queue.add_digest(DigestKind::Answer);
         }
         if equal {
             peer.holdings.reported(self.state.applied());
@@ -589,7 +592,7 @@ impl Machine {
             self.counters.differences += 1;
             // Vectors often differ by updates in transit. In a mesh, the answer would name each active writer.
             if !peer.is_confirmed_until(self.state.log(), settled) {
-                peer.waiting.ask = true;
+                peer.queue.add(Message::Ask);
                 self.exchange.changed(&self.config, now.mono, &mut self.rng);
             }
         }

@@ -12,6 +12,7 @@ use crate::proto::event::Event;
 use crate::proto::frame::{Frame, Hello, IS_FROZEN, OFFERS_CHANGES, VECTOR_FOLLOWS};
 use crate::proto::peer::capabilities::Capabilities;
 use crate::proto::peer::handshake::{Handshake, Phase};
+use crate::proto::peer::queue::{DigestKind, MeshNotice, Message};
 use crate::proto::peer::relay::Relay;
 use crate::proto::peer::{Peer, Role};
 use crate::proto::peer_id::PeerId;
@@ -120,7 +121,7 @@ impl Machine {
         }
         peer.set_limits(hello.accepts, self.config.max_update_bytes);
         if CAN_BE_MEMBER && peer.handshake.needs_shapes(hello.features) {
-            peer.waiting.shape = true;
+            peer.queue.add(Message::Shape);
             peer.phase = Phase::Greeting { deadline, unchecked_hello: Some(Box::new(hello)) };
         } else {
             self.accept_hello(id, &hello, now);
@@ -135,9 +136,9 @@ impl Machine {
         let compact = self.state.doc().is_compact().then(|| self.state.doc().shape());
         peer.capabilities = Capabilities::of(hello, peer, compact.as_ref(), self.offering.is_some());
         let vector_follows = hello.features & VECTOR_FOLLOWS != 0;
-        peer.waiting.buckets = peer.capabilities.takes_buckets && vector_follows;
+        peer.queue.set(Message::Buckets, peer.capabilities.takes_buckets && vector_follows);
         if peer.capabilities.limits_each_link {
-            peer.waiting.limits = peer.handshake.told_limits() != self.config.accepts();
+            peer.queue.set(Message::Limits, peer.handshake.told_limits() != self.config.accepts());
             if CAN_BE_MEMBER {
                 self.strict.remove(&peer.name);
             }
@@ -152,8 +153,10 @@ impl Machine {
         peer.holdings.reported(&hello.updates);
         peer.holdings.limit(self.state.held(), self.config.max_runs);
         peer.share(self.state.applied());
-        peer.waiting.durable = true;
-        peer.waiting.mesh = (self.mesh.is_some() && peer.capabilities.tag.is_some()).then_some(false);
+        peer.queue.add(Message::Durable);
+        if self.mesh.is_some() && peer.capabilities.tag.is_some() {
+            peer.queue.add_mesh_notice(MeshNotice::Membership);
+        }
         peer.rewind(self.state.log().start());
         peer.advance_reported(self.state.log());
         let (name, is_member) = (peer.name.clone(), peer.is_member());
@@ -210,11 +213,11 @@ impl Machine {
     pub(super) fn vector_frame(&mut self, id: PeerId) -> Option<Vec<u8>> {
         let peer = self.peers.get_mut(&id)?;
         let held = self.state.held();
-        if std::mem::take(&mut peer.waiting.buckets) {
+        if peer.queue.take(Message::Buckets) {
             peer.handshake.buckets_sent(held.clone());
             return Some(Frame::Buckets(Buckets::of(held)).encode());
         }
-        let buckets = peer.waiting.rest.take()?;
+        let buckets = peer.queue.rest.take()?;
         let durable = self.disk.as_ref().and_then(|disk| disk.durable()).map(AsRef::as_ref);
         peer.handshake.vector_sent();
         peer.told = CausalContext::clone(held);
@@ -239,7 +242,7 @@ impl Machine {
         peer.advance_reported(self.state.log());
         if updates == **self.state.applied() {
             // The fingerprint in the hello can be older than this vector.
-            peer.waiting.digest.get_or_insert(false);
+            peer.queue.add_digest(DigestKind::Question);
         }
         self.prefer_state(id);
     }

@@ -34,6 +34,7 @@ use crate::proto::error::PeerError;
 use crate::proto::frame::{CONFIRMS, Confirmation, Frame, Level, Reporters, Tag, checksum};
 use crate::proto::peer::Peer;
 use crate::proto::peer::mesh_link::MeshLink;
+use crate::proto::peer::queue::{MeshNotice, Message};
 use crate::proto::peer_id::PeerId;
 use crate::proto::wire::vector::{self, Run};
 
@@ -106,7 +107,7 @@ impl Machine {
         }
         self.mesh = is_inside.then(Box::default);
         for peer in self.peers.values_mut().filter(|peer| peer.capabilities.tag.is_some()) {
-            peer.waiting.mesh.get_or_insert(false);
+            peer.queue.add_mesh_notice(MeshNotice::Membership);
             switch(peer, is_inside, self.now);
         }
         self.watch_confirmations();
@@ -132,7 +133,7 @@ impl Machine {
         switch(peer, self.mesh.is_some(), self.now);
         if let Some(link) = peer.mesh.as_mut().filter(|_| needs_reporters) {
             link.sent_reporters = Some(Arc::default());
-            peer.waiting.confirmations = [true; 2];
+            peer.queue.confirmations = [true; 2];
         }
         self.watch_confirmations();
     }
@@ -157,8 +158,8 @@ fn switch(peer: &mut Peer, is_inside: bool, now: Duration) {
     let is_part = is_inside && peer.is_in_mesh;
     if is_part != peer.mesh.is_some() {
         peer.mesh = is_part.then(|| Box::new(MeshLink { answered_at: now, ..MeshLink::default() }));
-        peer.waiting.applied = true;
-        peer.waiting.durable = true;
+        peer.queue.add(Message::Applied);
+        peer.queue.add(Message::Durable);
     }
 }
 
@@ -225,7 +226,7 @@ impl Machine {
             .or_else(|| fitting(theirs.changes.clone()))
             .or_else(|| fitting(linked.collect()));
         if reporters.is_none() {
-            self.peers.get_mut(&id)?.waiting.mesh = Some(true);
+            self.peers.get_mut(&id)?.queue.add_mesh_notice(MeshNotice::NeedsReporters);
         }
         reporters
     }
@@ -289,7 +290,7 @@ impl Machine {
         open.retain(|(due, _)| *due <= now);
         for _ in 0..most.min(open.len()) {
             let (_, peer) = open.swap_remove(self.rng.random_range(0..open.len() as u64) as usize);
-            peer.waiting.ask = true;
+            peer.queue.add(Message::Ask);
             peer.mesh.as_mut().expect("only a link of the mesh has such questions").asked_at = Some(now);
         }
         self.check_confirmations_at(next);
@@ -381,7 +382,7 @@ impl Machine {
             link.has_missed[level as usize] = !is_reporter;
             link.is_silent |= !is_reporter && level == Level::Applied;
             reporters.extend(peer.capabilities.tag.filter(|_| is_reporter));
-            peer.waiting.confirmations[level as usize] = true;
+            peer.queue.confirmations[level as usize] = true;
         }
         rounds.last = rounds.open.take().map(|(updates, _)| (updates, Arc::new(reporters)));
     }
@@ -389,11 +390,12 @@ impl Machine {
     /// Returns the next frame *mesh* or *confirm* for a peer.
     pub(super) fn mesh_frame(&mut self, id: PeerId) -> Option<Vec<u8>> {
         let peer = self.peers.get_mut(&id).filter(|_| CAN_BE_MEMBER)?;
-        if let Some(needs_reporters) = peer.waiting.mesh.take() {
+        if let Some(notice) = peer.queue.take_mesh_notice() {
+            let needs_reporters = notice == MeshNotice::NeedsReporters;
             return Some(Frame::Mesh { is_inside: self.mesh.is_some(), needs_reporters }.encode());
         }
         LEVELS.into_iter().find_map(|level| {
-            std::mem::take(&mut peer.waiting.confirmations[level as usize]).then_some(())?;
+            std::mem::take(&mut peer.queue.confirmations[level as usize]).then_some(())?;
             let (updates, reporters) = self.mesh.as_ref()?.rounds[level as usize].last.as_ref()?;
             let earlier = peer.mesh.as_mut()?.sent_reporters.replace(reporters.clone());
             let changes = earlier.map(|earlier| &*earlier ^ &**reporters).unwrap_or_default();

@@ -99,12 +99,12 @@ impl Machine {
 
     pub(crate) fn offer_group(&mut self, peer: PeerId, keys: &[GuestKey], deltas: &[&[u8]]) {
         if let Some(peer) = self.peers.get_mut(&peer).filter(|peer| peer.capabilities.checks_changes) {
-            changes::put_offer(&mut peer.waiting.changes, keys, deltas);
+            changes::put_offer(&mut peer.queue.changes, keys, deltas);
         }
     }
 
     pub(super) fn changes_frame(&mut self, id: PeerId) -> Option<Vec<u8>> {
-        Some(std::mem::take(&mut self.peers.get_mut(&id)?.waiting.changes)).filter(|frame| !frame.is_empty())
+        Some(std::mem::take(&mut self.peers.get_mut(&id)?.queue.changes)).filter(|frame| !frame.is_empty())
     }
 
     pub(super) fn handle_answers(&mut self, id: PeerId, mut from: Reader<'_>) -> Result<bool, PeerError> {

@@ -15,6 +15,7 @@ use crate::proto::error::PeerError;
 use crate::proto::frame::{self, Frame, Kind, after};
 use crate::proto::log::Update;
 use crate::proto::peer::intake::{Intake, ParkedUpdate};
+use crate::proto::peer::queue::Message;
 use crate::proto::peer_id::PeerId;
 use crate::proto::time::Now;
 use crate::proto::wire::Reader;
@@ -93,18 +94,18 @@ impl Machine {
         if peer.capabilities.rewinds && !peer.intake.is_dropping() {
             peer.intake = Intake::Dropping;
             peer.rewinds.requested += 1;
-            peer.waiting.rewind = true;
+            peer.queue.add(Message::Rewind);
         }
     }
 
     /// Returns the next frame *rewind* or *rewound* for a peer. The answer must leave before any further update.
     pub(super) fn rewind_frame(&mut self, id: PeerId) -> Option<Vec<u8>> {
         let peer = self.peers.get_mut(&id)?;
-        if std::mem::take(&mut peer.waiting.rewound) {
+        if peer.queue.take(Message::Rewound) {
             return Some(Frame::Rewound { id: peer.rewinds.performed }.encode());
         }
         // A frozen node without room would only drop the data again. It asks when it thaws.
-        if !std::mem::take(&mut peer.waiting.rewind) || self.state.is_full() {
+        if !peer.queue.take(Message::Rewind) || self.state.is_full() {
             return None;
         }
         // The whole vector also shows the peer which short ids are ambiguous here.
@@ -115,7 +116,7 @@ impl Machine {
     /// Starts again from the updates that the peer has reported, as after a hello. A repeated request only gets its answer.
     pub(super) fn handle_rewind(&mut self, id: PeerId, request: u64, updates: &CausalContext) {
         let Some(peer) = self.peers.get_mut(&id) else { return };
-        peer.waiting.rewound = true;
+        peer.queue.add(Message::Rewound);
         peer.holdings.reported(updates);
         if request > peer.rewinds.performed {
             peer.rewinds.performed = request;
@@ -131,7 +132,7 @@ impl Machine {
             && request == peer.rewinds.requested
         {
             peer.intake = Intake::open();
-            peer.waiting.rewind = false;
+            peer.queue.cancel(Message::Rewind);
         }
     }
 }

@@ -18,6 +18,7 @@ use crate::proto::frame::{
 use crate::proto::log::Update;
 use crate::proto::peer::handshake::Phase;
 use crate::proto::peer::push::Next;
+use crate::proto::peer::queue::{Abort, Compared, DigestKind, Message};
 use crate::proto::peer::{Peer, Role};
 use crate::proto::peer_id::PeerId;
 use crate::proto::rights::Want;
@@ -57,8 +58,8 @@ impl Machine {
         let peer = self.peers.get_mut(&id)?;
         match peer.phase {
             Phase::Failed { .. } => return None,
-            _ if std::mem::take(&mut peer.waiting.hello) => return self.hello(id),
-            _ if CAN_BE_MEMBER && std::mem::take(&mut peer.waiting.shape) => return self.shape_frame(id),
+            _ if peer.queue.take(Message::Hello) => return self.hello(id),
+            _ if CAN_BE_MEMBER && peer.queue.take(Message::Shape) => return self.shape_frame(id),
             Phase::Greeting { .. } if peer.reports_early() => return self.report(id),
             Phase::Greeting { .. } => return None,
             Phase::Live { .. } if self.awaits_listing => return None,
@@ -102,7 +103,7 @@ impl Machine {
             peer.handshake.defer_vector();
         }
         // The fingerprint covers applied updates only. The next report therefore includes the deferred ones.
-        peer.waiting.applied = follows || self.state.is_frozen();
+        peer.queue.set(Message::Applied, follows || self.state.is_frozen());
         peer.told = if follows { CausalContext::default() } else { updates.clone() };
         let follows = if follows { VECTOR_FOLLOWS } else { 0 };
         let access = if peer.role == Role::Reader { READ_ONLY } else { 0 };
@@ -143,38 +144,37 @@ impl Machine {
     fn control(&mut self, id: PeerId) -> Option<Vec<u8>> {
         self.follow_with_store(id);
         let peer = self.peers.get_mut(&id)?;
-        let waiting = &mut peer.waiting;
-        if peer.handshake.owes_vector() && (waiting.answer.is_some() || waiting.answer_all.is_some()) {
+        let queue = &mut peer.queue;
+        if peer.handshake.owes_vector() && queue.has_answer() {
             // The answer names all updates, even if the request for the vector was lost.
             peer.handshake.vector_sent();
-            waiting.durable = true;
+            queue.add(Message::Durable);
         }
-        let all = waiting
-            .answer_all
-            .take()
-            .or_else(|| waiting.answer.take_if(|_| !peer.capabilities.limits_each_link));
+        let all =
+            queue.answer_all.take().or_else(|| queue.answer.take_if(|_| !peer.capabilities.limits_each_link));
         let frame = if let Some(id) = all {
             peer.told = self.state.held().as_ref().clone();
-            (waiting.answer, waiting.applied) = (None, false);
+            queue.answer = None;
+            queue.cancel(Message::Applied);
             Frame::Vector { id, updates: self.state.held().as_ref().clone() }
-        } else if let Some(id) = waiting.answer.take() {
+        } else if let Some(id) = queue.answer.take() {
             let updates = self.state.missing(&peer.told);
             peer.told.union_with(&updates);
-            waiting.applied = false;
+            queue.cancel(Message::Applied);
             Frame::News { id, hash: self.state.held_hash(), updates }
-        } else if std::mem::take(&mut waiting.limits) {
+        } else if queue.take(Message::Limits) {
             Frame::Limits(self.config.accepts())
-        } else if let Some((id, reason)) = waiting.abort.take() {
-            Frame::Abort { id, reason }
-        } else if std::mem::take(&mut waiting.writer)
+        } else if let Some(Abort { transfer, reason }) = queue.abort.take() {
+            Frame::Abort { id: transfer, reason }
+        } else if queue.take(Message::Writer)
             && let Some(id) = self.state.replica()
         {
             Frame::Writer { id, leaving: self.escrow.is_leaving() }
-        } else if !waiting.save.is_empty() {
-            Frame::Save(std::mem::take(&mut waiting.save))
-        } else if !waiting.wants.is_empty() {
-            return Some(want_frame(&mut waiting.wants, &self.config));
-        } else if let Some(id) = waiting.request.take() {
+        } else if !queue.save.is_empty() {
+            Frame::Save(std::mem::take(&mut queue.save))
+        } else if !queue.wants.is_empty() {
+            return Some(want_frame(&mut queue.wants, &self.config));
+        } else if let Some(id) = queue.request.take() {
             let mut context = self.state.doc().context();
             context.union_with(&self.state.doc().pending_dots());
             if !peer.capabilities.limits_each_link {
@@ -182,16 +182,16 @@ impl Machine {
             }
             self.receiver.requested(id, &context);
             Frame::Request { id, context }
-        } else if let Some((id, index, spans)) = waiting.compared.take() {
-            Frame::Compared { id, index, spans }
-        } else if std::mem::take(&mut waiting.ask_all) {
-            waiting.ask = false;
+        } else if let Some(Compared { transfer, index, spans }) = queue.compared.take() {
+            Frame::Compared { id: transfer, index, spans }
+        } else if queue.take(Message::AskAll) {
+            queue.cancel(Message::Ask);
             Frame::All { id: peer.ask() }
-        } else if std::mem::take(&mut waiting.ask) {
+        } else if queue.take(Message::Ask) {
             Frame::Ask { id: peer.ask() }
-        } else if !waiting.prune.is_empty() {
-            Frame::Prune(std::mem::take(&mut waiting.prune))
-        } else if std::mem::take(&mut waiting.offer) {
+        } else if !queue.prune.is_empty() {
+            Frame::Prune(std::mem::take(&mut queue.prune))
+        } else if queue.take(Message::Offer) {
             peer.owes_answer = peer.is_substream;
             let lacking = self.state.walked(peer).difference(peer.holdings.known());
             Frame::Offer(vector::shortened(lacking, OFFERED_RUNS, OFFERED_RUNS))
@@ -280,8 +280,9 @@ impl Machine {
 
     pub(crate) fn poll_datagram(&mut self, peer: PeerId, now: Now) -> Option<Vec<u8>> {
         self.now = now.mono;
-        let peer = self.peers.get_mut(&peer).filter(|peer| peer.is_live() && !peer.waiting.shape)?;
-        let answer = peer.waiting.digest.take()?;
+        let peer =
+            self.peers.get_mut(&peer).filter(|peer| peer.is_live() && !peer.queue.has(Message::Shape))?;
+        let answer = peer.queue.take_digest()? == DigestKind::Answer;
         peer.owes_answer |= peer.is_substream && !answer;
         let digest = Digest {
             answer,

@@ -11,6 +11,7 @@ use crate::proto::config::{CAN_BE_MEMBER, StoreFormat};
 use crate::proto::error::RecoverError;
 use crate::proto::event::Event;
 use crate::proto::log::Position;
+use crate::proto::peer::queue::Message;
 use crate::proto::persist::snapshot::Saved;
 use crate::proto::persist::{Batch, Disk, Record, Snapshot, Stored};
 use crate::proto::state::Loaded;
@@ -123,7 +124,7 @@ impl Machine {
                 continue;
             }
             let lacking = token.updates().difference(peer.holdings.kept());
-            peer.waiting.save.union_with(&vector::shortened(lacking, SAVED_RUNS, SAVED_RUNS));
+            peer.queue.save.union_with(&vector::shortened(lacking, SAVED_RUNS, SAVED_RUNS));
         }
     }
 
@@ -280,7 +281,9 @@ impl Machine {
             self.advance_rounds();
         }
         for peer in self.peers.values_mut().filter(|_| CAN_BE_MEMBER) {
-            peer.waiting.answers |= peer.checked.as_ref().is_some_and(|link| !link.answers.is_empty());
+            if peer.checked.as_ref().is_some_and(|link| !link.answers.is_empty()) {
+                peer.queue.add(Message::Answers);
+            }
         }
     }
 

@@ -11,6 +11,7 @@ use siphasher::sip::SipHasher24;
 use super::Machine;
 use crate::proto::config::{CAN_BE_MEMBER, Config};
 use crate::proto::peer::handshake::Phase;
+use crate::proto::peer::queue::Message;
 use crate::proto::peer::{Peer, Role};
 use crate::proto::peer_id::PeerId;
 use crate::proto::status::{AbsentPeer, PeerState, PeerStatus, Status};
@@ -305,7 +306,7 @@ impl Machine {
                 continue;
             }
             let question = *asked.entry(*id).or_insert_with(|| {
-                peer.waiting.ask = true;
+                peer.queue.add(Message::Ask);
                 peer.holdings.next_question()
             });
             has_all &= peer.holdings.has_answered(question) && peer.holdings.beyond(self.state.held()) == 0;

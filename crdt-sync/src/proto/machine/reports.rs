@@ -5,6 +5,7 @@ use crdt_core::clock::CausalContext;
 use super::Machine;
 use crate::proto::config::CAN_BE_MEMBER;
 use crate::proto::frame::Frame;
+use crate::proto::peer::queue::Message;
 use crate::proto::peer_id::PeerId;
 use crate::proto::wire::vector;
 
@@ -32,15 +33,14 @@ impl Machine {
         {
             link.awaited.union_with(updates);
             vector::limit(&mut link.awaited, self.state.held(), self.config.max_runs);
-            peer.waiting.awaited = true;
+            peer.queue.add(Message::Awaited);
         }
     }
 
     /// Call it before a complete report or answer. A peer that needs one may get no confirmation for the store either.
     pub(super) fn follow_with_store(&mut self, id: PeerId) {
         let Some(peer) = self.peers.get(&id).filter(|peer| peer.mesh_link().is_some()) else { return };
-        let waiting = &peer.waiting;
-        if (waiting.applied || waiting.answer.or(waiting.answer_all).is_some()) && self.durable().is_some() {
+        if (peer.queue.has(Message::Applied) || peer.queue.has_answer()) && self.durable().is_some() {
             let untold = self.state.missing(&peer.told_durable);
             self.report_directly(id, &untold);
         }
@@ -51,9 +51,10 @@ impl Machine {
         let peer = self.peers.get_mut(&id)?;
         if peer.handshake.owes_vector() && peer.capabilities.takes_buckets {
             // The peer is about to ask for the vector, and the answer includes both reports.
-            (peer.waiting.applied, peer.waiting.durable) = (false, false);
+            peer.queue.cancel(Message::Applied);
+            peer.queue.cancel(Message::Durable);
         }
-        let news = match std::mem::take(&mut peer.waiting.applied) {
+        let news = match peer.queue.take(Message::Applied) {
             true => self.state.missing(&peer.told),
             false => CausalContext::default(),
         };
@@ -67,7 +68,7 @@ impl Machine {
     /// Reports the updates that the store has received since the last such report to the peer.
     fn report_durable(&mut self, id: PeerId) -> Option<Vec<u8>> {
         let peer = self.peers.get_mut(&id)?;
-        if !std::mem::take(&mut peer.waiting.durable) {
+        if !peer.queue.take(Message::Durable) {
             return None;
         }
         let durable = self.disk.as_ref()?.durable()?;
@@ -82,7 +83,7 @@ impl Machine {
     /// Reports the awaited updates to a member of the mesh. It names all updates of their writers, so that no vector gets gaps.
     fn report_awaited(&mut self, id: PeerId) -> Option<Vec<u8>> {
         let peer = self.peers.get_mut(&id).filter(|_| CAN_BE_MEMBER)?;
-        let is_due = std::mem::take(&mut peer.waiting.awaited);
+        let is_due = peer.queue.take(Message::Awaited);
         let link = peer.mesh.as_mut().filter(|_| is_due)?;
         let awaited_in =
             |all: &CausalContext| vector::of_writers(all, link.awaited.iter().map(|(writer, _)| writer));
@@ -90,7 +91,7 @@ impl Machine {
         if !applied.is_empty() {
             peer.told.union_with(&applied);
             // The next call reports the store.
-            peer.waiting.awaited = true;
+            peer.queue.add(Message::Awaited);
             return Some(Frame::Applied(applied).encode());
         }
         let durable = self.disk.as_ref().and_then(|disk| disk.durable());

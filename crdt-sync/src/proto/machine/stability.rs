@@ -9,6 +9,7 @@ use super::{Content, Machine};
 use crate::proto::config::CAN_BE_MEMBER;
 use crate::proto::membership::stability::{Deputy, Keepers, NEXT, PAUSE, RETRY, Round};
 use crate::proto::peer::Peer;
+use crate::proto::peer::queue::Message;
 use crate::proto::peer_id::PeerId;
 use crate::proto::status::Blocker;
 use crate::proto::time::Now;
@@ -300,7 +301,7 @@ impl Machine {
             return false;
         }
         let question = *round.asked.entry(id).or_insert_with(|| {
-            peer.waiting.ask = true;
+            peer.queue.add(Message::Ask);
             peer.holdings.next_question()
         });
         peer.holdings.has_answered(question) && peer.holdings.beyond(self.state.held()) == 0

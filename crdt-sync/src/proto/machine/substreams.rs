@@ -47,13 +47,12 @@ impl Machine {
             (bytes, oldest) = (bytes.max(STATE_BYTES), Some(peer.relay.since));
         }
         let since = oldest.or_else(|| Some(log.get(log.end().checked_sub(1)?)?.0.at)).unwrap_or_default();
-        let waiting = &peer.waiting;
-        let holds_up_peer =
-            waiting.request.is_some() || waiting.compared.is_some() || waiting.abort.is_some();
+        let queue = &peer.queue;
+        let holds_up_peer = queue.has_receiver_message() || queue.abort.is_some();
         Some(Pending {
             bytes,
             since: since.max(peer.relay.since),
-            is_urgent: now < peer.urgent_until || !waiting.wants.is_empty() || holds_up_peer && bytes > 0,
+            is_urgent: now < peer.urgent_until || !queue.wants.is_empty() || holds_up_peer && bytes > 0,
             is_guess: !peer.is_live(),
         })
     }

@@ -12,6 +12,7 @@ use crate::proto::frame::AbortReason;
 use crate::proto::log::Position;
 use crate::proto::peer::Peer;
 use crate::proto::peer::handshake::Phase;
+use crate::proto::peer::queue::{DigestKind, Message};
 use crate::proto::peer_id::PeerId;
 use crate::proto::persist::Disk;
 use crate::proto::time::Now;
@@ -68,7 +69,7 @@ impl Machine {
 
     /// Returns whether the peer needs a state transfer and has not started one.
     fn may_offer(&self, id: PeerId, peer: &Peer) -> bool {
-        let is_offered = peer.waiting.offer || peer.owes_answer;
+        let is_offered = peer.queue.has(Message::Offer) || peer.owes_answer;
         peer.gap && peer.capabilities.takes_updates && !is_offered && self.state.outgoing(id).is_none()
     }
 
@@ -120,7 +121,7 @@ impl Machine {
                 *deadline = (received + self.config.hello_timeout).max(*deadline);
             }
             if self.receiver.deadline().is_some_and(|deadline| deadline <= now.mono) {
-                let is_our_turn = peer.waiting.request.is_some() || peer.waiting.compared.is_some();
+                let is_our_turn = peer.queue.has_receiver_message();
                 self.receiver.extend(*id, if is_our_turn { sent } else { received } + limit);
             }
             let Some(outgoing) = self.state.outgoing(*id).filter(|it| it.deadline <= now.mono) else {
@@ -179,7 +180,7 @@ impl Machine {
         }
         let chosen = self.rng.random_range(0..live) as usize;
         if let Some(peer) = self.peers.values_mut().filter(|peer| is_partner(peer)).nth(chosen) {
-            peer.waiting.digest.get_or_insert(false);
+            peer.queue.add_digest(DigestKind::Question);
         }
     }
 
@@ -193,7 +194,7 @@ impl Machine {
         let again = self.now.saturating_add(self.config.walk_retry);
         if let Some(peer) = self.peers.get_mut(&id) {
             peer.transfers.offer_at = again;
-            peer.waiting.offer = true;
+            peer.queue.add(Message::Offer);
         }
     }
 }

@@ -14,6 +14,7 @@ use crate::proto::event::{Event, WalkOutcome, WalkRole};
 use crate::proto::frame::{AbortReason, max_spans};
 use crate::proto::log::Position;
 use crate::proto::peer::anti_entropy::spread_around;
+use crate::proto::peer::queue::{Abort, Compared};
 use crate::proto::peer::{Peer, TooLarge};
 use crate::proto::peer_id::PeerId;
 use crate::proto::persist::Disk;
@@ -61,7 +62,7 @@ impl Machine {
         let donor = donors[self.rng.random_range(0..donors.len() as u64) as usize];
         let id = self.receiver.ask(donor, now.mono, &self.config);
         if let Some(peer) = self.peers.get_mut(&donor) {
-            peer.waiting.request = Some(id);
+            peer.queue.request = Some(id);
             if let Some(timeout) = &mut peer.transfers.short_timeout {
                 self.receiver.shorten_timeout(*timeout, now.mono);
                 // The next attempt gets more time, because the donor may only be slow.
@@ -175,7 +176,7 @@ impl Machine {
                 let answers = self.state.doc().answer(past, spans, pieces, most);
                 self.counters.walk_questions_in += 1;
                 if let Some(peer) = self.peers.get_mut(&transfer.0) {
-                    peer.waiting.compared = Some((transfer.1, index, answers));
+                    peer.queue.compared = Some(Compared { transfer: transfer.1, index, spans: answers });
                 }
             }
             Err(Step::Cut) => self.stop_at_gap(now),
@@ -318,9 +319,9 @@ impl Machine {
         let Some(peer) = self.peers.get_mut(&id) else { return };
         peer.transfers.last_request = transfer;
         peer.transfers.catching_up = None;
-        peer.waiting.abort = None;
+        peer.queue.abort = None;
         if !may_start {
-            peer.waiting.abort = Some((transfer, AbortReason::Busy));
+            peer.queue.abort = Some(Abort { transfer, reason: AbortReason::Busy });
             return;
         }
         peer.transfers.next_start = now.mono.saturating_add(self.config.walk_retry / 2);
@@ -402,7 +403,7 @@ impl Machine {
     pub(super) fn abort(&mut self, id: PeerId, reason: AbortReason) {
         let Some(outgoing) = self.state.stop_giving(id) else { return };
         if let Some(peer) = self.peers.get_mut(&id) {
-            peer.waiting.abort = Some((outgoing.id, reason));
+            peer.queue.abort = Some(Abort { transfer: outgoing.id, reason });
             if reason == AbortReason::Overflow {
                 // The log may still work.
                 peer.skipped = CausalContext::default();

@@ -9,21 +9,21 @@ pub(in crate::proto) mod intake;
 pub(in crate::proto) mod known_updates;
 pub(in crate::proto) mod mesh_link;
 pub(in crate::proto) mod push;
+pub(in crate::proto) mod queue;
 pub(in crate::proto) mod rate_limit;
 pub(in crate::proto) mod relay;
 
-use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use crdt_core::clock::CausalContext;
-use crdt_core::{Dot, ReplicaId, Span};
+use crdt_core::{Dot, ReplicaId};
 
 use super::activity::Activity;
 use super::config::CAN_BE_MEMBER;
 use super::config::PeerLimits;
-use super::frame::{AbortReason, Parts, Stems};
+use super::frame::{Parts, Stems};
 use super::log::{Log, Position, Update};
 use super::peer::capabilities::Capabilities;
 use super::peer::checked::CheckedLink;
@@ -32,10 +32,10 @@ use super::peer::intake::Intake;
 use super::peer::known_updates::Holdings;
 use super::peer::mesh_link::MeshLink;
 use super::peer::push::{Lead, Next, Search};
+use super::peer::queue::{Message, Queue};
 use super::peer::rate_limit::Meter;
 use super::peer::relay::Relay;
-use super::rights::Want;
-use super::wire::vector::{Buckets, Run};
+use super::wire::vector::Run;
 
 /// The time for which a request makes a document urgent. A caller that still waits repeats its request sooner.
 const URGENT: Duration = Duration::from_secs(2);
@@ -111,7 +111,7 @@ pub(super) struct Peer {
     /// A caller on either side waits for this document until then.
     pub(super) urgent_until: Duration,
     pub(super) meter: Meter,
-    pub(super) waiting: Waiting,
+    pub(super) queue: Queue,
     pub(super) transfers: Transfers,
     pub(super) share: Share,
 }
@@ -142,59 +142,6 @@ pub(super) enum Role {
     Guest,
     /// A guest whose updates this node refuses.
     Reader,
-}
-
-/// Small messages that wait to be sent, at most one of each kind.
-#[derive(Debug, Default)]
-pub(super) struct Waiting {
-    pub(super) hello: bool,
-    pub(super) shape: bool,
-    /// Whether to request the vector that did not fit into the peer's hello.
-    pub(super) buckets: bool,
-    /// The same request of the peer.
-    pub(super) rest: Option<Box<Buckets>>,
-    /// Whether to request a rewind, and whether to answer such a request.
-    pub(super) rewind: bool,
-    pub(super) rewound: bool,
-    pub(super) ask: bool,
-    /// Like `ask`, but the answer must contain all update ids.
-    pub(super) ask_all: bool,
-    /// The id of the question to answer.
-    pub(super) answer: Option<u64>,
-    /// Like `answer`, but the answer must contain all update ids.
-    pub(super) answer_all: Option<u64>,
-    /// Whether to announce limits that differ from those in the hello.
-    pub(super) limits: bool,
-    pub(super) applied: bool,
-    pub(super) durable: bool,
-    /// Whether to report the [awaited](MeshLink::awaited) updates.
-    pub(super) awaited: bool,
-    /// Whether to send the frame *mesh*. The value says whether it asks for the reporters.
-    pub(super) mesh: Option<bool>,
-    /// Whether to send the last confirmation of each level.
-    pub(super) confirmations: [bool; 2],
-    /// Updates that a caller here waits for, until the peer has stored them.
-    pub(super) save: CausalContext,
-    /// The writers whose updates the peer sent after this node already had them.
-    pub(super) prune: BTreeSet<ReplicaId>,
-    /// Whether to send a digest. The value says whether it is an answer.
-    pub(super) digest: Option<bool>,
-    /// The id of the state transfer to request.
-    pub(super) request: Option<u64>,
-    /// The answer to a question of a state transfer: the id of the transfer, the index of the question, and
-    /// the ranges.
-    pub(super) compared: Option<(u64, u64, Vec<Span>)>,
-    pub(super) offer: bool,
-    /// The id of a state transfer that cannot continue, and the reason.
-    pub(super) abort: Option<(u64, AbortReason)>,
-    /// Whether to send the replica id of this start.
-    pub(super) writer: bool,
-    /// The rights to request from the peer.
-    pub(super) wants: Vec<Want>,
-    /// The next frame of changes for a host, or nothing.
-    pub(super) changes: Vec<u8>,
-    /// Whether an answer for a checked guest may be ready.
-    pub(super) answers: bool,
 }
 
 /// The peer's part in the transfer of rights.
@@ -292,7 +239,7 @@ impl Peer {
             owes_answer: false,
             urgent_until: Duration::ZERO,
             meter: Meter::default(),
-            waiting: Waiting { hello: true, ..Waiting::default() },
+            queue: Queue::with_hello(),
             transfers: Transfers::default(),
             share: Share::default(),
         }
@@ -310,7 +257,8 @@ impl Peer {
 
     /// Returns whether a report about early data is due. It does not wait for the hello of the peer.
     pub(super) fn reports_early(&self) -> bool {
-        self.handshake.allows_early_report() && (self.waiting.applied || self.waiting.durable)
+        self.handshake.allows_early_report()
+            && (self.queue.has(Message::Applied) || self.queue.has(Message::Durable))
     }
 
     pub(super) fn is_member(&self) -> bool {
@@ -335,18 +283,26 @@ impl Peer {
     /// Schedules the report of new updates. A member of a mesh gets only those that it awaits, unless `is_for_all`.
     pub(super) fn report_applied(&mut self, is_for_all: bool) {
         match self.mesh_link() {
-            Some(link) if !is_for_all => self.waiting.awaited |= !link.awaited.is_empty(),
-            _ => self.waiting.applied = true,
+            Some(link) if !is_for_all => {
+                if !link.awaited.is_empty() {
+                    self.queue.add(Message::Awaited);
+                }
+            }
+            _ => self.queue.add(Message::Applied),
         }
     }
 
     pub(super) fn report_store(&mut self) {
         if let Some(link) = self.mesh_link() {
-            self.waiting.awaited |= !link.awaited.is_empty();
+            if !link.awaited.is_empty() {
+                self.queue.add(Message::Awaited);
+            }
             return;
         }
-        self.waiting.durable = true;
-        self.waiting.applied |= self.is_patient_guest();
+        self.queue.add(Message::Durable);
+        if self.is_patient_guest() {
+            self.queue.add(Message::Applied);
+        }
     }
 
     /// Sets the limits that the peer has announced. This node itself accepts updates of `own` bytes.
@@ -408,7 +364,9 @@ impl Peer {
 
     /// Asks the peer again to rewind, if this node still drops its updates.
     pub(super) fn repeat_rewind(&mut self) {
-        self.waiting.rewind |= self.intake.is_dropping();
+        if self.intake.is_dropping() {
+            self.queue.add(Message::Rewind);
+        }
     }
 
     /// Computes `gap` again, if it can have changed.
@@ -464,10 +422,12 @@ impl Peer {
     pub(super) fn is_ready(&mut self, log: &Log, claims: u64, now: Duration, is_stopping: bool) -> bool {
         match self.phase {
             Phase::Failed { .. } => false,
-            Phase::Greeting { .. } => self.waiting.hello || self.waiting.shape || self.reports_early(),
+            Phase::Greeting { .. } => {
+                self.queue.has(Message::Hello) || self.queue.has(Message::Shape) || self.reports_early()
+            }
             Phase::Live { .. } => {
                 let may_have_gap = self.cursor < log.start() || self.claims_seen != Some(claims);
-                let waits = self.waiting.is_something() || self.parts.is_sending();
+                let waits = !self.queue.is_empty() || self.parts.is_sending();
                 waits || may_have_gap || !matches!(self.next(log, now, is_stopping), Next::Nothing)
             }
         }
@@ -480,53 +440,6 @@ impl Peer {
         while let Some((_, end)) = log.get(self.reported).filter(|(update, _)| update.is_in(applied)) {
             self.reported = end;
         }
-    }
-}
-
-impl Waiting {
-    /// Runs for each peer at each write, so it builds no default value to compare with.
-    fn is_something(&self) -> bool {
-        let Self {
-            hello,
-            shape,
-            buckets,
-            rest,
-            rewind,
-            rewound,
-            ask,
-            ask_all,
-            answer,
-            answer_all,
-            limits,
-            applied,
-            durable,
-            awaited,
-            mesh,
-            confirmations,
-            save,
-            prune,
-            digest,
-            request,
-            compared,
-            offer,
-            abort,
-            writer,
-            wants,
-            changes,
-            answers,
-        } = self;
-        let is_flagged =
-            hello | shape | buckets | ask | ask_all | limits | applied | durable | offer | writer | answers;
-        let has_answer = rest.is_some() | answer.is_some() | answer_all.is_some() | compared.is_some();
-        let has_message = digest.is_some() | request.is_some() | abort.is_some() | !changes.is_empty();
-        let is_for_mesh = awaited | mesh.is_some() | confirmations.contains(&true);
-        is_flagged
-            | rewind
-            | rewound
-            | is_for_mesh
-            | has_answer
-            | has_message
-            | !(save.is_empty() && prune.is_empty() && wants.is_empty())
     }
 }
 

@@ -14,6 +14,7 @@ use crate::proto::error::{PeerError, UpdateError};
 use crate::proto::frame::MOVES_RIGHTS;
 use crate::proto::machine::Machine;
 use crate::proto::peer::Peer;
+use crate::proto::peer::queue::Message;
 use crate::proto::peer_id::PeerId;
 use crate::proto::rights::{CounterPath, Levels, MAX_WANTS, Want, gift, plan, transfer_bytes};
 use crate::proto::time::Now;
@@ -95,7 +96,7 @@ impl Machine {
         }
         if let Some(peer) = self.peers.get_mut(&id) {
             peer.share.agreed = true;
-            peer.waiting.writer = takes_rights;
+            peer.queue.set(Message::Writer, takes_rights);
         }
     }
 
@@ -103,7 +104,7 @@ impl Machine {
     pub(in crate::proto::machine) fn announce(&mut self) {
         let takes_rights = self.takes_rights();
         let agreed = self.peers.values_mut().filter(|peer| peer.share.agreed && takes_rights);
-        agreed.for_each(|peer| peer.waiting.writer = true);
+        agreed.for_each(|peer| peer.queue.add(Message::Writer));
     }
 
     /// Records the replica id under which a peer writes.
@@ -448,9 +449,9 @@ impl Machine {
     /// Adds a counter to the next request to a peer. Skips a peer that is so slow that its request is full.
     fn want(&mut self, peer: PeerId, want: Want) {
         let Some(peer) = self.peers.get_mut(&peer) else { return };
-        peer.waiting.wants.retain(|other| other.place != want.place);
-        if peer.waiting.wants.len() < MAX_WANTS {
-            peer.waiting.wants.push(want);
+        peer.queue.wants.retain(|other| other.place != want.place);
+        if peer.queue.wants.len() < MAX_WANTS {
+            peer.queue.wants.push(want);
             self.counters.rights_asked += 1;
         }
     }
