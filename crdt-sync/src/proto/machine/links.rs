@@ -220,9 +220,9 @@ impl Machine {
         let buckets = peer.queue.rest.take()?;
         let durable = self.disk.as_ref().and_then(|disk| disk.durable()).map(AsRef::as_ref);
         peer.handshake.vector_sent();
-        peer.told = CausalContext::clone(held);
+        peer.reports.restart_from(CausalContext::clone(held));
         if let Some(durable) = durable {
-            peer.told_durable = durable.clone();
+            peer.reports.restart_durable_from(durable.clone());
         }
         Some(Frame::Rest(buckets.answer(held, durable)).encode())
     }

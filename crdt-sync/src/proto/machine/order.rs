@@ -109,8 +109,8 @@ impl Machine {
             return None;
         }
         // The whole vector also shows the peer which short ids are ambiguous here.
-        peer.told = CausalContext::clone(self.state.held());
-        Some(Frame::Rewind { id: peer.rewinds.requested, updates: peer.told.clone() }.encode())
+        peer.reports.restart_from(CausalContext::clone(self.state.held()));
+        Some(Frame::Rewind { id: peer.rewinds.requested, updates: peer.reports.told().clone() }.encode())
     }
 
     /// Starts again from the updates that the peer has reported, as after a hello. A repeated request only gets its answer.

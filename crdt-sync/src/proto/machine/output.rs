@@ -104,7 +104,7 @@ impl Machine {
         }
         // The fingerprint covers applied updates only. The next report therefore includes the deferred ones.
         peer.queue.set(Message::Applied, follows || self.state.is_frozen());
-        peer.told = if follows { CausalContext::default() } else { updates.clone() };
+        peer.reports.restart_from(if follows { CausalContext::default() } else { updates.clone() });
         let follows = if follows { VECTOR_FOLLOWS } else { 0 };
         let access = if peer.role == Role::Reader { READ_ONLY } else { 0 };
         let checks = if peer.checked.is_some() { CHECKS_CHANGES | CHECKS_GROUPS } else { 0 };
@@ -153,13 +153,13 @@ impl Machine {
         let all =
             queue.answer_all.take().or_else(|| queue.answer.take_if(|_| !peer.capabilities.limits_each_link));
         let frame = if let Some(id) = all {
-            peer.told = self.state.held().as_ref().clone();
+            peer.reports.restart_from(self.state.held().as_ref().clone());
             queue.answer = None;
             queue.cancel(Message::Applied);
             Frame::Vector { id, updates: self.state.held().as_ref().clone() }
         } else if let Some(id) = queue.answer.take() {
-            let updates = self.state.missing(&peer.told);
-            peer.told.union_with(&updates);
+            let updates = self.state.missing(peer.reports.told());
+            peer.reports.add(&updates);
             queue.cancel(Message::Applied);
             Frame::News { id, hash: self.state.held_hash(), updates }
         } else if queue.take(Message::Limits) {

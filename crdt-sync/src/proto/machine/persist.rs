@@ -294,15 +294,15 @@ impl Machine {
         let gathers = CAN_BE_MEMBER && self.durable().is_some();
         let is_done = gathers && self.disk.as_ref().is_some_and(|disk| disk.has_caught_up(self.state.held()));
         for peer in self.peers.values_mut() {
-            if gathers && peer.is_patient_guest() && !peer.awaits_store {
+            if gathers && peer.is_patient_guest() && !peer.reports.awaits_store() {
                 // All documents share a commit, and their reports must not leave at once.
                 let mut pause = || LATE_REPORT / 1024 * (512 + self.rng.next_u32() % 512);
-                peer.late_report.get_or_insert_with(|| now.mono.saturating_add(pause()));
+                peer.reports.schedule_late_report(|| now.mono.saturating_add(pause()));
                 continue;
             }
             peer.report_store();
             if is_done && peer.is_live() {
-                peer.awaits_store = false;
+                peer.reports.store_caught_up();
             }
         }
     }

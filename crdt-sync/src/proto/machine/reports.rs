@@ -41,7 +41,7 @@ impl Machine {
     pub(super) fn follow_with_store(&mut self, id: PeerId) {
         let Some(peer) = self.peers.get(&id).filter(|peer| peer.mesh_link().is_some()) else { return };
         if (peer.queue.has(Message::Applied) || peer.queue.has_answer()) && self.durable().is_some() {
-            let untold = self.state.missing(&peer.told_durable);
+            let untold = self.state.missing(peer.reports.told_durable());
             self.report_directly(id, &untold);
         }
     }
@@ -55,13 +55,13 @@ impl Machine {
             peer.queue.cancel(Message::Durable);
         }
         let news = match peer.queue.take(Message::Applied) {
-            true => self.state.missing(&peer.told),
+            true => self.state.missing(peer.reports.told()),
             false => CausalContext::default(),
         };
         if news.is_empty() {
             return self.report_durable(id).or_else(|| self.report_awaited(id));
         }
-        peer.told.union_with(&news);
+        peer.reports.add(&news);
         Some(Frame::Applied(news).encode())
     }
 
@@ -72,11 +72,11 @@ impl Machine {
             return None;
         }
         let durable = self.disk.as_ref()?.durable()?;
-        let news = durable.difference(&peer.told_durable);
+        let news = durable.difference(peer.reports.told_durable());
         if news.is_empty() {
             return None;
         }
-        peer.told_durable.union_with(&news);
+        peer.reports.add_durable(&news);
         Some(Frame::Durable(news).encode())
     }
 
@@ -87,18 +87,18 @@ impl Machine {
         let link = peer.mesh.as_mut().filter(|_| is_due)?;
         let awaited_in =
             |all: &CausalContext| vector::of_writers(all, link.awaited.iter().map(|(writer, _)| writer));
-        let applied = awaited_in(self.state.held()).difference(&peer.told);
+        let applied = awaited_in(self.state.held()).difference(peer.reports.told());
         if !applied.is_empty() {
-            peer.told.union_with(&applied);
+            peer.reports.add(&applied);
             // The next call reports the store.
             peer.queue.add(Message::Awaited);
             return Some(Frame::Applied(applied).encode());
         }
         let durable = self.disk.as_ref().and_then(|disk| disk.durable());
-        let stored = durable.map(|durable| awaited_in(durable).difference(&peer.told_durable));
+        let stored = durable.map(|durable| awaited_in(durable).difference(peer.reports.told_durable()));
         link.awaited = link.awaited.difference(durable.unwrap_or(self.state.held()));
         let stored = stored.filter(|stored| !stored.is_empty())?;
-        peer.told_durable.union_with(&stored);
+        peer.reports.add_durable(&stored);
         Some(Frame::Durable(stored).encode())
     }
 }

@@ -61,7 +61,7 @@ impl Machine {
                 let offer = self.may_offer(id, peer).then_some(peer.transfers.offer_at);
                 let due =
                     offer.into_iter().chain(peer.relay_due(self.state.log())).chain(peer.gathers_until).min();
-                if CAN_BE_MEMBER { due.into_iter().chain(peer.late_report).min() } else { due }
+                if CAN_BE_MEMBER { due.into_iter().chain(peer.reports.late_report_due()).min() } else { due }
             }
             Phase::Failed { .. } => None,
         }
@@ -90,7 +90,7 @@ impl Machine {
         self.report_if_due();
         let log = self.state.log();
         for peer in self.peers.values_mut().filter(|peer| peer.is_live()) {
-            if CAN_BE_MEMBER && peer.late_report.take_if(|at| *at <= now.mono).is_some() {
+            if CAN_BE_MEMBER && peer.reports.take_late_report(now.mono) {
                 peer.report_store();
             }
             peer.gathers_until.take_if(|until| *until <= now.mono);

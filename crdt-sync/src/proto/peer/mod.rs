@@ -12,6 +12,7 @@ pub(in crate::proto) mod push;
 pub(in crate::proto) mod queue;
 pub(in crate::proto) mod rate_limit;
 pub(in crate::proto) mod relay;
+pub(in crate::proto) mod reports;
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -21,7 +22,6 @@ use crdt_core::clock::CausalContext;
 use crdt_core::{Dot, ReplicaId};
 
 use super::activity::Activity;
-use super::config::CAN_BE_MEMBER;
 use super::config::PeerLimits;
 use super::frame::{Parts, Stems};
 use super::log::{Log, Position, Update};
@@ -35,6 +35,7 @@ use super::peer::push::{Lead, Next, Search};
 use super::peer::queue::{Message, Queue};
 use super::peer::rate_limit::Meter;
 use super::peer::relay::Relay;
+use super::peer::reports::Reports;
 use super::wire::vector::Run;
 
 /// The time for which a request makes a document urgent. A caller that still waits repeats its request sooner.
@@ -68,14 +69,7 @@ pub(super) struct Peer {
     pub(super) parts: Parts,
     /// The updates that the peer has.
     pub(super) holdings: Holdings,
-    /// The updates that the peer knows to be on this node, from a report or because this node sent them.
-    pub(super) told: CausalContext,
-    /// The updates that this node has reported as durable to the peer.
-    pub(super) told_durable: CausalContext,
-    /// Whether it may wait for the next report of the store: it is new, has sent updates, or has asked.
-    pub(super) awaits_store: bool,
-    /// The time of that report for a guest that does not wait for it.
-    pub(super) late_report: Option<Duration>,
+    pub(super) reports: Reports,
     /// The peer has every update in the log before this position.
     pub(super) cursor: Position,
     /// Decides which of the later updates wait, because the peer may get them from another node.
@@ -215,11 +209,8 @@ impl Peer {
             stuck: None,
             parts: Parts::default(),
             holdings: Holdings::default(),
-            told: CausalContext::default(),
-            told_durable: CausalContext::default(),
+            reports: Reports::default(),
             is_heard: false,
-            awaits_store: true,
-            late_report: None,
             cursor,
             relay,
             search: Search::default(),
@@ -255,54 +246,8 @@ impl Peer {
         self.urgent_until = now.saturating_add(URGENT);
     }
 
-    /// Returns whether a report about early data is due. It does not wait for the hello of the peer.
-    pub(super) fn reports_early(&self) -> bool {
-        self.handshake.allows_early_report()
-            && (self.queue.has(Message::Applied) || self.queue.has(Message::Durable))
-    }
-
     pub(super) fn is_member(&self) -> bool {
         self.role == Role::Member
-    }
-
-    /// Returns whether this is a guest that lets the store gather its updates. It needs no report before their commit.
-    pub(super) fn is_patient_guest(&self) -> bool {
-        self.capabilities.asks_to_save && !self.is_member()
-    }
-
-    /// Notes that the peer has sent updates or has asked for the store. The store may have these updates already.
-    pub(super) fn await_store(&mut self) {
-        if CAN_BE_MEMBER
-            && !std::mem::replace(&mut self.awaits_store, true)
-            && self.late_report.take().is_some()
-        {
-            self.report_store();
-        }
-    }
-
-    /// Schedules the report of new updates. A member of a mesh gets only those that it awaits, unless `is_for_all`.
-    pub(super) fn report_applied(&mut self, is_for_all: bool) {
-        match self.mesh_link() {
-            Some(link) if !is_for_all => {
-                if !link.awaited.is_empty() {
-                    self.queue.add(Message::Awaited);
-                }
-            }
-            _ => self.queue.add(Message::Applied),
-        }
-    }
-
-    pub(super) fn report_store(&mut self) {
-        if let Some(link) = self.mesh_link() {
-            if !link.awaited.is_empty() {
-                self.queue.add(Message::Awaited);
-            }
-            return;
-        }
-        self.queue.add(Message::Durable);
-        if self.is_patient_guest() {
-            self.queue.add(Message::Applied);
-        }
     }
 
     /// Sets the limits that the peer has announced. This node itself accepts updates of `own` bytes.
@@ -335,8 +280,7 @@ impl Peer {
     /// Lets the vectors of this peer share memory with the vector of this node, if they have its packed updates.
     pub(super) fn share(&mut self, own: &CausalContext) {
         self.holdings.share(own);
-        self.told.share(own);
-        self.told_durable.share(own);
+        self.reports.share(own);
     }
 
     /// Returns whether this node needs a state transfer from the peer. `applied` is the set of updates that
@@ -409,13 +353,13 @@ impl Peer {
     /// Notes that these updates were sent to the peer.
     pub(super) fn sent(&mut self, run: Run) {
         self.holdings.sent(run);
-        run.add_to(&mut self.told);
+        self.reports.add_run(run);
     }
 
     /// Notes that updates merged into one were sent to the peer.
     pub(super) fn sent_group(&mut self, numbers: &CausalContext) {
         self.holdings.sent_all(numbers);
-        self.told.union_with(numbers);
+        self.reports.add(numbers);
     }
 
     /// Returns whether there may be something to send. It can be wrongly true, but never wrongly false.
