@@ -1,17 +1,14 @@
 //! Handling of frames and datagrams from peers.
 
 use crdt_core::Dot;
-use crdt_core::clock::{CausalContext, Intervals};
 
 use super::Machine;
 use crate::proto::config::CAN_BE_MEMBER;
 use crate::proto::error::PeerError;
-use crate::proto::event::Event;
 use crate::proto::frame::{self, Digest, Frame, Kind, Level, Packed, Updates, group};
 use crate::proto::log::Update;
 use crate::proto::peer::Role;
 use crate::proto::peer::handshake::Phase;
-use crate::proto::peer::known_updates::Answer;
 use crate::proto::peer::queue::{DigestKind, Message};
 use crate::proto::peer_id::PeerId;
 use crate::proto::time::Now;
@@ -23,9 +20,6 @@ use crate::proto::wire::vector::Run;
 const OFFERED_IDS: usize = 64;
 /// Duplicates in a frame of this size show that several peers send the same backlog. Even in a mesh, all then get a report.
 const BULK_FRAME: usize = 8 << 10;
-
-/// The dot buffer keeps this capacity from one update to the next.
-const KEPT_DOTS: usize = 1024;
 
 /// The limit for a frame in parts is the larger of two sizes. The first is this many frames of the maximum
 /// size, if they are small, and otherwise four.
@@ -285,61 +279,6 @@ impl Machine {
         Ok(true)
     }
 
-    /// Prepares to apply the staged update of another node. Returns which update ids of a group are new.
-    pub(super) fn will_apply(
-        &mut self,
-        number: Option<Dot>,
-        group: Option<&CausalContext>,
-        now: Now,
-    ) -> Option<CausalContext> {
-        self.observe(number.filter(|_| group.is_none()), now);
-        self.brought.clear();
-        let doc = self.state.doc();
-        doc.staged_dots(&mut self.brought);
-        if CAN_BE_MEMBER
-            && let Some(repair) = &mut self.migrations
-            && (group.is_some() || self.brought.iter().any(|dot| doc.last_seen(dot.replica) == 0))
-        {
-            repair.checked = None;
-        }
-        let numbers = group?;
-        self.brought.retain(|dot| !doc.is_live(*dot));
-        Some(numbers.difference(self.state.applied()))
-    }
-
-    /// Reports an update that was just applied.
-    pub(super) fn has_applied(&mut self, number: Dot, news: Option<&CausalContext>, from: PeerId) {
-        match news {
-            None => self.tell_applied(number, from),
-            Some(news) => {
-                let runs = news.iter().flat_map(|(id, seqs)| seqs.iter().map(move |run| (id, run)));
-                for (id, (first, last)) in runs {
-                    (first..=last).for_each(|seq| self.tell_applied(Dot::new(id, seq), from));
-                }
-            }
-        }
-        self.tell_conflicts(number, news);
-        self.brought.shrink_to(KEPT_DOTS);
-    }
-
-    fn tell_applied(&mut self, update: Dot, from: PeerId) {
-        self.counters.applied += 1;
-        self.tell(Event::Applied { update, from: Some(from) });
-    }
-
-    /// Reports the entries of the last applied update that conflict with others. For a group, the event has
-    /// the last update id of the entry's writer.
-    fn tell_conflicts(&mut self, number: Dot, news: Option<&CausalContext>) {
-        let doc = self.state.doc();
-        self.brought.retain(|dot| doc.is_contested(*dot));
-        while let Some(dot) = self.brought.pop() {
-            let last = news.and_then(|news| news.get(dot.replica)).map(Intervals::max);
-            let update = last.map_or(number, |seq| Dot::new(dot.replica, seq));
-            self.counters.conflicts += 1;
-            self.tell(Event::Conflict { update, dot });
-        }
-    }
-
     /// Records that the peer has these updates, because it sent them.
     pub(super) fn received(&mut self, from: PeerId, run: Option<Run>) {
         let Some(run) = run else { return };
@@ -385,26 +324,6 @@ impl Machine {
             if stops {
                 peer.queue.prune.insert(origin);
             }
-        }
-    }
-
-    /// Advances the clock to the timestamps in the staged update, within limits.
-    pub(super) fn observe(&mut self, update: Option<Dot>, now: Now) {
-        self.tell_unreadable(update, now);
-        let ahead = self.state.observe(now, &self.config);
-        self.tell_step();
-        if let Some(ahead) = ahead {
-            self.counters.drifts += 1;
-            self.tell(Event::Drift { update, ahead });
-        }
-    }
-
-    /// Reports a backward step of the wall clock, if there was one.
-    pub(super) fn tell_step(&mut self) {
-        if let Some(back) = self.state.take_step() {
-            self.counters.clock_steps += 1;
-            self.counters.drifts += 1;
-            self.tell(Event::ClockStep { back });
         }
     }
 
@@ -515,33 +434,6 @@ impl Machine {
         Ok(false)
     }
 
-    /// Draws the consequences of a report or an answer.
-    pub(super) fn handle_report(&mut self, id: PeerId) {
-        let Some(peer) = self.peers.get_mut(&id) else { return };
-        peer.vector_arrived();
-        peer.holdings.limit(self.state.held(), self.config.max_runs);
-        peer.follow_report(self.state.log(), self.now);
-        self.mesh_after_report(id, Level::Applied);
-    }
-
-    /// Processes the peer's answer about the updates that it has.
-    fn handle_answer(&mut self, id: PeerId, answer: Answer) {
-        self.handle_report(id);
-        let Some(peer) = self.peers.get_mut(&id) else { return };
-        match answer {
-            Answer::Expected => {}
-            Answer::Lost => {
-                peer.rewind(self.state.log().start());
-                // A confirmation can have overtaken the answer, which has now replaced it.
-                peer.reported = peer.cursor;
-                peer.advance_reported(self.state.log());
-            }
-            Answer::Unclear => peer.queue.add(Message::AskAll),
-        }
-        peer.share(self.state.applied());
-        self.mesh_after_answer(id);
-    }
-
     pub(crate) fn handle_datagram(
         &mut self,
         peer: PeerId,
@@ -568,53 +460,5 @@ impl Machine {
         };
         self.handle_digest(id, digest, now);
         Ok(())
-    }
-
-    /// Compares the peer's digest with this node's version vector and state.
-    fn handle_digest(&mut self, id: PeerId, digest: Digest, now: Now) {
-        let equal = digest.vector == self.state.hash();
-        let settled = now.mono.saturating_sub(self.confirmation_time());
-        let Some(peer) = self.peers.get_mut(&id) else { return };
-        peer.partial = digest.partial;
-        if !digest.answer {
-            peer.queue.add_digest(DigestKind::Answer);
-        }
-        if equal {
-            peer.holdings.reported(self.state.applied());
-            peer.advance_reported(self.state.log());
-            if digest.durable {
-                peer.holdings.stored(self.state.applied());
-            }
-            peer.share(self.state.applied());
-            self.compare_states(id, digest.fingerprint, digest.partial);
-        } else {
-            peer.transfers.diverged_reported = false;
-            self.counters.differences += 1;
-            // Vectors often differ by updates in transit. In a mesh, the answer would name each active writer.
-            if !peer.is_confirmed_until(self.state.log(), settled) {
-                peer.queue.add(Message::Ask);
-                self.exchange.changed(&self.config, now.mono, &mut self.rng);
-            }
-        }
-    }
-
-    /// Compares the states of two nodes that have applied the same updates. They must be equal.
-    pub(super) fn compare_states(&mut self, id: PeerId, theirs: u128, their_parts: bool) {
-        let (ours, partial) = (self.state.doc().fingerprint(), self.state.has_old_fragment() || their_parts);
-        let Some(peer) = self.peers.get_mut(&id) else { return };
-        // The changes of a checked guest are in its state, and in no vector.
-        if peer.checked.is_some() || self.offering.as_ref().is_some_and(|offering| offering.is_ahead) {
-            return;
-        }
-        if ours == theirs {
-            (peer.transfers.diverged, peer.transfers.diverged_reported) = (false, false);
-            self.exchange.found_equal(&self.config);
-            return;
-        }
-        peer.transfers.diverged = true;
-        if !partial && !std::mem::replace(&mut peer.transfers.diverged_reported, true) {
-            self.counters.diverged += 1;
-            self.tell(Event::Diverged { peer: id, ours, theirs });
-        }
     }
 }

@@ -9,7 +9,10 @@ use crate::proto::activity::Activity;
 use crate::proto::config::{CAN_BE_MEMBER, PeerLimits};
 use crate::proto::error::PeerError;
 use crate::proto::event::Event;
-use crate::proto::frame::{Frame, Hello, IS_FROZEN, OFFERS_CHANGES, VECTOR_FOLLOWS};
+use crate::proto::frame::{
+    ASKS_TO_SAVE, CHECKS_CHANGES, CHECKS_GROUPS, Frame, Hello, IS_FROZEN, IS_UNSURE, LIMITS_EACH_LINK,
+    OFFERS_CHANGES, PARKS, READ_ONLY, REWINDS, TAKES_BUCKETS, TAKES_GROUPS, VECTOR_FOLLOWS,
+};
 use crate::proto::peer::capabilities::Capabilities;
 use crate::proto::peer::handshake::{Handshake, Phase};
 use crate::proto::peer::queue::{DigestKind, MeshNotice, Message};
@@ -95,6 +98,53 @@ impl Machine {
             peer.fail();
         }
         self.trim();
+    }
+
+    pub(super) fn hello(&mut self, id: PeerId) -> Option<Vec<u8>> {
+        let peer = self.peers.get_mut(&id)?;
+        let (applied, accepts) = (self.state.applied(), peer.handshake.told_limits());
+        let sample = sample(applied, accepts);
+        let follows = sample.is_some();
+        let updates = sample.unwrap_or_else(|| applied.as_ref().clone());
+        if follows {
+            peer.handshake.defer_vector();
+        }
+        // The fingerprint covers applied updates only. The next report therefore includes the deferred ones.
+        peer.queue.set(Message::Applied, follows || self.state.is_frozen());
+        peer.reports.restart_from(if follows { CausalContext::default() } else { updates.clone() });
+        let follows = if follows { VECTOR_FOLLOWS } else { 0 };
+        let access = if peer.role == Role::Reader { READ_ONLY } else { 0 };
+        let checks = if peer.checked.is_some() { CHECKS_CHANGES | CHECKS_GROUPS } else { 0 };
+        let frozen = if self.state.is_frozen() { IS_FROZEN } else { 0 };
+        let is_member = peer.is_member();
+        let hello = Hello {
+            features: peer.handshake.shape_features()
+                | self.escrow_features()
+                | TAKES_GROUPS
+                | self.format_features()
+                | self.member_features(id)
+                | self.roster_features()
+                | if is_member { self.mesh_features() } else { 0 }
+                | if self.asks_to_save { ASKS_TO_SAVE } else { 0 }
+                | self.content.feature()
+                | if CAN_BE_MEMBER && is_member { PARKS } else { 0 }
+                | REWINDS
+                | LIMITS_EACH_LINK
+                | TAKES_BUCKETS
+                | if self.offering.is_some() { OFFERS_CHANGES } else { 0 }
+                | if self.guests.is_unsure || self.is_joining { IS_UNSURE } else { 0 }
+                | checks
+                | frozen
+                | follows
+                | access,
+            nonce: self.nonce,
+            accepts,
+            volatile: self.durable().is_none(),
+            partial: self.state.has_old_fragment(),
+            fingerprint: self.state.doc().fingerprint(),
+            updates,
+        };
+        Some(hello.encode(&self.config))
     }
 
     pub(super) fn handle_hello(&mut self, id: PeerId, frame: &[u8], now: Now) -> Result<(), PeerError> {
@@ -200,7 +250,7 @@ const HELLO_IDS: u64 = 256;
 const SAMPLE_IDS: usize = 8;
 
 /// Returns a part of the vector for the hello, or `None` if the whole vector fits.
-pub(super) fn sample(applied: &CausalContext, accepts: PeerLimits) -> Option<CausalContext> {
+fn sample(applied: &CausalContext, accepts: PeerLimits) -> Option<CausalContext> {
     if vector::fits(applied, accepts.replicas.min(HELLO_IDS), accepts.runs) {
         return None;
     }

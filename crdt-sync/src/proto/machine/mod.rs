@@ -5,6 +5,7 @@
 mod conversions;
 mod early;
 pub(super) mod escrow;
+mod exchange;
 mod freeze;
 mod guest_changes;
 mod guests;
@@ -14,6 +15,7 @@ mod input;
 mod lineage;
 mod links;
 mod members;
+mod merges;
 mod mesh;
 mod offering;
 mod order;
@@ -30,6 +32,7 @@ mod stop;
 pub(super) mod substreams;
 mod timers;
 mod transfers;
+mod undo;
 mod warnings;
 mod write;
 

@@ -2,24 +2,18 @@
 
 use std::borrow::Cow;
 
-use crdt_core::clock::CausalContext;
 use crdt_core::codec::stem_of;
 
 use super::Machine;
-use super::links::sample;
 use crate::proto::config::{CAN_BE_MEMBER, Config};
 use crate::proto::document::{Document, is_tree};
 use crate::proto::event::Event;
-use crate::proto::frame::{
-    ASKS_TO_SAVE, CHECKS_CHANGES, CHECKS_GROUPS, Digest, Frame, Hello, IS_FROZEN, IS_UNSURE,
-    LIMITS_EACH_LINK, OFFERS_CHANGES, PARKS, READ_ONLY, REWINDS, TAKES_BUCKETS, TAKES_GROUPS, UpdatesWriter,
-    VECTOR_FOLLOWS, after, group, is_told_by_short,
-};
+use crate::proto::frame::{Digest, Frame, UpdatesWriter, after, group, is_told_by_short};
 use crate::proto::log::Update;
+use crate::proto::peer::Peer;
 use crate::proto::peer::handshake::Phase;
 use crate::proto::peer::push::Next;
 use crate::proto::peer::queue::{Abort, Compared, DigestKind, Message};
-use crate::proto::peer::{Peer, Role};
 use crate::proto::peer_id::PeerId;
 use crate::proto::rights::Want;
 use crate::proto::time::Now;
@@ -91,53 +85,6 @@ impl Machine {
         let small = small.or_else(|| self.changes_frame(id));
         let small = if CAN_BE_MEMBER { small.or_else(|| self.answers_frame(id)) } else { small };
         small.or_else(|| self.updates(id, budget)).or_else(|| self.next_piece(id, budget, now))
-    }
-
-    fn hello(&mut self, id: PeerId) -> Option<Vec<u8>> {
-        let peer = self.peers.get_mut(&id)?;
-        let (applied, accepts) = (self.state.applied(), peer.handshake.told_limits());
-        let sample = sample(applied, accepts);
-        let follows = sample.is_some();
-        let updates = sample.unwrap_or_else(|| applied.as_ref().clone());
-        if follows {
-            peer.handshake.defer_vector();
-        }
-        // The fingerprint covers applied updates only. The next report therefore includes the deferred ones.
-        peer.queue.set(Message::Applied, follows || self.state.is_frozen());
-        peer.reports.restart_from(if follows { CausalContext::default() } else { updates.clone() });
-        let follows = if follows { VECTOR_FOLLOWS } else { 0 };
-        let access = if peer.role == Role::Reader { READ_ONLY } else { 0 };
-        let checks = if peer.checked.is_some() { CHECKS_CHANGES | CHECKS_GROUPS } else { 0 };
-        let frozen = if self.state.is_frozen() { IS_FROZEN } else { 0 };
-        let is_member = peer.is_member();
-        let hello = Hello {
-            features: peer.handshake.shape_features()
-                | self.escrow_features()
-                | TAKES_GROUPS
-                | self.format_features()
-                | self.member_features(id)
-                | self.roster_features()
-                | if is_member { self.mesh_features() } else { 0 }
-                | if self.asks_to_save { ASKS_TO_SAVE } else { 0 }
-                | self.content.feature()
-                | if CAN_BE_MEMBER && is_member { PARKS } else { 0 }
-                | REWINDS
-                | LIMITS_EACH_LINK
-                | TAKES_BUCKETS
-                | if self.offering.is_some() { OFFERS_CHANGES } else { 0 }
-                | if self.guests.is_unsure || self.is_joining { IS_UNSURE } else { 0 }
-                | checks
-                | frozen
-                | follows
-                | access,
-            nonce: self.nonce,
-            accepts,
-            volatile: self.durable().is_none(),
-            partial: self.state.has_old_fragment(),
-            fingerprint: self.state.doc().fingerprint(),
-            updates,
-        };
-        Some(hello.encode(&self.config))
     }
 
     /// Returns the next small frame. The most urgent ones come first.
