@@ -1,4 +1,9 @@
-//! The timer of the periodic exchange with a random peer.
+//! The timer of anti-entropy: the periodic *exchange* of digests with a random peer.
+//!
+//! Push can lose an update without notice, and only an exchange finds that loss. Losses happen while data changes, so the
+//! interval is then short. Each exchange that finds equal states doubles it, which makes an idle cluster cheap.
+//!
+//! The interval has an upper limit, so the exchanges never stop. Convergence depends on that.
 
 use std::time::Duration;
 
@@ -10,42 +15,50 @@ use crate::proto::config::Config;
 /// The timer of the periodic exchange. The interval is short while data changes and long otherwise.
 #[derive(Debug)]
 pub(in crate::proto) struct Exchange {
+    /// The mean time between two exchanges, from `exchange_every` up to `exchange_every_idle`.
     interval: Duration,
+    /// The time of the next exchange.
     due: Duration,
 }
 
 impl Exchange {
+    /// Starts with the short interval, because a new node has not compared its state with any peer.
     pub(in crate::proto) fn new(config: &Config, now: Duration, rng: &mut ChaCha12Rng) -> Self {
         let interval = config.exchange_every;
         Self { interval, due: now + spread_around(interval, rng) }
     }
 
-    pub(in crate::proto) fn due(&self) -> Duration {
-        self.due
-    }
-
-    /// Starts the next interval.
+    /// Starts the next interval. Call it when the timer fires, even if there is no peer to ask.
     pub(in crate::proto) fn restart(&mut self, now: Duration, rng: &mut ChaCha12Rng) {
         self.due = now + spread_around(self.interval, rng);
     }
 
-    /// Doubles the interval, up to the idle one, after an exchange without differences.
+    /// Doubles the interval, up to the idle one, after an exchange without differences. The running interval keeps its end.
     pub(in crate::proto) fn found_equal(&mut self, config: &Config) {
         self.interval = (self.interval * 2).min(config.exchange_every_idle);
     }
 
-    /// Returns to the short interval after a change. This also shortens the current interval.
+    /// Returns to the short interval after new updates, a new link or a difference.
     pub(in crate::proto) fn changed(&mut self, config: &Config, now: Duration, rng: &mut ChaCha12Rng) {
-        if self.interval > config.exchange_every {
-            self.interval = config.exchange_every;
-            self.due = self.due.min(now + spread_around(self.interval, rng));
+        // Each write comes here. If each drew a new time, the earliest draw would win, and shorten the interval further.
+        if self.interval <= config.exchange_every {
+            return;
         }
+        self.interval = config.exchange_every;
+        // The running interval ends sooner too. But a change must not postpone an exchange that is almost due.
+        self.due = self.due.min(now + spread_around(self.interval, rng));
+    }
+
+    /// Returns the time of the next exchange.
+    pub(in crate::proto) fn due(&self) -> Duration {
+        self.due
     }
 }
 
 /// Returns a random duration from half of the interval to one and a half of it, so that nodes do not
 /// synchronise.
 pub(in crate::proto) fn spread_around(interval: Duration, rng: &mut ChaCha12Rng) -> Duration {
+    // The substitute for an interval of centuries leaves room for the sum below.
     let nanos = u64::try_from(interval.as_nanos()).unwrap_or(u64::MAX / 2);
     Duration::from_nanos(nanos / 2 + rng.random_range(0..=nanos))
 }

@@ -1,4 +1,15 @@
 //! The updates that a peer has, as far as this node knows.
+//!
+//! Push sends a peer each update that is not [known](Holdings::known) to be there. That set has two sources:
+//!
+//! - The peer has *reported* an update, or has sent it. That is a fact.
+//! - This node has sent the update. That is an assumption, which saves a round trip for each write.
+//!
+//! Anti-entropy checks the assumption with a *question*. The question travels behind the updates that were sent before it, so
+//! the answer must name all of those. A missing one was lost, leaves the known set, and is sent again.
+//!
+//! An update that is wrongly missing from a set only costs a duplicate. An update that is wrongly in it is never sent, or
+//! counts as a copy that does not exist. So an assumption never enters the applied or the durable set.
 
 use crdt_core::clock::CausalContext;
 
@@ -19,18 +30,21 @@ pub(in crate::proto) struct Holdings {
     /// The same updates, and those sent since. The stream delivers them, or the connection is lost and this
     /// value with it.
     known: CausalContext,
-    /// The open question. Updates sent after it are in transit and may be missing from the answer.
-    open: Option<Question>,
-    last_id: u64,
+    /// The last question, until its answer arrives.
+    open_question: Option<Question>,
+    /// The id of the last question. Ids start at 1.
+    last_asked: u64,
     /// The id of the last question with an answer that named all updates of the peer.
-    answered: u64,
-    /// How many replica ids the peer had when some were dropped, because there were too many for this node.
-    cut: usize,
+    last_answered: u64,
+    /// How many replica ids the peer had when [`limit`](Self::limit) dropped some, or 0.
+    replicas_before_cut: usize,
 }
 
+/// The question which updates the peer has.
 #[derive(Debug)]
 struct Question {
     id: u64,
+    /// The updates that left after the question. They are in transit, so the answer may lack them.
     sent_since: CausalContext,
 }
 
@@ -46,35 +60,29 @@ pub(in crate::proto) enum Answer {
     Unclear,
 }
 
+/// Reports and sent updates.
 impl Holdings {
-    /// Returns the updates that the peer has applied, according to its reports.
-    pub(in crate::proto) fn applied(&self) -> &CausalContext {
-        &self.applied
+    /// Adds a run of updates that were sent to the peer. A *run* is a range of update ids of one writer.
+    pub(in crate::proto) fn sent(&mut self, run: Run) {
+        run.add_to(&mut self.known);
+        // Otherwise the answer, which cannot name these updates, would look like a loss.
+        if let Some(question) = &mut self.open_question {
+            run.add_to(&mut question.sent_since);
+        }
     }
 
-    /// Returns the updates that do not have to be sent to the peer.
-    pub(in crate::proto) fn known(&self) -> &CausalContext {
-        &self.known
+    /// Does the same for any set of updates.
+    pub(in crate::proto) fn sent_all(&mut self, updates: &CausalContext) {
+        self.known.union_with(updates);
+        if let Some(question) = &mut self.open_question {
+            question.sent_since.union_with(updates);
+        }
     }
 
-    /// Returns the most durable updates of the peer: those in its store, or those applied if it has no store.
-    pub(in crate::proto) fn kept(&self) -> &CausalContext {
-        if self.volatile { &self.applied } else { &self.durable }
-    }
-
-    /// Sets whether the peer has no durable store, according to its hello.
-    pub(in crate::proto) fn set_volatile(&mut self, volatile: bool) {
-        self.volatile = volatile;
-    }
-
-    /// Returns whether the peer has no lasting store.
-    pub(in crate::proto) fn is_volatile(&self) -> bool {
-        self.volatile
-    }
-
-    /// Adds updates that the peer has stored.
-    pub(in crate::proto) fn stored(&mut self, updates: &CausalContext) {
-        self.durable.union_with(updates);
+    /// Adds updates that the peer sent, so it has applied them. They never go back to it.
+    pub(in crate::proto) fn received(&mut self, run: Run) {
+        run.add_to(&mut self.applied);
+        run.add_to(&mut self.known);
     }
 
     /// Adds updates that the peer has applied. It may have applied others too.
@@ -83,97 +91,60 @@ impl Holdings {
         self.known.union_with(updates);
     }
 
-    /// Limits the stored reports to a small multiple of `own`, the updates of this node, or to `most` runs.
-    pub(in crate::proto) fn limit(&mut self, own: &CausalContext, most: usize) {
-        let most = most.max(2 * own.replicas());
-        for all in [&mut self.durable, &mut self.applied, &mut self.known] {
-            self.cut = self.cut.max(vector::limit(all, own, most));
-        }
+    /// Adds updates that the peer has stored.
+    pub(in crate::proto) fn stored(&mut self, updates: &CausalContext) {
+        self.durable.union_with(updates);
     }
 
-    /// Lets the vectors share memory with the vector of this node.
-    pub(in crate::proto) fn share(&mut self, own: &CausalContext) {
-        for all in [&mut self.durable, &mut self.applied, &mut self.known] {
-            all.share(own);
-        }
-    }
-
-    /// Returns how many updates the peer has and this node, which has `own`, lacks. If reports were dropped,
-    /// each dropped replica counts as at least one update.
-    pub(in crate::proto) fn beyond(&self, own: &CausalContext) -> u64 {
-        let forgotten = if self.is_cut(own) { self.cut - own.replicas() } else { 0 };
-        self.applied.difference(own).len().max(forgotten as u64)
-    }
-
-    /// Returns whether many reports of the peer were dropped. This happens while this node is almost empty.
-    fn is_cut(&self, own: &CausalContext) -> bool {
-        own.replicas() < self.cut / 2
-    }
-
-    /// Adds updates that the peer sent, so it has applied them.
-    pub(in crate::proto) fn received(&mut self, run: Run) {
-        run.add_to(&mut self.applied);
-        run.add_to(&mut self.known);
-    }
-
-    /// Adds a run of updates that were sent to the peer.
-    pub(in crate::proto) fn sent(&mut self, run: Run) {
-        run.add_to(&mut self.known);
-        if let Some(question) = &mut self.open {
-            run.add_to(&mut question.sent_since);
-        }
-    }
-
-    /// Adds a set of updates that were sent to the peer.
-    pub(in crate::proto) fn sent_all(&mut self, updates: &CausalContext) {
-        self.known.union_with(updates);
-        if let Some(question) = &mut self.open {
-            question.sent_since.union_with(updates);
-        }
-    }
-
-    /// Counts only the reported updates from now on.
+    /// Counts only the reported updates from now on, because the peer has dropped data.
     pub(in crate::proto) fn forget_sent(&mut self) {
         self.known = self.applied.clone();
-        if let Some(question) = &mut self.open {
+        // Otherwise the answer would bring the dropped updates back into `known`.
+        if let Some(question) = &mut self.open_question {
             question.sent_since = CausalContext::default();
         }
     }
 
-    /// Returns whether a question has no answer yet.
-    pub(in crate::proto) fn is_asked(&self) -> bool {
-        self.open.is_some()
+    /// Sets whether the peer has no durable store, according to its hello.
+    pub(in crate::proto) fn set_volatile(&mut self, volatile: bool) {
+        self.volatile = volatile;
     }
 
-    /// Returns the id of the next question.
-    pub(in crate::proto) fn next_question(&self) -> u64 {
-        self.last_id + 1
+    /// Returns the updates that do not have to be sent to the peer.
+    pub(in crate::proto) fn known(&self) -> &CausalContext {
+        &self.known
     }
 
-    /// Returns whether the peer has named all its updates in answer to this question or a later one.
-    pub(in crate::proto) fn has_answered(&self, question: u64) -> bool {
-        self.answered >= question
+    /// Returns the updates that the peer has applied, according to its reports.
+    pub(in crate::proto) fn applied(&self) -> &CausalContext {
+        &self.applied
     }
 
-    /// Opens a question and drops an earlier one. The answer will include everything that was sent before.
-    pub(in crate::proto) fn ask(&mut self) -> u64 {
-        self.last_id += 1;
-        self.open = Some(Question { id: self.last_id, sent_since: CausalContext::default() });
-        self.last_id
+    /// Returns the most durable updates of the peer: those in its store, or those applied if it has no store.
+    pub(in crate::proto) fn kept(&self) -> &CausalContext {
+        if self.volatile { &self.applied } else { &self.durable }
     }
 
-    /// Processes an answer with the peer's whole version vector. Only updates that were sent after the
-    /// question may be missing from it.
+    /// Returns whether the peer has no durable store.
+    pub(in crate::proto) fn is_volatile(&self) -> bool {
+        self.volatile
+    }
+}
+
+/// Questions and answers.
+impl Holdings {
+    /// Opens a question, and returns its id. The caller must send it before any further update.
     ///
-    /// An answer to an earlier question is ignored, because it is old.
-    pub(in crate::proto) fn answered(&mut self, id: u64, updates: CausalContext) -> Answer {
-        let Some(question) = self.open.take_if(|question| question.id == id) else { return Answer::Expected };
-        self.applied = updates;
-        self.cut = 0;
-        self.close(&question)
+    /// It replaces an earlier question, because its answer will include everything that was sent before.
+    pub(in crate::proto) fn ask(&mut self) -> u64 {
+        self.last_asked += 1;
+        self.open_question = Some(Question { id: self.last_asked, sent_since: CausalContext::default() });
+        self.last_asked
     }
 
     /// Processes an answer with only the update ids that the peer had not reported, and the hash of all.
+    ///
+    /// `own` are the updates of this node.
     pub(in crate::proto) fn answered_news(
         &mut self,
         id: u64,
@@ -181,25 +152,90 @@ impl Holdings {
         hash: u64,
         own: &CausalContext,
     ) -> Answer {
+        // Even an old answer is a report, and the peer will not name these ids again.
         self.reported(news);
-        let Some(question) = self.open.take_if(|question| question.id == id) else { return Answer::Expected };
-        if vector::hash(&self.applied) != hash {
-            // An almost empty node cannot store the whole report. It compares again when it has the same
-            // updates.
-            return if self.is_cut(own) { Answer::Expected } else { Answer::Unclear };
+        let Some(question) = self.take_question(id) else { return Answer::Expected };
+        if vector::hash(&self.applied) == hash {
+            return self.close(&question);
         }
+        // An almost empty node would only cut the whole vector again. It compares when it has the same updates.
+        if self.is_cut(own) { Answer::Expected } else { Answer::Unclear }
+    }
+
+    /// Processes an answer with the peer's whole version vector. Only updates that were sent after the
+    /// question may be missing from it.
+    pub(in crate::proto) fn answered(&mut self, id: u64, updates: CausalContext) -> Answer {
+        let Some(question) = self.take_question(id) else { return Answer::Expected };
+        self.applied = updates;
+        self.replicas_before_cut = 0;
         self.close(&question)
     }
 
-    /// Closes the question. The peer has exactly `applied`, and updates sent after the question are in
-    /// transit.
+    /// Returns whether a question has no answer yet.
+    pub(in crate::proto) fn is_asked(&self) -> bool {
+        self.open_question.is_some()
+    }
+
+    /// Returns the id of the next question.
+    pub(in crate::proto) fn next_question(&self) -> u64 {
+        self.last_asked + 1
+    }
+
+    /// Returns whether the peer has named all its updates in answer to this question or a later one.
+    pub(in crate::proto) fn has_answered(&self, question: u64) -> bool {
+        self.last_answered >= question
+    }
+
+    /// Takes the open question, if it has this id. The answer to an earlier one lacks the updates that were sent between
+    /// the two, which would then look lost.
+    fn take_question(&mut self, id: u64) -> Option<Question> {
+        self.open_question.take_if(|question| question.id == id)
+    }
+
+    /// Replaces the assumption by the answer. `applied` must be exactly the vector of the peer.
     fn close(&mut self, question: &Question) -> Answer {
-        self.answered = question.id;
-        let mut known = self.applied.clone();
-        known.union_with(&question.sent_since);
-        let lost = !known.is_superset(&self.known);
-        self.known = known;
-        if lost { Answer::Lost } else { Answer::Expected }
+        debug_assert_eq!(question.id, self.last_asked, "only the last question is open");
+        debug_assert!(question.id > self.last_answered, "a question is closed once");
+        self.last_answered = question.id;
+
+        // The peer has these updates, or they are still in transit. Any other one that was sent is lost.
+        let mut accounted_for = self.applied.clone();
+        accounted_for.union_with(&question.sent_since);
+        let has_loss = !accounted_for.is_superset(&self.known);
+        self.known = accounted_for;
+        if has_loss { Answer::Lost } else { Answer::Expected }
+    }
+}
+
+/// Memory. In each method, `own` are the updates of this node.
+impl Holdings {
+    /// Limits each set to `max_runs` runs, or to two for each replica id in `own` if that is more.
+    ///
+    /// A peer can report any ids, so the sets would otherwise grow without a bound (I16).
+    pub(in crate::proto) fn limit(&mut self, own: &CausalContext, max_runs: usize) {
+        let max_runs = max_runs.max(2 * own.replicas());
+        for updates in [&mut self.durable, &mut self.applied, &mut self.known] {
+            self.replicas_before_cut = self.replicas_before_cut.max(vector::limit(updates, own, max_runs));
+        }
+    }
+
+    /// Lets the sets share memory with the vector of this node.
+    pub(in crate::proto) fn share(&mut self, own: &CausalContext) {
+        for updates in [&mut self.durable, &mut self.applied, &mut self.known] {
+            updates.share(own);
+        }
+    }
+
+    /// Returns how many updates the peer has and this node lacks.
+    pub(in crate::proto) fn beyond(&self, own: &CausalContext) -> u64 {
+        // Each dropped replica id stands for at least one update. Otherwise a new node could seem to have caught up.
+        let dropped_replicas = if self.is_cut(own) { self.replicas_before_cut - own.replicas() } else { 0 };
+        self.applied.difference(own).len().max(dropped_replicas as u64)
+    }
+
+    /// Returns whether many reports of the peer were dropped. This happens while this node is almost empty.
+    fn is_cut(&self, own: &CausalContext) -> bool {
+        own.replicas() < self.replicas_before_cut / 2
     }
 }
 
