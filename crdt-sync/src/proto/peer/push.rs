@@ -1,7 +1,19 @@
 //! Chooses the next update for a peer, so that the peer can apply all in the order of the log (I15).
 //!
-//! An update of another writer can *wait*, because the peer probably gets it elsewhere. A later update that is due then has
-//! two ways. It *overtakes* the waiting ones and names them, or it *takes them along*, so that they go first.
+//! Usually that is the first update in the log that the peer lacks. But an update of another writer can *wait*, because the
+//! peer probably gets it elsewhere: see [`relay`](super::relay). A later update that is *due* then has two ways:
+//!
+//! - It *overtakes* the waiting ones, and its frame *names* the last one of each writer. The peer *parks* it until it has those.
+//! - It *takes them along*, so that they go first. That is always correct, and only costs duplicates.
+//!
+//! ```text
+//! log:  | the peer has these | own, not durable | waiting or sent | due | ...
+//!                            ^ cursor           ^ search.oldest   ^ search.ahead
+//! ```
+//!
+//! So for each earlier update of the log, one of these holds: the peer has reported it, it was sent before, or the frame names
+//! it. The exception is an own update that waits for the store (I18). No other node has seen it, so only later own updates
+//! depend on it, and these wait too.
 
 use std::cmp::Ordering;
 use std::collections::{BTreeSet, VecDeque};
@@ -29,7 +41,8 @@ pub(in crate::proto) enum Next<'a> {
     Nothing,
 }
 
-/// The progress of the search for a due update behind the cursor.
+/// The progress of the search for a due update behind the cursor. It lasts between calls, so that a write does not scan all
+/// waiting updates again.
 #[derive(Debug, Default)]
 pub(super) struct Search {
     /// The first [unsent](Peer::is_unsent) update. It is at the cursor, unless own updates wait there for the store.
@@ -44,19 +57,26 @@ pub(super) struct Search {
 #[derive(Debug, Default)]
 pub(super) struct Lead {
     overtakers: VecDeque<Overtaker>,
+    /// The sum of their costs. The peer drops data if its parked updates exceed [`MAX_PARKED`].
     cost: usize,
 }
 
+/// An update that was sent before waiting ones.
 #[derive(Debug)]
 struct Overtaker {
     place: Position,
     number: Dot,
+    /// The memory that the peer needs to park it, in bytes.
     cost: usize,
 }
 
+/// The choice of the next update.
 impl Peer {
     /// Returns the next step for the updates that the peer lacks. Call [`refresh_gap`](Self::refresh_gap) first.
+    ///
+    /// An update counts as sent only after [`pass`](Self::pass), so the caller may leave it for the next frame.
     pub(in crate::proto) fn next<'a>(&mut self, log: &'a Log, now: Duration, is_stopping: bool) -> Next<'a> {
+        // The step to the first missing update can itself find a gap, if the peer does not accept that update.
         let at_cursor = if self.gap { None } else { self.skip_known(log) };
         if self.gap {
             return Next::NeedsTransfer;
@@ -69,41 +89,44 @@ impl Peer {
             }
         };
         self.trim_lead();
-        if let Some((place, oldest)) = oldest {
-            if !self.takes_update(&oldest) {
-                // The state transfer would wait for the store too. The timer stays off until then.
-                return Next::Nothing;
-            }
-            // Parked updates end with their link, so a node that stops sends all that they wait for.
-            if self.is_due(&oldest, now) || is_stopping && !self.lead.overtakers.is_empty() {
-                return Next::Send(place, oldest);
-            }
-            match self.find_due(log, now) {
-                // An update from before the link can be an own one of an earlier start, which no other node has.
-                // A pause shows that the peer gets such updates elsewhere.
-                Some(_) if oldest.at < self.relay.since && !self.relay.is_paused() => {
-                    return Next::Send(place, oldest);
-                }
-                Some((later, due)) if self.may_overtake(later.start, &due) => return Next::Send(later, due),
-                Some(_) => return Next::Send(place, oldest),
-                None => {}
-            }
+        let Some((oldest_place, oldest)) = oldest else { return self.rest() };
+        if !self.takes_update(&oldest) {
+            // This gap is behind own updates that wait for the store. The state transfer would wait for the store too, so
+            // the timer stays off until then.
+            return Next::Nothing;
         }
-        self.relay.woken = false;
-        Next::Nothing
+
+        // Usually the oldest update goes, and needs no names. Parked updates end with their link, so a node that stops also
+        // sends all that they wait for.
+        let must_free_parked = is_stopping && !self.lead.overtakers.is_empty();
+        if self.is_due(&oldest, now) || must_free_parked {
+            return Next::Send(oldest_place, oldest);
+        }
+
+        // The oldest update waits. It goes early only if a later one is due and cannot overtake it.
+        let Some((due_place, due)) = self.find_due(log, now) else { return self.rest() };
+        // An update from before the link can be an own one of an earlier start, which no other node has. A pause shows that
+        // the peer gets such updates elsewhere.
+        let may_be_only_source = oldest.at < self.relay.since && !self.relay.is_paused();
+        if !may_be_only_source && self.may_overtake(due_place.start, &due) {
+            Next::Send(due_place, due)
+        } else {
+            Next::Send(oldest_place, oldest)
+        }
     }
 
     /// Notes that the result of [`next`](Self::next) was sent. The caller also calls [`sent`](Self::sent) or
     /// [`sent_group`](Self::sent_group).
     pub(in crate::proto) fn pass(&mut self, place: Range<Position>, update: &Update<'_>) {
         if self.is_overtaking(place.start) {
+            debug_assert!(update.group.is_none(), "a group overtakes nothing");
             let cost = parked_cost(update, &self.search.waiting);
-            self.lead.cost += cost;
-            self.lead.overtakers.push_back(Overtaker { place: place.start, number: update.number, cost });
+            self.lead.push(Overtaker { place: place.start, number: update.number, cost });
             self.search.ahead = place.end;
         } else {
             self.search.oldest = place.end;
         }
+        // The cursor must stay before an unsent update, or that one would never be sent.
         if place.start == self.cursor {
             self.cursor = place.end;
         }
@@ -111,62 +134,22 @@ impl Peer {
         if self.mesh_link().is_none_or(|link| self.relay.is_due(update, link.answered_at)) {
             self.relay.sent(update);
         }
-        if let Some(link) = self.mesh.as_mut().filter(|_| CAN_BE_MEMBER && !update.own) {
-            // The report also closes the gaps that forwarded updates leave in `told`.
+        if CAN_BE_MEMBER
+            && !update.own
+            && let Some(link) = &mut self.mesh
+        {
+            // The report also closes the gaps that forwarded updates leave in the peer's picture of this node.
             update.add_to(&mut link.awaited);
         }
     }
 
-    /// Advances [`reported`](Self::reported) after a report, and adapts the pace of copies.
-    pub(in crate::proto) fn follow_report(&mut self, log: &Log, now: Duration) {
-        let oldest = self.oldest_unreported(log);
-        let feedback = match self.reported.cmp(&self.cursor) {
-            Ordering::Less => Feedback::InTransit,
-            Ordering::Equal => Feedback::Delivered,
-            Ordering::Greater => Feedback::OtherSource,
-        };
-        self.relay.adapt(feedback, oldest, now);
-    }
-
-    /// Does the same after a confirmation. The peer reports an update to its sender, so no copy of this node has caused it.
-    pub(in crate::proto) fn follow_confirmation(&mut self, log: &Log, now: Duration) {
-        let before = self.reported;
-        let oldest = self.oldest_unreported(log);
-        let is_supplied = self.reported > before && self.reported >= self.cursor;
-        self.relay.adapt(if is_supplied { Feedback::OtherSource } else { Feedback::InTransit }, oldest, now);
-    }
-
-    /// Handles the peer's notice that it has got updates of these writers twice.
-    pub(in crate::proto) fn handle_prune(
-        &mut self,
-        writers: &BTreeSet<ReplicaId>,
-        log: &Log,
-        now: Duration,
-        config: &Config,
-    ) {
-        let oldest = self.oldest_unreported(log);
-        self.relay.prune(writers, now, config);
-        self.relay.adapt(Feedback::Duplicate, oldest, now);
-    }
-
     /// Makes own updates from this position on wait until they are durable, because one of them moved rights.
     pub(in crate::proto) fn await_durable(&mut self, from: Position) {
-        if std::mem::replace(&mut self.undurable_from, from) != from {
-            // The search may already have passed updates that waited for the store.
+        if self.undurable_from != from {
+            self.undurable_from = from;
+            // The search may already have passed updates that waited for the store. It must find them now.
             self.search = Search::default();
         }
-    }
-
-    /// Opens a question about the updates of the peer, and returns its id.
-    pub(in crate::proto) fn ask(&mut self) -> u64 {
-        let id = self.holdings.ask();
-        if CAN_BE_MEMBER {
-            // The answer lacks the parked updates. They count as in transit, or each answer would look like a loss.
-            for overtaker in &self.lead.overtakers {
-                self.holdings.sent(Run::of(overtaker.number));
-            }
-        }
-        id
     }
 
     /// Returns the updates that the peer must have before the result of [`next`](Self::next), and may lack.
@@ -181,6 +164,8 @@ impl Peer {
 
     /// Returns when to send the oldest waiting update. That one names nothing, so no parked update waits forever.
     pub(in crate::proto) fn relay_due(&self, log: &Log) -> Option<Duration> {
+        // After the timer has fired, it would fire again and again until the stream has room. In a mesh, an answer of the
+        // peer ends the wait, and no timer.
         if self.relay.woken || self.mesh_link().is_some() {
             return None;
         }
@@ -188,10 +173,10 @@ impl Peer {
         Some(self.relay.due(&oldest)? + self.allowance())
     }
 
-    /// Returns the time at which this node applied the first update that the peer has not reported.
-    fn oldest_unreported(&mut self, log: &Log) -> Option<Duration> {
-        self.advance_reported(log);
-        log.get(self.reported).map(|(update, _)| update.at)
+    /// Ends a search that has found no due update, and lets the timer of the waiting ones run again.
+    fn rest(&mut self) -> Next<'static> {
+        self.relay.woken = false;
+        Next::Nothing
     }
 
     /// Returns the first unsent update behind own ones that wait for the store.
@@ -208,12 +193,15 @@ impl Peer {
 
     /// Returns the first unsent update that does not wait, and collects the names of those before it.
     fn find_due<'a>(&mut self, log: &'a Log, now: Duration) -> Option<(Range<Position>, Update<'a>)> {
+        // If all updates of the last search have left or were reported, their names are useless.
         if !self.has_waiting_updates() {
             self.search.ahead = self.search.oldest;
             self.search.waiting.clear();
         }
         while let Some((update, end)) = log.get(self.search.ahead) {
             if self.is_unsent(self.search.ahead, &update) {
+                // An update that the peer does not accept is never sent, so no frame may name it. It takes the waiting
+                // ones along, and then becomes a gap at the cursor.
                 if self.is_due(&update, now) || !self.takes_update(&update) {
                     return Some((self.search.ahead..end, update));
                 }
@@ -228,46 +216,56 @@ impl Peer {
 
     /// Returns whether a due update may go before the waiting ones.
     fn may_overtake(&mut self, place: Position, update: &Update<'_>) -> bool {
-        if !CAN_BE_MEMBER || !self.capabilities.parks || update.group.is_some() || !self.takes_update(update)
-        {
-            return false;
-        }
-        // In the old format, the update can be many times as long as in the log.
-        if !self.capabilities.takes_trees && is_tree(update.bytes) {
+        if !self.can_park(update) {
             return false;
         }
         // Two forwarders can name each other's updates, which then wait for a timer. A large mesh forwards little.
         if !update.own && self.mesh_link().is_none() {
             return false;
         }
-        // The peer releases parked updates in the order of their arrival.
-        let last = self.lead.overtakers.back().map(|last| last.place);
-        if last >= Some(place) {
+        // The peer releases parked updates in the order of their arrival, so that must be the order of the log.
+        let last_overtaker = self.lead.last_place();
+        if last_overtaker.is_some_and(|last| last >= place) {
             return false;
         }
+
+        // The peer may have reported named updates since. A surplus name does no harm, so a burst of writes checks them once.
         let names = &mut self.search.waiting;
-        // A surplus name does no harm, so a burst of writes checks the names once.
-        if last.is_none_or(|last| last + 1 < place) {
+        let continues_burst = last_overtaker.is_some_and(|last| last + 1 == place);
+        if !continues_burst {
             names.retain(|name| !self.holdings.known().contains(*name));
         }
-        // A name stands for all earlier updates of its writer, so these leave in their order.
-        let follows_its_writer = names.iter().any(|name| name.replica == update.number.replica);
-        !follows_its_writer
-            && names.len() <= MAX_NAMES
-            && self.lead.cost + parked_cost(update, names) <= MAX_PARKED
+        // A name stands for all earlier updates of its writer, so these must leave in their order.
+        if names.iter().any(|name| name.replica == update.number.replica) {
+            return false;
+        }
+        // The peer refuses a frame with more names, and drops an update for which it has no room.
+        names.len() <= MAX_NAMES && self.lead.cost + parked_cost(update, names) <= MAX_PARKED
+    }
+
+    /// Returns whether the peer can park this update, at the cost that it has in the log.
+    fn can_park(&self, update: &Update<'_>) -> bool {
+        if !CAN_BE_MEMBER || !self.capabilities.parks {
+            return false;
+        }
+        // The frame of a group cannot have names.
+        if update.group.is_some() || !self.takes_update(update) {
+            return false;
+        }
+        // In the old format, the update can be many times as long as in the log.
+        self.capabilities.takes_trees || !is_tree(update.bytes)
     }
 
     /// Forgets the overtakers that the peer has reported, or will have released before the next frame.
     fn trim_lead(&mut self) {
-        while CAN_BE_MEMBER
-            && let Some(first) = self.lead.overtakers.front()
-            && (first.place < self.search.oldest || self.holdings.applied().contains(first.number))
-        {
-            self.lead.cost -= first.cost;
-            self.lead.overtakers.pop_front();
-            if self.lead.overtakers.is_empty() {
-                self.lead.overtakers.shrink_to_fit();
+        while CAN_BE_MEMBER && let Some(first) = self.lead.overtakers.front() {
+            // If all earlier updates have left too, the peer gets them before any further overtaker.
+            let is_released =
+                first.place < self.search.oldest || self.holdings.applied().contains(first.number);
+            if !is_released {
+                return;
             }
+            self.lead.pop_front();
         }
     }
 
@@ -281,17 +279,77 @@ impl Peer {
         !self.awaits_durable(place, update) && !update.is_in(self.holdings.known())
     }
 
+    /// Returns whether this update must not leave yet. After a crash, this node could otherwise use the same rights again (I18).
     fn awaits_durable(&self, place: Position, update: &Update<'_>) -> bool {
         update.own && place >= self.undurable_from
     }
 
+    /// Returns whether the update does not wait, or the peer has missed the time to report it.
     fn is_due(&self, update: &Update<'_>, now: Duration) -> bool {
+        // A member of a mesh reports only if it is asked, so its silence since the last answer means nothing.
         let reported_at = self.mesh_link().map_or(now, |link| link.answered_at);
+        // On a slow link, the report may still be in transit.
         self.relay.is_due(update, reported_at.saturating_sub(self.allowance()))
     }
 }
 
+/// Questions to the peer, and its feedback about the forwarded updates, the *copies*.
+impl Peer {
+    /// Opens a question about the updates of the peer, and returns its id.
+    pub(in crate::proto) fn ask(&mut self) -> u64 {
+        let id = self.holdings.ask();
+        if CAN_BE_MEMBER {
+            // The answer lacks the parked updates. They count as in transit, or each answer would look like a loss.
+            for overtaker in &self.lead.overtakers {
+                self.holdings.sent(Run::of(overtaker.number));
+            }
+        }
+        id
+    }
+
+    /// Advances [`reported`](Self::reported) after a report, and adapts the pace of copies.
+    pub(in crate::proto) fn follow_report(&mut self, log: &Log, now: Duration) {
+        let oldest = self.oldest_unreported(log);
+        let feedback = match self.reported.cmp(&self.cursor) {
+            Ordering::Less => Feedback::InTransit,
+            Ordering::Equal => Feedback::Delivered,
+            // The peer has reported an update that this node has not sent yet.
+            Ordering::Greater => Feedback::OtherSource,
+        };
+        self.relay.adapt(feedback, oldest, now);
+    }
+
+    /// Does the same after a confirmation. The peer reports an update to its sender, so no copy of this node has caused it.
+    pub(in crate::proto) fn follow_confirmation(&mut self, log: &Log, now: Duration) {
+        let before = self.reported;
+        let oldest = self.oldest_unreported(log);
+        let is_supplied = self.reported > before && self.reported >= self.cursor;
+        let feedback = if is_supplied { Feedback::OtherSource } else { Feedback::InTransit };
+        self.relay.adapt(feedback, oldest, now);
+    }
+
+    /// Handles the peer's notice that it has got updates of these writers twice.
+    pub(in crate::proto) fn handle_prune(
+        &mut self,
+        writers: &BTreeSet<ReplicaId>,
+        log: &Log,
+        now: Duration,
+        config: &Config,
+    ) {
+        let oldest = self.oldest_unreported(log);
+        self.relay.prune(writers, now, config);
+        self.relay.adapt(Feedback::Duplicate, oldest, now);
+    }
+
+    /// Returns the time at which this node applied the first update that the peer has not reported.
+    fn oldest_unreported(&mut self, log: &Log) -> Option<Duration> {
+        self.advance_reported(log);
+        log.get(self.reported).map(|(update, _)| update.at)
+    }
+}
+
 impl Search {
+    /// Adds the name of a waiting update. A group needs one for each of its writers.
     fn add_waiting(&mut self, update: &Update<'_>) {
         let Some(group) = update.group else { return self.add_name(update.number) };
         for (writer, numbers) in group.iter() {
@@ -299,10 +357,34 @@ impl Search {
         }
     }
 
+    /// Keeps only the highest name of each writer, because the peer applies the updates of a writer in their order.
     fn add_name(&mut self, name: Dot) {
-        match self.waiting.binary_search_by_key(&name.replica, |other| other.replica) {
-            Ok(at) => self.waiting[at].seq = self.waiting[at].seq.max(name.seq),
-            Err(at) => self.waiting.insert(at, name),
+        match self.waiting.binary_search_by_key(&name.replica, |listed| listed.replica) {
+            Ok(index) => self.waiting[index].seq = self.waiting[index].seq.max(name.seq),
+            Err(index) => self.waiting.insert(index, name),
         }
+    }
+}
+
+impl Lead {
+    fn push(&mut self, overtaker: Overtaker) {
+        debug_assert!(self.last_place() < Some(overtaker.place), "overtakers leave in the order of the log");
+        self.cost += overtaker.cost;
+        debug_assert!(self.cost <= MAX_PARKED, "the peer has room for all overtakers");
+        self.overtakers.push_back(overtaker);
+    }
+
+    fn pop_front(&mut self) {
+        let Some(first) = self.overtakers.pop_front() else { return };
+        self.cost -= first.cost;
+        if self.overtakers.is_empty() {
+            debug_assert_eq!(self.cost, 0, "the cost is the sum over the overtakers");
+            // A host has thousands of links of documents, and most have no overtaker at most times.
+            self.overtakers.shrink_to_fit();
+        }
+    }
+
+    fn last_place(&self) -> Option<Position> {
+        self.overtakers.back().map(|last| last.place)
     }
 }
