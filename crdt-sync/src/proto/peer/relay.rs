@@ -1,5 +1,8 @@
 //! Decides which updates of other writers go to a peer at once, and which wait for its report.
 //!
+//! A forwarded update is a *copy*. A *prune* is the peer's notice that it has got a writer's updates twice. This module only
+//! delays copies and never drops one, so a wrong guess costs time or duplicates, and no data.
+//!
 //! The method is close to Plumtree (Leitão, Pereira and Rodrigues 2007, "Epidemic Broadcast Trees"). A duplicate prunes
 //! a link, and a missing update restores it. The differences:
 //!
@@ -35,17 +38,16 @@ pub(in crate::proto) struct Relay {
     pub(in crate::proto) in_mesh: bool,
     /// The writers whose updates the peer gets from another source.
     pruned: BTreeSet<ReplicaId>,
-    /// The writers whose updates the peer got from this node without reporting a duplicate. The value is the
-    /// time of the last update that was sent because no report had arrived in time.
-    given: BTreeMap<ReplicaId, Option<Duration>>,
-    /// How long an update waits for the peer's report, as of `raised`.
+    /// The writers whose updates the peer got from this node without reporting a duplicate. None of them is in `pruned`.
+    forwarded: BTreeMap<ReplicaId, Route>,
+    /// How long an update waits for the peer's report, as of `raised_at`.
     hold: Duration,
     /// The time when `hold` was last raised.
-    raised: Duration,
-    /// The lowest value of `hold`.
-    least: Duration,
+    raised_at: Duration,
+    /// The lowest value of `hold`, which is `relay_delay`. If it is zero, no update waits.
+    min_hold: Duration,
     /// The writers of which the peer sent duplicates.
-    told: BTreeMap<ReplicaId, Streak>,
+    streaks: BTreeMap<ReplicaId, Streak>,
     pace: Pace,
     /// The start of the connection. Older updates were not delayed for this peer.
     pub(in crate::proto) since: Duration,
@@ -53,23 +55,27 @@ pub(in crate::proto) struct Relay {
     pub(in crate::proto) woken: bool,
 }
 
+/// The way of one writer's updates through this node to the peer.
+#[derive(Debug, Default)]
+struct Route {
+    /// The time at which an overdue update opened the route, while that may only have been a late report. `None` if the
+    /// route is proven, or its first update did not wait.
+    late_copy: Option<Duration>,
+}
+
 /// Limits the copies for a peer that lags. The writers have probably queued the same updates, and copies would delay them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Pace {
+    /// Each copy goes when it is due.
     Free,
     /// The peer must report a window of copies before it gets a larger one. Both numbers count updates.
-    Probing {
-        since: Duration,
-        window: usize,
-        used: usize,
-    },
+    Probing { since: Duration, window: usize, used: usize },
     /// The peer has another source. The pause lasts as long as its lag, and starts again with each sign of that source.
-    Paused {
-        until: Duration,
-    },
+    Paused { until: Duration },
 }
 
 impl Pace {
+    /// Starts a window of this many copies, unless the peer has passed the last one.
     fn probing(window: usize, since: Duration) -> Self {
         if window > LAST_WINDOW { Self::Free } else { Self::Probing { since, window, used: 0 } }
     }
@@ -91,6 +97,7 @@ pub(in crate::proto) enum Feedback {
 /// Consecutive updates of one writer that a peer sent as duplicates.
 #[derive(Debug)]
 struct Streak {
+    /// The arrival of the first duplicate.
     since: Duration,
     /// The number of the last update.
     last: u64,
@@ -98,20 +105,23 @@ struct Streak {
 }
 
 /// The largest number of writers in each set, for one peer.
-const MAX_ORIGINS: usize = 1_024;
+const MAX_WRITERS: usize = 1_024;
 
 /// From this many writers in `pruned` on, a link that forwards almost nothing counts as part of a full mesh.
 /// Updates of unknown writers then wait. If each node has 8 links, a peer needs the updates of every eighth
 /// writer from this node. If unknown writers were treated like the majority, all writers would share one
 /// tree. With 100 nodes, an update would then take 0.29 s instead of less than 0.25 s
 /// (`tests/sim/spread.rs`).
-const MESH_ORIGINS: usize = 8;
+const MESH_WRITERS: usize = 8;
+
+/// A link forwards almost nothing if it has more than this many pruned writers for each forwarded one.
+const MESH_RATIO: usize = 16;
 
 /// Larger updates of unknown writers wait, unless the peer needs most writers from this node. Otherwise the
 /// first update in a mesh of 100 nodes would reach each node 99 times.
 const LARGE: usize = 4 * 1024;
 
-/// If a peer still sends duplicates of a writer this long after a report, it does not stop.
+/// If a peer still sends duplicates of a writer this long after a prune, it does not stop.
 const PATIENCE: Duration = Duration::from_secs(5);
 /// It must also have sent this many in a row.
 const INSISTING: u32 = 3;
@@ -126,16 +136,17 @@ const LAST_WINDOW: usize = 256;
 /// The longest pause without a sign of another source. A dead link to that source ends within about this time.
 const MAX_PAUSE: Duration = Duration::from_secs(10);
 
+/// The decision.
 impl Relay {
     pub(in crate::proto) fn new(now: Duration, config: &Config) -> Self {
         Self {
             in_mesh: false,
             pruned: BTreeSet::new(),
-            given: BTreeMap::new(),
+            forwarded: BTreeMap::new(),
             hold: config.relay_delay,
-            raised: now,
-            least: config.relay_delay,
-            told: BTreeMap::new(),
+            raised_at: now,
+            min_hold: config.relay_delay,
+            streaks: BTreeMap::new(),
             pace: Pace::Free,
             since: now,
             woken: false,
@@ -149,24 +160,30 @@ impl Relay {
 
     /// Returns when to send a waiting update, or `None` if it does not wait.
     pub(in crate::proto) fn due(&self, update: &Update<'_>) -> Option<Duration> {
-        if update.own || self.least.is_zero() {
+        // No other node has an own update sooner.
+        if update.own || self.min_hold.is_zero() {
             return None;
         }
-        // If the peer is only slow to report, one late copy of this writer is enough to learn that.
-        let late = self.given.get(&update.number.replica).copied().flatten();
+        let late_copy = self.forwarded.get(&update.number.replica).and_then(|route| route.late_copy);
         if !self.has_other_source(update) {
-            // A late copy does not prove that the peer needs this node for the writer.
-            return late.and(self.resumes_at());
+            // A late copy does not prove that the peer needs this node for the writer, so the pace still applies.
+            return if late_copy.is_some() { self.resumes_at() } else { None };
         }
-        let since = late.map_or(update.at, |late| late.max(update.at));
-        Some(since.saturating_add(self.hold(update.at))).max(self.resumes_at())
+        // If the peer is only slow to report, one late copy of this writer is enough to learn that. So the updates behind
+        // that copy start their wait again, which leaves time for the prune.
+        let waits_from = late_copy.map_or(update.at, |late_copy| late_copy.max(update.at));
+        let due = waits_from.saturating_add(self.hold(update.at));
+        Some(self.resumes_at().map_or(due, |resumes_at| due.max(resumes_at)))
     }
 
     /// Returns the time before which no waiting update is due.
     pub(in crate::proto) fn resumes_at(&self) -> Option<Duration> {
         match self.pace {
             Pace::Paused { until } => Some(until),
-            Pace::Probing { since, window, used } if used >= window => Some(since.saturating_add(self.least)),
+            // A full window gives the peer time to report. It must not block the link if no report comes.
+            Pace::Probing { since, window, used } if used >= window => {
+                Some(since.saturating_add(self.min_hold))
+            }
             Pace::Probing { .. } | Pace::Free => None,
         }
     }
@@ -175,14 +192,161 @@ impl Relay {
         matches!(self.pace, Pace::Paused { .. })
     }
 
+    /// Returns whether the peer gets the updates of this writer from this node.
+    pub(in crate::proto) fn forwards(&self, writer: ReplicaId) -> bool {
+        self.forwarded.contains_key(&writer)
+    }
+
+    /// Returns whether the peer probably gets this update from another node.
+    fn has_other_source(&self, update: &Update<'_>) -> bool {
+        let writer = &update.number.replica;
+        // A group merges old updates of the log, which have had time to spread.
+        if update.group.is_some() || self.pruned.contains(writer) {
+            return true;
+        }
+        if let Some(route) = self.forwarded.get(writer) {
+            // The updates that waited when the route opened keep waiting. Otherwise one late report would cause a burst.
+            return route.late_copy.is_some_and(|late_copy| update.at < late_copy);
+        }
+
+        // The writer is unknown on this link, so the other writers decide.
+        if update.bytes.len() > LARGE {
+            return self.forwarded.len() <= self.pruned.len();
+        }
+        let forwards_almost_nothing =
+            self.pruned.len() >= MESH_WRITERS && MESH_RATIO * self.forwarded.len() < self.pruned.len();
+        self.in_mesh || forwards_almost_nothing
+    }
+
+    /// Returns how long an update applied at this time waits.
+    fn hold(&self, applied_at: Duration) -> Duration {
+        // The decay is computed on demand, so that an idle link needs no timer.
+        let quiet_periods = applied_at.saturating_sub(self.raised_at).as_secs() / QUIET.as_secs();
+        let halved = self.hold / 2_u32.saturating_pow(u32::try_from(quiet_periods).unwrap_or(u32::MAX));
+        halved.max(self.min_hold)
+    }
+}
+
+/// The routes of the writers.
+impl Relay {
+    /// Learns from an update that was sent to the peer: later updates of its writer go at once.
+    pub(in crate::proto) fn sent(&mut self, update: &Update<'_>) {
+        // These say nothing about routes. An own update is no copy, no other node has the same group, and the peer may lack
+        // an update from before the link only because it was away.
+        if update.own || update.group.is_some() || update.at < self.since {
+            return;
+        }
+        let writer = update.number.replica;
+        // This must come first, because the changes below end the wait.
+        let late_copy = self.due(update);
+        if let Pace::Probing { used, .. } = &mut self.pace {
+            *used += 1;
+        }
+        self.pruned.remove(&writer);
+        let Some(route) = self.forwarded.get_mut(&writer) else {
+            self.make_room();
+            self.forwarded.insert(writer, Route { late_copy });
+            return;
+        };
+        // No report or prune takes twice the wait, so an update after that time proves the route. If the peer reports
+        // duplicates later, its routes have changed. A backlog also has such updates, so the peer must have none.
+        if self.pace == Pace::Free {
+            route.late_copy.take_if(|late_copy| update.at > late_copy.saturating_add(2 * self.hold));
+        }
+    }
+
+    /// Learns that the peer also gets the updates of these writers from another node.
+    pub(in crate::proto) fn prune(&mut self, writers: &BTreeSet<ReplicaId>, now: Duration, config: &Config) {
+        let mut last_late_copy = None;
+        for writer in writers {
+            if let Some(route) = self.forwarded.remove(writer) {
+                last_late_copy = last_late_copy.max(route.late_copy);
+            }
+            self.make_room();
+            self.pruned.insert(*writer);
+        }
+        // A copy that went along with a later update can be pruned before it was due. The wait was then long enough.
+        if let Some(late_copy) = last_late_copy
+            && late_copy <= now
+        {
+            self.raise_hold(late_copy, config);
+        }
+    }
+
+    /// Forwards the updates of a writer at once, unless the peer gets them elsewhere.
+    pub(in crate::proto) fn adopt(&mut self, writer: ReplicaId) {
+        if !self.pruned.contains(&writer) && !self.forwards(writer) {
+            self.make_room();
+            self.forwarded.insert(writer, Route::default());
+        }
+    }
+
+    /// Notes that the peer sent a duplicate. Returns whether it has sent each update of this writer for some time, in
+    /// spite of prunes. It is then the writer itself, or a node without a relay delay, and other nodes can stop instead.
+    pub(in crate::proto) fn insists(&mut self, update: Dot, now: Duration) -> bool {
+        // A peer can name any number of writers (I16), so old streaks make room.
+        if self.streaks.len() >= MAX_WRITERS {
+            self.streaks.retain(|_, streak| now < streak.since.saturating_add(PATIENCE));
+        }
+        let streak = match self.streaks.remove(&update.replica) {
+            Some(Streak { since, last, count }) if update.seq <= last + 1 => {
+                Streak { since, last: update.seq, count: count.saturating_add(1) }
+            }
+            // A skipped update ends the streak. A peer that sends a late copy now and then must not replace the faster source.
+            _ => Streak { since: now, last: update.seq, count: 1 },
+        };
+        // The count alone would include the copies that were in transit before the prune arrived.
+        let insists = streak.count >= INSISTING && now >= streak.since.saturating_add(PATIENCE);
+        if !insists && self.streaks.len() < MAX_WRITERS {
+            self.streaks.insert(update.replica, streak);
+        }
+        insists
+    }
+
+    /// Doubles the wait, because the peer had the update of a late copy, and only its report took longer.
+    fn raise_hold(&mut self, late_copy: Duration, config: &Config) {
+        // The new value lasts for minutes, so it does not exceed `exchange_every`. A longer lag causes a pause instead,
+        // which ends with the lag.
+        let max_hold = config.exchange_every.max(self.min_hold);
+        self.hold = (self.hold(late_copy) * 2).min(max_hold);
+        self.raised_at = late_copy;
+        debug_assert!(self.hold >= self.min_hold, "an update waits for at least `relay_delay`");
+    }
+
+    /// Forgets every second writer if a set is full (I16). Writers that are still active are learned again.
+    fn make_room(&mut self) {
+        if self.pruned.len() < MAX_WRITERS && self.forwarded.len() < MAX_WRITERS {
+            return;
+        }
+        // Both sets shrink, because their ratio decides about unknown writers.
+        let mut keep = false;
+        let mut every_second = || {
+            keep = !keep;
+            keep
+        };
+        self.pruned.retain(|_| every_second());
+        self.forwarded.retain(|_, _| every_second());
+        debug_assert!(self.pruned.len().max(self.forwarded.len()) < MAX_WRITERS, "both sets have room");
+    }
+}
+
+/// The pace of the copies.
+impl Relay {
     /// Learns from a report or a prune. `oldest` is the time of the oldest update that the peer has not reported.
     pub(in crate::proto) fn adapt(&mut self, feedback: Feedback, oldest: Option<Duration>, now: Duration) {
+        // The time before the link does not count, or each peer that returns would seem to be slow.
         let lag = oldest.map_or(Duration::ZERO, |at| now.saturating_sub(at.max(self.since)));
+        if !CAN_BE_MEMBER || lag <= self.min_hold {
+            self.pace = Pace::Free;
+            return;
+        }
         let pause = Pace::Paused { until: now.saturating_add(lag.min(MAX_PAUSE)) };
         self.pace = match (self.pace, feedback) {
-            _ if !CAN_BE_MEMBER || lag <= self.least => Pace::Free,
+            // Another node works off the lag, and further copies would only compete with it.
             (_, Feedback::Duplicate) => pause,
+            // A report of other updates is common. It counts only after a pause or a full window has held copies back.
             (_, Feedback::OtherSource) if self.resumes_at().is_some() => pause,
+            // The peer has taken a whole window without a prune, so it may need this node.
             (Pace::Probing { window, used, .. }, Feedback::Delivered) if used >= window => {
                 Pace::probing(window * GROWTH, now)
             }
@@ -193,128 +357,15 @@ impl Relay {
     /// Lets the updates that an answer shows as overdue start with a small window. Returns `false` during a pause.
     pub(in crate::proto) fn probe(&mut self, now: Duration) -> bool {
         // An answer is never late, so duplicates are no reason for a longer wait.
-        self.hold = self.least;
+        self.hold = self.min_hold;
         let window = match self.pace {
             Pace::Paused { until } if now < until => return false,
+            // Only the report of a full window earns a larger one.
             Pace::Probing { window, .. } => window,
             Pace::Paused { .. } | Pace::Free => 1,
         };
         self.pace = Pace::probing(window, now);
         true
-    }
-
-    /// Returns whether the peer gets the updates of this writer from this node.
-    pub(in crate::proto) fn forwards(&self, writer: ReplicaId) -> bool {
-        self.given.contains_key(&writer)
-    }
-
-    /// Returns whether the peer probably gets this update from another node.
-    fn has_other_source(&self, update: &Update<'_>) -> bool {
-        let id = &update.number.replica;
-        if update.group.is_some() || self.pruned.contains(id) {
-            return true;
-        }
-        if let Some(late) = self.given.get(id) {
-            return late.is_some_and(|late| update.at < late);
-        }
-        if update.bytes.len() > LARGE {
-            return self.given.len() <= self.pruned.len();
-        }
-        self.in_mesh || self.pruned.len() >= MESH_ORIGINS && 16 * self.given.len() < self.pruned.len()
-    }
-
-    /// Returns how long an update applied at this time waits.
-    fn hold(&self, at: Duration) -> Duration {
-        let quiet = at.saturating_sub(self.raised).as_secs() / QUIET.as_secs();
-        let halved = self.hold / 2_u32.saturating_pow(u32::try_from(quiet).unwrap_or(u32::MAX));
-        halved.max(self.least)
-    }
-
-    /// Learns from an update that was sent to the peer. Groups give no information, because no other node has
-    /// the same group.
-    pub(in crate::proto) fn sent(&mut self, update: &Update<'_>) {
-        if update.own || update.group.is_some() || update.at < self.since {
-            return;
-        }
-        let id = update.number.replica;
-        let late = self.due(update);
-        if let Pace::Probing { used, .. } = &mut self.pace {
-            *used += 1;
-        }
-        self.pruned.remove(&id);
-        if let Some(known) = self.given.get_mut(&id) {
-            // Reports do not take this long. If the peer reports duplicates from now on, its routes have
-            // changed.
-            let is_old = |late: &mut Duration| update.at > late.saturating_add(2 * self.hold);
-            // A backlog also has such updates, so only a peer without one proves the route.
-            if self.pace == Pace::Free {
-                known.take_if(is_old);
-            }
-        } else {
-            self.make_room();
-            self.given.insert(id, late);
-        }
-    }
-
-    /// Learns that the peer also gets the updates of these writers from another node.
-    pub(in crate::proto) fn prune(&mut self, origins: &BTreeSet<ReplicaId>, now: Duration, config: &Config) {
-        let mut late = None;
-        for id in origins {
-            late = late.max(self.given.remove(id).flatten());
-            self.make_room();
-            self.pruned.insert(*id);
-        }
-        // A copy that went along with a later update can be pruned before it was due.
-        if let Some(late) = late
-            && late <= now
-        {
-            // The peer had the update, but its report took longer than `hold`. The new value does not exceed
-            // `exchange_every`, because it lasts for minutes. A longer lag causes a pause, which ends with the lag.
-            let most = config.exchange_every.max(self.least);
-            self.hold = (self.hold(late) * 2).min(most);
-            self.raised = late;
-        }
-    }
-
-    /// Forwards the updates of a writer at once, unless the peer gets them elsewhere.
-    pub(in crate::proto) fn adopt(&mut self, writer: ReplicaId) {
-        if !self.pruned.contains(&writer) && !self.forwards(writer) {
-            self.make_room();
-            self.given.insert(writer, None);
-        }
-    }
-
-    /// Notes that the peer sent a duplicate. Returns whether it has sent each update of this writer for some time, in
-    /// spite of reports. It is then the writer itself, or a node without a relay delay, and other nodes can stop instead.
-    ///
-    /// A peer that sends a late copy now and then must not replace the faster source.
-    pub(in crate::proto) fn insists(&mut self, update: Dot, now: Duration) -> bool {
-        if self.told.len() >= MAX_ORIGINS {
-            self.told.retain(|_, streak| now < streak.since.saturating_add(PATIENCE));
-        }
-        let earlier = self.told.remove(&update.replica).filter(|streak| update.seq <= streak.last + 1);
-        let (since, count) =
-            earlier.map_or((now, 1), |streak| (streak.since, streak.count.saturating_add(1)));
-        let insists = count >= INSISTING && now >= since.saturating_add(PATIENCE);
-        if !insists && self.told.len() < MAX_ORIGINS {
-            self.told.insert(update.replica, Streak { since, last: update.seq, count });
-        }
-        insists
-    }
-
-    /// Forgets every second writer if a set is full. The sets keep their ratio, which decides about unknown
-    /// writers. Writers that are still active are learned again.
-    fn make_room(&mut self) {
-        if self.pruned.len() < MAX_ORIGINS && self.given.len() < MAX_ORIGINS {
-            return;
-        }
-        let mut keep = false;
-        let mut every_second = || {
-            keep = !keep;
-            keep
-        };
-        self.pruned.retain(|_| every_second());
-        self.given.retain(|_, _| every_second());
     }
 }
 

@@ -185,7 +185,7 @@ fn any_number_of_origins_takes_bounded_memory_and_keeps_the_direction_of_the_lin
         if id % 32 > 0 {
             relay.prune(&[origin(id)].into(), Duration::MAX, &config());
         }
-        assert!(relay.pruned.len() <= MAX_ORIGINS && relay.given.len() <= MAX_ORIGINS);
+        assert!(relay.pruned.len() <= MAX_WRITERS && relay.forwarded.len() <= MAX_WRITERS);
     }
     assert!(waits(&relay, &update(9_999, DELAY)).is_some(), "a recent one is known");
     assert!(waits(&relay, &update(20_000, DELAY)).is_some(), "the peer needs almost nothing from here");
@@ -201,7 +201,7 @@ fn a_peer_that_was_told_and_goes_on_insists() {
     for id in 0..10_000 {
         relay.insists(Dot::new(origin(id), 1), 60 * second);
     }
-    assert!(relay.told.len() <= MAX_ORIGINS);
+    assert!(relay.streaks.len() <= MAX_WRITERS);
 }
 
 #[test]
