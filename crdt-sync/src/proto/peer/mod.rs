@@ -1,4 +1,16 @@
 //! The state of one connection.
+//!
+//! A [`Peer`] holds no updates. All peers share the log, and each has two positions in it: the *cursor* for the updates that
+//! were sent, and `reported` for those that have arrived. If the peer lacks an update that the log cannot supply, it has a *gap*.
+//! It then gets no newer update (I15) until a state transfer has closed the gap.
+//!
+//! | module | part of the connection |
+//! |---|---|
+//! | [`handshake`], [`capabilities`] | the phase, and the facts from the hellos |
+//! | [`known_updates`], [`reports`] | the updates that each side knows the other one to have |
+//! | [`push`], [`relay`] | the choice of the next update |
+//! | [`intake`] | received updates that wait for earlier ones |
+//! | [`queue`] | the small messages that wait to be sent |
 
 pub(in crate::proto) mod anti_entropy;
 pub(in crate::proto) mod capabilities;
@@ -45,58 +57,67 @@ const URGENT: Duration = Duration::from_secs(2);
 /// or a position in the log. It is encoded when the stream can accept it.
 #[derive(Debug)]
 pub(super) struct Peer {
+    // The identity of the peer, and the terms of the connection.
     pub(super) name: String,
     pub(super) role: Role,
+    pub(super) phase: Phase,
+    pub(super) handshake: Handshake,
     pub(super) capabilities: Capabilities,
     /// Set if it is a guest whose changes this host accepts.
     pub(super) checked: Option<Box<CheckedLink>>,
-    pub(super) phase: Phase,
-    pub(super) handshake: Handshake,
-    /// Whether a frame has arrived since the last look for absent members.
-    pub(super) is_heard: bool,
-    /// Updates in the log that it gets by a state transfer: that is cheaper, or they are too large in its format.
-    pub(super) skipped: CausalContext,
-    pub(super) sent_stems: Stems,
-    pub(super) received_stems: Stems,
     /// The limits that the peer has announced.
     pub(super) accepts: PeerLimits,
     /// The size of the largest update that it accepts, in bytes, if it accepts less than this node.
     max_update: Option<usize>,
-    /// The update that is too large for the peer. All later updates in the log wait for a state transfer.
-    pub(super) too_large: Option<TooLarge>,
-    /// The part of a state transfer that is too large for the peer.
-    pub(super) stuck: Option<TooLarge>,
-    pub(super) parts: Parts,
+
+    // The knowledge of each side about the other one.
     /// The updates that the peer has.
     pub(super) holdings: Holdings,
+    /// The updates that the peer knows to be on this node.
     pub(super) reports: Reports,
-    /// The peer has every update in the log before this position.
+    /// The peer has reported every update in the log before this position.
+    pub(super) reported: Position,
+    /// Whether the last digest of the peer said that it has parts of incomplete updates.
+    pub(super) partial: bool,
+
+    // Push.
+    /// Every update in the log before this position is at the peer, or on its way there.
     pub(super) cursor: Position,
     /// Decides which of the later updates wait, because the peer may get them from another node.
     pub(super) relay: Relay,
     search: Search,
     lead: Lead,
-    pub(super) intake: Intake,
-    pub(super) rewinds: Rewinds,
-    /// Whether it has said that it is in a mesh.
-    pub(super) is_in_mesh: bool,
-    /// Set while this node is, too.
-    pub(super) mesh: Option<Box<MeshLink>>,
     /// Own updates from this position on wait until they are durable.
     undurable_from: Position,
-    /// The value of the state's `claims` at the last computation of `gap`.
-    pub(super) claims_seen: Option<u64>,
+
+    // Updates that push cannot deliver.
     /// Whether the peer lacks an update that the log does not have, or has only in a form that the peer does
     /// not accept.
     pub(super) gap: bool,
-    /// The peer has reported every update in the log before this position.
-    pub(super) reported: Position,
-    /// Whether the last digest of the peer said that it has parts of incomplete updates.
-    pub(super) partial: bool,
-    /// Changes of large member lists gather until this time.
-    pub(super) gathers_until: Option<Duration>,
+    /// The value of the state's `claims` when [`refresh_gap`](Self::refresh_gap) last found no lost update missing.
+    claims_seen: Option<u64>,
+    /// Updates in the log that it gets by a state transfer: that is cheaper, or they are too large in its format.
+    pub(super) skipped: CausalContext,
+    /// The update that is too large for the peer. All later updates in the log wait for a state transfer.
+    pub(super) too_large: Option<TooLarge>,
+    /// The part of a state transfer that is too large for the peer.
+    pub(super) stuck: Option<TooLarge>,
+    pub(super) transfers: Transfers,
+
+    // The stream, in both directions.
+    pub(super) queue: Queue,
+    /// The long frames that are being sent and received in parts.
+    pub(super) parts: Parts,
+    /// Bytes of recent updates that later frames need not repeat.
+    pub(super) sent_stems: Stems,
+    pub(super) received_stems: Stems,
+    pub(super) intake: Intake,
+    pub(super) rewinds: Rewinds,
+    pub(super) meter: Meter,
     /// Set if the driver measures the link.
     pub(super) activity: Option<Arc<Activity>>,
+
+    // A link that is shared with other documents.
     /// Whether other documents share the link, and datagrams travel on its stream.
     pub(super) is_substream: bool,
     /// Set for a substream from a digest or an offer until the next input. It gets no repeats, because those of thousands of
@@ -104,9 +125,16 @@ pub(super) struct Peer {
     pub(super) owes_answer: bool,
     /// A caller on either side waits for this document until then.
     pub(super) urgent_until: Duration,
-    pub(super) meter: Meter,
-    pub(super) queue: Queue,
-    pub(super) transfers: Transfers,
+
+    // The peer as a member of the cluster.
+    /// Whether a frame has arrived since the last look for absent members.
+    pub(super) is_heard: bool,
+    /// Changes of large member lists gather until this time.
+    pub(super) gathers_until: Option<Duration>,
+    /// Whether it has said that it is in a mesh.
+    pub(super) is_in_mesh: bool,
+    /// Set while this node is, too.
+    pub(super) mesh: Option<Box<MeshLink>>,
     pub(super) share: Share,
 }
 
@@ -185,6 +213,7 @@ pub(super) struct Transfers {
 }
 
 impl Peer {
+    /// Returns a peer that must send its hello before `deadline`. `cursor` is the start of the log.
     pub(super) fn new(
         name: &str,
         role: Role,
@@ -196,42 +225,43 @@ impl Peer {
         Self {
             name: name.to_owned(),
             role,
-            capabilities: Capabilities::before_hello(),
-            checked: None,
             phase: Phase::Greeting { deadline, unchecked_hello: None },
-            skipped: CausalContext::default(),
-            sent_stems: Stems::default(),
-            received_stems: Stems::default(),
+            // The hello of the peer replaces this guess.
             accepts: handshake.told_limits(),
             handshake,
+            capabilities: Capabilities::before_hello(),
+            checked: None,
             max_update: None,
-            too_large: None,
-            stuck: None,
-            parts: Parts::default(),
             holdings: Holdings::default(),
             reports: Reports::default(),
-            is_heard: false,
+            reported: cursor,
+            partial: false,
             cursor,
             relay,
             search: Search::default(),
             lead: Lead::default(),
+            undurable_from: Position::MAX,
+            gap: false,
+            claims_seen: None,
+            skipped: CausalContext::default(),
+            too_large: None,
+            stuck: None,
+            transfers: Transfers::default(),
+            queue: Queue::with_hello(),
+            parts: Parts::default(),
+            sent_stems: Stems::default(),
+            received_stems: Stems::default(),
             intake: Intake::open(),
             rewinds: Rewinds::default(),
-            is_in_mesh: false,
-            mesh: None,
-            undurable_from: Position::MAX,
-            claims_seen: None,
-            gap: false,
-            reported: cursor,
-            partial: false,
-            gathers_until: None,
+            meter: Meter::default(),
             activity: None,
             is_substream: false,
             owes_answer: false,
             urgent_until: Duration::ZERO,
-            meter: Meter::default(),
-            queue: Queue::with_hello(),
-            transfers: Transfers::default(),
+            is_heard: false,
+            gathers_until: None,
+            is_in_mesh: false,
+            mesh: None,
             share: Share::default(),
         }
     }
@@ -250,11 +280,11 @@ impl Peer {
         self.role == Role::Member
     }
 
-    /// Sets the limits that the peer has announced. This node itself accepts updates of `own` bytes.
-    pub(super) fn set_limits(&mut self, accepts: PeerLimits, own: usize) {
+    /// Sets the limits that the peer has announced. This node itself accepts updates of `own_max_update` bytes.
+    pub(super) fn set_limits(&mut self, accepts: PeerLimits, own_max_update: usize) {
         self.accepts = accepts;
-        let theirs = usize::try_from(accepts.update_bytes).unwrap_or(usize::MAX);
-        self.max_update = (theirs < own).then_some(theirs);
+        let max_update = usize::try_from(accepts.update_bytes).unwrap_or(usize::MAX);
+        self.max_update = (max_update < own_max_update).then_some(max_update);
     }
 
     /// Returns whether the log may contain updates that the peer does not accept, besides the skipped ones.
@@ -270,11 +300,12 @@ impl Peer {
     /// Returns whether the peer accepts the update as it is in the log. Other updates reach it by a state
     /// transfer.
     pub(super) fn takes_update(&self, update: &Update<'_>) -> bool {
+        // The frame of a group also has the ids of its updates.
         let size = if update.group.is_some() { update.cost() } else { update.bytes.len() };
+        let fits = self.max_update.is_none_or(|max_update| size <= max_update);
+        let is_readable = update.group.is_none() || self.capabilities.takes_groups;
         let is_skipped = !self.skipped.is_empty() && update.is_in(&self.skipped);
-        (update.group.is_none() || self.capabilities.takes_groups)
-            && self.max_update.is_none_or(|most| size <= most)
-            && !is_skipped
+        is_readable && fits && !is_skipped
     }
 
     /// Lets the vectors of this peer share memory with the vector of this node, if they have its packed updates.
@@ -286,16 +317,21 @@ impl Peer {
     /// Returns whether this node needs a state transfer from the peer. `applied` is the set of updates that
     /// this node has applied.
     pub(super) fn wants_transfer(&self, applied: &CausalContext) -> bool {
-        let lacks = |offered: &CausalContext| !applied.is_superset(offered);
-        let is_donor = self.is_live() && self.role != Role::Reader;
-        is_donor && (self.transfers.diverged || self.transfers.offered.as_ref().is_some_and(lacks))
+        // The state of a reader could bring the writes that this node refuses as updates.
+        if !self.is_live() || self.role == Role::Reader {
+            return false;
+        }
+        self.transfers.diverged
+            || self.transfers.offered.as_ref().is_some_and(|offered| !applied.is_superset(offered))
     }
 
     /// Compares the whole log with the peer's vector again, after a loss.
     pub(super) fn rewind(&mut self, start: Position) {
         self.cursor = start;
+        // The lost frame can have had a stem, on which later frames must not build.
         self.sent_stems.forget();
         self.search = Search::default();
+        // The log may have dropped a lost update since, so the gap needs a new check.
         self.claims_seen = None;
     }
 
@@ -318,39 +354,55 @@ impl Peer {
     /// The peer has everything before its cursor. If the log drops those updates, no gap appears. Only
     /// updates that were never in the log can open one. These are counted by `claims`.
     pub(super) fn refresh_gap(&mut self, log: &Log, lost: &CausalContext, claims: u64) {
-        let overtaken = self.cursor < log.start();
-        if !(self.gap || overtaken || self.claims_seen != Some(claims)) {
+        if !self.gap && !self.may_have_new_gap(log, claims) {
             return;
         }
         self.gap = !self.holdings.known().is_superset(lost);
         if !self.gap {
+            // The peer has all updates that the log has dropped, so push can continue at its start.
             self.cursor = self.cursor.max(log.start());
             self.claims_seen = Some(claims);
             self.skip_known(log);
         }
     }
 
+    /// Returns whether the log has dropped updates behind the cursor, or a state transfer has brought updates past the log.
+    fn may_have_new_gap(&self, log: &Log, claims: u64) -> bool {
+        self.cursor < log.start() || self.claims_seen != Some(claims)
+    }
+
     /// Moves the cursor to the first update that the peer lacks. If the peer does not accept that update, it
     /// is a gap.
     fn skip_known<'a>(&mut self, log: &'a Log) -> Option<(Range<Position>, Update<'a>)> {
-        let known = self.holdings.known();
         while let Some((update, end)) = log.get(self.cursor) {
-            if !update.is_in(known) {
-                self.gap = !self.takes_update(&update);
-                if self.gap && update.group.is_none() && !update.is_in(&self.skipped) {
-                    let (number, size) = (Some(update.number), update.bytes.len());
-                    if self.too_large.is_none_or(|known| known.update != number) {
-                        self.too_large = Some(TooLarge { update: number, size, is_told: false });
-                    }
-                }
-                return (!self.gap).then_some((self.cursor..end, update));
+            if update.is_in(self.holdings.known()) {
+                self.cursor = end;
+                continue;
             }
-            self.cursor = end;
+            self.gap = !self.takes_update(&update);
+            if self.gap {
+                self.note_too_large(&update);
+                return None;
+            }
+            return Some((self.cursor..end, update));
         }
         None
     }
 
-    /// Notes that these updates were sent to the peer.
+    /// Prepares the warning about an update that the peer does not accept, if its size is the reason.
+    fn note_too_large(&mut self, update: &Update<'_>) {
+        // This node has chosen to merge or to skip these, so the application has nothing to correct.
+        if update.group.is_some() || update.is_in(&self.skipped) {
+            return;
+        }
+        // Each poll finds the same update again, and must not repeat its warning.
+        let number = Some(update.number);
+        if self.too_large.is_none_or(|noted| noted.update != number) {
+            self.too_large = Some(TooLarge { update: number, size: update.bytes.len(), is_told: false });
+        }
+    }
+
+    /// Notes that these updates were sent to the peer. It then knows that this node has them, and needs no report.
     pub(super) fn sent(&mut self, run: Run) {
         self.holdings.sent(run);
         self.reports.add_run(run);
@@ -370,9 +422,11 @@ impl Peer {
                 self.queue.has(Message::Hello) || self.queue.has(Message::Shape) || self.reports_early()
             }
             Phase::Live { .. } => {
-                let may_have_gap = self.cursor < log.start() || self.claims_seen != Some(claims);
-                let waits = !self.queue.is_empty() || self.parts.is_sending();
-                waits || may_have_gap || !matches!(self.next(log, now, is_stopping), Next::Nothing)
+                let has_frame = !self.queue.is_empty() || self.parts.is_sending();
+                // `next` needs a fresh gap. If that is in doubt, the poll for a frame finds out.
+                has_frame
+                    || self.may_have_new_gap(log, claims)
+                    || !matches!(self.next(log, now, is_stopping), Next::Nothing)
             }
         }
     }
@@ -381,7 +435,9 @@ impl Peer {
     pub(super) fn advance_reported(&mut self, log: &Log) {
         self.reported = self.reported.max(log.start());
         let applied = self.holdings.applied();
-        while let Some((_, end)) = log.get(self.reported).filter(|(update, _)| update.is_in(applied)) {
+        while let Some((update, end)) = log.get(self.reported)
+            && update.is_in(applied)
+        {
             self.reported = end;
         }
     }
