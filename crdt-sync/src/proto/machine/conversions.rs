@@ -4,6 +4,7 @@ use crdt_core::json::Conversion;
 use crdt_core::{Delta, Dot, Json};
 
 use super::Machine;
+use super::write::EditKind;
 use crate::proto::document::Typed;
 use crate::proto::error::UpdateError;
 use crate::proto::time::Now;
@@ -26,6 +27,6 @@ impl Machine<Typed<Json>> {
     fn write_part(&mut self, now: Now, delta: Delta<Json>) -> Result<Option<Dot>, UpdateError> {
         self.any_mut().begin_write(now)?;
         self.state.doc_mut().stage_delta(delta);
-        self.any_mut().finish_edit(Vec::new(), false, now)
+        self.any_mut().finish_edit(Vec::new(), EditKind::Ordinary, now)
     }
 }

@@ -6,6 +6,7 @@ use crdt_core::codec::{InitialError, Migrations, Wire};
 use crdt_core::{Delta, Fork, UndoLog};
 
 use super::Machine;
+use super::write::EditKind;
 use crate::proto::config::CAN_BE_MEMBER;
 use crate::proto::document::{Document, Typed};
 use crate::proto::error::{TryUpdateError, UpdateError};
@@ -77,7 +78,7 @@ impl<T: Wire> Machine<Typed<T>> {
         self.state.doc_mut().stage_delta(delta);
         let this = self.any_mut();
         this.state.observe(now, &this.config);
-        let update = this.finish_edit(Vec::new(), true, now)?;
+        let update = this.finish_edit(Vec::new(), EditKind::Restoring, now)?;
         Ok(Written::new((), self.any().token(), update))
     }
 }
@@ -96,7 +97,7 @@ impl Machine {
         let doc: &mut dyn Document = self.state.doc_mut();
         if (repair.stage)(doc, &repair.names)
             && self.begin_write(now).is_ok()
-            && let Ok(Some(update)) = self.finish_edit(Vec::new(), true, now)
+            && let Ok(Some(update)) = self.finish_edit(Vec::new(), EditKind::Restoring, now)
         {
             self.tell(Event::MigrationRepaired { update });
         }

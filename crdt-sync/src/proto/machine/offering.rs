@@ -7,6 +7,7 @@ use crdt_core::codec::{DecodeError, Limits, Wire};
 use rand::Rng;
 
 use super::Machine;
+use super::write::EditKind;
 use crate::proto::checked::{Answer, GroupRoom, GuestKey, MAX_UNANSWERED};
 use crate::proto::document::Typed;
 use crate::proto::error::{PeerError, UpdateError};
@@ -77,7 +78,7 @@ impl Machine {
         self.begin_write(now)?;
         let staged = self.state.doc_mut().stage(change, &Limits::TRUSTED);
         staged.map_err(|error| UpdateError::Unencodable { reason: error.to_string() })?;
-        self.finish_edit(Vec::new(), true, now).map(drop)
+        self.finish_edit(Vec::new(), EditKind::Restoring, now).map(drop)
     }
 
     pub(crate) fn is_checked_at(&self, peer: PeerId) -> bool {

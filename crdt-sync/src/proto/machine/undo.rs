@@ -4,6 +4,7 @@ use crdt_core::codec::Wire;
 use crdt_core::{Delta, Dot, ReplicaId, UndoLog, UndoStep};
 
 use super::Machine;
+use super::write::EditKind;
 use crate::proto::document::Typed;
 use crate::proto::error::UpdateError;
 use crate::proto::time::Now;
@@ -16,7 +17,8 @@ impl<T: Wire> Machine<Typed<T>> {
         log: &mut UndoLog<T>,
         edit: impl FnOnce(T::Editor<'_>) -> R,
     ) -> Result<Written<R>, UpdateError> {
-        let (mut edit, mut value) = (Some(edit), None);
+        let mut edit = Some(edit);
+        let mut value = None;
         let (step, update) = self.write_step(now, false, &mut |editor| {
             value = edit.take().map(|edit| edit(editor));
             true
@@ -75,7 +77,8 @@ impl<T: Wire> Machine<Typed<T>> {
     ) -> Result<(UndoStep<T>, Option<Dot>), UpdateError> {
         self.assume_order(true);
         let mut step = None;
-        let update = self.write(now, None, is_undo, edit, &mut |delta, doc| {
+        let kind = if is_undo { EditKind::Restoring } else { EditKind::Ordinary };
+        let update = self.write(now, None, kind, edit, &mut |delta, doc| {
             step = Some(UndoStep::new(doc, delta));
             true
         })?;

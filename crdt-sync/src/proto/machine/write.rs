@@ -1,4 +1,13 @@
-//! Writes of this node, also those that a rule can refuse or the user can undo.
+//! Writes of this node.
+//!
+//! Each write has three steps:
+//!
+//! 1. [`begin_write`](Machine::begin_write) makes sure that the node may write, and has a replica id.
+//! 2. The closure of the application *stages* a delta beside the document. A *rule* can still refuse that delta.
+//! 3. [`finish_edit`](Machine::finish_edit) commits it: the delta gets the next update id, is merged, and enters the log.
+//!
+//! Only the last step changes the document (I6). So if the closure, the rule or the encoding fails, nothing is written, and the
+//! update ids get no gap. A write waits neither for a peer nor for the store (I18), which both read the log later.
 
 use std::convert::Infallible;
 
@@ -6,15 +15,17 @@ use crdt_core::codec::Wire;
 use crdt_core::guest::Ledger;
 use crdt_core::{Delta, Doc, Dot, Journal, Observed, Offered, ReplicaId};
 use rand::Rng;
+use rand::rngs::ChaCha12Rng;
 
 use super::Machine;
 use super::escrow::InheritedRights;
+use super::offering::Offering;
 use crate::proto::checked::GuestKey;
 use crate::proto::config::CAN_BE_MEMBER;
 use crate::proto::document::{Drawn, Typed};
 use crate::proto::error::{TryUpdateError, UpdateError};
 use crate::proto::event::Event;
-use crate::proto::peer::{Peer, Role};
+use crate::proto::peer::Role;
 use crate::proto::state::Writer;
 use crate::proto::time::Now;
 use crate::proto::token::Written;
@@ -22,7 +33,18 @@ use crate::proto::token::Written;
 /// The highest value of `max_update_bytes`.
 const MAX_RESTORED_BYTES: usize = 1 << 30;
 
+/// The origin of the data in an edit, which decides its size limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum EditKind {
+    /// The application can divide the edit, so it must fit into `max_update_bytes`.
+    Ordinary,
+    /// An undo or an import brings back data that can be more than one update may add. Peers then get it by a state
+    /// transfer (I13).
+    Restoring,
+}
+
 impl<T: Wire> Machine<Typed<T>> {
+    /// Writes the change of a closure. With `observed`, the edit supersedes only the entries that this earlier read saw.
     pub(crate) fn update<R>(
         &mut self,
         now: Now,
@@ -36,6 +58,7 @@ impl<T: Wire> Machine<Typed<T>> {
         })
     }
 
+    /// Does the same, unless the closure fails.
     pub(crate) fn try_update<R, E>(
         &mut self,
         now: Now,
@@ -46,6 +69,7 @@ impl<T: Wire> Machine<Typed<T>> {
         self.write_if(now, observed, edit, |_, _| Ok(()))
     }
 
+    /// Does the same, unless the closure fails or the rule refuses the change.
     pub(crate) fn try_update_if<R, E>(
         &mut self,
         now: Now,
@@ -58,13 +82,16 @@ impl<T: Wire> Machine<Typed<T>> {
         self.write_if(now, observed, edit, |delta, doc| rule(&doc.offered(delta), doc))
     }
 
+    /// Writes the initial content of a new document.
     pub(crate) fn initialize(&mut self, now: Now, content: Delta<T>) -> Result<Written<()>, UpdateError> {
         self.any_mut().begin_write(now)?;
-        self.state.writing().0.stage_initial(content);
-        let update = self.any_mut().finish_edit(Vec::new(), false, now)?;
+        let (doc, _) = self.state.writing();
+        doc.stage_initial(content);
+        let update = self.any_mut().finish_edit(Vec::new(), EditKind::Ordinary, now)?;
         Ok(Written::new((), self.any().token(), update))
     }
 
+    /// Does the same, unless the rule refuses the content.
     pub(crate) fn initialize_if<E>(
         &mut self,
         now: Now,
@@ -72,17 +99,20 @@ impl<T: Wire> Machine<Typed<T>> {
         rule: impl FnOnce(&Offered<'_, T>, &Doc<T>) -> Result<(), E>,
     ) -> Result<Written<()>, TryUpdateError<E>> {
         let doc = self.doc();
+        // In any other case nothing is written, so the rule has no change to judge.
         if doc.is_new() && !content.is_empty() {
             rule(&doc.offered(&content), doc).map_err(TryUpdateError::Closure)?;
         }
         Ok(self.initialize(now, content)?)
     }
 
+    /// Returns the changes since the last call. The first call starts the journal, and returns `None`.
     pub(crate) fn take_journal(&mut self) -> Option<Journal<T>> {
         let journal = &mut self.state.doc_mut().journal;
         journal.replace(Box::default()).map(|journal| *journal)
     }
 
+    /// Returns the changes that this watcher has not taken yet.
     #[cfg(feature = "quic")]
     pub(crate) fn take_watched(&mut self, watcher: &crate::proto::document::Watcher) -> Journal<T> {
         self.state.doc_mut().take_watched(watcher)
@@ -95,6 +125,7 @@ impl<T: Wire> Machine<Typed<T>> {
         let has_no_guests = machine.offering.is_none()
             && !machine.has_guest_receipts()
             && machine.state.doc().ledger().is_none_or(Ledger::is_blank);
+        // A fragment has entries of an update without all that precede it, so it lacks the order too.
         let is_ordered = T::NEEDS_ORDER && is_wanted && has_no_guests && !machine.has_old_fragment();
         self.state.doc_mut().assume_order(is_ordered);
     }
@@ -107,9 +138,12 @@ impl<T: Wire> Machine<Typed<T>> {
         edit: impl FnOnce(T::Editor<'_>) -> Result<R, E>,
         rule: impl FnOnce(&Delta<T>, &Doc<T>) -> Result<(), E>,
     ) -> Result<Written<R>, TryUpdateError<E>> {
-        let (mut edit, mut result) = (Some(edit), None);
-        let (mut rule, mut refusal) = (Some(rule), None);
-        let mut edit = |editor: T::Editor<'_>| {
+        // `write` is not generic over the closures. So they become `dyn FnMut`, and their results leave through these variables.
+        let mut edit = Some(edit);
+        let mut result = None;
+        let mut rule = Some(rule);
+        let mut refusal = None;
+        let mut run_edit = |editor: T::Editor<'_>| {
             result = edit.take().map(|edit| edit(editor));
             matches!(result, Some(Ok(_)))
         };
@@ -117,9 +151,12 @@ impl<T: Wire> Machine<Typed<T>> {
             refusal = rule.take().and_then(|rule| rule(delta, doc).err());
             refusal.is_none()
         };
-        let update = self.write(now, observed, false, &mut edit, &mut accepts)?;
+        let update = self.write(now, observed, EditKind::Ordinary, &mut run_edit, &mut accepts)?;
         let result = result.expect("the closure of an edit runs once");
-        let value = refusal.map_or(result, Err).map_err(TryUpdateError::Closure)?;
+        if let Some(refusal) = refusal {
+            return Err(TryUpdateError::Closure(refusal));
+        }
+        let value = result.map_err(TryUpdateError::Closure)?;
         Ok(Written::new(value, self.any().token(), update))
     }
 
@@ -129,22 +166,119 @@ impl<T: Wire> Machine<Typed<T>> {
         &mut self,
         now: Now,
         observed: Option<&Observed>,
-        restores: bool,
+        kind: EditKind,
         edit: &mut dyn FnMut(T::Editor<'_>) -> bool,
         accepts: &mut dyn FnMut(&Delta<T>, &Doc<T>) -> bool,
     ) -> Result<Option<Dot>, UpdateError> {
         self.any_mut().begin_write(now)?;
         let (doc, writer) = self.state.writing();
+        // A failed or refused edit stages an empty delta, which gets no update id below.
         let drawn = doc.edit(writer, observed, edit, accepts);
         // The units of a `Json` stock spread by themselves, so an undo would take back only the share of this node.
-        if restores
+        if kind == EditKind::Restoring
             && T::GAINS_RIGHTS
             && let Some(units) = self.any().units_elsewhere(&drawn)
         {
             self.any_mut().escrow_after_write(drawn, false, now);
             return Err(UpdateError::UnitsElsewhere { units });
         }
-        self.any_mut().finish_edit(drawn, restores, now)
+        self.any_mut().finish_edit(drawn, kind, now)
+    }
+}
+
+impl Machine {
+    /// Prepares a write: checks that the node is not frozen, and ensures that it has a replica id.
+    pub(super) fn begin_write(&mut self, now: Now) -> Result<(), UpdateError> {
+        self.now = now.mono;
+        // The deferred updates of a frozen node must stay the end of its log (I26).
+        if self.state.is_frozen() {
+            return Err(UpdateError::Frozen);
+        }
+        let earlier_id = self.state.replica();
+        self.ready_writer(now);
+        // Peers transfer rights of bounded counters to the announced id, so they must learn a new one.
+        if self.state.replica() != earlier_id {
+            self.announce();
+        }
+        Ok(())
+    }
+
+    /// Commits a staged edit of the application, like [`finish_write`](Self::finish_write).
+    pub(super) fn finish_edit(
+        &mut self,
+        drawn: Vec<Drawn>,
+        kind: EditKind,
+        now: Now,
+    ) -> Result<Option<Dot>, UpdateError> {
+        let max_bytes = match kind {
+            EditKind::Ordinary => self.config.max_update_bytes,
+            EditKind::Restoring => MAX_RESTORED_BYTES,
+        };
+        // This reads the staged delta, which the commit consumes.
+        let needs_store = self.must_store_before_sending();
+        let Some(update) = self.commit(drawn, max_bytes, now)? else { return Ok(None) };
+        if needs_store && let Some(disk) = &mut self.disk {
+            disk.await_durable(self.state.log().end());
+        }
+        // The first edit shows that the application uses the right type, so the store may record that type (I23).
+        if !self.has_edited {
+            self.has_edited = true;
+            self.keep_shape();
+        }
+        Ok(Some(update))
+    }
+
+    /// Commits a staged write that the node makes by itself. `drawn` lists the rights that it used or lacked. Returns the
+    /// update id, or `None` if nothing changed.
+    pub(super) fn finish_write(&mut self, drawn: Vec<Drawn>, now: Now) -> Result<Option<Dot>, UpdateError> {
+        self.commit(drawn, self.config.max_update_bytes, now)
+    }
+
+    /// Ensures that this start has a replica id.
+    pub(super) fn ready_writer(&mut self, now: Now) {
+        let earlier_id = self.state.replica();
+        let new_id = || draw_replica_id(&mut self.rng, self.offering.as_deref_mut());
+        self.state.ready_writer(new_id, now, &self.config);
+        debug_assert!(self.state.replica().is_some(), "the node has a replica id to write with");
+        // The next start can take over the rights of this id only if the store lists it (I22).
+        if self.state.replica() != earlier_id {
+            self.list_ids();
+        }
+        // The state has read the wall clock, and may have found a step back.
+        self.tell_step();
+    }
+
+    /// Merges the staged delta as the next own update, and starts all work that follows a write.
+    fn commit(&mut self, drawn: Vec<Drawn>, max_bytes: usize, now: Now) -> Result<Option<Dot>, UpdateError> {
+        // The host of a checked guest can refuse a change. With an update id, that would leave a permanent gap (I13).
+        if let Some(offering) = &mut self.offering
+            && offering.makes_changes
+        {
+            if let Some(change) = self.state.commit_change(max_bytes, &self.config)? {
+                offering.changes.push_back(change);
+            }
+            return Ok(None);
+        }
+        let written = self.state.commit_edit(now, max_bytes, &self.config);
+        if let Ok(Some(update)) = written {
+            debug_assert!(self.state.applied().contains(update), "the vector has each own update");
+            self.counters.writes += 1;
+            self.note_size(self.state.log().last_size());
+            self.tell(Event::Applied { update, from: None });
+            self.grown(now);
+        }
+        // This also follows an edit that wrote nothing, because a lack of rights makes the node ask its peers for them.
+        self.escrow_after_write(drawn, matches!(written, Ok(Some(_))), now);
+        written
+    }
+
+    /// Returns whether the staged edit has the receipt of a request, and a linked guest could return it as an update (I18).
+    ///
+    /// After a crash, that guest could bring this run of the request back when the receipt of its repeat is gone.
+    fn must_store_before_sending(&self) -> bool {
+        CAN_BE_MEMBER
+            && self.peers.values().any(|peer| peer.role == Role::Guest && peer.checked.is_none())
+            && self.state.doc().has_staged_receipt()
     }
 }
 
@@ -171,91 +305,17 @@ impl Machine {
         }
         resumes
     }
+}
 
-    /// Prepares a write: checks that the node is not frozen, and ensures that it has a replica id.
-    pub(super) fn begin_write(&mut self, now: Now) -> Result<(), UpdateError> {
-        self.now = now.mono;
-        if self.state.is_frozen() {
-            return Err(UpdateError::Frozen);
-        }
-        let before = self.state.replica();
-        self.ready_writer(now);
-        if self.state.replica() != before {
-            self.announce();
-        }
-        Ok(())
+/// Returns a new random replica id (I7).
+fn draw_replica_id(rng: &mut ChaCha12Rng, offering: Option<&mut Offering>) -> ReplicaId {
+    // A guest derives its id from a secret key. Its host can then check that the guest writes only its own dots.
+    if let Some(offering) = offering {
+        let key = offering.key.insert(GuestKey([0; 32]));
+        rng.fill_bytes(&mut key.0);
+        return key.id();
     }
-
-    /// Commits a staged edit of the application, like [`finish_write`](Self::finish_write).
-    ///
-    /// An undo or an import *restores* data, which can be more than one update may add. Peers then get it by a state
-    /// transfer (I13).
-    pub(super) fn finish_edit(
-        &mut self,
-        drawn: Vec<Drawn>,
-        restores: bool,
-        now: Now,
-    ) -> Result<Option<Dot>, UpdateError> {
-        let max_bytes = if restores { MAX_RESTORED_BYTES } else { self.config.max_update_bytes };
-        // After a crash, a guest could bring this run of a request back when the receipt of its repeat is gone.
-        let returns_updates = |peer: &Peer| peer.role == Role::Guest && peer.checked.is_none();
-        let needs_store = CAN_BE_MEMBER
-            && self.peers.values().any(returns_updates)
-            && self.state.doc().has_staged_receipt();
-        let written = self.commit(drawn, max_bytes, now);
-        if needs_store
-            && matches!(written, Ok(Some(_)))
-            && let Some(disk) = &mut self.disk
-        {
-            disk.await_durable(self.state.log().end());
-        }
-        if !self.has_edited && matches!(written, Ok(Some(_))) {
-            self.has_edited = true;
-            self.keep_shape();
-        }
-        written
-    }
-
-    /// Commits the staged edit. `drawn` lists the rights that it used or lacked. Returns the update id, or
-    /// `None` if nothing changed.
-    pub(super) fn finish_write(&mut self, drawn: Vec<Drawn>, now: Now) -> Result<Option<Dot>, UpdateError> {
-        self.commit(drawn, self.config.max_update_bytes, now)
-    }
-
-    fn commit(&mut self, drawn: Vec<Drawn>, max_bytes: usize, now: Now) -> Result<Option<Dot>, UpdateError> {
-        if let Some(offering) = self.offering.as_mut().filter(|offering| offering.makes_changes) {
-            offering.changes.extend(self.state.commit_change(max_bytes, &self.config)?);
-            return Ok(None);
-        }
-        let written = self.state.commit_edit(now, max_bytes, &self.config);
-        if let Ok(Some(update)) = written {
-            self.counters.writes += 1;
-            self.note_size(self.state.log().last_size());
-            self.tell(Event::Applied { update, from: None });
-            self.grown(now);
-        }
-        self.escrow_after_write(drawn, matches!(written, Ok(Some(_))), now);
-        written
-    }
-
-    /// Ensures that this start has a replica id.
-    pub(super) fn ready_writer(&mut self, now: Now) {
-        let (rng, offering) = (&mut self.rng, &mut self.offering);
-        let mint = || {
-            if let Some(offering) = offering {
-                let key = offering.key.insert(GuestKey([0; 32]));
-                rng.fill_bytes(&mut key.0);
-                return key.id();
-            }
-            let mut id = [0; 16];
-            rng.fill_bytes(&mut id);
-            ReplicaId::from_bytes(id)
-        };
-        let before = self.state.replica();
-        self.state.ready_writer(mint, now, &self.config);
-        if self.state.replica() != before {
-            self.list_ids();
-        }
-        self.tell_step();
-    }
+    let mut id = [0; 16];
+    rng.fill_bytes(&mut id);
+    ReplicaId::from_bytes(id)
 }
