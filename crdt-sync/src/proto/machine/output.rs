@@ -1,7 +1,21 @@
 //! Frames and datagrams for peers.
+//!
+//! The driver asks for a frame when its stream has room, and the machine encodes it only then. So each frame has the latest
+//! state, and a slow peer gets fewer and fuller frames. The frames of a connection leave in this order:
+//!
+//! 1. the hello, and the shape of the type;
+//! 2. the remaining parts of a long frame;
+//! 3. small frames, such as answers and reports;
+//! 4. updates from the log;
+//! 5. the pieces of a state transfer.
+//!
+//! A returned frame counts as delivered. The driver must send it, in this order, or end the connection.
 
 use std::borrow::Cow;
+use std::ops::Range;
 
+use crdt_core::Dot;
+use crdt_core::clock::CausalContext;
 use crdt_core::codec::stem_of;
 
 use super::Machine;
@@ -9,13 +23,14 @@ use crate::proto::config::{CAN_BE_MEMBER, Config};
 use crate::proto::document::{Document, is_tree};
 use crate::proto::event::Event;
 use crate::proto::frame::{Digest, Frame, UpdatesWriter, after, group, is_told_by_short};
-use crate::proto::log::Update;
+use crate::proto::log::{Position, Update};
 use crate::proto::peer::Peer;
 use crate::proto::peer::handshake::Phase;
 use crate::proto::peer::push::Next;
 use crate::proto::peer::queue::{Abort, Compared, DigestKind, Message};
 use crate::proto::peer_id::PeerId;
 use crate::proto::rights::Want;
+use crate::proto::state::State;
 use crate::proto::time::Now;
 use crate::proto::wire::vector::{self, Run};
 
@@ -24,8 +39,11 @@ use crate::proto::wire::vector::{self, Run};
 const OFFERED_RUNS: u64 = 256;
 /// Longer frames are sent in parts, if the peer accepts that. A WebSocket of a host takes no longer messages.
 const WHOLE_FRAME: usize = 4 << 20;
+/// An upper bound for the bytes of a [`Want`] besides its place. The two levels and a length take at most 25 bytes.
+const WANT_OVERHEAD: usize = 32;
 
 impl Machine {
+    /// Returns the next frame for a peer. `budget` is the wanted size in bytes, which a single update can exceed.
     pub(crate) fn poll_transmit(&mut self, peer: PeerId, budget: usize, now: Now) -> Option<Vec<u8>> {
         self.now = now.mono;
         let frame = self.next_frame(peer, budget, now)?;
@@ -33,108 +51,141 @@ impl Machine {
         Some(frame)
     }
 
+    /// Returns the digest for a peer, if an exchange needs one.
+    pub(crate) fn poll_datagram(&mut self, peer: PeerId, now: Now) -> Option<Vec<u8>> {
+        self.now = now.mono;
+        let peer = self.peers.get_mut(&peer)?;
+        // The peer ignores a digest until it has checked the shape of this node.
+        if !peer.is_live() || peer.queue.has(Message::Shape) {
+            return None;
+        }
+        let kind = peer.queue.take_digest()?;
+        // A substream loses no digest, so it needs no further one until the peer has answered.
+        if peer.is_substream && kind == DigestKind::Question {
+            peer.owes_answer = true;
+        }
+        let digest = Digest {
+            answer: kind == DigestKind::Answer,
+            partial: self.state.has_old_fragment(),
+            durable: self.durable() == Some(self.state.applied()),
+            vector: self.state.hash(),
+            fingerprint: self.state.doc().fingerprint(),
+        };
+        self.counters.datagrams_out += 1;
+        Some(digest.encode())
+    }
+
+    pub(crate) fn poll_event(&mut self) -> Option<Event> {
+        self.events.pop()
+    }
+
+    /// Returns the peers that the driver must poll. A needless one costs a poll, but a missing one would stall its link.
     pub(crate) fn ready(&mut self, now: Now) -> Vec<PeerId> {
         self.now = now.mono;
         let undurable_from = self.undurable_from();
         let is_stopping = self.is_stopping();
-        let (log, claims, state) = (self.state.log(), self.state.claims(), &self.state);
-        let (members, roster) = (&self.members, &self.roster);
-        let ready = |(id, peer): (&PeerId, &mut Peer)| {
+        let log = self.state.log();
+        let claims = self.state.claims();
+        let mut ready = Vec::new();
+        for (id, peer) in self.peers.iter_mut() {
+            // A commit of the store can have released own updates since the last poll.
             peer.await_durable(undurable_from);
-            let has_lines = peer.gathers_until.is_none() && (members.waits(*id) || roster.waits(*id));
-            let waits = state.outgoing(*id).is_some() || peer.is_live() && has_lines;
-            (peer.is_ready(log, claims, now.mono, is_stopping) || waits).then_some(*id)
-        };
-        self.peers.iter_mut().filter_map(ready).collect()
+            let has_member_changes =
+                peer.gathers_until.is_none() && (self.members.waits(*id) || self.roster.waits(*id));
+            let has_transfer = self.state.outgoing(*id).is_some();
+            if peer.is_ready(log, claims, now.mono, is_stopping)
+                || has_transfer
+                || peer.is_live() && has_member_changes
+            {
+                ready.push(*id);
+            }
+        }
+        ready
     }
 
+    /// Returns the next frame that the phase of the connection allows, or a part of it.
     fn next_frame(&mut self, id: PeerId, budget: usize, now: Now) -> Option<Vec<u8>> {
         let peer = self.peers.get_mut(&id)?;
         match peer.phase {
             Phase::Failed { .. } => return None,
+            // The hello of the peer can arrive first. It still refuses any other frame before these two.
             _ if peer.queue.take(Message::Hello) => return self.hello(id),
             _ if CAN_BE_MEMBER && peer.queue.take(Message::Shape) => return self.shape_frame(id),
             Phase::Greeting { .. } if peer.reports_early() => return self.report(id),
             Phase::Greeting { .. } => return None,
+            // Otherwise the peer could transfer rights to a replica id that the next start does not know.
             Phase::Live { .. } if self.awaits_listing => return None,
             Phase::Live { .. } => {}
         }
-        let (room, in_parts) =
-            (peer.accepts.frame_bytes().min(self.config.max_frame), peer.capabilities.limits_each_link);
-        let room = if in_parts { room.min(WHOLE_FRAME) } else { room };
-        if let Some(part) = peer.parts.next(budget, room) {
+
+        let takes_parts = peer.capabilities.limits_each_link;
+        let mut max_frame = peer.accepts.frame_bytes().min(self.config.max_frame);
+        if takes_parts {
+            max_frame = max_frame.min(WHOLE_FRAME);
+        }
+        // The peer processes a long frame at its last part, so a frame between the parts would overtake it.
+        if let Some(part) = peer.parts.next(budget, max_frame) {
             return Some(part);
         }
-        let frame = self.whole_frame(id, budget.min(room), now)?;
-        if frame.len() <= room || !in_parts {
+        let frame = self.whole_frame(id, budget.min(max_frame), now)?;
+        if frame.len() <= max_frame || !takes_parts {
             return Some(frame);
         }
         let peer = self.peers.get_mut(&id)?;
         peer.parts.begin(frame);
-        peer.parts.next(budget, room)
+        peer.parts.next(budget, max_frame)
     }
 
+    /// Returns the most urgent frame for a live peer, of any length.
     fn whole_frame(&mut self, id: PeerId, budget: usize, now: Now) -> Option<Vec<u8>> {
         // The roster lists the replica ids of a start before any peer can transfer rights to them.
-        let first = self.roster_frame(id).or_else(|| self.vector_frame(id));
-        let small = first
+        self.roster_frame(id)
+            .or_else(|| self.vector_frame(id))
+            // The peer drops all updates that arrive before the answer to its request to rewind.
             .or_else(|| self.rewind_frame(id))
+            // Small frames precede the data. Otherwise a long backlog would delay them beyond the timers of the peer.
             .or_else(|| self.control(id))
             .or_else(|| self.mesh_frame(id))
-            .or_else(|| self.members_frame(id));
-        let small = small.or_else(|| self.changes_frame(id));
-        let small = if CAN_BE_MEMBER { small.or_else(|| self.answers_frame(id)) } else { small };
-        small.or_else(|| self.updates(id, budget)).or_else(|| self.next_piece(id, budget, now))
+            .or_else(|| self.members_frame(id))
+            .or_else(|| self.changes_frame(id))
+            .or_else(|| if CAN_BE_MEMBER { self.answers_frame(id) } else { None })
+            .or_else(|| self.updates(id, budget))
+            .or_else(|| self.next_piece(id, budget, now))
     }
 
     /// Returns the next small frame. The most urgent ones come first.
     fn control(&mut self, id: PeerId) -> Option<Vec<u8>> {
         self.follow_with_store(id);
         let peer = self.peers.get_mut(&id)?;
-        let queue = &mut peer.queue;
-        if peer.handshake.owes_vector() && queue.has_answer() {
-            // The answer names all updates, even if the request for the vector was lost.
-            peer.handshake.vector_sent();
-            queue.add(Message::Durable);
+        if let Some(answer) = answer_frame(peer, &mut self.state) {
+            return Some(answer);
         }
-        let all =
-            queue.answer_all.take().or_else(|| queue.answer.take_if(|_| !peer.capabilities.limits_each_link));
-        let frame = if let Some(id) = all {
-            peer.reports.restart_from(self.state.held().as_ref().clone());
-            queue.answer = None;
-            queue.cancel(Message::Applied);
-            Frame::Vector { id, updates: self.state.held().as_ref().clone() }
-        } else if let Some(id) = queue.answer.take() {
-            let updates = self.state.missing(peer.reports.told());
-            peer.reports.add(&updates);
-            queue.cancel(Message::Applied);
-            Frame::News { id, hash: self.state.held_hash(), updates }
-        } else if queue.take(Message::Limits) {
+        let queue = &mut peer.queue;
+        let frame = if queue.take(Message::Limits) {
             Frame::Limits(self.config.accepts())
         } else if let Some(Abort { transfer, reason }) = queue.abort.take() {
             Frame::Abort { id: transfer, reason }
         } else if queue.take(Message::Writer)
-            && let Some(id) = self.state.replica()
+            && let Some(writer) = self.state.replica()
         {
-            Frame::Writer { id, leaving: self.escrow.is_leaving() }
+            // This precedes the request for rights, because the peer needs the id to which it transfers them.
+            Frame::Writer { id: writer, leaving: self.escrow.is_leaving() }
         } else if !queue.save.is_empty() {
             Frame::Save(std::mem::take(&mut queue.save))
         } else if !queue.wants.is_empty() {
             return Some(want_frame(&mut queue.wants, &self.config));
-        } else if let Some(id) = queue.request.take() {
-            let mut context = self.state.doc().context();
-            context.union_with(&self.state.doc().pending_dots());
-            if !peer.capabilities.limits_each_link {
-                context = vector::shortened(context, peer.accepts.replicas, peer.accepts.runs);
-            }
-            self.receiver.requested(id, &context);
-            Frame::Request { id, context }
+        } else if let Some(transfer) = queue.request.take() {
+            let context = context_for_request(peer, self.state.doc());
+            self.receiver.requested(transfer, &context);
+            Frame::Request { id: transfer, context }
         } else if let Some(Compared { transfer, index, spans }) = queue.compared.take() {
             Frame::Compared { id: transfer, index, spans }
         } else if queue.take(Message::AskAll) {
+            // A second question would replace this one, and its whole vector would be ignored.
             queue.cancel(Message::Ask);
             Frame::All { id: peer.ask() }
         } else if queue.take(Message::Ask) {
+            // The question opens only now, because its answer must name exactly the updates that have left before it.
             Frame::Ask { id: peer.ask() }
         } else if !queue.prune.is_empty() {
             Frame::Prune(std::mem::take(&mut queue.prune))
@@ -157,115 +208,208 @@ impl Machine {
         let undurable_from = self.undurable_from();
         let is_stopping = self.is_stopping();
         let peer = self.peers.get_mut(&id)?;
+        // With only a sample of its vector, the peer would seem to lack almost everything.
         if peer.vector_follows() || !peer.capabilities.takes_updates {
             return None;
         }
-        let (log, ids) = (self.state.log(), self.state.held());
+        let log = self.state.log();
+        let held = self.state.held();
         peer.await_durable(undurable_from);
         peer.refresh_gap(log, self.state.lost(), self.state.claims());
-        let budget = budget.min(self.config.batch_bytes).min(self.config.max_frame);
-        let mut frame = UpdatesWriter::new();
-        let mut run = None;
-        let mut stem = None;
-        let mut names = Vec::new();
-        let mut head = Vec::new();
-        while stem.is_none() {
+
+        let mut frame = UpdatesFrame::new(budget.min(self.config.batch_bytes).min(self.config.max_frame));
+        while !frame.is_closed() {
             let (place, update) = match peer.next(log, self.now, is_stopping) {
                 Next::Send(place, update) => (place, update),
-                Next::NeedsTransfer if frame.count() == 0 => {
+                Next::NeedsTransfer if frame.is_empty() => {
                     self.tell_too_large(id);
                     self.offer(id);
                     return self.control(id);
                 }
+                // The updates before a gap leave first, and the next poll finds the gap again.
                 Next::NeedsTransfer | Next::Nothing => break,
             };
             let Some(bytes) = bytes_for(peer, &update, self.state.doc()) else {
+                // The update becomes a gap, so no later one passes it (I15).
                 update.add_to(&mut peer.skipped);
                 continue;
             };
-            let (update, range) = (Update { bytes: &bytes, ..update }, stem_of(&bytes));
-            // A group or an update with a stem has its own frame, and all updates of a frame have the same names.
-            let has_other_names = CAN_BE_MEMBER && peer.names(place.start) != names;
-            if frame.count() > 0 && (update.group.is_some() || range.is_some() || has_other_names) {
-                break;
-            }
+            let update = Update { bytes: &bytes, ..update };
+            // A group, which is several updates merged into one, has its own frame.
             if let Some(numbers) = update.group {
+                if !frame.is_empty() {
+                    break;
+                }
                 peer.pass(place, &update);
                 peer.sent_group(numbers);
                 peer.transfers.caught_up(peer.cursor);
                 self.counters.sent += numbers.len();
                 return Some(group::encode(numbers, update.bytes));
             }
-            let is_told = |id| is_told_by_short(id, peer.holdings.applied(), ids);
-            if has_other_names {
-                names = peer.names(place.start).to_vec();
-                head = after::head(&names, is_told);
-            }
-            if !frame.push(&update, budget.saturating_sub(head.len()), is_told) {
+            if !frame.add(peer, place, &update, held) {
                 break;
             }
-            peer.pass(place, &update);
-            if names.is_empty() && peer.has_waiting_updates() {
-                // The next search must not take this update for a waiting one.
-                peer.sent(Run::of(update.number));
-            } else if let Some(ended) = Run::extend(&mut run, update.number) {
-                peer.sent(ended);
-            }
-            stem = range.map(|ranges| (bytes.len(), ranges));
         }
-        run.into_iter().for_each(|run| peer.sent(run));
         peer.transfers.caught_up(peer.cursor);
-        self.counters.sent += frame.count();
-        let mut frame = (frame.count() > 0).then(|| frame.finish())?;
-        if let Some((len, ranges)) = stem {
-            let start = frame.len() - len;
-            frame =
-                peer.sent_stems.shorten(frame, ranges.map(|range| start + range.start..start + range.end));
+        self.counters.sent += frame.writer.count();
+        frame.finish(peer)
+    }
+}
+
+/// A frame of updates for one peer, under construction.
+struct UpdatesFrame {
+    writer: UpdatesWriter,
+    budget: usize,
+    /// The last consecutive updates of one writer. The peer's sets get them in one step, which is cheaper than one by one.
+    open_run: Option<Run>,
+    /// The earlier updates that the peer must have before those of this frame.
+    names: Vec<Dot>,
+    /// The encoded names, which precede the updates.
+    head: Vec<u8>,
+    stem: Option<Stem>,
+}
+
+/// The long path in the only update of a frame. The frame can leave it out if an earlier one had it.
+struct Stem {
+    update_len: usize,
+    /// The places of the path in the bytes of the update.
+    ranges: [Range<usize>; 2],
+}
+
+impl UpdatesFrame {
+    fn new(budget: usize) -> Self {
+        let writer = UpdatesWriter::new();
+        Self { writer, budget, open_run: None, names: Vec::new(), head: Vec::new(), stem: None }
+    }
+
+    /// Adds the result of [`Peer::next`], and notes it as sent. Returns `false` if it must wait for the next frame.
+    fn add(
+        &mut self,
+        peer: &mut Peer,
+        place: Range<Position>,
+        update: &Update<'_>,
+        held: &CausalContext,
+    ) -> bool {
+        // An update with a stem has its own frame, and all updates of a frame have the same names.
+        let stem_ranges = stem_of(update.bytes);
+        let has_other_names = CAN_BE_MEMBER && peer.names(place.start) != self.names;
+        if !self.is_empty() && (stem_ranges.is_some() || has_other_names) {
+            return false;
         }
-        Some(if head.is_empty() { frame } else { [head, frame].concat() })
+        let has_short_id = |writer| is_told_by_short(writer, peer.holdings.applied(), held);
+        if has_other_names {
+            self.names = peer.names(place.start).to_vec();
+            self.head = after::head(&self.names, has_short_id);
+        }
+        if !self.writer.push(update, self.budget.saturating_sub(self.head.len()), has_short_id) {
+            debug_assert!(
+                !self.is_empty(),
+                "the first update always fits, so a large one cannot block the link"
+            );
+            return false;
+        }
+
+        peer.pass(place, update);
+        if self.names.is_empty() && peer.has_waiting_updates() {
+            // The next search must not take this update for a waiting one.
+            peer.sent(Run::of(update.number));
+        } else if let Some(ended) = Run::extend(&mut self.open_run, update.number) {
+            peer.sent(ended);
+        }
+        self.stem = stem_ranges.map(|ranges| Stem { update_len: update.bytes.len(), ranges });
+        true
     }
 
-    pub(crate) fn poll_datagram(&mut self, peer: PeerId, now: Now) -> Option<Vec<u8>> {
-        self.now = now.mono;
-        let peer =
-            self.peers.get_mut(&peer).filter(|peer| peer.is_live() && !peer.queue.has(Message::Shape))?;
-        let answer = peer.queue.take_digest()? == DigestKind::Answer;
-        peer.owes_answer |= peer.is_substream && !answer;
-        let digest = Digest {
-            answer,
-            partial: self.state.has_old_fragment(),
-            durable: self.durable() == Some(self.state.applied()),
-            vector: self.state.hash(),
-            fingerprint: self.state.doc().fingerprint(),
-        };
-        self.counters.datagrams_out += 1;
-        Some(digest.encode())
+    /// Returns the bytes of the frame, unless it has no update.
+    fn finish(self, peer: &mut Peer) -> Option<Vec<u8>> {
+        if let Some(run) = self.open_run {
+            peer.sent(run);
+        }
+        if self.is_empty() {
+            return None;
+        }
+        let mut frame = self.writer.finish();
+        if let Some(Stem { update_len, ranges }) = self.stem {
+            // The update is the end of the frame, which gives the place of the stem in the frame.
+            let start = frame.len() - update_len;
+            let ranges = ranges.map(|range| start + range.start..start + range.end);
+            frame = peer.sent_stems.shorten(frame, ranges);
+        }
+        Some(if self.head.is_empty() { frame } else { [self.head, frame].concat() })
     }
 
-    pub(crate) fn poll_event(&mut self) -> Option<Event> {
-        self.events.pop()
+    fn is_empty(&self) -> bool {
+        self.writer.count() == 0
     }
+
+    /// Returns whether no further update may join the frame.
+    fn is_closed(&self) -> bool {
+        self.stem.is_some()
+    }
+}
+
+/// Returns the answer to the peer's question which updates this node has, if it has asked.
+fn answer_frame(peer: &mut Peer, state: &mut State) -> Option<Vec<u8>> {
+    // One answer serves both kinds of question.
+    let question_for_news = peer.queue.answer.take();
+    let question_for_all = peer.queue.answer_all.take();
+    let id = question_for_all.or(question_for_news)?;
+    if peer.handshake.owes_vector() {
+        // The answer names all updates, even if the request for the vector was lost.
+        peer.handshake.vector_sent();
+        peer.queue.add(Message::Durable);
+    }
+    // The answer is also a report.
+    peer.queue.cancel(Message::Applied);
+
+    // A peer of the first release cannot read the short answer.
+    if question_for_all.is_some() || !peer.capabilities.limits_each_link {
+        let updates = CausalContext::clone(state.held());
+        peer.reports.restart_from(updates.clone());
+        return Some(Frame::Vector { id, updates }.encode());
+    }
+    // The hash lets the peer check that the earlier reports and these ids give the whole vector.
+    let updates = state.missing(peer.reports.told());
+    peer.reports.add(&updates);
+    Some(Frame::News { id, hash: state.held_hash(), updates }.encode())
+}
+
+/// Returns the dots that a donor may leave out of its state transfer.
+fn context_for_request(donor: &Peer, doc: &dyn Document) -> CausalContext {
+    let mut context = doc.context();
+    // The entries of an interrupted transfer need not travel again.
+    context.union_with(&doc.pending_dots());
+    if donor.capabilities.limits_each_link {
+        return context;
+    }
+    // A donor of the first release refuses a longer context. A part of it only costs entries that this node has.
+    vector::shortened(context, donor.accepts.replicas, donor.accepts.runs)
 }
 
 /// Returns the bytes of an update in a format that the peer reads, or `None` if these exceed its limit.
 fn bytes_for<'a>(peer: &Peer, update: &Update<'a>, doc: &dyn Document) -> Option<Cow<'a, [u8]>> {
-    let most = usize::try_from(peer.accepts.update_bytes).unwrap_or(usize::MAX);
+    let max_bytes = usize::try_from(peer.accepts.update_bytes).unwrap_or(usize::MAX);
     if peer.capabilities.takes_trees || !is_tree(update.bytes) {
-        return (update.bytes.len() <= most).then_some(update.bytes.into());
+        return (update.bytes.len() <= max_bytes).then_some(update.bytes.into());
     }
-    let ids = if update.group.is_some() { update.cost() - update.bytes.len() } else { 0 };
-    doc.in_old_format(update.bytes, most.saturating_sub(ids)).map(Cow::from)
+    // The peer lacks the compact format, and gets the same delta in the old one (I12). The ids of a group need room too.
+    let ids_bytes = if update.group.is_some() { update.cost() - update.bytes.len() } else { 0 };
+    doc.in_old_format(update.bytes, max_bytes.saturating_sub(ids_bytes)).map(Cow::from)
 }
 
-/// Returns a request for as many of these rights as fit, and for at least one counter.
+/// Returns a request for as many of these rights as fit, and leaves the others in `wants`.
 fn want_frame(wants: &mut Vec<Want>, config: &Config) -> Vec<u8> {
-    // The two levels and a length take at most 25 bytes.
-    let mut left = config.batch_bytes.min(config.max_frame);
-    let fits = |want: &&Want| {
-        left = left.saturating_sub(want.place.len() + 32);
-        left > 0
-    };
-    let rest = wants.split_off(wants.iter().take_while(fits).count().max(1));
+    let mut room = config.batch_bytes.min(config.max_frame);
+    let mut fitting = 0;
+    for want in wants.iter() {
+        room = room.saturating_sub(want.place.len() + WANT_OVERHEAD);
+        if room == 0 {
+            break;
+        }
+        fitting += 1;
+    }
+    // The first one goes in any case, or a long place would block all others.
+    let rest = wants.split_off(fitting.max(1));
     let asked = std::mem::replace(wants, rest);
     Frame::Want(asked.iter().map(|want| (want.levels, &want.place[..])).collect()).encode()
 }
