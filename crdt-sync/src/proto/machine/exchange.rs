@@ -1,4 +1,14 @@
-//! Anti-entropy: digests, and the answers about the updates that a peer has.
+//! Anti-entropy: the *exchange* that finds the updates which push has lost.
+//!
+//! A *digest* has a hash of the version vector, and a *fingerprint*, which is a hash of the state. Two nodes send each other one:
+//!
+//! | vectors | fingerprints | meaning | next step |
+//! |---|---|---|---|
+//! | equal | equal | nothing is missing | the interval grows |
+//! | different | any | an update is lost, or in transit | each node asks which updates the other one has |
+//! | equal | different | a fault, because equal updates must give equal states | a state transfer merges the two states |
+//!
+//! The exchange itself carries no updates. It only corrects the assumptions about the peer, and push then sends the rest.
 
 use super::Machine;
 use crate::proto::event::Event;
@@ -9,13 +19,37 @@ use crate::proto::peer_id::PeerId;
 use crate::proto::time::Now;
 
 impl Machine {
-    /// Draws the consequences of a report or an answer.
-    pub(super) fn handle_report(&mut self, id: PeerId) {
+    /// Compares the peer's digest with this node's version vector and state.
+    pub(super) fn handle_digest(&mut self, id: PeerId, digest: Digest, now: Now) {
+        let has_equal_vector = digest.vector == self.state.hash();
+        let confirmed_until = now.mono.saturating_sub(self.confirmation_time());
         let Some(peer) = self.peers.get_mut(&id) else { return };
-        peer.vector_arrived();
-        peer.holdings.limit(self.state.held(), self.config.max_runs);
-        peer.follow_report(self.state.log(), self.now);
-        self.mesh_after_report(id, Level::Applied);
+        peer.partial = digest.partial;
+        // An answer gets no answer, or the two nodes would never stop.
+        if !digest.answer {
+            peer.queue.add_digest(DigestKind::Answer);
+        }
+
+        if has_equal_vector {
+            // The digest stands for a complete report, so it also replaces lost ones.
+            peer.holdings.reported(self.state.applied());
+            peer.advance_reported(self.state.log());
+            if digest.durable {
+                peer.holdings.stored(self.state.applied());
+            }
+            peer.share(self.state.applied());
+            self.compare_states(id, digest.fingerprint, digest.partial);
+            return;
+        }
+
+        // Fingerprints of different updates say nothing, so a later divergence counts as a new one.
+        peer.transfers.diverged_reported = false;
+        self.counters.differences += 1;
+        // Vectors often differ by updates in transit. In a mesh, the answer would name each active writer.
+        if !peer.is_confirmed_until(self.state.log(), confirmed_until) {
+            peer.queue.add(Message::Ask);
+            self.exchange.changed(&self.config, now.mono, &mut self.rng);
+        }
     }
 
     /// Processes the peer's answer about the updates that it has.
@@ -25,6 +59,7 @@ impl Machine {
         match answer {
             Answer::Expected => {}
             Answer::Lost => {
+                // The cursor has passed the lost update, so push searches the log from its start.
                 peer.rewind(self.state.log().start());
                 // A confirmation can have overtaken the answer, which has now replaced it.
                 peer.reported = peer.cursor;
@@ -36,51 +71,38 @@ impl Machine {
         self.mesh_after_answer(id);
     }
 
-    /// Compares the peer's digest with this node's version vector and state.
-    pub(super) fn handle_digest(&mut self, id: PeerId, digest: Digest, now: Now) {
-        let equal = digest.vector == self.state.hash();
-        let settled = now.mono.saturating_sub(self.confirmation_time());
+    /// Draws the consequences of a report or an answer, after the holdings of the peer have got its ids.
+    pub(super) fn handle_report(&mut self, id: PeerId) {
         let Some(peer) = self.peers.get_mut(&id) else { return };
-        peer.partial = digest.partial;
-        if !digest.answer {
-            peer.queue.add_digest(DigestKind::Answer);
-        }
-        if equal {
-            peer.holdings.reported(self.state.applied());
-            peer.advance_reported(self.state.log());
-            if digest.durable {
-                peer.holdings.stored(self.state.applied());
-            }
-            peer.share(self.state.applied());
-            self.compare_states(id, digest.fingerprint, digest.partial);
-        } else {
-            peer.transfers.diverged_reported = false;
-            self.counters.differences += 1;
-            // Vectors often differ by updates in transit. In a mesh, the answer would name each active writer.
-            if !peer.is_confirmed_until(self.state.log(), settled) {
-                peer.queue.add(Message::Ask);
-                self.exchange.changed(&self.config, now.mono, &mut self.rng);
-            }
-        }
+        // If the hello of the peer had only a sample, its first report names all its updates.
+        peer.vector_arrived();
+        peer.holdings.limit(self.state.held(), self.config.max_runs);
+        peer.follow_report(self.state.log(), self.now);
+        self.mesh_after_report(id, Level::Applied);
     }
 
     /// Compares the states of two nodes that have applied the same updates. They must be equal.
-    pub(super) fn compare_states(&mut self, id: PeerId, theirs: u128, their_parts: bool) {
-        let (ours, partial) = (self.state.doc().fingerprint(), self.state.has_old_fragment() || their_parts);
+    pub(super) fn compare_states(&mut self, id: PeerId, peer_fingerprint: u128, peer_has_fragment: bool) {
+        let own_fingerprint = self.state.doc().fingerprint();
+        let has_fragment = self.state.has_old_fragment() || peer_has_fragment;
         let Some(peer) = self.peers.get_mut(&id) else { return };
         // The changes of a checked guest are in its state, and in no vector.
         if peer.checked.is_some() || self.offering.as_ref().is_some_and(|offering| offering.is_ahead) {
             return;
         }
-        if ours == theirs {
-            (peer.transfers.diverged, peer.transfers.diverged_reported) = (false, false);
+        if own_fingerprint == peer_fingerprint {
+            peer.transfers.diverged = false;
+            peer.transfers.diverged_reported = false;
             self.exchange.found_equal(&self.config);
             return;
         }
+        // The log cannot repair this, because neither node lacks an update id.
         peer.transfers.diverged = true;
-        if !partial && !std::mem::replace(&mut peer.transfers.diverged_reported, true) {
+        // A fragment has entries of updates that are in no vector, so it explains the difference without a fault.
+        if !has_fragment && !peer.transfers.diverged_reported {
+            peer.transfers.diverged_reported = true;
             self.counters.diverged += 1;
-            self.tell(Event::Diverged { peer: id, ours, theirs });
+            self.tell(Event::Diverged { peer: id, ours: own_fingerprint, theirs: peer_fingerprint });
         }
     }
 }

@@ -1,6 +1,21 @@
-//! Handling of frames and datagrams from peers.
+//! Frames and datagrams from peers, and the way of a received update into the document.
+//!
+//! An update can arrive several times, on several links. The version vector decides whether it is new, so each is applied once.
+//! [`accept`](Machine::accept) then gives a new update one of four fates:
+//!
+//! | fate | when | later |
+//! |---|---|---|
+//! | applied | usually | |
+//! | parked | it names an earlier update that this node lacks (I15) | applied when that one arrives |
+//! | deferred | the node is frozen (I26) | applied when the node thaws |
+//! | dropped | the node has dropped earlier data of this link, or has no room | sent again after a rewind |
+//!
+//! Only a fault of the peer gives an error, and each error ends the connection. A valid update is never refused (I13).
+//!
+//! Most handlers return whether the frame *brought new data*. All other traffic counts towards the rate limit of its sender.
 
 use crdt_core::Dot;
+use crdt_core::clock::CausalContext;
 
 use super::Machine;
 use crate::proto::config::CAN_BE_MEMBER;
@@ -22,25 +37,30 @@ const OFFERED_IDS: usize = 64;
 const BULK_FRAME: usize = 8 << 10;
 
 /// The limit for a frame in parts is the larger of two sizes. The first is this many frames of the maximum
-/// size, if they are small, and otherwise four.
+/// size, if they are small, and otherwise [`JOINED_LARGE_FRAMES`].
 const JOINED_FRAMES: usize = 16;
+const JOINED_LARGE_FRAMES: usize = 4;
 const SMALL_FRAMES: usize = 4 << 20;
 /// The second is this many bytes for each known replica id: three version vectors, and the same amount again.
 const JOINED_BYTES_EACH_ID: usize = 128;
 
+/// The entry of frames and datagrams.
 impl Machine {
+    /// Processes the next frame of a peer's stream. After an error, the driver must close the connection.
     pub(crate) fn handle_frame(&mut self, peer: PeerId, frame: &[u8], now: Now) -> Result<(), PeerError> {
         self.now = now.mono;
         self.counters.frames_in += 1;
-        let duplicates = self.counters.duplicates;
-        let taken = self.process_frame(peer, frame, now);
-        if frame.len() >= BULK_FRAME && self.counters.duplicates > duplicates {
+        let duplicates_before = self.counters.duplicates;
+        let brought = self.process_frame(peer, frame, now);
+        if frame.len() >= BULK_FRAME && self.counters.duplicates > duplicates_before {
             self.report_to_all();
         }
-        let taken = taken.and_then(|brought| self.count(peer, brought, frame.len()));
-        if taken.is_err() {
+        let result = brought.and_then(|brought| self.meter_input(peer, brought, frame.len()));
+        if result.is_err() {
             self.fail(peer, now);
         }
+
+        // This also follows an error, because the frame can have brought valid updates before its fault.
         self.escrow_after_input(now);
         if CAN_BE_MEMBER {
             self.advance_rounds();
@@ -49,12 +69,104 @@ impl Machine {
             self.repair_migrations(now);
         }
         self.seek_transfer(now);
-        taken
+        result
+    }
+
+    /// Processes a datagram, which is always the digest of an exchange.
+    pub(crate) fn handle_datagram(
+        &mut self,
+        peer: PeerId,
+        datagram: &[u8],
+        now: Now,
+    ) -> Result<(), PeerError> {
+        self.now = now.mono;
+        self.counters.datagrams_in += 1;
+        let result = self
+            .process_datagram(peer, datagram, now)
+            .and_then(|()| self.meter_input(peer, false, datagram.len()));
+        if result.is_err() {
+            self.fail(peer, now);
+        }
+        // The digest may have shown a divergence, which only a state transfer repairs.
+        self.seek_transfer(now);
+        result
+    }
+
+    /// Checks that the phase of the connection allows the frame, and processes it.
+    fn process_frame(&mut self, id: PeerId, bytes: &[u8], now: Now) -> Result<bool, PeerError> {
+        let is_live = match self.peers.get(&id).map(|peer| &peer.phase) {
+            None | Some(Phase::Failed { .. }) => return Err(PeerError::UnknownPeer { peer: id }),
+            Some(Phase::Greeting { .. }) => false,
+            Some(Phase::Live { .. }) => true,
+        };
+        let (kind, mut body) = frame::open(bytes, &self.config)?;
+        match kind {
+            Kind::Hello => self.handle_hello(id, bytes, now).map(|()| true),
+            Kind::Shape if CAN_BE_MEMBER => self.handle_shape(id, body.rest(), now).map(|()| true),
+            // Before its hello and its shape, the peer could belong to another cluster or have another type.
+            _ if !is_live => Err(PeerError::Unexpected { frame: kind.name() }),
+            Kind::Part => self.handle_part(id, Frame::decode(kind, body)?, now),
+            _ => self.process_whole(id, kind, body, now),
+        }
+    }
+
+    /// Processes a complete frame of a live peer.
+    fn process_whole(
+        &mut self,
+        id: PeerId,
+        kind: Kind,
+        body: Reader<'_>,
+        now: Now,
+    ) -> Result<bool, PeerError> {
+        match kind {
+            Kind::Updates | Kind::Group => self.handle_updates(id, (kind, body), &[], now),
+            Kind::Stem => self.handle_stem(id, body, &[], now),
+            Kind::After if CAN_BE_MEMBER => self.handle_after(id, body, now),
+            Kind::Changes if CAN_BE_MEMBER => self.handle_changes(id, body, now),
+            Kind::Answers => self.handle_answers(id, body),
+            _ => self.handle_control(id, Frame::decode(kind, body)?, now),
+        }
+    }
+
+    fn process_datagram(&mut self, id: PeerId, bytes: &[u8], now: Now) -> Result<(), PeerError> {
+        let digest = match self.peers.get(&id).map(|peer| &peer.phase) {
+            None | Some(Phase::Failed { .. }) => return Err(PeerError::UnknownPeer { peer: id }),
+            // The datagram overtook the hello, which is no fault of the peer.
+            Some(Phase::Greeting { .. }) => return Ok(()),
+            Some(Phase::Live { .. }) => Digest::decode(bytes, &self.config)?,
+        };
+        self.handle_digest(id, digest, now);
+        Ok(())
+    }
+
+    /// Takes one part of a frame. After the last part, processes the whole frame.
+    fn handle_part(&mut self, id: PeerId, part: Frame<'_>, now: Now) -> Result<bool, PeerError> {
+        let Frame::Part { last, bytes } = part else { return Ok(false) };
+        let max_bytes = self.max_joined_bytes();
+        let Some(peer) = self.peers.get_mut(&id) else { return Ok(false) };
+        let Some(frame) = peer.parts.add(last, bytes, max_bytes)? else { return Ok(false) };
+        match frame::open_joined(&frame)? {
+            // A connection has one hello, and a sender never divides a part again.
+            (kind @ (Kind::Hello | Kind::Part), _) => Err(PeerError::Unexpected { frame: kind.name() }),
+            (kind, body) => self.process_whole(id, kind, body, now),
+        }
+    }
+
+    /// Returns the limit for a frame that arrives in parts (I16).
+    fn max_joined_bytes(&self) -> usize {
+        let max_frame = self.config.max_frame;
+        let by_frames =
+            (max_frame.min(SMALL_FRAMES) * JOINED_FRAMES).max(max_frame.saturating_mul(JOINED_LARGE_FRAMES));
+        // An honest peer knows about as many replicas as this node. If it knows more, this node is new and
+        // the first size applies.
+        let by_replicas = self.state.held().replicas().saturating_mul(JOINED_BYTES_EACH_ID);
+        by_frames.max(by_replicas)
     }
 
     /// Counts a frame or datagram towards the sender's limit, unless it brought new data.
-    fn count(&mut self, id: PeerId, brought: bool, bytes: usize) -> Result<(), PeerError> {
+    fn meter_input(&mut self, id: PeerId, brought: bool, bytes: usize) -> Result<(), PeerError> {
         let Some(peer) = self.peers.get_mut(&id) else { return Ok(()) };
+        // Any input shows that the peer runs, and that its side of the link moves.
         peer.owes_answer = false;
         peer.is_heard = true;
         if brought {
@@ -65,81 +177,17 @@ impl Machine {
         }
         self.counters.chatter_in += 1;
         if peer.meter.count(bytes, self.now, &self.config) {
-            let (allowed, patience) = (self.config.max_chatter, self.config.chatter_patience);
-            return Err(PeerError::Flood { allowed, patience });
+            return Err(PeerError::Flood {
+                allowed: self.config.max_chatter,
+                patience: self.config.chatter_patience,
+            });
         }
         Ok(())
     }
+}
 
-    /// Returns whether the frame brought new data.
-    fn process_frame(&mut self, id: PeerId, bytes: &[u8], now: Now) -> Result<bool, PeerError> {
-        let phase = self.peers.get(&id).map(|peer| &peer.phase);
-        let (kind, mut body) = match phase {
-            None | Some(Phase::Failed { .. }) => return Err(PeerError::UnknownPeer { peer: id }),
-            Some(_) => frame::open(bytes, &self.config)?,
-        };
-
-        match (kind, phase) {
-            (Kind::Hello, _) => self.handle_hello(id, bytes, now).map(|()| true),
-            (Kind::Shape, _) if CAN_BE_MEMBER => self.handle_shape(id, body.rest(), now).map(|()| true),
-            (_, Some(Phase::Greeting { .. })) => Err(PeerError::Unexpected { frame: kind.name() }),
-            (Kind::Part, _) => self.handle_part(id, Frame::decode(kind, body)?, now),
-            _ => self.process_whole(id, (kind, body), now),
-        }
-    }
-
-    fn process_whole(
-        &mut self,
-        id: PeerId,
-        (kind, body): (Kind, Reader<'_>),
-        now: Now,
-    ) -> Result<bool, PeerError> {
-        match kind {
-            Kind::Updates | Kind::Group => self.handle_updates(id, (kind, body), &[], now),
-            Kind::Stem => self.handle_stem(id, body, &[], now),
-            Kind::After if CAN_BE_MEMBER => self.handle_after(id, body, now),
-            Kind::Changes if CAN_BE_MEMBER => self.handle_changes(id, body, now),
-            Kind::Answers => self.handle_answers(id, body),
-            _ => self.handle_other(id, Frame::decode(kind, body)?, now),
-        }
-    }
-
-    /// Restores a frame of updates, and processes it.
-    pub(super) fn handle_stem(
-        &mut self,
-        id: PeerId,
-        body: Reader<'_>,
-        missing: &[Dot],
-        now: Now,
-    ) -> Result<bool, PeerError> {
-        let peer = self.peers.get_mut(&id).filter(|peer| peer.capabilities.takes_trees);
-        let peer = peer.ok_or(PeerError::Unexpected { frame: Kind::Stem.name() })?;
-        let Some(frame) = peer.received_stems.restore(body)? else {
-            self.miss(id);
-            return Ok(false);
-        };
-        let brought = self.handle_updates(id, frame::open_joined(&frame)?, missing, now)?;
-        // The limit for redundant traffic counts the restored bytes.
-        self.count(id, brought, frame.len()).map(|()| true)
-    }
-
-    /// Takes one part of a frame. After the last part, processes the whole frame.
-    fn handle_part(&mut self, id: PeerId, part: Frame<'_>, now: Now) -> Result<bool, PeerError> {
-        let (Frame::Part { last, bytes }, Some(peer)) = (part, self.peers.get_mut(&id)) else {
-            return Ok(false);
-        };
-        // An honest peer knows about as many replicas as this node. If it knows more, this node is new and
-        // the first size applies.
-        let known = self.state.held().replicas().saturating_mul(JOINED_BYTES_EACH_ID);
-        let frame = self.config.max_frame;
-        let most = (frame.min(SMALL_FRAMES) * JOINED_FRAMES).max(frame.saturating_mul(4)).max(known);
-        let Some(frame) = peer.parts.add(last, bytes, most)? else { return Ok(false) };
-        match frame::open_joined(&frame)? {
-            (kind @ (Kind::Hello | Kind::Part), _) => Err(PeerError::Unexpected { frame: kind.name() }),
-            whole => self.process_whole(id, whole, now),
-        }
-    }
-
+/// Updates.
+impl Machine {
     /// Processes updates that must not show before the `missing` ones. Returns whether any of them was new.
     pub(super) fn handle_updates(
         &mut self,
@@ -148,18 +196,20 @@ impl Machine {
         missing: &[Dot],
         now: Now,
     ) -> Result<bool, PeerError> {
-        let before = self.came();
+        let accepted_before = self.accepted_count();
         let brought = match kind {
             Kind::Group => self.merge_group(id, body, now),
             _ => self.merge_updates(id, body, missing, now),
         };
-        if self.came() > before {
+        // The counter decides, and not the result: the updates before a faulty one stay applied, and need these steps too.
+        if self.accepted_count() > accepted_before {
             self.release_all(now);
             self.grown(now);
         }
         brought
     }
 
+    /// Processes the updates of one frame in their order, up to the first faulty one.
     fn merge_updates(
         &mut self,
         id: PeerId,
@@ -168,62 +218,31 @@ impl Machine {
         now: Now,
     ) -> Result<bool, PeerError> {
         let mut updates = Updates::new(body, &self.config);
-        let mut unpacked = std::mem::take(&mut self.unpacked);
+        let mut buffer = std::mem::take(&mut self.unpacked);
+        // Consecutive updates of one writer are noted in one step, which is cheaper than one by one.
         let mut run = None;
         let mut brought = Ok(false);
+        // An error must not return at once, because the run and the buffer still need the steps after the loop.
         while let Ok(had_news) = brought
             && let Some(update) = updates.next(self.state.held())
         {
-            brought = update.and_then(|update| {
-                let is_news = self.merge_update(id, update, missing, &mut unpacked, now)?;
-                self.received(id, Run::extend(&mut run, update.0));
+            brought = update.and_then(|(number, packed)| {
+                let is_news = self.merge_update(id, (number, packed), missing, &mut buffer, now)?;
+                self.note_received(id, Run::extend(&mut run, number));
                 Ok(had_news || is_news)
             });
         }
-        self.received(id, run);
+        self.note_received(id, run);
         if updates.is_unresolved() {
-            self.miss(id);
+            self.handle_unresolved(id);
         }
-        // Frees the extra memory after a large update.
-        unpacked.shrink_to(self.config.batch_bytes);
-        self.unpacked = unpacked;
+        // Otherwise one large update would keep its memory for the life of the document.
+        buffer.shrink_to(self.config.batch_bytes);
+        self.unpacked = buffer;
         brought
     }
 
-    /// Processes a group of merged updates. Applies the whole group if any of its updates is new. Otherwise
-    /// does nothing.
-    fn merge_group(&mut self, id: PeerId, body: Reader<'_>, now: Now) -> Result<bool, PeerError> {
-        let (numbers, bytes) = group::decode(body, &self.config)?;
-        let news = numbers.difference(self.state.held()).len();
-        let brought =
-            news > 0 && self.accept(Update::group(&numbers, bytes, now.mono, false), &[], id, now)?;
-        // Nobody confirms a group.
-        self.report_to_all();
-        self.counters.in_groups += news;
-        self.counters.duplicates += numbers.len() - news;
-        let Some(peer) = self.peers.get_mut(&id) else { return Ok(brought) };
-        peer.holdings.reported(&numbers);
-        peer.advance_reported(self.state.log());
-        peer.await_store();
-        peer.holdings.limit(self.state.held(), self.config.max_runs);
-        Ok(brought)
-    }
-
-    /// Handles a missing stem, or an id prefix that matches no known replica id or several. The rest of the frame is lost.
-    pub(super) fn miss(&mut self, from: PeerId) {
-        self.counters.unresolved += 1;
-        self.start_dropping(from);
-        // The exchange tells this node the ids of the lost updates, and lets a peer up to version 0.1.5 send them again.
-        if let Some(peer) = self.peers.get_mut(&from) {
-            peer.queue.add_digest(DigestKind::Question);
-        }
-    }
-
-    /// Returns how many updates of others were applied or deferred.
-    fn came(&self) -> u64 {
-        self.counters.applied + self.counters.held
-    }
-
+    /// Accepts one update, unless this node has it. Returns whether it counts as new data.
     fn merge_update(
         &mut self,
         from: PeerId,
@@ -234,6 +253,8 @@ impl Machine {
     ) -> Result<bool, PeerError> {
         // An earlier update of this frame can have freed a parked one that precedes this one in the sender's log.
         self.release(from, now);
+        // The test needs the exact id, because a vector can have gaps. The held updates include the deferred ones, which
+        // would otherwise enter the log twice.
         if self.state.held().contains(number) {
             self.note_duplicate(from, number);
             return Ok(false);
@@ -257,16 +278,19 @@ impl Machine {
         // A frozen node without room drops the update in `defer`, which counts it.
         let has_room = !self.state.is_full();
         if has_room && peer.intake.is_dropping() {
-            // The sender has made no mistake. But a guest could stay in this state on purpose.
+            // The update can build on dropped data. The sender has made no mistake, so the rate limit spares a member. But a
+            // guest could stay in this state on purpose.
             return Ok(peer.is_member());
         }
-        let staged = self.state.stage(update.bytes, &self.config.update_limits());
-        staged.map_err(|error| PeerError::undecodable(Some(update.number), &error))?;
+        // A parked or deferred update is decoded now too. A later error could no longer end the connection of its sender.
+        self.state
+            .stage(update.bytes, &self.config.update_limits())
+            .map_err(|error| PeerError::undecodable(Some(update.number), &error))?;
         if CAN_BE_MEMBER && has_room && !missing.is_empty() {
             self.park(&update, missing, from);
             return Ok(true);
         }
-        // The update of a guest may be in another form.
+        // The update of a guest may be in another form. The log needs the one that a host without the type can read.
         let delimited = self.state.doc().delimited(update.bytes);
         let update = Update { bytes: delimited.as_deref().unwrap_or(update.bytes), ..update };
         if self.state.is_frozen() {
@@ -275,12 +299,65 @@ impl Machine {
         }
         let news = self.will_apply(Some(update.number), update.group, now);
         self.state.apply(update);
+        debug_assert!(update.is_in(self.state.applied()), "the vector has each applied update");
         self.has_applied(update.number, news.as_ref(), from);
         Ok(true)
     }
 
+    /// Processes a *group*, which is several updates merged into one. Applies the whole group if any of its updates is new,
+    /// because it cannot be divided (I27).
+    fn merge_group(&mut self, id: PeerId, body: Reader<'_>, now: Now) -> Result<bool, PeerError> {
+        let (numbers, bytes) = group::decode(body, &self.config)?;
+        let new_count = numbers.difference(self.state.held()).len();
+        let brought =
+            new_count > 0 && self.accept(Update::group(&numbers, bytes, now.mono, false), &[], id, now)?;
+        // In a mesh, the writer of an update tells all peers who has it. Nobody does that for a group.
+        self.report_to_all();
+        self.counters.in_groups += new_count;
+        self.counters.duplicates += numbers.len() - new_count;
+
+        // The sender has these updates, so the group must not go back to it.
+        let Some(peer) = self.peers.get_mut(&id) else { return Ok(brought) };
+        peer.holdings.reported(&numbers);
+        peer.advance_reported(self.state.log());
+        peer.await_store();
+        peer.holdings.limit(self.state.held(), self.config.max_runs);
+        Ok(brought)
+    }
+
+    /// Restores a frame of updates that has left out a *stem*, the long path that an earlier frame had, and processes it.
+    pub(super) fn handle_stem(
+        &mut self,
+        id: PeerId,
+        body: Reader<'_>,
+        missing: &[Dot],
+        now: Now,
+    ) -> Result<bool, PeerError> {
+        let Some(peer) = self.peers.get_mut(&id).filter(|peer| peer.capabilities.takes_trees) else {
+            return Err(PeerError::Unexpected { frame: Kind::Stem.name() });
+        };
+        let Some(frame) = peer.received_stems.restore(body)? else {
+            self.handle_unresolved(id);
+            return Ok(false);
+        };
+        let brought = self.handle_updates(id, frame::open_joined(&frame)?, missing, now)?;
+        // A few bytes can restore a long frame, so the rate limit counts the restored bytes. The caller must not count it again.
+        self.meter_input(id, brought, frame.len())?;
+        Ok(true)
+    }
+
+    /// Handles a missing stem, or an id prefix that matches no known replica id or several. The rest of the frame is lost.
+    pub(super) fn handle_unresolved(&mut self, from: PeerId) {
+        self.counters.unresolved += 1;
+        self.start_dropping(from);
+        // The exchange tells this node the ids of the lost updates, and lets a peer up to version 0.1.5 send them again.
+        if let Some(peer) = self.peers.get_mut(&from) {
+            peer.queue.add_digest(DigestKind::Question);
+        }
+    }
+
     /// Records that the peer has these updates, because it sent them.
-    pub(super) fn received(&mut self, from: PeerId, run: Option<Run>) {
+    pub(super) fn note_received(&mut self, from: PeerId, run: Option<Run>) {
         let Some(run) = run else { return };
         let Some(peer) = self.peers.get_mut(&from) else { return };
         peer.holdings.received(run);
@@ -293,7 +370,7 @@ impl Machine {
         peer.advance_reported(self.state.log());
         peer.await_store();
         if CAN_BE_MEMBER && peer.role == Role::Guest {
-            // No other member has a link to this guest.
+            // No other member has a link to this guest, so its updates must not wait for their reports.
             for member in self.peers.values_mut().filter(|peer| peer.is_member()) {
                 member.relay.adopt(run.id);
             }
@@ -309,32 +386,43 @@ impl Machine {
     /// Tells the sender of a duplicate to stop forwarding this writer's updates. If it does not stop, it is
     /// probably the writer itself. Then the other peers that have the update are told instead.
     fn prune(&mut self, from: PeerId, update: Dot) {
+        // A reader is no source of updates, so it must not change the routes of the others.
         if self.peers.get(&from).is_some_and(|peer| peer.role == Role::Reader) {
             return;
         }
-        let origin = update.replica;
         let now = self.now;
         // A guest has one link, so it has no other source to stop.
-        let insists =
+        let sender_insists =
             CAN_BE_MEMBER && self.peers.get_mut(&from).is_some_and(|peer| peer.relay.insists(update, now));
         for (id, peer) in self.peers.iter_mut() {
             let is_sender = *id == from;
-            let stops =
-                if insists { !is_sender && peer.holdings.known().contains(update) } else { is_sender };
-            if stops {
-                peer.queue.prune.insert(origin);
+            let must_stop =
+                if sender_insists { !is_sender && peer.holdings.known().contains(update) } else { is_sender };
+            if must_stop {
+                peer.queue.prune.insert(update.replica);
             }
         }
     }
 
-    fn handle_other(&mut self, id: PeerId, frame: Frame<'_>, now: Now) -> Result<bool, PeerError> {
+    /// Returns how many updates of others were applied or deferred.
+    fn accepted_count(&self) -> u64 {
+        self.counters.applied + self.counters.held
+    }
+}
+
+/// Frames without updates. Each function passes the kinds that it does not know to the next one.
+impl Machine {
+    /// Processes a frame about the members, the link, the store or rights.
+    fn handle_control(&mut self, id: PeerId, frame: Frame<'_>, now: Now) -> Result<bool, PeerError> {
         let Some(peer) = self.peers.get_mut(&id) else { return Err(PeerError::UnknownPeer { peer: id }) };
         match frame {
+            // A guest must not add members, or retire them.
             Frame::Members(_) | Frame::Roster(_) if !CAN_BE_MEMBER || !peer.is_member() => {
                 return Err(PeerError::Unexpected { frame: "members" });
             }
             Frame::Members(body) => return self.handle_members(id, body, now),
             Frame::Roster(body) => return self.handle_roster(id, body, now),
+            // A confirmation reports the updates of other members, so only a member of the mesh may send one.
             Frame::Mesh { .. } | Frame::Confirm(_) if !CAN_BE_MEMBER || peer.capabilities.tag.is_none() => {
                 return Err(PeerError::Unexpected { frame: "mesh" });
             }
@@ -345,6 +433,7 @@ impl Machine {
             }
             Frame::Rewind { id: request, updates } => self.handle_rewind(id, request, &updates),
             Frame::Rewound { id: request } => self.handle_rewound(id, request),
+            // A caller at the peer waits until the store of this node has these updates.
             Frame::Save(updates) => {
                 peer.hurry(now.mono);
                 peer.await_store();
@@ -356,13 +445,13 @@ impl Machine {
                 peer.hurry(now.mono);
                 self.handle_wants(id, wants, now)?;
             }
-            frame => return self.handle_exchange(id, frame, now),
+            frame => return self.handle_holdings(id, frame, now),
         }
         Ok(false)
     }
 
     /// Processes a frame about the updates that one side has or lacks.
-    fn handle_exchange(&mut self, id: PeerId, frame: Frame<'_>, now: Now) -> Result<bool, PeerError> {
+    fn handle_holdings(&mut self, id: PeerId, frame: Frame<'_>, now: Now) -> Result<bool, PeerError> {
         let Some(peer) = self.peers.get_mut(&id) else { return Err(PeerError::UnknownPeer { peer: id }) };
         match frame {
             Frame::Applied(updates) => {
@@ -374,19 +463,22 @@ impl Machine {
                 peer.holdings.limit(self.state.held(), self.config.max_runs);
                 self.mesh_after_report(id, Level::Stored);
             }
+            // The answer can be a whole vector, so a peer gets it only once.
             Frame::Buckets(buckets) => {
-                peer.queue.rest = peer.handshake.owes_vector().then(|| Box::new(buckets))
+                peer.queue.rest = peer.handshake.owes_vector().then(|| Box::new(buckets));
             }
             Frame::Rest(rest) => self.handle_rest(id, &rest),
-            Frame::Prune(origins) => peer.handle_prune(&origins, self.state.log(), now.mono, &self.config),
+            Frame::Prune(writers) => peer.handle_prune(&writers, self.state.log(), now.mono, &self.config),
             // If its space for deferred updates is full, the node does not answer. The peer would otherwise
             // send the missing updates again and again, and the node would drop them.
-            Frame::Ask { id } => {
-                peer.queue.answer = Some(id).filter(|_| !self.state.is_full());
-                // A stream that loses frames can lose the request or its answer.
+            Frame::Ask { id: question } => {
+                peer.queue.answer = (!self.state.is_full()).then_some(question);
+                // A stream that loses frames can lose the request to rewind, or its answer.
                 peer.repeat_rewind();
             }
-            Frame::All { id } => peer.queue.answer_all = Some(id).filter(|_| !self.state.is_full()),
+            Frame::All { id: question } => {
+                peer.queue.answer_all = (!self.state.is_full()).then_some(question)
+            }
             Frame::Vector { id: question, updates } => {
                 let answer = peer.holdings.answered(question, updates);
                 self.handle_answer(id, answer);
@@ -401,64 +493,50 @@ impl Machine {
                 if peer.mesh.is_some() {
                     peer.queue.add(Message::Applied);
                 }
-                // A few ids are enough to know that a state transfer is needed.
-                let lacking = updates.difference(self.state.applied());
-                peer.transfers.offered =
-                    Some(lacking.iter().take(OFFERED_IDS).map(|(id, seqs)| (id, seqs.clone())).collect());
+                peer.transfers.offered = Some(sample_of_offer(&updates, self.state.applied()));
             }
-            Frame::Request { id: transfer, context } => self.handle_request(id, transfer, &context, now),
-            Frame::Begin { id: transfer, updates, parts, unseen } => {
-                self.handle_begin((id, transfer), DonorState { updates, parts }, &unseen, now);
-            }
-            Frame::Compare { id: transfer, index, spans } => {
-                self.handle_question((id, transfer), index, &spans, now)
-            }
-            Frame::Compared { id: transfer, index, spans } => {
-                self.state.answered((id, transfer), (index, &spans), now, &self.config);
-            }
-            Frame::Chunk { id: transfer, index, last, bytes } => {
-                return self.handle_chunk((id, transfer), (index, last, bytes), now);
-            }
-            Frame::End { id: transfer, chunks } => self.handle_end((id, transfer), chunks, now),
-            // `handle_other` and `process_frame` handle these kinds.
-            Frame::Members(_) | Frame::Roster(_) | Frame::Part { .. } => {}
-            Frame::Mesh { .. }
-            | Frame::Confirm(_)
-            | Frame::Rewind { .. }
-            | Frame::Rewound { .. }
-            | Frame::Save(_)
-            | Frame::Writer { .. }
-            | Frame::Want(_) => {}
-            Frame::Abort { id: transfer, reason } => self.handle_abort((id, transfer), reason, now),
+            frame => return self.handle_transfer(id, frame, now),
         }
         Ok(false)
     }
 
-    pub(crate) fn handle_datagram(
-        &mut self,
-        peer: PeerId,
-        datagram: &[u8],
-        now: Now,
-    ) -> Result<(), PeerError> {
-        self.now = now.mono;
-        self.counters.datagrams_in += 1;
-        let taken = self.process_datagram(peer, datagram, now);
-        let taken = taken.and_then(|()| self.count(peer, false, datagram.len()));
-        if taken.is_err() {
-            self.fail(peer, now);
+    /// Processes a frame of a state transfer.
+    fn handle_transfer(&mut self, id: PeerId, frame: Frame<'_>, now: Now) -> Result<bool, PeerError> {
+        match frame {
+            // This node is the donor.
+            Frame::Request { id: transfer, context } => self.handle_request(id, transfer, &context, now),
+            Frame::Compared { id: transfer, index, spans } => {
+                self.state.answered((id, transfer), (index, &spans), now, &self.config);
+            }
+            // This node is the receiver.
+            Frame::Begin { id: transfer, updates, parts, unseen } => {
+                self.handle_begin(id, transfer, DonorState { updates, parts }, &unseen, now);
+            }
+            Frame::Compare { id: transfer, index, spans } => {
+                self.handle_question(id, transfer, index, &spans, now)
+            }
+            Frame::Chunk { id: transfer, index, last, bytes } => {
+                return self.handle_chunk(id, transfer, (index, last, bytes), now);
+            }
+            Frame::End { id: transfer, chunks } => self.handle_end(id, transfer, chunks, now),
+            Frame::Abort { id: transfer, reason } => self.handle_abort(id, transfer, reason, now),
+            // The callers handle these kinds. They are listed, so that a new kind without a handler does not compile.
+            Frame::Part { .. }
+            | Frame::Members(_)
+            | Frame::Roster(_)
+            | Frame::Mesh { .. }
+            | Frame::Confirm(_) => {}
+            Frame::Rewind { .. } | Frame::Rewound { .. } | Frame::Save(_) | Frame::Writer { .. } => {}
+            Frame::Want(_) | Frame::Applied(_) | Frame::Durable(_) | Frame::Buckets(_) | Frame::Rest(_) => {}
+            Frame::Prune(_) | Frame::Ask { .. } | Frame::All { .. } | Frame::Vector { .. } => {}
+            Frame::News { .. } | Frame::Limits(_) | Frame::Offer(_) => {}
         }
-        self.seek_transfer(now);
-        taken
+        Ok(false)
     }
+}
 
-    fn process_datagram(&mut self, id: PeerId, bytes: &[u8], now: Now) -> Result<(), PeerError> {
-        let digest = match self.peers.get(&id).map(|peer| &peer.phase) {
-            None | Some(Phase::Failed { .. }) => return Err(PeerError::UnknownPeer { peer: id }),
-            // The datagram overtook the hello.
-            Some(Phase::Greeting { .. }) => return Ok(()),
-            Some(Phase::Live { .. }) => Digest::decode(bytes, &self.config)?,
-        };
-        self.handle_digest(id, digest, now);
-        Ok(())
-    }
+/// Returns some of the offered updates that this node lacks. A few are enough to know that a state transfer is needed.
+fn sample_of_offer(offered: &CausalContext, applied: &CausalContext) -> CausalContext {
+    let lacking = offered.difference(applied);
+    lacking.iter().take(OFFERED_IDS).map(|(writer, numbers)| (writer, numbers.clone())).collect()
 }

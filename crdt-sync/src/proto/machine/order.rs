@@ -5,6 +5,9 @@
 //!
 //! - It *parks* an update until it has the named ones.
 //! - If it drops data that was sent, it accepts no further update on that link until the sender has *rewound*.
+//!
+//! A parked update is in no vector, log or store, and ends with its link. So nothing else has to know about it: to the rest of
+//! the machine and to all peers, it has not arrived yet.
 
 use crdt_core::Dot;
 use crdt_core::clock::CausalContext;
@@ -30,14 +33,17 @@ impl Machine {
         mut body: Reader<'_>,
         now: Now,
     ) -> Result<bool, PeerError> {
+        // Only a member that has announced parking may use the memory for it.
         if !self.peers.get(&id).is_some_and(|peer| peer.capabilities.parks) {
             return Err(PeerError::Unexpected { frame: Kind::After.name() });
         }
         let held = self.state.held();
         let Some(mut missing) = after::names(&mut body, held)? else {
-            self.miss(id);
+            // A short replica id matches no known writer, or several. Without that name, the updates could show too early.
+            self.handle_unresolved(id);
             return Ok(false);
         };
+        // Usually the named updates have come from their writers meanwhile, and nothing is parked.
         missing.retain(|update| !held.contains(*update));
         match frame::open_joined(body.rest())? {
             (Kind::Updates, updates) => self.handle_updates(id, (Kind::Updates, updates), &missing, now),
@@ -48,39 +54,46 @@ impl Machine {
 
     /// Parks a valid update. A sender stays within the limit unless its stream loses frames.
     pub(super) fn park(&mut self, update: &Update<'_>, missing: &[Dot], from: PeerId) {
-        if !self.peers.get_mut(&from).is_some_and(|peer| peer.intake.park(update, missing)) {
+        debug_assert!(!missing.is_empty(), "only an update that lacks a named one is parked");
+        let has_room = self.peers.get_mut(&from).is_some_and(|peer| peer.intake.park(update, missing));
+        if !has_room {
             self.start_dropping(from);
         }
     }
 
     /// Accepts the parked updates of all links that lack nothing. Call it after the node has got new updates.
     pub(super) fn release_all(&mut self, now: Now) {
+        // A released update can free one on a link that was already visited, so each search starts again. The loop ends,
+        // because each turn takes at least one parked update.
         while CAN_BE_MEMBER && let Some(id) = self.ready_link() {
             self.release(id, now);
         }
     }
 
+    /// Returns a link whose oldest parked update lacks nothing.
     fn ready_link(&self) -> Option<PeerId> {
         let held = self.state.held();
         self.peers.iter().find(|(_, peer)| peer.intake.is_ready(held)).map(|(id, _)| *id)
     }
 
-    /// Accepts the parked updates of one link that lack nothing.
+    /// Accepts the parked updates of one link that lack nothing. It stops at the first other one, because the later ones can
+    /// build on that update without naming it.
     pub(super) fn release(&mut self, from: PeerId, now: Now) {
         let mut run = None;
         while CAN_BE_MEMBER
             && let Some(peer) = self.peers.get_mut(&from)
             && let Some(ParkedUpdate { number, bytes, .. }) = peer.intake.take_ready(self.state.held())
         {
+            // Another link can have brought the same update while it was parked here.
             if self.state.held().contains(number) {
                 self.note_duplicate(from, number);
             } else {
                 let update = Update { number, group: None, bytes: &bytes, at: now.mono, own: false };
                 self.accept(update, &[], from, now).expect("a parked update was checked when it arrived");
             }
-            self.received(from, Run::extend(&mut run, number));
+            self.note_received(from, Run::extend(&mut run, number));
         }
-        self.received(from, run);
+        self.note_received(from, run);
     }
 }
 
@@ -92,7 +105,9 @@ impl Machine {
     pub(super) fn start_dropping(&mut self, id: PeerId) {
         let Some(peer) = self.peers.get_mut(&id) else { return };
         if peer.capabilities.rewinds && !peer.intake.is_dropping() {
+            // The parked updates go too. The peer has no report of them, so it sends them again.
             peer.intake = Intake::Dropping;
+            // A new id keeps the answer to an earlier request from opening the link too soon.
             peer.rewinds.requested += 1;
             peer.queue.add(Message::Rewind);
         }
@@ -104,8 +119,11 @@ impl Machine {
         if peer.queue.take(Message::Rewound) {
             return Some(Frame::Rewound { id: peer.rewinds.performed }.encode());
         }
+        if !peer.queue.take(Message::Rewind) {
+            return None;
+        }
         // A frozen node without room would only drop the data again. It asks when it thaws.
-        if !peer.queue.take(Message::Rewind) || self.state.is_full() {
+        if self.state.is_full() {
             return None;
         }
         // The whole vector also shows the peer which short ids are ambiguous here.
@@ -118,14 +136,17 @@ impl Machine {
         let Some(peer) = self.peers.get_mut(&id) else { return };
         peer.queue.add(Message::Rewound);
         peer.holdings.reported(updates);
+        // After the first answer, the peer accepts updates again. A second rewind would send those twice.
         if request > peer.rewinds.performed {
             peer.rewinds.performed = request;
             peer.forget_sent(self.state.log());
+            // The peer may now lack so much of the log that a state transfer is cheaper.
             self.prefer_state(id);
         }
         self.handle_report(id);
     }
 
+    /// Accepts updates again, if this answers the last request. All that follow continue from the vector in that request.
     pub(super) fn handle_rewound(&mut self, id: PeerId, request: u64) {
         if let Some(peer) = self.peers.get_mut(&id)
             && peer.intake.is_dropping()

@@ -1,4 +1,12 @@
-//! State transfers in both directions.
+//! State transfers in both directions. They serve a peer that lacks updates which the log cannot supply.
+//!
+//! 1. Each node that finds such a gap *offers* a transfer. The receiver requests it from one of them, the *donor*.
+//! 2. The donor sends its state as of the request, in *chunks*, without the entries that the receiver has.
+//! 3. The chunks are *pending* beside the document. At the end, one step merges them and the donor's version vector (I14).
+//! 4. Push continues with the updates that the donor has applied meanwhile. Its log keeps them until then.
+//!
+//! Both nodes keep accepting writes. If a transfer is *cut*, its pending chunks stay, and any donor can continue. The receiver
+//! numbers its requests, so that the late frames of an earlier transfer do no harm. Settings and events call a transfer a *walk*.
 
 use std::time::Duration;
 
@@ -8,7 +16,7 @@ use rand::RngExt;
 
 use super::{Kind, Machine};
 use crate::proto::config::CAN_BE_MEMBER;
-use crate::proto::document::MaxChunk;
+use crate::proto::document::{Document, MaxChunk};
 use crate::proto::error::PeerError;
 use crate::proto::event::{Event, WalkOutcome, WalkRole};
 use crate::proto::frame::{AbortReason, max_spans};
@@ -18,6 +26,7 @@ use crate::proto::peer::queue::{Abort, Compared};
 use crate::proto::peer::{Peer, TooLarge};
 use crate::proto::peer_id::PeerId;
 use crate::proto::persist::Disk;
+use crate::proto::state::State;
 use crate::proto::time::Now;
 use crate::proto::transfer::places::Admission;
 use crate::proto::transfer::receiver::{DonorState, Step};
@@ -37,17 +46,36 @@ const SHORT_DUPLICATE: usize = 8 << 10;
 /// The same for a named document, which shares the link with thousands of others.
 const SHORT_NAMED_DUPLICATE: usize = 512;
 
+/// A receiver keeps only whole chunks, and the link of a page can end after a few kilobytes.
+const FIRST_CHUNK_OF_PAGE: usize = 4 << 10;
+
 /// The receiver's side.
 impl Machine {
     /// Requests a state transfer from a random suitable peer, if none is in progress.
     pub(super) fn seek_transfer(&mut self, now: Now) {
         self.drop_useless_chunks(now);
+        // A frozen node could not merge the state.
         if self.state.is_frozen() || !self.receiver.is_free(now.mono) {
             return;
         }
+        let Some(donor) = self.choose_donor() else { return };
+        let transfer = self.receiver.ask(donor, now.mono, &self.config);
+        if let Some(peer) = self.peers.get_mut(&donor) {
+            peer.queue.request = Some(transfer);
+            if let Some(timeout) = &mut peer.transfers.short_timeout {
+                self.receiver.shorten_timeout(*timeout, now.mono);
+                // The next attempt gets more time, because the donor may only be slow.
+                *timeout = timeout.saturating_mul(2);
+            }
+        }
+    }
+
+    /// Returns one of the peers whose state this node needs.
+    fn choose_donor(&mut self) -> Option<PeerId> {
         let applied = self.state.applied();
-        let wanted = self.peers.iter().filter(|(_, peer)| peer.wants_transfer(applied));
-        let mut donors: Vec<PeerId> = wanted.map(|(id, _)| *id).collect();
+        let mut donors: Vec<PeerId> =
+            self.peers.iter().filter(|(_, peer)| peer.wants_transfer(applied)).map(|(id, _)| *id).collect();
+        // The last transfer of this donor was cut. It gets another try only if there is no other donor.
         if donors.len() > 1 {
             donors.retain(|id| Some(*id) != self.receiver.stalled_donor);
         }
@@ -57,20 +85,201 @@ impl Machine {
             donors.retain(is_whole);
         }
         if donors.is_empty() {
-            return;
+            return None;
         }
-        let donor = donors[self.rng.random_range(0..donors.len() as u64) as usize];
-        let id = self.receiver.ask(donor, now.mono, &self.config);
-        if let Some(peer) = self.peers.get_mut(&donor) {
-            peer.queue.request = Some(id);
-            if let Some(timeout) = &mut peer.transfers.short_timeout {
-                self.receiver.shorten_timeout(*timeout, now.mono);
-                // The next attempt gets more time, because the donor may only be slow.
-                *timeout = timeout.saturating_mul(2);
+        // The choice is random, so that many new nodes spread over the donors.
+        Some(donors[self.rng.random_range(0..donors.len() as u64) as usize])
+    }
+
+    /// Starts to receive the requested transfer. `unseen` are the dots of the request that the donor lacks.
+    pub(super) fn handle_begin(
+        &mut self,
+        donor: PeerId,
+        transfer: u64,
+        state: DonorState,
+        unseen: &CausalContext,
+        now: Now,
+    ) {
+        let mut expected = state.updates.clone();
+        expected.union_with(&state.parts);
+        let Some(common) = self.receiver.begin((donor, transfer), (state, unseen), now.mono, &self.config)
+        else {
+            return;
+        };
+        // The pending chunks can be from several donors. They are useful until this node has the updates of all of them.
+        let news = expected.difference(self.state.applied());
+        self.receiver.unfinished.get_or_insert_default().updates.union_with(&news);
+        self.state.doc_mut().begin_pending(&common);
+        self.counters.walks_in += 1;
+        self.tell(Event::WalkStarted { peer: donor, role: WalkRole::Receiver });
+    }
+
+    /// Processes a piece of a chunk: its index, whether it ends the chunk, and its bytes. Returns whether it brought new data.
+    pub(super) fn handle_chunk(
+        &mut self,
+        donor: PeerId,
+        transfer: u64,
+        piece: (u64, bool, &[u8]),
+        now: Now,
+    ) -> Result<bool, PeerError> {
+        match self.receiver.chunk((donor, transfer), piece, now.mono, &self.config)? {
+            Step::Chunk(bytes) => return self.keep_chunk(donor, &bytes, now),
+            Step::Cut => self.stop_at_gap(now),
+            Step::Part => return Ok(true),
+            Step::Nothing | Step::Complete(_) => {}
+        }
+        Ok(false)
+    }
+
+    /// Adds a complete chunk to the pending ones. Returns whether it brought new data.
+    fn keep_chunk(&mut self, peer: PeerId, bytes: &[u8], now: Now) -> Result<bool, PeerError> {
+        self.state
+            .stage(bytes, &self.config.chunk_limits())
+            .map_err(|error| PeerError::undecodable(None, &error))?;
+        // The clock follows the timestamps now, because the final merge does not read them again.
+        self.observe(None, now);
+        if !self.state.doc_mut().add_pending(bytes.len()) {
+            return Ok(false);
+        }
+        let is_member = self.peers.get(&peer).is_some_and(|peer| peer.is_member());
+        let unfinished = self.receiver.unfinished.get_or_insert_default();
+        unfinished.has_member_donor |= is_member;
+
+        // A donor could send chunks forever, so their memory has a limit (I16).
+        let found = self.state.doc().pending_bytes() as u64;
+        let limit = self.config.max_pending_bytes as u64;
+        let allowed = if is_member { limit } else { limit / GUEST_SHARE };
+        if found <= allowed {
+            unfinished.last_chunk_at = now.mono;
+            return Ok(true);
+        }
+        // This makes room for other donors. But a guest must not undo the progress of a member.
+        if found > limit || !unfinished.has_member_donor {
+            self.stop_receiving(WalkOutcome::Cut, now);
+            self.drop_chunks();
+        }
+        Err(PeerError::LimitExceeded { limit: "max_pending_bytes", found, allowed })
+    }
+
+    /// Answers the donor's question about differences between the two documents.
+    pub(super) fn handle_question(
+        &mut self,
+        donor: PeerId,
+        transfer: u64,
+        index: u64,
+        spans: &[Span],
+        now: Now,
+    ) {
+        let pieces = self.config.transfer_pieces();
+        let max_spans = max_spans(&self.config);
+        match self.receiver.question((donor, transfer), index, now.mono, &self.config) {
+            Ok(past) => {
+                let answers = self.state.doc().answer(past, spans, pieces, max_spans);
+                self.counters.walk_questions_in += 1;
+                if let Some(peer) = self.peers.get_mut(&donor) {
+                    peer.queue.compared = Some(Compared { transfer, index, spans: answers });
+                }
             }
+            Err(Step::Cut) => self.stop_at_gap(now),
+            // The question is a duplicate, or belongs to an earlier transfer.
+            Err(_) => {}
         }
     }
 
+    /// Completes the transfer, if all its `chunks` have arrived.
+    pub(super) fn handle_end(&mut self, donor: PeerId, transfer: u64, chunks: u64, now: Now) {
+        match self.receiver.end((donor, transfer), chunks) {
+            Step::Complete(state) => return self.complete(donor, &state, now),
+            Step::Cut => self.stop_at_gap(now),
+            Step::Nothing | Step::Part | Step::Chunk(_) => {}
+        }
+        // This node has given the transfer up, but the next updates of the donor build on its state.
+        self.start_dropping(donor);
+    }
+
+    /// Completes a transfer: the state of the donor becomes visible in one step.
+    fn complete(&mut self, donor: PeerId, state: &DonorState, now: Now) {
+        if self.state.merge_transfer(state) {
+            self.tell(Event::WalkMerged { peer: donor });
+        }
+        self.counters.walks_in_complete += 1;
+        if let Some(peer) = self.peers.get_mut(&donor) {
+            // These updates are not in the log. Without this report, the donor itself would seem to have a gap.
+            peer.holdings.reported(&state.updates);
+            peer.await_store();
+            peer.advance_reported(self.state.log());
+            peer.transfers.diverged = false;
+        }
+        self.receiver.stop(now.mono, Duration::ZERO);
+        self.finish_transfer(donor, WalkRole::Receiver, WalkOutcome::Complete);
+        // The state can include updates that parked ones wait for.
+        self.release_all(now);
+        self.grown(now);
+        // Other peers keep offering a transfer until they learn that this node has the updates.
+        self.report_to_all();
+    }
+
+    pub(super) fn handle_abort(&mut self, donor: PeerId, transfer: u64, reason: AbortReason, now: Now) {
+        // A late abort of an earlier transfer must not end the current one.
+        if self.receiver.is_current((donor, transfer)) {
+            self.stop_receiving(reason.into(), now);
+        }
+    }
+
+    /// Ends a transfer that has lost a frame. On such a stream, silence usually means another loss, so a long wait is useless.
+    fn stop_at_gap(&mut self, now: Now) {
+        if let Some(donor) = self.receiver.donor().and_then(|id| self.peers.get_mut(&id)) {
+            donor.transfers.short_timeout = Some(self.config.walk_retry);
+        }
+        self.stop_receiving(WalkOutcome::Cut, now);
+    }
+
+    /// Ends the current transfer. The next request follows after a pause.
+    pub(super) fn stop_receiving(&mut self, outcome: WalkOutcome, now: Now) {
+        let donor = self.receiver.donor();
+        let has_begun = self.receiver.running().is_some();
+        // The pause is random. If one donor refused many nodes, they do not all return at once.
+        let mut pause = spread_around(self.config.walk_retry, &mut self.rng);
+        // After progress, the next transfer starts at once. It has less to do the sooner it begins, because
+        // other nodes keep writing.
+        if outcome == WalkOutcome::Overflow && self.receiver.made_progress() {
+            pause = Duration::ZERO;
+        }
+        self.receiver.stop(now.mono, pause);
+        self.receiver.stalled_donor = if outcome == WalkOutcome::Cut { donor } else { None };
+        // A request that got no answer had no event at its start, so it gets none now.
+        if let Some(donor) = donor
+            && (has_begun || outcome == WalkOutcome::Busy)
+        {
+            self.finish_transfer(donor, WalkRole::Receiver, outcome);
+        }
+    }
+
+    fn finish_transfer(&mut self, peer: PeerId, role: WalkRole, outcome: WalkOutcome) {
+        self.tell(Event::WalkFinished { peer, role, outcome });
+    }
+}
+
+/// The pending chunks between two transfers.
+impl Machine {
+    pub(crate) fn has_pending_chunks(&self) -> bool {
+        self.state.doc().pending_bytes() > 0
+    }
+
+    pub(crate) fn last_chunk_at(&self) -> Option<Duration> {
+        self.receiver.unfinished.as_ref().map(|unfinished| unfinished.last_chunk_at)
+    }
+
+    /// Returns whether a state transfer with new updates is running, or is about to continue with a linked donor.
+    pub(super) fn is_receiving(&self) -> bool {
+        let Some(unfinished) = &self.receiver.unfinished else { return false };
+        let applied = self.state.applied();
+        let has_donor =
+            self.receiver.running().is_some() || self.peers.values().any(|peer| peer.wants_transfer(applied));
+        has_donor && !applied.is_superset(&unfinished.updates)
+    }
+
+    /// Frees the pending chunks if their updates have arrived in another way, or no donor has continued in time.
     fn drop_useless_chunks(&mut self, now: Now) {
         let Some(unfinished) = &self.receiver.unfinished else { return };
         // The request has named the pending entries, so the donor leaves them out.
@@ -90,219 +299,10 @@ impl Machine {
         self.receiver.unfinished = None;
         self.state.doc_mut().drop_pending();
     }
-
-    pub(crate) fn last_chunk_at(&self) -> Option<Duration> {
-        self.receiver.unfinished.as_ref().map(|unfinished| unfinished.last_chunk_at)
-    }
-
-    pub(crate) fn has_pending_chunks(&self) -> bool {
-        self.state.doc().pending_bytes() > 0
-    }
-
-    /// Returns whether a state transfer with new updates is running, or is about to continue with a linked donor.
-    pub(super) fn is_receiving(&self) -> bool {
-        let Some(unfinished) = &self.receiver.unfinished else { return false };
-        let applied = self.state.applied();
-        let has_donor =
-            self.receiver.running().is_some() || self.peers.values().any(|peer| peer.wants_transfer(applied));
-        has_donor && !applied.is_superset(&unfinished.updates)
-    }
-
-    pub(super) fn handle_begin(
-        &mut self,
-        transfer: (PeerId, u64),
-        donor: DonorState,
-        unseen: &CausalContext,
-        now: Now,
-    ) {
-        let mut expected = donor.updates.clone();
-        expected.union_with(&donor.parts);
-        let Some(common) = self.receiver.begin(transfer, (donor, unseen), now.mono, &self.config) else {
-            return;
-        };
-        let news = expected.difference(self.state.applied());
-        self.receiver.unfinished.get_or_insert_default().updates.union_with(&news);
-        self.state.doc_mut().begin_pending(&common);
-        self.counters.walks_in += 1;
-        self.tell(Event::WalkStarted { peer: transfer.0, role: WalkRole::Receiver });
-    }
-
-    /// Returns whether the piece brought new data.
-    pub(super) fn handle_chunk(
-        &mut self,
-        transfer: (PeerId, u64),
-        piece: (u64, bool, &[u8]),
-        now: Now,
-    ) -> Result<bool, PeerError> {
-        match self.receiver.chunk(transfer, piece, now.mono, &self.config)? {
-            Step::Chunk(bytes) => return self.keep_chunk(transfer.0, &bytes, now),
-            Step::Cut => self.stop_at_gap(now),
-            Step::Part => return Ok(true),
-            Step::Nothing | Step::Complete(_) => {}
-        }
-        Ok(false)
-    }
-
-    fn keep_chunk(&mut self, peer: PeerId, bytes: &[u8], now: Now) -> Result<bool, PeerError> {
-        let staged = self.state.stage(bytes, &self.config.chunk_limits());
-        staged.map_err(|error| PeerError::undecodable(None, &error))?;
-        self.observe(None, now);
-        if !self.state.doc_mut().add_pending(bytes.len()) {
-            return Ok(false);
-        }
-        let is_member = self.peers.get(&peer).is_some_and(|peer| peer.is_member());
-        let unfinished = self.receiver.unfinished.get_or_insert_default();
-        unfinished.has_member_donor |= is_member;
-        let found = self.state.doc().pending_bytes() as u64;
-        let limit = self.config.max_pending_bytes as u64;
-        let allowed = if is_member { limit } else { limit / GUEST_SHARE };
-        if found <= allowed {
-            unfinished.last_chunk_at = now.mono;
-            return Ok(true);
-        }
-        // This makes room for other donors. But a guest must not undo the progress of a member.
-        if found > limit || !unfinished.has_member_donor {
-            self.stop_receiving(WalkOutcome::Cut, now);
-            self.drop_chunks();
-        }
-        Err(PeerError::LimitExceeded { limit: "max_pending_bytes", found, allowed })
-    }
-
-    /// Answers the donor's question about differences between the two documents.
-    pub(super) fn handle_question(&mut self, transfer: (PeerId, u64), index: u64, spans: &[Span], now: Now) {
-        let (pieces, most) = (self.config.transfer_pieces(), max_spans(&self.config));
-        match self.receiver.question(transfer, index, now.mono, &self.config) {
-            Ok(past) => {
-                let answers = self.state.doc().answer(past, spans, pieces, most);
-                self.counters.walk_questions_in += 1;
-                if let Some(peer) = self.peers.get_mut(&transfer.0) {
-                    peer.queue.compared = Some(Compared { transfer: transfer.1, index, spans: answers });
-                }
-            }
-            Err(Step::Cut) => self.stop_at_gap(now),
-            Err(_) => {}
-        }
-    }
-
-    pub(super) fn handle_end(&mut self, transfer: (PeerId, u64), chunks: u64, now: Now) {
-        match self.receiver.end(transfer, chunks) {
-            Step::Complete(state) => return self.complete(transfer.0, &state, now),
-            Step::Cut => self.stop_at_gap(now),
-            Step::Nothing | Step::Part | Step::Chunk(_) => {}
-        }
-        // This node has given the transfer up, but the next updates of the donor build on its state.
-        self.start_dropping(transfer.0);
-    }
-
-    /// Completes a transfer: the state of the donor becomes visible in one step.
-    fn complete(&mut self, donor: PeerId, state: &DonorState, now: Now) {
-        if self.state.merge_transfer(state) {
-            self.tell(Event::WalkMerged { peer: donor });
-        }
-        self.counters.walks_in_complete += 1;
-        if let Some(peer) = self.peers.get_mut(&donor) {
-            peer.holdings.reported(&state.updates);
-            peer.await_store();
-            peer.advance_reported(self.state.log());
-            peer.transfers.diverged = false;
-        }
-        self.receiver.stop(now.mono, Duration::ZERO);
-        self.finish_transfer(donor, WalkRole::Receiver, WalkOutcome::Complete);
-        self.release_all(now);
-        self.grown(now);
-        self.report_to_all();
-    }
-
-    pub(super) fn handle_abort(&mut self, transfer: (PeerId, u64), reason: AbortReason, now: Now) {
-        if self.receiver.is_current(transfer) {
-            self.stop_receiving(reason.into(), now);
-        }
-    }
-
-    /// Ends a transfer that has lost a frame. On such a stream, silence usually means another loss, so a long wait is useless.
-    fn stop_at_gap(&mut self, now: Now) {
-        if let Some(donor) = self.receiver.donor().and_then(|id| self.peers.get_mut(&id)) {
-            donor.transfers.short_timeout = Some(self.config.walk_retry);
-        }
-        self.stop_receiving(WalkOutcome::Cut, now);
-    }
-
-    /// Ends the current transfer. The next request follows after a pause.
-    pub(super) fn stop_receiving(&mut self, outcome: WalkOutcome, now: Now) {
-        let (donor, begun) = (self.receiver.donor(), self.receiver.running().is_some());
-        // The pause is random. If one donor refused many nodes, they do not all return at once.
-        let pause = spread_around(self.config.walk_retry, &mut self.rng);
-        // After progress, the next transfer starts at once. It has less to do the sooner it begins, because
-        // other nodes keep writing.
-        let goes_on = outcome == WalkOutcome::Overflow && self.receiver.made_progress();
-        let pause = if goes_on { Duration::ZERO } else { pause };
-        self.receiver.stop(now.mono, pause);
-        self.receiver.stalled_donor = donor.filter(|_| outcome == WalkOutcome::Cut);
-        if let Some(donor) = donor.filter(|_| begun || outcome == WalkOutcome::Busy) {
-            self.finish_transfer(donor, WalkRole::Receiver, outcome);
-        }
-    }
-
-    fn finish_transfer(&mut self, peer: PeerId, role: WalkRole, outcome: WalkOutcome) {
-        self.tell(Event::WalkFinished { peer, role, outcome });
-    }
 }
-
-/// A receiver keeps only whole chunks, and the link of a page can end after a few kilobytes.
-const FIRST_CHUNK_OF_PAGE: usize = 4 << 10;
 
 /// The donor's side.
 impl Machine {
-    /// Decides whether a peer that has just told its updates gets the state, although the log would do.
-    ///
-    /// The log has each removed value, and in texts and lists each path again. Each donor would push its log, whereas the
-    /// peer takes only one state. A new replica must not see removed values.
-    pub(super) fn prefer_state(&mut self, id: PeerId) {
-        let has_other_donors = self.has_other_donors(id);
-        let Some(peer) = self.peers.get_mut(&id).filter(|peer| !peer.capabilities.has_no_document) else {
-            return;
-        };
-        peer.transfers.has_other_donors = has_other_donors;
-        let (doc, known) = (self.state.doc(), peer.holdings.known());
-        let removed = || doc.context().len().saturating_sub(doc.live_len() as u64);
-        // The log also brings deltas and conflicts one by one. So it stays the way if a state cannot be much smaller.
-        let is_mostly_stale = || self.state.applied().difference(known).len().div_ceil(2) <= removed();
-        let can_save = has_other_donors
-            || peer.capabilities.takes_trees
-            || peer.capabilities.takes_states && is_mostly_stale();
-        if !known.is_empty() && !can_save {
-            return;
-        }
-        let is_new = known.is_empty() && (peer.capabilities.takes_trees || !peer.is_member());
-        // A transfer scans the whole document.
-        let mut room = match (has_other_donors, self.kind) {
-            (true, Kind::Unnamed) => (doc.live_len() / 2).max(SHORT_DUPLICATE),
-            (true, Kind::Named) => (doc.live_len() / 2).max(SHORT_NAMED_DUPLICATE),
-            (false, _) => doc.live_len().saturating_mul(2).max(SHORT_BACKLOG),
-        };
-        let mut lacking = self.state.log().since(peer.reported).filter(|update| !update.is_in(known));
-        let is_long = lacking.any(|update| {
-            room = room.saturating_sub(update.cost());
-            room == 0
-        });
-        if is_long || is_new && removed() > 0 {
-            peer.skipped = self.state.applied().difference(known);
-        }
-    }
-
-    /// Returns whether another member has the oldest update in the log that this peer lacks.
-    fn has_other_donors(&self, id: PeerId) -> bool {
-        let Some(peer) = self.peers.get(&id) else { return false };
-        // Most donors of a named document have no substream, so only the host knows them.
-        if self.kind == Kind::Named {
-            return peer.transfers.has_other_donors;
-        }
-        let Some((oldest, _)) = self.state.log().get(peer.reported) else { return false };
-        let is_donor =
-            |other: &Peer| other.is_live() && other.is_member() && oldest.is_in(other.holdings.applied());
-        CAN_BE_MEMBER && peer.capabilities.takes_states && self.peers.values().any(is_donor)
-    }
-
     /// Starts a state transfer on a peer's request. The start scans the whole document, so the time between
     /// two starts for one peer is limited. A new request ends the previous transfer.
     pub(super) fn handle_request(&mut self, id: PeerId, transfer: u64, context: &CausalContext, now: Now) {
@@ -315,8 +315,10 @@ impl Machine {
         }
         let is_early = self.peers.get(&id).is_some_and(|peer| now.mono < peer.transfers.next_start);
         let may_start = !is_early && self.take_place(id, now);
+        // The state can include an own update that moved rights. It must not leave before the store has that update (I18).
         let undurable_until = self.disk.as_mut().map_or(0, |disk| disk.hold_state(self.state.applied_end()));
         let Some(peer) = self.peers.get_mut(&id) else { return };
+        // The peer has given up the previous transfer, so it needs neither the updates after it nor its abort.
         peer.transfers.last_request = transfer;
         peer.transfers.catching_up = None;
         peer.queue.abort = None;
@@ -326,16 +328,7 @@ impl Machine {
         }
         peer.transfers.next_start = now.mono.saturating_add(self.config.walk_retry / 2);
         peer.transfers.undurable_until = undurable_until;
-        let of = |limit| usize::try_from(limit).unwrap_or(usize::MAX);
-        let entries =
-            if peer.capabilities.limits_each_link { usize::MAX } else { of(peer.accepts.update_bytes) };
-        let most = MaxChunk {
-            bytes: of(peer.accepts.chunk_bytes),
-            entries,
-            is_compact: peer.capabilities.takes_trees,
-            is_for_guest: !peer.is_member(),
-        };
-        self.state.give(id, transfer, (context, most), now, &self.config);
+        self.state.give(id, transfer, (context, max_chunk(peer)), now, &self.config);
         self.counters.walks_out += 1;
         self.tell(Event::WalkStarted { peer: id, role: WalkRole::Donor });
     }
@@ -343,8 +336,13 @@ impl Machine {
     /// Returns whether there is a place for a transfer to this peer. Members and guests have separate places.
     fn take_place(&mut self, id: PeerId, now: Now) -> bool {
         let is_member = |id: &PeerId| self.peers.get(id).is_some_and(|peer| peer.is_member());
-        let served = self.state.outgoing_transfers().iter().map(|(other, _)| *other);
-        let served: Vec<PeerId> = served.filter(|other| is_member(other) == is_member(&id)).collect();
+        let served: Vec<PeerId> = self
+            .state
+            .outgoing_transfers()
+            .iter()
+            .map(|(receiver, _)| *receiver)
+            .filter(|receiver| is_member(receiver) == is_member(&id))
+            .collect();
         // A guest has no guests of its own.
         if !CAN_BE_MEMBER || is_member(&id) {
             return served.len() < self.config.max_donor_walks;
@@ -374,6 +372,7 @@ impl Machine {
         if piece.is_some() {
             self.peers.get_mut(&id)?.transfers.sent_at = now.mono;
         }
+        // A transfer fails if a chunk is too large for the peer, or if it must keep too many entries that were removed meanwhile.
         if outgoing.is_overflown(self.state.doc()) {
             self.abort(id, AbortReason::Overflow);
         } else if outgoing.is_ended() {
@@ -386,13 +385,17 @@ impl Machine {
     /// log keeps them until the peer has them.
     fn hand_over(&mut self, id: PeerId) {
         let Some(outgoing) = self.state.stop_giving(id) else { return };
-        let (log, lost, claims) = (self.state.log(), self.state.lost(), self.state.claims());
+        let log = self.state.log();
         if let Some(peer) = self.peers.get_mut(&id) {
+            // The peer gets the vector from the start of the transfer. The present one has updates that no chunk had.
             peer.holdings.sent_all(&outgoing.updates);
             peer.cursor = peer.cursor.max(outgoing.pin);
-            peer.refresh_gap(log, lost, claims);
+            // A gap can remain, if this node has itself received a state meanwhile.
+            peer.refresh_gap(log, self.state.lost(), self.state.claims());
+            // Otherwise the trim below could drop the next updates, and the peer would need another transfer.
             peer.transfers.catching_up = Some(log.end());
-            (peer.too_large, peer.stuck) = (None, None);
+            peer.too_large = None;
+            peer.stuck = None;
             peer.skipped = CausalContext::default();
         }
         self.finish_transfer(id, WalkRole::Donor, WalkOutcome::Complete);
@@ -413,6 +416,7 @@ impl Machine {
                 peer.transfers.next_start = self.now.saturating_add(STUCK_PAUSE);
                 peer.stuck.get_or_insert(TooLarge { update: None, size, is_told: false });
             } else if reason == AbortReason::Overflow && outgoing.made_progress() {
+                // The receiver asks again at once, and its request must not count as too early.
                 peer.transfers.next_start = self.now;
             }
         }
@@ -437,6 +441,93 @@ impl Machine {
         if let Some(peer) = self.peers.get_mut(&id) {
             peer.transfers.catching_up = None;
         }
+    }
+}
+
+/// The choice between the log and the state.
+impl Machine {
+    /// Decides whether a peer that has just told its updates gets the state, although the log would do.
+    pub(super) fn prefer_state(&mut self, id: PeerId) {
+        let has_other_donors = self.has_other_donors(id);
+        let Some(peer) = self.peers.get_mut(&id).filter(|peer| !peer.capabilities.has_no_document) else {
+            return;
+        };
+        peer.transfers.has_other_donors = has_other_donors;
+        if is_state_better(peer, &self.state, self.kind) {
+            // Push finds a gap at the first skipped update, and offers the transfer.
+            peer.skipped = self.state.applied().difference(peer.holdings.known());
+        }
+    }
+
+    /// Returns whether another member has the oldest update in the log that this peer lacks.
+    fn has_other_donors(&self, id: PeerId) -> bool {
+        let Some(peer) = self.peers.get(&id) else { return false };
+        // Most donors of a named document have no substream, so only the host knows them.
+        if self.kind == Kind::Named {
+            return peer.transfers.has_other_donors;
+        }
+        let Some((oldest, _)) = self.state.log().get(peer.reported) else { return false };
+        if !CAN_BE_MEMBER || !peer.capabilities.takes_states {
+            return false;
+        }
+        self.peers
+            .values()
+            .any(|donor| donor.is_live() && donor.is_member() && oldest.is_in(donor.holdings.applied()))
+    }
+}
+
+/// Returns whether a peer should get the state in place of the updates that it lacks.
+///
+/// The log has each removed value, and in texts and lists each path again. Each donor would push its log, whereas the
+/// peer takes only one state. A new replica must not see removed values.
+fn is_state_better(peer: &Peer, state: &State, kind: Kind) -> bool {
+    let doc = state.doc();
+    let known = peer.holdings.known();
+    let has_other_donors = peer.transfers.has_other_donors;
+
+    // The log also brings deltas and conflicts one by one. So it stays the way if a state cannot be much smaller.
+    let is_mostly_stale = || state.applied().difference(known).len().div_ceil(2) <= removed_dots(doc);
+    let can_save = has_other_donors
+        || peer.capabilities.takes_trees
+        || peer.capabilities.takes_states && is_mostly_stale();
+    if !known.is_empty() && !can_save {
+        return false;
+    }
+
+    // A transfer scans the whole document, so a large document needs a longer backlog to pay for it.
+    let mut room = match (has_other_donors, kind) {
+        (true, Kind::Unnamed) => (doc.live_len() / 2).max(SHORT_DUPLICATE),
+        (true, Kind::Named) => (doc.live_len() / 2).max(SHORT_NAMED_DUPLICATE),
+        (false, _) => doc.live_len().saturating_mul(2).max(SHORT_BACKLOG),
+    };
+    for update in state.log().since(peer.reported).filter(|update| !update.is_in(known)) {
+        room = room.saturating_sub(update.cost());
+        if room == 0 {
+            return true;
+        }
+    }
+
+    // Even a short log would show a new replica the removed values.
+    let is_new = known.is_empty() && (peer.capabilities.takes_trees || !peer.is_member());
+    is_new && removed_dots(doc) > 0
+}
+
+/// Returns how many entries the document has seen and no longer has.
+fn removed_dots(doc: &dyn Document) -> u64 {
+    doc.context().len().saturating_sub(doc.live_len() as u64)
+}
+
+/// Returns the size and the format of the chunks that a peer accepts.
+fn max_chunk(peer: &Peer) -> MaxChunk {
+    let to_usize = |limit| usize::try_from(limit).unwrap_or(usize::MAX);
+    // A peer of the first release applies its limit for updates to the number of entries in a chunk.
+    let entries =
+        if peer.capabilities.limits_each_link { usize::MAX } else { to_usize(peer.accepts.update_bytes) };
+    MaxChunk {
+        bytes: to_usize(peer.accepts.chunk_bytes),
+        entries,
+        is_compact: peer.capabilities.takes_trees,
+        is_for_guest: !peer.is_member(),
     }
 }
 
