@@ -1,6 +1,22 @@
 //! The state machine behind [`Engine`](super::Engine): the gossip protocol of one document on one node.
 //!
 //! `Engine` documents the methods. It adds the type of the document.
+//!
+//! The machine does no I/O. A driver gives it *inputs*, each with the time, and then polls it for frames, events, batches for the
+//! store and the next timeout. An input only changes the state and queues messages. So a slow peer or disk never
+//! blocks a write. All randomness comes from the seed, so equal inputs give equal outputs (I11).
+//!
+//! | module | task |
+//! |---|---|
+//! | [`mod@write`] | an edit of the application becomes an update |
+//! | [`output`] | the next frame for a peer |
+//! | [`input`], [`order`] | the frames of a peer, and the causal order of their updates |
+//! | [`timers`], [`exchange`] | deadlines, and anti-entropy |
+//! | [`transfers`] | state transfers, if the log is too short |
+//! | [`links`], [`reports`] | the start and the end of a connection, and the reports of updates |
+//! | [`persist`], [`retention`] | batches for the store, and the length of the log |
+//!
+//! Each way that brings new updates must end with [`Machine::grown`]. Otherwise peers get no report, and the log is not trimmed.
 
 mod conversions;
 mod early;
@@ -82,10 +98,12 @@ use super::transfer::receiver::Receiver;
 pub(crate) struct Machine<D: ?Sized = dyn Document> {
     config: Config,
     kind: Kind,
+    /// The only source of randomness. The order of the draws is part of the behaviour.
     rng: ChaCha12Rng,
     /// Random for each start. A node recognises a connection to itself by this value.
     nonce: [u8; 16],
     peers: ByPeer<Peer>,
+    /// The lag of the members whose connections have ended.
     absent: Absent,
     /// The limits of peers that refused those of this node, by peer name.
     strict: BTreeMap<String, PeerLimits>,
@@ -93,6 +111,7 @@ pub(crate) struct Machine<D: ?Sized = dyn Document> {
     near_limits: BTreeSet<&'static str>,
     /// Size in bytes of the largest update written here.
     largest_update: usize,
+    /// The state transfer to this node. Those to peers belong to `state`.
     receiver: Receiver,
     /// Tracks which updates are in the store. `None` without a store.
     disk: Option<Disk>,
@@ -106,22 +125,29 @@ pub(crate) struct Machine<D: ?Sized = dyn Document> {
     has_edited: bool,
     /// The number of records that a new required field hid when the document was loaded.
     hidden_records: usize,
+    /// The timer of anti-entropy.
     exchange: Exchange,
+    /// The moves of the rights of bounded counters.
     escrow: Escrow,
     /// The updates that this node had when it began to stop.
     left_with: Option<Arc<CausalContext>>,
+    /// The members to dial. This list may forget a member (I29).
     members: Members,
+    /// The members that an agreement needs. It forgets nobody (I34).
     roster: Roster,
     /// Set if this node retires absent members.
     absences: Option<Box<Absences>>,
     content: Content,
+    /// The agreement of all members that must precede the removal of tombstones (I35).
     stability: Stability,
     guests: CheckedGuests,
     /// The numbers of repeated requests and of conflicts at the last repair of such requests.
     repaired: Option<(u64, u64)>,
+    /// Set if the application has run a migration.
     migrations: Option<Box<MigrationRepair>>,
     /// Set for a guest that can offer changes.
     offering: Option<Box<Offering>>,
+    /// Unreadable entries that wait for their event.
     unreported: Unreported,
     /// The time for the next report of applied updates.
     report_at: Option<Duration>,
@@ -130,6 +156,7 @@ pub(crate) struct Machine<D: ?Sized = dyn Document> {
     events: Events,
     /// The number of events that the driver has taken, and whose deltas a subscriber can still ask for.
     unread_events: usize,
+    /// The connections that the driver must close, although no frame of theirs has failed.
     refused: VecDeque<(PeerId, PeerError)>,
     /// A buffer for the bytes of one received update.
     unpacked: Vec<u8>,
@@ -138,8 +165,8 @@ pub(crate) struct Machine<D: ?Sized = dyn Document> {
     counters: Counters,
     /// The time of the last input.
     now: Duration,
-    /// The last field, because only the last one can be unsized. `Machine<Typed<T>>` then coerces to
-    /// `Machine<dyn Document>`.
+    /// The document, its version vector and the log. It is the last field, because only the last one can be unsized.
+    /// `Machine<Typed<T>>` then coerces to `Machine<dyn Document>`.
     state: State<D>,
 }
 
@@ -176,6 +203,7 @@ impl Content {
 }
 
 impl<T: Wire> Machine<Typed<T>> {
+    /// Returns the machine of the document without a name. It starts empty, and draws no replica id until it needs one (I7).
     pub(crate) fn new(config: Config, seed: [u8; 32], now: Now) -> Result<Self, ConfigError> {
         let doc = Typed::new(fingerprint_key(&config.cluster), config.store_format);
         Self::of(doc, config, seed, now)
@@ -214,6 +242,7 @@ impl<T: Wire> Machine<Typed<T>> {
         self.state.doc().doc()
     }
 
+    /// Returns the delta of an update, unless the log has dropped it or merged it into a group.
     pub(crate) fn delta_of(&self, update: Dot) -> Option<Delta<T>> {
         let update = self.any().state.log().find(update)?;
         // All updates in the log have been decoded or checked before.
@@ -227,16 +256,18 @@ impl Machine<Nothing> {
     pub(crate) fn without_document(config: Config, seed: [u8; 32], now: Now) -> Result<Self, ConfigError> {
         let mut machine = Self::of(Nothing, config, seed, now)?;
         machine.content = Content::Nothing;
-        let any: &mut Machine = &mut machine;
-        any.freeze(now);
+        // A frozen machine applies nothing, so no update or state transfer reaches the missing document.
+        let untyped: &mut Machine = &mut machine;
+        untyped.freeze(now);
         Ok(machine)
     }
 }
 
-/// Returns a generator and the nonce of a start.
+/// Returns a generator and the nonce of a start. It is not inlined, because its caller is compiled for each document type.
 #[inline(never)]
 fn seeded(seed: [u8; 32]) -> (ChaCha12Rng, [u8; 16]) {
-    let (mut rng, mut nonce) = (ChaCha12Rng::from_seed(seed), [0; 16]);
+    let mut rng = ChaCha12Rng::from_seed(seed);
+    let mut nonce = [0; 16];
     rng.fill_bytes(&mut nonce);
     (rng, nonce)
 }
@@ -244,11 +275,14 @@ fn seeded(seed: [u8; 32]) -> (ChaCha12Rng, [u8; 16]) {
 impl<D> Machine<D> {
     fn of(doc: D, mut config: Config, seed: [u8; 32], now: Now) -> Result<Self, ConfigError> {
         config.validate()?;
+        // From here on, the field has the limit that is in effect.
         config.max_update_bytes = config.update_bytes();
         let (mut rng, nonce) = seeded(seed);
         let [a, b, c, d, ..] = nonce;
-        let (members, roster) = (Members::new(&config, [a, b, c, d]), Roster::new(&config));
-        let due = roster.is_kept().then(|| now.mono.saturating_add(PAUSE));
+        let members = Members::new(&config, [a, b, c, d]);
+        let roster = Roster::new(&config);
+        // Without a roster, a node cannot know that all members have agreed, so it never looks for an agreement.
+        let stability_due = roster.is_kept().then(|| now.mono.saturating_add(PAUSE));
         Ok(Self {
             exchange: Exchange::new(&config, now.mono, &mut rng),
             absences: (members.is_kept() && config.retire_after.is_some()).then(Box::default),
@@ -272,7 +306,7 @@ impl<D> Machine<D> {
             members,
             roster,
             content: Content::Readable,
-            stability: Stability { due, ..Stability::default() },
+            stability: Stability { due: stability_due, ..Stability::default() },
             guests: CheckedGuests::default(),
             repaired: None,
             migrations: None,
@@ -294,6 +328,7 @@ impl<D> Machine<D> {
 }
 
 impl Machine {
+    /// Queues an event for the application. The queue has a limit (I16), so an application that does not read loses events.
     fn tell(&mut self, event: Event) {
         if self.events.push(event, self.config.max_events) {
             self.counters.events_lost += 1;
@@ -301,7 +336,10 @@ impl Machine {
     }
 
     /// Schedules reports to peers after new updates, and trims the log if necessary.
+    ///
+    /// Push needs no such step, because each peer finds the new updates behind its position in the log.
     fn grown(&mut self, now: Now) {
+        // A push of these updates can be lost, so the next exchange must come soon.
         if self.needs_exchange() {
             self.exchange.changed(&self.config, now.mono, &mut self.rng);
         }
@@ -311,6 +349,7 @@ impl Machine {
         }
         self.mesh_after_change();
         self.escrow_after_change(now);
+        // The vector has an entry for each start that ever wrote. Now and then, those of quiet writers move to shared memory (I28).
         if self.state.pack() {
             // The vectors of a peer can share only the updates that it was told.
             self.report_to_all();
@@ -323,7 +362,9 @@ impl Machine {
     /// Lets all other vectors share memory with that of the applied updates.
     fn share_vector(&mut self) {
         let own = self.state.applied();
-        self.peers.values_mut().for_each(|peer| peer.share(own));
+        for peer in self.peers.values_mut() {
+            peer.share(own);
+        }
         if let Some(disk) = &mut self.disk {
             disk.share(own);
         }

@@ -1,4 +1,11 @@
-//! Timers.
+//! Timers: the next deadline of the machine, and the work that is due at it.
+//!
+//! The machine has no list of timers. Each part keeps its own deadline, and [`poll_timeout`](Machine::poll_timeout) returns the
+//! earliest one. [`handle_timeout`](Machine::handle_timeout) checks all of them, so an early or a repeated call does no harm.
+//!
+//! The two functions must agree. If the first one returns a deadline that the second one neither moves nor clears, the driver
+//! spins. If it leaves one out, that work waits for another timer. A deadline without work is left out on purpose, because
+//! a host has thousands of idle documents.
 
 use std::time::Duration;
 
@@ -23,23 +30,25 @@ const ANSWER_TIMEOUTS: u32 = 5;
 /// Most of them end sooner, and their end compares the documents.
 const FIRST_EXCHANGE: Duration = Duration::from_secs(60);
 
+/// The next deadline.
 impl Machine {
+    /// Returns when the driver must call [`handle_timeout`](Self::handle_timeout). Each input can change that time.
     pub(crate) fn poll_timeout(&self) -> Option<Duration> {
-        let peers = self.peers.iter().filter_map(|(id, peer)| self.peer_due(*id, peer));
-        let live = self.peers.values().any(Peer::is_live);
-        let rights = self.escrow.due().filter(|_| live);
-        let has_store = self.durable().is_some();
-        let awaits_report = |peer: &Peer| peer.is_live() && !(has_store && peer.is_patient_guest());
-        let report = self.report_at.filter(|_| self.peers.values().any(awaits_report));
-        let members = self.members.due().into_iter().chain(self.roster.addresses_due()).min();
-        let stability = self.stability_due();
-        let absences = self.absences.as_ref().map(|absences| absences.due());
-        let mesh = self.mesh.as_ref().and_then(|mesh| mesh.due());
-        let own =
-            [self.exchange_due(), report, rights, self.transfer_due(), members, stability, mesh, absences];
-        let outgoing_transfers =
+        let of_peers = self.peers.iter().filter_map(|(id, peer)| self.peer_due(*id, peer));
+        let of_machine = [
+            self.exchange_due(),
+            self.report_due(),
+            self.rights_due(),
+            self.transfer_due(),
+            self.members.due(),
+            self.roster.addresses_due(),
+            self.stability_due(),
+            self.mesh.as_ref().and_then(|mesh| mesh.due()),
+            self.absences.as_ref().map(|absences| absences.due()),
+        ];
+        let of_outgoing_transfers =
             self.state.outgoing_transfers().iter().map(|(_, outgoing)| outgoing.deadline);
-        peers.chain(own.into_iter().flatten()).chain(outgoing_transfers).min()
+        of_peers.chain(of_machine.into_iter().flatten()).chain(of_outgoing_transfers).min()
     }
 
     /// Returns the time of the next exchange. A timer without a partner would only wake the document.
@@ -48,103 +57,183 @@ impl Machine {
         Some(self.exchange.due().max(first))
     }
 
-    fn transfer_due(&self) -> Option<Duration> {
-        let applied = self.state.applied();
-        let frozen = self.state.is_frozen();
-        self.receiver.due(|| !frozen && self.peers.values().any(|peer| peer.wants_transfer(applied)))
+    /// Returns the time of the next report of applied updates, if a peer needs it.
+    fn report_due(&self) -> Option<Duration> {
+        let due = self.report_at?;
+        // A patient guest gets its report after the commit of the store.
+        let has_store = self.durable().is_some();
+        let is_awaited =
+            self.peers.values().any(|peer| peer.is_live() && !(has_store && peer.is_patient_guest()));
+        is_awaited.then_some(due)
     }
 
+    /// Returns the next time to move rights of bounded counters, which needs a peer.
+    fn rights_due(&self) -> Option<Duration> {
+        let due = self.escrow.due()?;
+        self.peers.values().any(Peer::is_live).then_some(due)
+    }
+
+    /// Returns the deadline of the state transfer to this node, or the time to request one.
+    fn transfer_due(&self) -> Option<Duration> {
+        let applied = self.state.applied();
+        // A frozen node requests no transfer, so its timer would fire forever.
+        let is_frozen = self.state.is_frozen();
+        self.receiver.due(|| !is_frozen && self.peers.values().any(|peer| peer.wants_transfer(applied)))
+    }
+
+    /// Returns the earliest deadline of one connection.
     fn peer_due(&self, id: PeerId, peer: &Peer) -> Option<Duration> {
         match peer.phase {
             Phase::Greeting { deadline, .. } => Some(deadline),
             Phase::Live { .. } => {
                 let offer = self.may_offer(id, peer).then_some(peer.transfers.offer_at);
-                let due =
-                    offer.into_iter().chain(peer.relay_due(self.state.log())).chain(peer.gathers_until).min();
-                if CAN_BE_MEMBER { due.into_iter().chain(peer.reports.late_report_due()).min() } else { due }
+                let waiting_update = peer.relay_due(self.state.log());
+                let late_report = if CAN_BE_MEMBER { peer.reports.late_report_due() } else { None };
+                offer.into_iter().chain(waiting_update).chain(peer.gathers_until).chain(late_report).min()
             }
             Phase::Failed { .. } => None,
         }
     }
+}
 
-    /// Returns whether the peer needs a state transfer and has not started one.
-    fn may_offer(&self, id: PeerId, peer: &Peer) -> bool {
-        let is_offered = peer.queue.has(Message::Offer) || peer.owes_answer;
-        peer.gap && peer.capabilities.takes_updates && !is_offered && self.state.outgoing(id).is_none()
-    }
-
+/// The work that is due.
+impl Machine {
     pub(crate) fn handle_timeout(&mut self, now: Now) {
         self.now = now.mono;
+        // An idle node must notice a step of the wall clock too.
         self.state.read_clock(now, &self.config);
         self.tell_step();
+
+        // The deadlines move first. Otherwise a link that is only busy would lose its hello or its transfer.
         if CAN_BE_MEMBER {
             self.follow_links(now);
         }
         self.refuse_silent_peers(now);
-        self.drop_standing_transfers(now);
+        self.drop_stalled_transfers(now);
         if CAN_BE_MEMBER {
             self.check_members(now);
             self.retire_absent(now);
             self.mesh_after_timeout();
         }
         self.report_if_due();
+        self.fire_peer_timers(now);
+        if self.exchange.due() <= now.mono {
+            self.exchange.restart(now.mono, &mut self.rng);
+            self.choose_partner();
+            self.watch_limits();
+        }
+        for id in self.peers.ids().to_vec() {
+            self.offer(id);
+        }
+        if CAN_BE_MEMBER {
+            self.escrow_around_timeout(Self::check_stability, now);
+        }
+        // The pause before the next request for a state transfer may have ended.
+        self.seek_transfer(now);
+    }
+
+    /// Offers a state transfer to a peer that needs one. Repeats the offer until the peer accepts it or no
+    /// longer needs it.
+    pub(super) fn offer(&mut self, id: PeerId) {
+        let Some(peer) = self.peers.get(&id) else { return };
+        // Each poll of a peer with a gap comes here, so without the pause the offers would never stop.
+        if !peer.is_live() || !self.may_offer(id, peer) || peer.transfers.offer_at > self.now {
+            return;
+        }
+        if let Some(peer) = self.peers.get_mut(&id) {
+            peer.transfers.offer_at = self.now.saturating_add(self.config.walk_retry);
+            peer.queue.add(Message::Offer);
+        }
+    }
+
+    /// Returns whether the peer needs a state transfer and has not started one.
+    fn may_offer(&self, id: PeerId, peer: &Peer) -> bool {
+        if !peer.gap || !peer.capabilities.takes_updates {
+            return false;
+        }
+        let is_offer_under_way = peer.queue.has(Message::Offer) || peer.owes_answer;
+        !is_offer_under_way && self.state.outgoing(id).is_none()
+    }
+
+    /// Starts an exchange with a random peer. The choice is uniform, so each link gets its turn, which convergence needs.
+    fn choose_partner(&mut self) {
+        let now = self.now;
+        let partners = self.peers.values().filter(|peer| is_partner(peer, now)).count() as u64;
+        if partners == 0 {
+            return;
+        }
+        // The range is of `u64`, so that a seed gives the same choice on each platform.
+        let chosen = self.rng.random_range(0..partners) as usize;
+        if let Some(peer) = self.peers.values_mut().filter(|peer| is_partner(peer, now)).nth(chosen) {
+            peer.queue.add_digest(DigestKind::Question);
+        }
+    }
+
+    /// Clears the expired timers of the live peers, so that their next poll finds the data that has waited.
+    fn fire_peer_timers(&mut self, now: Now) {
         let log = self.state.log();
         for peer in self.peers.values_mut().filter(|peer| peer.is_live()) {
             if CAN_BE_MEMBER && peer.reports.take_late_report(now.mono) {
                 peer.report_store();
             }
             peer.gathers_until.take_if(|until| *until <= now.mono);
-            peer.relay.woken |= peer.relay_due(log).is_some_and(|due| due <= now.mono);
+            // The stream may have no room for the update yet. The mark keeps its timer off until the next poll.
+            if peer.relay_due(log).is_some_and(|due| due <= now.mono) {
+                peer.relay.woken = true;
+            }
         }
-        if self.exchange.due() <= now.mono {
-            self.exchange.restart(now.mono, &mut self.rng);
-            self.choose_partner();
-            self.watch_limits();
-        }
-        let ids = self.peers.ids().to_vec();
-        ids.into_iter().for_each(|id| self.offer(id));
-        if CAN_BE_MEMBER {
-            self.escrow_around_timeout(Self::check_stability, now);
-        }
-        self.seek_transfer(now);
     }
 
     /// Moves the deadlines of hellos and state transfers whose frames may only be queued behind other data.
     fn follow_links(&mut self, now: Now) {
-        let (stored, limit) =
-            (self.disk.as_ref().map_or(Position::MAX, Disk::cursor), self.config.walk_timeout);
+        let stored = self.disk.as_ref().map_or(Position::MAX, Disk::cursor);
+        let timeout = self.config.walk_timeout;
         for (id, peer) in self.peers.iter_mut() {
             let Some(link) = &peer.activity else { continue };
-            let [sent, received] =
-                [&link.sent, &link.received].map(|flow| flow.progressed() + link.allowance());
+            // A wait counts from the last progress of the link, in the direction of the awaited frame.
+            let sent_at = link.sent.progressed() + link.allowance();
+            let received_at = link.received.progressed() + link.allowance();
             if let Phase::Greeting { deadline, .. } = &mut peer.phase {
-                *deadline = (received + self.config.hello_timeout).max(*deadline);
+                *deadline = (received_at + self.config.hello_timeout).max(*deadline);
             }
+
+            // This node as the receiver. While its own message waits in the queue, the donor cannot continue.
             if self.receiver.deadline().is_some_and(|deadline| deadline <= now.mono) {
-                let is_our_turn = peer.queue.has_receiver_message();
-                self.receiver.extend(*id, if is_our_turn { sent } else { received } + limit);
+                let progressed_at = if peer.queue.has_receiver_message() { sent_at } else { received_at };
+                self.receiver.extend(*id, progressed_at + timeout);
             }
-            let Some(outgoing) = self.state.outgoing(*id).filter(|it| it.deadline <= now.mono) else {
+
+            // This node as the donor.
+            let Some(outgoing) = self.state.outgoing(*id).filter(|outgoing| outgoing.deadline <= now.mono)
+            else {
                 continue;
             };
             // A faster donor may take a transfer over if that wastes nothing. A busy link does not excuse a blocked store.
             let may_yield = peer.transfers.has_other_donors && !outgoing.has_begun();
-            if !may_yield && peer.transfers.undurable_until <= stored {
-                let progressed = match outgoing.awaits_answer() {
-                    // A receiver that has given the transfer up never answers.
-                    true => sent.max(received).min(peer.transfers.sent_at + limit * ANSWER_TIMEOUTS),
-                    false => sent,
-                };
-                self.state.extend_outgoing(*id, progressed + limit);
+            let awaits_store = peer.transfers.undurable_until > stored;
+            if may_yield || awaits_store {
+                continue;
             }
+            let progressed_at = if outgoing.awaits_answer() {
+                // A receiver that has given the transfer up never answers, so other traffic must not extend the wait forever.
+                sent_at.max(received_at).min(peer.transfers.sent_at + timeout * ANSWER_TIMEOUTS)
+            } else {
+                sent_at
+            };
+            self.state.extend_outgoing(*id, progressed_at + timeout);
         }
     }
 
+    /// Ends the connections whose hello is overdue. Each of them takes the place of a peer.
     fn refuse_silent_peers(&mut self, now: Now) {
-        let silent =
-            |peer: &Peer| matches!(peer.phase, Phase::Greeting { deadline, .. } if deadline <= now.mono);
-        let silent = self.peers.iter().filter(|(_, peer)| silent(peer));
-        let silent: Vec<PeerId> = silent.map(|(id, _)| *id).collect();
+        let silent: Vec<PeerId> = self
+            .peers
+            .iter()
+            .filter(
+                |(_, peer)| matches!(peer.phase, Phase::Greeting { deadline, .. } if deadline <= now.mono),
+            )
+            .map(|(id, _)| *id)
+            .collect();
         for id in silent {
             self.fail(id, now);
             self.refused.push_back((id, PeerError::HelloTimeout));
@@ -152,51 +241,30 @@ impl Machine {
     }
 
     /// Stops state transfers in both directions that make no progress.
-    fn drop_standing_transfers(&mut self, now: Now) {
+    fn drop_stalled_transfers(&mut self, now: Now) {
+        // A node receives one transfer at a time, so a stalled donor would block all others.
         if self.receiver.deadline().is_some_and(|deadline| deadline <= now.mono) {
             self.stop_receiving(WalkOutcome::Cut, now);
         }
-        let standing =
-            self.state.outgoing_transfers().iter().filter(|(_, outgoing)| outgoing.deadline <= now.mono);
-        let standing: Vec<PeerId> = standing.map(|(id, _)| *id).collect();
-        for id in standing {
+        let stalled: Vec<PeerId> = self
+            .state
+            .outgoing_transfers()
+            .iter()
+            .filter(|(_, outgoing)| outgoing.deadline <= now.mono)
+            .map(|(id, _)| *id)
+            .collect();
+        for id in stalled {
             self.abort(id, AbortReason::Standstill);
         }
+        // The log has kept the updates that were to follow these transfers.
         self.trim();
     }
+}
 
-    /// Starts an exchange with a random peer. Guests start it themselves, unless they are nodes.
-    fn choose_partner(&mut self) {
-        let now = self.now;
-        let is_partner = |peer: &Peer| {
-            peer.is_live()
-                && (peer.is_member() || peer.capabilities.is_attached_node)
-                && !peer.owes_answer
-                && first_exchange(peer) <= now
-        };
-        let live = self.peers.values().filter(|peer| is_partner(peer)).count() as u64;
-        if live == 0 {
-            return;
-        }
-        let chosen = self.rng.random_range(0..live) as usize;
-        if let Some(peer) = self.peers.values_mut().filter(|peer| is_partner(peer)).nth(chosen) {
-            peer.queue.add_digest(DigestKind::Question);
-        }
-    }
-
-    /// Offers a state transfer to a peer that needs one. Repeats the offer until the peer accepts it or no
-    /// longer needs it.
-    pub(super) fn offer(&mut self, id: PeerId) {
-        let Some(peer) = self.peers.get(&id).filter(|peer| peer.is_live()) else { return };
-        if !self.may_offer(id, peer) || peer.transfers.offer_at > self.now {
-            return;
-        }
-        let again = self.now.saturating_add(self.config.walk_retry);
-        if let Some(peer) = self.peers.get_mut(&id) {
-            peer.transfers.offer_at = again;
-            peer.queue.add(Message::Offer);
-        }
-    }
+/// Returns whether this node may start an exchange with the peer. Guests start it themselves, unless they are nodes.
+fn is_partner(peer: &Peer, now: Duration) -> bool {
+    let is_node = peer.is_member() || peer.capabilities.is_attached_node;
+    peer.is_live() && is_node && !peer.owes_answer && first_exchange(peer) <= now
 }
 
 /// Returns the time from which a peer can be the partner of an exchange.
