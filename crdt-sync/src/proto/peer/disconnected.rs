@@ -52,8 +52,11 @@ impl Absent {
     /// Stores the report of a disconnected peer. If there are already `most`, removes the oldest one.
     pub(in crate::proto) fn left(&mut self, mut peer: Peer, own: Own<'_>, now: Duration, most: usize) {
         if !self.peers.contains_key(&peer.name) && self.peers.len() >= most {
-            let first = self.peers.iter().min_by_key(|(_, report)| report.left).map(|(name, _)| name.clone());
-            first.and_then(|name| self.peers.remove(&name));
+            let oldest =
+                self.peers.iter().min_by_key(|(_, report)| report.left).map(|(name, _)| name.clone());
+            if let Some(name) = oldest {
+                self.peers.remove(&name);
+            }
         }
         peer.advance_reported(own.log);
         let applied = peer.holdings.applied();
@@ -95,21 +98,27 @@ impl Absent {
         now: Duration,
     ) -> Vec<AbsentPeer> {
         let count = own.held.len();
-        let line = |(name, report): (&String, &Report)| {
-            let lag_updates = report.missing(own.held, count);
-            let is_in_log = report.claims == Some(own.claims) && own.log.start() <= report.reported;
-            let lag_bytes = match lag_updates {
-                0 => Some(0),
-                _ => is_in_log.then(|| report.lacking.bytes + own.log.bytes_since(report.end)),
-            };
-            let lag = report.lacking.since.map(|since| now.saturating_sub(since));
-            AbsentPeer { name: name.clone(), lag_updates, lag_bytes, lag }
-        };
-        self.peers.iter().filter(|(name, _)| is_chosen(name)).map(line).collect()
+        self.peers
+            .iter()
+            .filter(|(name, _)| is_chosen(name))
+            .map(|(name, report)| report.lag(name, own, count, now))
+            .collect()
     }
 }
 
 impl Report {
+    /// Returns the lag of the peer. `count` is the number of updates in `own`.
+    fn lag(&self, name: &str, own: Own<'_>, count: u64, now: Duration) -> AbsentPeer {
+        let lag_updates = self.missing(own.held, count);
+        let is_in_log = self.claims == Some(own.claims) && own.log.start() <= self.reported;
+        let lag_bytes = match lag_updates {
+            0 => Some(0),
+            _ => is_in_log.then(|| self.lacking.bytes + own.log.bytes_since(self.end)),
+        };
+        let lag = self.lacking.since.map(|since| now.saturating_sub(since));
+        AbsentPeer { name: name.to_owned(), lag_updates, lag_bytes, lag }
+    }
+
     /// Returns how many of the `count` updates in `held` the peer lacks.
     fn missing(&self, held: &CausalContext, count: u64) -> u64 {
         count.saturating_sub(self.shared).saturating_sub(self.ahead.intersection(held).len())

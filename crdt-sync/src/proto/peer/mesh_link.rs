@@ -38,7 +38,7 @@ pub(in crate::proto) struct MeshLink {
 impl Peer {
     /// Returns the state of the link, if both sides are in a mesh.
     pub(in crate::proto) fn mesh_link(&self) -> Option<&MeshLink> {
-        self.mesh.as_deref().filter(|_| CAN_BE_MEMBER && self.is_live())
+        if CAN_BE_MEMBER && self.is_live() { self.mesh.as_deref() } else { None }
     }
 
     /// Returns when to ask a member of the mesh for its updates, unless a confirmation comes first.
@@ -50,7 +50,9 @@ impl Peer {
         now: Duration,
     ) -> Option<Duration> {
         // A peer with a gap reports after its state transfer.
-        self.mesh_link().filter(|_| !self.gap)?;
+        if self.mesh_link().is_none() || self.gap {
+            return None;
+        }
         self.advance_reported(log);
         let link = self.mesh.as_mut()?;
         link.unstored.take_if(|(updates, _)| self.holdings.kept().is_superset(updates));
