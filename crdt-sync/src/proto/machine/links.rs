@@ -100,43 +100,25 @@ impl Machine {
         self.trim();
     }
 
+    /// Returns the hello for a peer, and notes the updates that it tells.
     pub(super) fn hello(&mut self, id: PeerId) -> Option<Vec<u8>> {
+        let features = self.features_for(id)?;
         let peer = self.peers.get_mut(&id)?;
-        let (applied, accepts) = (self.state.applied(), peer.handshake.told_limits());
+        let applied = self.state.applied();
+        let accepts = peer.handshake.told_limits();
         let sample = sample(applied, accepts);
-        let follows = sample.is_some();
+        let vector_follows = sample.is_some();
         let updates = sample.unwrap_or_else(|| applied.as_ref().clone());
-        if follows {
+        if vector_follows {
             peer.handshake.defer_vector();
+            peer.reports.restart_from(CausalContext::default());
+        } else {
+            peer.reports.restart_from(updates.clone());
         }
         // The fingerprint covers applied updates only. The next report therefore includes the deferred ones.
-        peer.queue.set(Message::Applied, follows || self.state.is_frozen());
-        peer.reports.restart_from(if follows { CausalContext::default() } else { updates.clone() });
-        let follows = if follows { VECTOR_FOLLOWS } else { 0 };
-        let access = if peer.role == Role::Reader { READ_ONLY } else { 0 };
-        let checks = if peer.checked.is_some() { CHECKS_CHANGES | CHECKS_GROUPS } else { 0 };
-        let frozen = if self.state.is_frozen() { IS_FROZEN } else { 0 };
-        let is_member = peer.is_member();
+        peer.queue.set(Message::Applied, vector_follows || self.state.is_frozen());
         let hello = Hello {
-            features: peer.handshake.shape_features()
-                | self.escrow_features()
-                | TAKES_GROUPS
-                | self.format_features()
-                | self.member_features(id)
-                | self.roster_features()
-                | if is_member { self.mesh_features() } else { 0 }
-                | if self.asks_to_save { ASKS_TO_SAVE } else { 0 }
-                | self.content.feature()
-                | if CAN_BE_MEMBER && is_member { PARKS } else { 0 }
-                | REWINDS
-                | LIMITS_EACH_LINK
-                | TAKES_BUCKETS
-                | if self.offering.is_some() { OFFERS_CHANGES } else { 0 }
-                | if self.guests.is_unsure || self.is_joining { IS_UNSURE } else { 0 }
-                | checks
-                | frozen
-                | follows
-                | access,
+            features: features | flag_if(vector_follows, VECTOR_FOLLOWS),
             nonce: self.nonce,
             accepts,
             volatile: self.durable().is_none(),
@@ -145,6 +127,25 @@ impl Machine {
             updates,
         };
         Some(hello.encode(&self.config))
+    }
+
+    /// Returns the features that this node announces to a peer.
+    fn features_for(&self, id: PeerId) -> Option<u64> {
+        let peer = self.peers.get(&id)?;
+        let of_release = TAKES_GROUPS | REWINDS | LIMITS_EACH_LINK | TAKES_BUCKETS;
+        let of_document = self.escrow_features() | self.format_features() | self.content.feature();
+        let of_node = self.roster_features()
+            | flag_if(self.asks_to_save, ASKS_TO_SAVE)
+            | flag_if(self.offering.is_some(), OFFERS_CHANGES)
+            | flag_if(self.guests.is_unsure || self.is_joining, IS_UNSURE)
+            | flag_if(self.state.is_frozen(), IS_FROZEN);
+        let of_link = peer.handshake.shape_features()
+            | self.member_features(id)
+            | flag_if(peer.is_member(), self.mesh_features())
+            | flag_if(CAN_BE_MEMBER && peer.is_member(), PARKS)
+            | flag_if(peer.checked.is_some(), CHECKS_CHANGES | CHECKS_GROUPS)
+            | flag_if(peer.role == Role::Reader, READ_ONLY);
+        Some(of_release | of_document | of_node | of_link)
     }
 
     pub(super) fn handle_hello(&mut self, id: PeerId, frame: &[u8], now: Now) -> Result<(), PeerError> {
@@ -182,7 +183,9 @@ impl Machine {
     /// Makes a peer live.
     pub(super) fn accept_hello(&mut self, id: PeerId, hello: &Hello, now: Now) {
         let Some(peer) = self.peers.get_mut(&id) else { return };
-        peer.checked.take_if(|_| hello.features & OFFERS_CHANGES == 0);
+        if hello.features & OFFERS_CHANGES == 0 {
+            peer.checked = None;
+        }
         let compact = self.state.doc().is_compact().then(|| self.state.doc().shape());
         peer.capabilities = Capabilities::of(hello, peer, compact.as_ref(), self.offering.is_some());
         let vector_follows = hello.features & VECTOR_FOLLOWS != 0;
@@ -209,7 +212,8 @@ impl Machine {
         }
         peer.rewind(self.state.log().start());
         peer.advance_reported(self.state.log());
-        let (name, is_member) = (peer.name.clone(), peer.is_member());
+        let name = peer.name.clone();
+        let is_member = peer.is_member();
         if !vector_follows {
             self.prefer_state(id);
         }
@@ -241,6 +245,10 @@ impl Machine {
         }
         self.strict.insert(name, limits);
     }
+}
+
+fn flag_if(is_set: bool, flag: u64) -> u64 {
+    if is_set { flag } else { 0 }
 }
 
 /// A hello has at most this many replica ids, which take 5 kB. A longer vector takes one more round trip.
