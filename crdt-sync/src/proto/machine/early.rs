@@ -24,10 +24,12 @@ impl Machine {
         if self.has_rights() || self.undurable_from() < self.state.log().end() || self.state.is_frozen() {
             return None;
         }
-        let (log, doc) = (self.state.log(), self.state.doc());
+        let log = self.state.log();
+        let doc = self.state.doc();
         // A new replica must not see removed values.
         let is_new = self.roster.others().next().is_none() && doc.context().len() == doc.live_len() as u64;
-        let (mut frame, mut numbers) = (UpdatesWriter::new(), CausalContext::default());
+        let mut frame = UpdatesWriter::new();
+        let mut numbers = CausalContext::default();
         for update in log.since(if is_new { log.start() } else { log.end().checked_sub(1)? }) {
             let is_plain = update.own && update.group.is_none() && update.bytes.len() <= MAX_EARLY;
             if !is_plain || !frame.push(&update, MAX_EARLY, |_| false) {
@@ -49,7 +51,8 @@ impl Machine {
     pub(crate) fn handle_early(&mut self, id: PeerId, bytes: &[u8], now: Now) -> Option<()> {
         self.now = now.mono;
         let mut from = Reader::new(bytes);
-        let (format, before) = (from.number().ok()?, u64::from_le_bytes(from.array().ok()?));
+        let format = from.number().ok()?;
+        let before = u64::from_le_bytes(from.array().ok()?);
         let (kind, body) = frame::open(from.rest(), &self.config).ok()?;
         let fits = kind == Kind::Updates
             && reads_format(self.format_features(), format)

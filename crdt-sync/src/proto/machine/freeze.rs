@@ -26,7 +26,8 @@ impl Machine {
         while left > 0
             && let Some(held) = self.state.stage_deferred(&self.config)
         {
-            let (number, from) = (held.number, held.from);
+            let number = held.number;
+            let from = held.from;
             left = left.saturating_sub(held.cost);
             let news = self.will_apply(Some(number), held.group.as_ref(), now);
             self.state.apply_deferred(&held);

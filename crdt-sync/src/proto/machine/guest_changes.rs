@@ -96,7 +96,8 @@ impl Machine {
             let link = link.ok_or(PeerError::Unexpected { frame: Kind::Changes.name() })?;
             // Two answers can be about no change.
             if link.answers.len() >= MAX_UNANSWERED + 2 {
-                let (found, allowed) = (MAX_UNANSWERED as u64 + 1, MAX_UNANSWERED as u64);
+                let allowed = MAX_UNANSWERED as u64;
+                let found = allowed + 1;
                 return Err(PeerError::LimitExceeded { limit: "changes without a verdict", found, allowed });
             }
             let admitted = self.admit(id, &keys, &deltas, now);
@@ -113,7 +114,6 @@ impl Machine {
         deltas: &[&[u8]],
         now: Now,
     ) -> Result<bool, Rejection> {
-        let later = |reason: &str| Rejection::from(Objection::Later(reason.to_owned()));
         if self.guests.is_unsure {
             return Err(later(NOT_SURE));
         }
@@ -136,7 +136,8 @@ impl Machine {
             is_partial,
             held_back: held_back.map(|(_, reason)| reason.as_str()),
         };
-        let (waste, mut read) = (&mut self.guests.waste, 0);
+        let waste = &mut self.guests.waste;
+        let mut read = 0;
         if waste.get(user).is_some_and(|bucket| bucket.debt(now.mono) > MAX_WASTE) {
             return Err(later("the server has rejected too many large removals of yours"));
         }
@@ -222,18 +223,24 @@ impl Machine {
 
     /// Returns whether guests or receipts wait for an agreement. The host of the guests seeks it, before the document rests.
     pub(super) fn guests_need_stability(&self) -> bool {
-        let waits = |peer: &Peer| {
-            let has_more = || peer.holdings.beyond(self.state.held()) > 0;
-            let link = peer.checked.as_ref().filter(|_| peer.is_live());
-            link.is_some_and(|link| link.changes > link.agreed.unwrap_or(0) || has_more())
-        };
-        self.collects_receipts() || self.guests.had_guests && self.peers.values().any(waits)
+        self.collects_receipts()
+            || self.guests.had_guests && self.peers.values().any(|peer| self.awaits_agreement(peer))
+    }
+
+    /// Returns whether this is a checked guest with changes since the last agreement, or with updates that this node lacks.
+    fn awaits_agreement(&self, peer: &Peer) -> bool {
+        let Some(link) = &peer.checked else { return false };
+        peer.is_live()
+            && (link.changes > link.agreed.unwrap_or(0) || peer.holdings.beyond(self.state.held()) > 0)
     }
 
     pub(super) fn collects_receipts(&self) -> bool {
-        let is_first = || self.roster.others().all(|name| name > self.roster.own());
-        let has_spare = self.state.doc().ledger().is_some_and(Ledger::has_spare);
-        has_spare && (self.guests.had_guests || is_first()) && self.may_repair()
+        if !self.state.doc().ledger().is_some_and(Ledger::has_spare) {
+            return false;
+        }
+        let is_responsible =
+            self.guests.had_guests || self.roster.others().all(|name| name > self.roster.own());
+        is_responsible && self.may_repair()
     }
 
     /// Returns whether this document has guests or their receipts. Any member can admit the same guests.
@@ -244,7 +251,9 @@ impl Machine {
     pub(super) fn begin_guests_round(&mut self) {
         for peer in self.peers.values_mut() {
             let is_known = peer.is_live_with_vector();
-            peer.checked.iter_mut().for_each(|link| link.in_round = is_known.then_some(link.changes));
+            if let Some(link) = &mut peer.checked {
+                link.in_round = is_known.then_some(link.changes);
+            }
         }
     }
 
@@ -254,8 +263,10 @@ impl Machine {
             let Some(link) = &mut peer.checked else { continue };
             // The store of a closed tab can bring a page such updates at any time.
             let has_lost_updates = peer.holdings.beyond(self.state.held()) > 0;
-            let is_news = |changes: &u64| has_lost_updates || link.agreed != Some(*changes);
-            let Some(changes) = link.in_round.take().filter(is_news) else { continue };
+            let Some(changes) = link.in_round.take() else { continue };
+            if !has_lost_updates && link.agreed == Some(changes) {
+                continue;
+            }
             link.agreed = Some(changes);
             link.answers.retain(|(answer, _)| !matches!(answer, Answer::Agreed { .. }));
             link.answers.push_back((Answer::Agreed { changes, has_lost_updates }, 0));
@@ -266,8 +277,8 @@ impl Machine {
     /// Stages the removal of some receipts that all members have. Returns whether there are any.
     pub(super) fn stage_spare_receipts(&mut self, stable: &CausalContext, most: usize) -> bool {
         let may_collect = self.collects_receipts();
-        let doc = self.state.doc_mut().for_guests().filter(|_| may_collect);
-        doc.is_some_and(|doc| doc.stage_spare_receipts(stable, most))
+        let Some(doc) = self.state.doc_mut().for_guests() else { return false };
+        may_collect && doc.stage_spare_receipts(stable, most)
     }
 
     pub(crate) fn set_sure(&mut self, is_sure: bool) {
@@ -286,8 +297,8 @@ impl Machine {
             let donors = self.donors();
             let has_heard_all =
                 self.roster.others().all(|name| donors.iter().any(|donor| donor.name == name));
-            let is_enough = |donor: &Donor| has_heard_all || donor.is_sure && donor.has_root;
-            self.guests.is_unsure = !donors.iter().any(is_enough);
+            let is_sure = donors.iter().any(|donor| has_heard_all || donor.is_sure && donor.has_root);
+            self.guests.is_unsure = !is_sure;
         }
         !self.guests.is_unsure
     }
@@ -295,16 +306,25 @@ impl Machine {
     /// Returns the linked members whose updates this node has.
     pub(crate) fn donors(&self) -> Vec<Donor> {
         let has_none = self.content == Content::Nothing;
-        let has_all = |peer: &Peer| {
-            let has_updates = has_none || peer.holdings.beyond(self.state.held()) == 0;
-            peer.is_member() && peer.is_live_with_vector() && has_updates && !self.state.has_old_fragment()
-        };
-        let donor = |(id, peer): (&PeerId, &Peer)| Donor {
-            name: peer.name.clone(),
-            is_sure: !peer.capabilities.is_unsure,
-            has_root: has_none || !peer.capabilities.has_no_document,
-            has_same_roster: self.roster.is_shared_with(*id),
-        };
-        self.peers.iter().filter(|(_, peer)| has_all(peer)).map(donor).collect()
+        let mut donors = Vec::new();
+        for (id, peer) in self.peers.iter() {
+            if !peer.is_member() || !peer.is_live_with_vector() || self.state.has_old_fragment() {
+                continue;
+            }
+            if has_none || peer.holdings.beyond(self.state.held()) == 0 {
+                donors.push(Donor {
+                    name: peer.name.clone(),
+                    is_sure: !peer.capabilities.is_unsure,
+                    has_root: has_none || !peer.capabilities.has_no_document,
+                    has_same_roster: self.roster.is_shared_with(*id),
+                });
+            }
+        }
+        donors
     }
+}
+
+/// Returns the rejection that lets a guest offer its change again.
+fn later(reason: &str) -> Rejection {
+    Rejection::from(Objection::Later(reason.to_owned()))
 }

@@ -15,9 +15,10 @@ impl Machine {
 
     /// Handles a frame or a datagram.
     pub(crate) fn handle_message(&mut self, peer: PeerId, bytes: &[u8], now: Now) -> Result<(), PeerError> {
-        match frame::is_datagram(bytes) {
-            true => self.handle_datagram(peer, bytes, now),
-            false => self.handle_frame(peer, bytes, now),
+        if frame::is_datagram(bytes) {
+            self.handle_datagram(peer, bytes, now)
+        } else {
+            self.handle_frame(peer, bytes, now)
         }
     }
 

@@ -39,8 +39,10 @@ impl Machine {
     /// Returns whether an agreement would let this node release units of a stock, or repair a run.
     pub(super) fn requests_need_stability(&self) -> bool {
         let Some(json) = self.state.doc().json() else { return false };
-        let has_repair = || json.repeats() > 0 && !json.repair_repeats(&json.context(), 1).is_empty();
-        (json.has_held_units() || json.has_open_deliveries() || has_repair()) && self.may_repair()
+        let has_work = json.has_held_units()
+            || json.has_open_deliveries()
+            || json.repeats() > 0 && !json.repair_repeats(&json.context(), 1).is_empty();
+        has_work && self.may_repair()
     }
 
     /// Looks for an agreement sooner, because a stock has held units. `is_awaited` says that a sale lacks units.

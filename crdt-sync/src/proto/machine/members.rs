@@ -64,7 +64,9 @@ impl Machine {
 
     /// Makes a node with few links link to these members for a while.
     pub(crate) fn seek_members(&mut self, names: &[String], now: Now) {
-        names.iter().for_each(|name| self.members.seek(name, now.mono));
+        for name in names {
+            self.members.seek(name, now.mono);
+        }
     }
 
     /// Returns the hello's feature flags for the member list.

@@ -20,7 +20,8 @@ impl Machine {
         group: Option<&CausalContext>,
         now: Now,
     ) -> Option<CausalContext> {
-        self.observe(number.filter(|_| group.is_none()), now);
+        let single_update = if group.is_none() { number } else { None };
+        self.observe(single_update, now);
         self.brought.clear();
         let doc = self.state.doc();
         doc.staged_dots(&mut self.brought);
@@ -40,9 +41,10 @@ impl Machine {
         match news {
             None => self.tell_applied(number, from),
             Some(news) => {
-                let runs = news.iter().flat_map(|(id, seqs)| seqs.iter().map(move |run| (id, run)));
-                for (id, (first, last)) in runs {
-                    (first..=last).for_each(|seq| self.tell_applied(Dot::new(id, seq), from));
+                for (writer, numbers) in news.iter() {
+                    for seq in numbers.iter().flat_map(|(first, last)| first..=last) {
+                        self.tell_applied(Dot::new(writer, seq), from);
+                    }
                 }
             }
         }

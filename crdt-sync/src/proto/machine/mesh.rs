@@ -115,8 +115,11 @@ impl Machine {
 
     fn has_mesh(&self) -> bool {
         let is_busy = self.counters.applied + self.counters.writes >= MIN_UPDATES;
-        let counts = |peer: &&Peer| peer.capabilities.tag.is_some() && (is_busy || !peer.is_substream);
-        let links = self.peers.values().filter(counts).count();
+        let links = self
+            .peers
+            .values()
+            .filter(|peer| peer.capabilities.tag.is_some() && (is_busy || !peer.is_substream))
+            .count();
         if self.mesh_features() == 0 || links < MIN_LINKS {
             return false;
         }
@@ -131,7 +134,7 @@ impl Machine {
         peer.is_in_mesh = is_inside;
         self.members.set_in_mesh(id, is_inside);
         switch(peer, self.mesh.is_some(), self.now);
-        if let Some(link) = peer.mesh.as_mut().filter(|_| needs_reporters) {
+        if needs_reporters && let Some(link) = &mut peer.mesh {
             link.sent_reporters = Some(Arc::default());
             peer.queue.confirmations = [true; 2];
         }
@@ -200,9 +203,10 @@ impl Machine {
     pub(super) fn handle_confirmation(&mut self, id: PeerId, theirs: &Confirmation) -> Result<(), PeerError> {
         let Some(reporters) = self.reporters_in(id, theirs) else { return Ok(()) };
         vector::limited(reporters.len() as u64, "max_members", self.config.max_members as u64)?;
-        let is_reporter =
-            |peer: &&mut Peer| peer.capabilities.tag.is_some_and(|tag| reporters.contains(&tag));
-        for peer in self.peers.values_mut().filter(is_reporter) {
+        for peer in self.peers.values_mut() {
+            if !peer.capabilities.tag.is_some_and(|tag| reporters.contains(&tag)) {
+                continue;
+            }
             peer.holdings.reported(&theirs.updates);
             if theirs.level == Level::Stored {
                 peer.holdings.stored(&theirs.updates);
@@ -251,7 +255,10 @@ impl Machine {
     }
 
     pub(super) fn mesh_after_answer(&mut self, id: PeerId) {
-        let Some(peer) = self.peers.get_mut(&id).filter(|_| CAN_BE_MEMBER) else { return };
+        if !CAN_BE_MEMBER {
+            return;
+        }
+        let Some(peer) = self.peers.get_mut(&id) else { return };
         let Some(link) = &mut peer.mesh else { return };
         link.answered_at = self.now;
         // The peer now reports its store by itself.
@@ -299,7 +306,10 @@ impl Machine {
     /// Takes up to `most` questions. If many peers lag, the whole mesh is overloaded, and each question would cost a duplicate.
     fn allowed_questions(&mut self, most: usize) -> usize {
         let lagging = self.mesh_peers().filter(|peer| peer.relay.is_paused()).count();
-        let Some(mesh) = self.mesh.as_mut().filter(|_| lagging > FAN_OUT) else { return most };
+        if lagging <= FAN_OUT {
+            return most;
+        }
+        let Some(mesh) = &mut self.mesh else { return most };
         if self.now < mesh.asked_at + QUESTION_PAUSE * lagging as u32 {
             return 0;
         }
@@ -325,7 +335,10 @@ impl Machine {
     /// Repeats the last round if this report has missed it.
     pub(super) fn mesh_after_report(&mut self, id: PeerId, level: Level) {
         self.watch_confirmations();
-        let Some(peer) = self.peers.get_mut(&id).filter(|_| CAN_BE_MEMBER) else { return };
+        if !CAN_BE_MEMBER {
+            return;
+        }
+        let Some(peer) = self.peers.get_mut(&id) else { return };
         let Some((link, mesh)) = peer.mesh.as_mut().zip(self.mesh.as_mut()) else { return };
         link.is_silent = false;
         let Rounds { next, open: None, last: Some((updates, reporters)) } = &mut mesh.rounds[level as usize]
@@ -347,12 +360,17 @@ impl Machine {
             self.durable().is_some() || self.mesh_peers().any(|peer| !peer.holdings.is_volatile());
         let Some(Mesh { rounds: [applied, stored], .. }) = self.mesh.as_deref_mut() else { return };
         applied.next.insert(writer);
-        stored.next.extend(has_stores.then_some(writer));
+        if has_stores {
+            stored.next.insert(writer);
+        }
     }
 
     /// Ends each round that is complete or too old, and begins the next one.
     pub(super) fn advance_rounds(&mut self) {
-        let Some(mut mesh) = self.mesh.take_if(|_| CAN_BE_MEMBER) else { return };
+        if !CAN_BE_MEMBER {
+            return;
+        }
+        let Some(mut mesh) = self.mesh.take() else { return };
         for level in LEVELS {
             let rounds = &mut mesh.rounds[level as usize];
             self.end_round(rounds, level);
@@ -370,18 +388,23 @@ impl Machine {
     fn end_round(&mut self, rounds: &mut Rounds, level: Level) {
         let Some((updates, deadline)) = &rounds.open else { return };
         let is_here = level == Level::Applied || self.durable().is_none_or(|own| own.is_superset(updates));
-        let is_awaited =
-            |peer: &Peer| peer.mesh_link().is_some_and(|link| !link.is_silent) && !has(peer, updates, level);
-        if self.now < *deadline && (!is_here || self.peers.values().any(is_awaited)) {
+        if self.now < *deadline
+            && (!is_here || self.peers.values().any(|peer| is_awaited(peer, updates, level)))
+        {
             return;
         }
-        let mut reporters = Reporters::from_iter(is_here.then(|| Tag::of(self.nonce)));
+        let mut reporters = Reporters::new();
+        if is_here {
+            reporters.insert(Tag::of(self.nonce));
+        }
         for peer in self.peers.values_mut() {
             let is_reporter = has(peer, updates, level);
             let Some(link) = &mut peer.mesh else { continue };
             link.has_missed[level as usize] = !is_reporter;
             link.is_silent |= !is_reporter && level == Level::Applied;
-            reporters.extend(peer.capabilities.tag.filter(|_| is_reporter));
+            if is_reporter && let Some(tag) = peer.capabilities.tag {
+                reporters.insert(tag);
+            }
             peer.queue.confirmations[level as usize] = true;
         }
         rounds.last = rounds.open.take().map(|(updates, _)| (updates, Arc::new(reporters)));
@@ -389,13 +412,18 @@ impl Machine {
 
     /// Returns the next frame *mesh* or *confirm* for a peer.
     pub(super) fn mesh_frame(&mut self, id: PeerId) -> Option<Vec<u8>> {
-        let peer = self.peers.get_mut(&id).filter(|_| CAN_BE_MEMBER)?;
+        if !CAN_BE_MEMBER {
+            return None;
+        }
+        let peer = self.peers.get_mut(&id)?;
         if let Some(notice) = peer.queue.take_mesh_notice() {
             let needs_reporters = notice == MeshNotice::NeedsReporters;
             return Some(Frame::Mesh { is_inside: self.mesh.is_some(), needs_reporters }.encode());
         }
         LEVELS.into_iter().find_map(|level| {
-            std::mem::take(&mut peer.queue.confirmations[level as usize]).then_some(())?;
+            if !std::mem::take(&mut peer.queue.confirmations[level as usize]) {
+                return None;
+            }
             let (updates, reporters) = self.mesh.as_ref()?.rounds[level as usize].last.as_ref()?;
             let earlier = peer.mesh.as_mut()?.sent_reporters.replace(reporters.clone());
             let changes = earlier.map(|earlier| &*earlier ^ &**reporters).unwrap_or_default();
@@ -404,6 +432,11 @@ impl Machine {
             Some(Frame::Confirm(confirmation).encode())
         })
     }
+}
+
+/// Returns whether a round must wait for the report of this peer.
+fn is_awaited(peer: &Peer, updates: &CausalContext, level: Level) -> bool {
+    peer.mesh_link().is_some_and(|link| !link.is_silent) && !has(peer, updates, level)
 }
 
 fn has(peer: &Peer, updates: &CausalContext, level: Level) -> bool {

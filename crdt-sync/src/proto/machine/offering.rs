@@ -54,7 +54,9 @@ impl Machine {
     }
 
     pub(crate) fn set_ahead(&mut self, is_ahead: bool) {
-        self.offering.iter_mut().for_each(|offering| offering.is_ahead = is_ahead);
+        if let Some(offering) = &mut self.offering {
+            offering.is_ahead = is_ahead;
+        }
     }
 
     pub(crate) fn draw_seed(&mut self) -> [u8; 32] {
@@ -105,13 +107,16 @@ impl Machine {
     }
 
     pub(super) fn changes_frame(&mut self, id: PeerId) -> Option<Vec<u8>> {
-        Some(std::mem::take(&mut self.peers.get_mut(&id)?.queue.changes)).filter(|frame| !frame.is_empty())
+        let frame = std::mem::take(&mut self.peers.get_mut(&id)?.queue.changes);
+        (!frame.is_empty()).then_some(frame)
     }
 
     pub(super) fn handle_answers(&mut self, id: PeerId, mut from: Reader<'_>) -> Result<bool, PeerError> {
-        let is_expected = self.is_checked_at(id);
         let unexpected = PeerError::Unexpected { frame: Kind::Answers.name() };
-        let Some(offering) = self.offering.as_mut().filter(|_| is_expected) else { return Err(unexpected) };
+        if !self.is_checked_at(id) {
+            return Err(unexpected);
+        }
+        let Some(offering) = &mut self.offering else { return Err(unexpected) };
         while !from.is_empty() {
             if offering.answers.len() > 2 * MAX_UNANSWERED {
                 return Err(unexpected);
@@ -127,8 +132,10 @@ impl Machine {
 
     /// Drops the answers of a link that ends.
     pub(super) fn forget_answers(&mut self, id: PeerId) {
-        if self.peers.get(&id).is_some_and(|peer| peer.capabilities.checks_changes) {
-            self.offering.iter_mut().for_each(|offering| offering.answers.clear());
+        if self.peers.get(&id).is_some_and(|peer| peer.capabilities.checks_changes)
+            && let Some(offering) = &mut self.offering
+        {
+            offering.answers.clear();
         }
     }
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use crdt_core::clock::CausalContext;
 use rand::Rng;
+use rand::rngs::ChaCha12Rng;
 
 use super::{Content, Kind, Machine};
 use crate::proto::config::{CAN_BE_MEMBER, StoreFormat};
@@ -13,7 +14,7 @@ use crate::proto::event::Event;
 use crate::proto::log::Position;
 use crate::proto::peer::queue::Message;
 use crate::proto::persist::snapshot::Saved;
-use crate::proto::persist::{Batch, Disk, Record, Snapshot, Stored};
+use crate::proto::persist::{Batch, Disk, Snapshot, Stored};
 use crate::proto::state::Loaded;
 use crate::proto::time::Now;
 use crate::proto::token::Token;
@@ -29,11 +30,14 @@ impl Machine {
     /// Like `recover`, but with little more memory than the result takes.
     pub(crate) fn recover_from(&mut self, now: Now, stored: Stored) -> Result<(), RecoverError> {
         let mut room = self.config.log_bytes;
-        let fits = |record: &&Record| {
+        let mut early = stored.records.len();
+        for record in stored.records.iter().rev() {
             room = room.saturating_sub(record.bytes.len());
-            room > 0
-        };
-        let early = stored.records.len() - stored.records.iter().rev().take_while(fits).count();
+            if room == 0 {
+                break;
+            }
+            early -= 1;
+        }
         let pieces = &mut stored.state.into_iter().map(Cow::from);
         self.load(Loaded { pieces, records: &mut stored.records.into_iter(), early }, now)
     }
@@ -59,7 +63,8 @@ impl Machine {
 
     /// Checks the type of a loaded document against the recorded one.
     pub(super) fn check_shape(&mut self) -> Result<(), RecoverError> {
-        let (doc, stored) = (self.state.doc(), self.roster.shape());
+        let doc = self.state.doc();
+        let stored = self.roster.shape();
         if stored.is_empty() || self.content == Content::Nothing {
             return Ok(());
         }
@@ -161,7 +166,8 @@ impl Machine {
     /// Returns whether the next batch for the store may wait for more updates. This requires that no caller
     /// waits for it, here or on a peer, and that it is not full.
     pub(crate) fn may_gather(&self) -> bool {
-        let (log, claims) = (self.state.log(), self.state.claims());
+        let log = self.state.log();
+        let claims = self.state.claims();
         self.disk.as_ref().is_some_and(|disk| {
             let is_awaited = self.roster.is_unsaved() || disk.is_awaited(self.state.held());
             let may_gather = disk.may_gather(log, self.may_peers_wait(), &self.config);
@@ -176,20 +182,25 @@ impl Machine {
     /// store is up to date or busy with this document.
     pub(crate) fn wants_store(&self) -> Option<bool> {
         let disk = self.disk.as_ref().filter(|disk| !disk.is_writing())?;
-        let (log, claims) = (self.state.log(), self.state.claims());
+        let log = self.state.log();
+        let claims = self.state.claims();
         let lacks = disk.cursor() < log.end()
             || self.state.is_saving()
             || self.roster.is_unsaved()
             || disk.wants_snapshot(log, claims, &self.config);
+        lacks.then(|| self.is_batch_urgent(disk))
+    }
+
+    /// Returns whether a caller, a peer or a conversion waits for the next batch.
+    fn is_batch_urgent(&self, disk: &Disk) -> bool {
         let blocks_peers = self.awaits_listing && !self.peers.is_empty();
-        let is_urgent = || {
-            blocks_peers
-                || self.is_converting()
-                || self.needs_listing() && self.has_open_deliveries()
-                || disk.is_awaited(self.state.held())
-                || self.may_peers_wait() && disk.lacks_others(log)
-        };
-        lacks.then(is_urgent)
+        if blocks_peers || self.is_converting() {
+            return true;
+        }
+        if self.needs_listing() && self.has_open_deliveries() {
+            return true;
+        }
+        disk.is_awaited(self.state.held()) || self.may_peers_wait() && disk.lacks_others(self.state.log())
     }
 
     /// Returns the state hash if the current batch brings the store up to date.
@@ -203,7 +214,8 @@ impl Machine {
         if self.disk.as_ref().is_none_or(Disk::is_writing) {
             return None;
         }
-        let (state, disk) = (&mut self.state, self.disk.as_mut()?);
+        let state = &mut self.state;
+        let disk = self.disk.as_mut()?;
         if state.doc().is_compact() && disk.cursor() < state.log().end() {
             disk.convert(true);
             if !state.is_saving() {
@@ -237,7 +249,8 @@ impl Machine {
 
     pub(crate) fn extend_persist(&mut self, batch: &mut Batch) -> bool {
         let in_one_pass = self.disk.as_ref().is_some_and(Disk::saves_in_one_pass);
-        let (room, before) = (self.config.store_batch_bytes, size(batch));
+        let room = self.config.store_batch_bytes;
+        let before = size(batch);
         while self.add_piece(batch) {
             let size = if in_one_pass { 0 } else { size(batch) };
             if size >= room || size - before.min(size) > self.config.batch_bytes / 2 {
@@ -280,7 +293,10 @@ impl Machine {
             self.report_commit(now);
             self.advance_rounds();
         }
-        for peer in self.peers.values_mut().filter(|_| CAN_BE_MEMBER) {
+        if !CAN_BE_MEMBER {
+            return;
+        }
+        for peer in self.peers.values_mut() {
             if peer.checked.as_ref().is_some_and(|link| !link.answers.is_empty()) {
                 peer.queue.add(Message::Answers);
             }
@@ -296,8 +312,8 @@ impl Machine {
         for peer in self.peers.values_mut() {
             if gathers && peer.is_patient_guest() && !peer.reports.awaits_store() {
                 // All documents share a commit, and their reports must not leave at once.
-                let mut pause = || LATE_REPORT / 1024 * (512 + self.rng.next_u32() % 512);
-                peer.reports.schedule_late_report(|| now.mono.saturating_add(pause()));
+                peer.reports
+                    .schedule_late_report(|| now.mono.saturating_add(late_report_pause(&mut self.rng)));
                 continue;
             }
             peer.report_store();
@@ -322,6 +338,11 @@ const LATE_REPORT: Duration = Duration::from_secs(20);
 
 /// The largest number of runs in a request to store updates. The others are stored a moment later.
 const SAVED_RUNS: u64 = 256;
+
+/// Returns a random time from half of [`LATE_REPORT`] to all of it.
+fn late_report_pause(rng: &mut ChaCha12Rng) -> Duration {
+    LATE_REPORT / 1024 * (512 + rng.next_u32() % 512)
+}
 
 /// Returns the bytes of the snapshot pieces in the batch.
 fn size(batch: &Batch) -> usize {

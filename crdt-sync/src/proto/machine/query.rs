@@ -83,8 +83,10 @@ impl Machine {
     /// Returns whether this node has received everything that one of its peers had.
     pub(crate) fn has_all_of_a_peer(&self) -> bool {
         let held = self.state.held();
-        let has_all = |peer: &Peer| peer.is_live_with_vector() && peer.holdings.beyond(held) == 0;
-        !self.state.has_old_fragment() && self.peers.values().any(has_all)
+        if self.state.has_old_fragment() {
+            return false;
+        }
+        self.peers.values().any(|peer| peer.is_live_with_vector() && peer.holdings.beyond(held) == 0)
     }
 
     /// Returns the connected members whose hello has arrived.
@@ -131,19 +133,22 @@ impl Machine {
 
     /// Returns whether this node and all connected peers have the same updates, and nothing is under way.
     pub(crate) fn is_settled(&self) -> bool {
-        let held = self.state.held();
-        let is_equal = |peer: &Peer| {
-            let sent =
-                !peer.capabilities.takes_updates || self.state.missing(peer.holdings.applied()).is_empty();
-            let received = peer.role == Role::Reader || peer.holdings.beyond(held) == 0;
-            peer.is_live_with_vector() && sent && received && !peer.transfers.diverged
-        };
         let is_busy = self.state.is_frozen()
             || self.state.has_old_fragment()
             || self.receiver.running().is_some()
             || self.escrow.may_be_uneven() && !self.peers.is_empty()
             || self.stability.is_running();
-        !is_busy && self.state.outgoing_transfers().is_empty() && self.peers.values().all(is_equal)
+        !is_busy
+            && self.state.outgoing_transfers().is_empty()
+            && self.peers.values().all(|peer| self.is_level_with(peer))
+    }
+
+    /// Returns whether neither side has data that the other one needs.
+    fn is_level_with(&self, peer: &Peer) -> bool {
+        let has_sent_all =
+            !peer.capabilities.takes_updates || self.state.missing(peer.holdings.applied()).is_empty();
+        let has_received_all = peer.role == Role::Reader || peer.holdings.beyond(self.state.held()) == 0;
+        peer.is_live_with_vector() && has_sent_all && has_received_all && !peer.transfers.diverged
     }
 
     pub(crate) fn is_frozen(&self) -> bool {
@@ -156,8 +161,11 @@ impl Machine {
 
     /// Returns whether the document has a fragment of version 0.1.4 whose rest no connected member has.
     pub(crate) fn is_stuck(&self) -> bool {
-        let has_no_more = |peer: &Peer| peer.is_live() && peer.holdings.beyond(self.state.held()) == 0;
-        self.has_old_fragment() && self.peers.values().filter(|peer| peer.is_member()).all(has_no_more)
+        if !self.has_old_fragment() {
+            return false;
+        }
+        let mut members = self.peers.values().filter(|peer| peer.is_member());
+        members.all(|peer| peer.is_live() && peer.holdings.beyond(self.state.held()) == 0)
     }
 
     pub(crate) fn pause(&self, peer: PeerId, now: Now) -> Option<Duration> {
@@ -193,8 +201,8 @@ impl Machine {
 
     /// Returns whether a connected member has applied these updates. Its store may still lack them.
     pub(crate) fn is_received(&self, token: &Token) -> bool {
-        let has = |peer: &Peer| peer.holdings.applied().is_superset(token.updates());
-        self.peers.values().any(|peer| peer.is_live() && peer.is_member() && has(peer))
+        let mut members = self.peers.values().filter(|peer| peer.is_live() && peer.is_member());
+        members.any(|peer| peer.holdings.applied().is_superset(token.updates()))
     }
 
     /// Returns how many other nodes can report at the same time which updates they have.
@@ -259,7 +267,8 @@ impl Machine {
             Phase::Live { .. } => PeerState::Live,
             Phase::Failed { .. } => PeerState::Failed,
         };
-        let (live, applied) = (peer.is_live_with_vector(), peer.holdings.applied());
+        let live = peer.is_live_with_vector();
+        let applied = peer.holdings.applied();
         let lag_updates = live.then(|| self.state.missing(applied).len());
         let lacking = self.state.log().lacking(applied, peer.reported, lag_updates.unwrap_or(0));
         PeerStatus {

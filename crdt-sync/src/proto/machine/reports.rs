@@ -54,9 +54,10 @@ impl Machine {
             peer.queue.cancel(Message::Applied);
             peer.queue.cancel(Message::Durable);
         }
-        let news = match peer.queue.take(Message::Applied) {
-            true => self.state.missing(peer.reports.told()),
-            false => CausalContext::default(),
+        let news = if peer.queue.take(Message::Applied) {
+            self.state.missing(peer.reports.told())
+        } else {
+            CausalContext::default()
         };
         if news.is_empty() {
             return self.report_durable(id).or_else(|| self.report_awaited(id));
@@ -82,9 +83,14 @@ impl Machine {
 
     /// Reports the awaited updates to a member of the mesh. It names all updates of their writers, so that no vector gets gaps.
     fn report_awaited(&mut self, id: PeerId) -> Option<Vec<u8>> {
-        let peer = self.peers.get_mut(&id).filter(|_| CAN_BE_MEMBER)?;
-        let is_due = peer.queue.take(Message::Awaited);
-        let link = peer.mesh.as_mut().filter(|_| is_due)?;
+        if !CAN_BE_MEMBER {
+            return None;
+        }
+        let peer = self.peers.get_mut(&id)?;
+        if !peer.queue.take(Message::Awaited) {
+            return None;
+        }
+        let link = peer.mesh.as_mut()?;
         let awaited_in =
             |all: &CausalContext| vector::of_writers(all, link.awaited.iter().map(|(writer, _)| writer));
         let applied = awaited_in(self.state.held()).difference(peer.reports.told());

@@ -70,11 +70,8 @@ impl Machine {
     /// Updates that are not in the store yet stay separate, because the store needs each one with its own
     /// position.
     fn compact(&mut self) {
-        if self
-            .peers
-            .values()
-            .any(|peer| peer.is_live() && peer.is_member() && !peer.capabilities.takes_groups)
-        {
+        let mut members = self.peers.values().filter(|peer| peer.is_live() && peer.is_member());
+        if members.any(|peer| !peer.capabilities.takes_groups) {
             return;
         }
         let before = self.disk.as_ref().map_or(Position::MAX, Disk::cursor);

@@ -11,7 +11,6 @@ use crate::proto::membership::list::{Member, MemberState};
 use crate::proto::membership::roster::Roster;
 use crate::proto::membership::roster::lags::StoredLag;
 use crate::proto::membership::stability::{Keepers, PAUSE};
-use crate::proto::peer::Peer;
 use crate::proto::peer_id::PeerId;
 use crate::proto::persist::Batch;
 use crate::proto::status::Blocker;
@@ -103,15 +102,17 @@ impl Machine {
     /// Returns whether one of these members is retired, but not on the roster of this document.
     pub(crate) fn lacks_retired(&self, retired: &[String]) -> bool {
         // A host that cannot read the document cannot take over rights either, and leaves this to others.
-        let is_missing = |name: &String| self.roster.has(name) && !self.roster.is_retired(name);
-        self.content == Content::Readable && retired.iter().any(is_missing)
+        self.content == Content::Readable
+            && retired.iter().any(|name| self.roster.has(name) && !self.roster.is_retired(name))
     }
 
     /// Retires those of these members that are on the roster.
     pub(crate) fn retire_all(&mut self, retired: &[String], now: Now) {
         self.now = now.mono;
-        let known: Vec<&String> = retired.iter().filter(|name| self.roster.has(name)).collect();
-        known.into_iter().for_each(|name| self.roster.retire(name, &self.config));
+        let listed: Vec<&String> = retired.iter().filter(|name| self.roster.has(name)).collect();
+        for name in listed {
+            self.roster.retire(name, &self.config);
+        }
         self.refuse_retired(now);
     }
 
@@ -186,8 +187,9 @@ impl Machine {
             return Ok(());
         }
         self.roster.recall(bytes, &self.config)?;
-        let gone = self.roster.retired();
-        gone.iter().for_each(|name| self.members.retire(name));
+        for name in &self.roster.retired() {
+            self.members.retire(name);
+        }
         for (name, addresses) in self.roster.addresses() {
             self.members.recall(name, addresses, &self.config);
         }
@@ -272,8 +274,8 @@ impl Machine {
         for name in self.roster.others() {
             while here.next_if(|other| *other < name).is_some() {}
             let is_here = here.next_if_eq(&name).is_some();
-            let is_linked = |peer: &Peer| peer.is_live() && peer.is_member() && peer.name == name;
-            let linked = self.peers.iter().find(|(_, peer)| is_linked(peer));
+            let linked =
+                self.peers.iter().find(|(_, peer)| peer.is_live() && peer.is_member() && peer.name == name);
             match linked {
                 // A node with few links makes the others when it needs them.
                 None if self.config.few_links && is_here => {}

@@ -8,7 +8,6 @@ use crdt_core::guest::Ledger;
 use super::{Content, Machine};
 use crate::proto::config::CAN_BE_MEMBER;
 use crate::proto::membership::stability::{Deputy, Keepers, NEXT, PAUSE, RETRY, Round};
-use crate::proto::peer::Peer;
 use crate::proto::peer::queue::Message;
 use crate::proto::peer_id::PeerId;
 use crate::proto::status::Blocker;
@@ -145,7 +144,7 @@ impl Machine {
         self.escrow_after_agreement(now);
         self.end_guests_round();
         let collects = self.is_collector() || self.collects_receipts() || self.requests_need_stability();
-        self.stability.stable = round.map(|round| Box::new(round.context)).filter(|_| collects);
+        self.stability.stable = if collects { round.map(|round| Box::new(round.context)) } else { None };
         NEXT
     }
 
@@ -235,11 +234,8 @@ impl Machine {
     /// Makes this node the collector if tombstones outlast two pauses.
     fn watch_collector(&mut self, now: Now) {
         // After the return of a member, the first collector gets its two pauses again. Only the host knows the links of a named document.
-        let is_linked = |name: &str| {
-            self.config.few_links && self.members.is_here(name)
-                || self.peers.values().any(|peer| peer.is_live() && peer.name == name)
-        };
-        let has_links = self.stability.keepers != Keepers::Roster || self.roster.others().all(is_linked);
+        let has_links = self.stability.keepers != Keepers::Roster
+            || self.roster.others().all(|name| self.is_reachable(name));
         if self.content != Content::Readable || !has_links || !self.has_garbage() {
             self.stability.deputy = Deputy::Idle;
             return;
@@ -256,6 +252,12 @@ impl Machine {
         };
     }
 
+    /// Returns whether this node has a link to the member, or can make one with few links.
+    fn is_reachable(&self, name: &str) -> bool {
+        self.config.few_links && self.members.is_here(name)
+            || self.peers.values().any(|peer| peer.is_live() && peer.name == name)
+    }
+
     /// Returns whether this node removes the tombstones: it has the lowest name of all linked members, or is an acting [`Deputy`].
     fn is_collector(&self) -> bool {
         if matches!(self.stability.deputy, Deputy::Acting) {
@@ -264,21 +266,23 @@ impl Machine {
         if self.config.few_links {
             return self.roster.others().all(|name| name > self.config.name.as_str());
         }
-        let reads = |(id, peer): &(&PeerId, &Peer)| {
+        let mut readers = self.peers.iter().filter(|(id, peer)| {
             peer.is_live() && !peer.capabilities.is_untyped && self.roster.is_supported(**id)
-        };
-        let mut others = self.peers.iter().filter(reads);
-        self.content == Content::Readable && others.all(|(_, peer)| *peer.name > *self.roster.own())
+        });
+        self.content == Content::Readable && readers.all(|(_, peer)| *peer.name > *self.roster.own())
     }
 
     /// Asks the members that have not agreed yet. Returns whether all have.
     fn have_all_agreed(&mut self) -> bool {
         let Some(mut round) = self.stability.round.take() else { return false };
         let is_stored = self.disk.as_ref().is_none_or(|disk| disk.holds(&round.updates));
-        let is_asked = |peer: &Peer| peer.is_live() && peer.is_member() && !round.agreed.contains(&peer.name);
-        let peers = self.peers.iter().filter(|(_, peer)| is_asked(peer));
-        let peers: Vec<(PeerId, String)> = peers.map(|(id, peer)| (*id, peer.name.clone())).collect();
-        for (id, name) in peers {
+        let undecided: Vec<(PeerId, String)> = self
+            .peers
+            .iter()
+            .filter(|(_, peer)| peer.is_live() && peer.is_member() && !round.agreed.contains(&peer.name))
+            .map(|(id, peer)| (*id, peer.name.clone()))
+            .collect();
+        for (id, name) in undecided {
             if self.has_agreed(id, &mut round) {
                 self.members.release(&name);
                 round.agreed.insert(name);

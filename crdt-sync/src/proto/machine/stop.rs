@@ -5,7 +5,6 @@ use std::sync::Arc;
 use crdt_core::clock::CausalContext;
 
 use super::Machine;
-use crate::proto::peer::Peer;
 use crate::proto::time::Now;
 use crate::proto::token::Token;
 use crate::proto::wire::vector;
@@ -53,8 +52,8 @@ impl Machine {
 
     /// Returns whether each connected member has applied these updates.
     pub(crate) fn is_received_by_all(&self, token: &Token) -> bool {
-        let has = |peer: &Peer| peer.is_live() && peer.holdings.applied().is_superset(token.updates());
-        self.peers.values().filter(|peer| peer.is_member() && !peer.has_failed()).all(has)
+        let mut members = self.peers.values().filter(|peer| peer.is_member() && !peer.has_failed());
+        members.all(|peer| peer.is_live() && peer.holdings.applied().is_superset(token.updates()))
     }
 
     /// Returns whether the store, if there is one, has the [owed](Self::owed) updates.

@@ -35,16 +35,20 @@ impl Machine {
 
     /// Returns the data that waits for a peer, without encoding it.
     pub(crate) fn pending(&self, id: PeerId, now: Duration) -> Option<Pending> {
-        let (peer, log) = (self.peers.get(&id)?, self.state.log());
-        let (known, from) = (peer.holdings.known(), peer.cursor.max(log.start()));
-        let (mut bytes, mut oldest) = (0, None);
+        let peer = self.peers.get(&id)?;
+        let log = self.state.log();
+        let known = peer.holdings.known();
+        let from = peer.cursor.max(log.start());
+        let mut bytes = 0;
+        let mut oldest = None;
         for update in log.since(from).take(SAMPLE).filter(|update| !update.is_in(known)) {
             bytes += update.bytes.len();
             oldest.get_or_insert(update.at);
         }
         bytes = bytes.saturating_mul((log.end().saturating_sub(from) as usize).div_ceil(SAMPLE));
         if !known.is_superset(self.state.lost()) {
-            (bytes, oldest) = (bytes.max(STATE_BYTES), Some(peer.relay.since));
+            bytes = bytes.max(STATE_BYTES);
+            oldest = Some(peer.relay.since);
         }
         let since = oldest.or_else(|| Some(log.get(log.end().checked_sub(1)?)?.0.at)).unwrap_or_default();
         let queue = &peer.queue;

@@ -13,7 +13,8 @@ use crate::proto::time::Now;
 impl Machine {
     /// Returns the usage of each limit.
     pub(super) fn limits_in_use(&self) -> Vec<LimitUse> {
-        let (held, config) = (self.state.held(), &self.config);
+        let held = self.state.held();
+        let config = &self.config;
         let pinned = self.state.log().bytes().saturating_sub(config.log_bytes);
         let guests = self.peers.values().filter(|peer| !peer.is_member()).count();
         let uses = [
@@ -56,14 +57,18 @@ impl Machine {
     /// Reports data that is larger than this peer accepts, once.
     pub(super) fn tell_too_large(&mut self, id: PeerId) {
         let Some(peer) = self.peers.get_mut(&id) else { return };
-        let (name, accepts) = (peer.name.clone(), peer.accepts);
+        let name = peer.name.clone();
+        let accepts = peer.accepts;
         let both = [(&mut peer.too_large, accepts.update_bytes), (&mut peer.stuck, accepts.chunk_bytes)];
-        let news = both.into_iter().filter_map(|(large, allowed)| {
-            let large = large.as_mut().filter(|large| !large.is_told)?;
-            large.is_told = true;
-            Some((large.update, large.size, allowed))
-        });
-        let news: Vec<_> = news.collect();
+        let mut news = Vec::new();
+        for (large, allowed) in both {
+            if let Some(large) = large
+                && !large.is_told
+            {
+                large.is_told = true;
+                news.push((large.update, large.size, allowed));
+            }
+        }
         for (update, size, allowed) in news {
             self.tell(Event::TooLarge { peer: id, name: name.clone(), update, size, allowed });
         }
