@@ -349,7 +349,8 @@ impl Machine {
         }
         self.mesh_after_change();
         self.escrow_after_change(now);
-        // The vector has an entry for each start that ever wrote. Now and then, those of quiet writers move to shared memory (I28).
+        // The vector has an entry for each start that ever wrote. Now and then, those of quiet writers move to shared
+        // memory (I28).
         if self.state.pack() {
             // The vectors of a peer can share only the updates that it was told.
             self.report_to_all();
