@@ -7,10 +7,9 @@
 use crdt_core::clock::CausalContext;
 
 use super::Machine;
-use crate::proto::frame::{
-    self, Kind, UpdatesWriter, compares_types, needs_shapes, reads_format, tree_features,
-};
-use crate::proto::peer::Phase;
+use crate::proto::frame::{self, Kind, UpdatesWriter, reads_format, tree_features};
+use crate::proto::peer::handshake::Phase;
+use crate::proto::peer::queue::Message;
 use crate::proto::peer_id::PeerId;
 use crate::proto::time::Now;
 use crate::proto::wire::{Reader, Writer, vector};
@@ -25,10 +24,12 @@ impl Machine {
         if self.has_rights() || self.undurable_from() < self.state.log().end() || self.state.is_frozen() {
             return None;
         }
-        let (log, doc) = (self.state.log(), self.state.doc());
+        let log = self.state.log();
+        let doc = self.state.doc();
         // A new replica must not see removed values.
         let is_new = self.roster.others().next().is_none() && doc.context().len() == doc.live_len() as u64;
-        let (mut frame, mut numbers) = (UpdatesWriter::new(), CausalContext::default());
+        let mut frame = UpdatesWriter::new();
+        let mut numbers = CausalContext::default();
         for update in log.since(if is_new { log.start() } else { log.end().checked_sub(1)? }) {
             let is_plain = update.own && update.group.is_none() && update.bytes.len() <= MAX_EARLY;
             if !is_plain || !frame.push(&update, MAX_EARLY, |_| false) {
@@ -50,24 +51,24 @@ impl Machine {
     pub(crate) fn handle_early(&mut self, id: PeerId, bytes: &[u8], now: Now) -> Option<()> {
         self.now = now.mono;
         let mut from = Reader::new(bytes);
-        let (format, before) = (from.number().ok()?, u64::from_le_bytes(from.array().ok()?));
+        let format = from.number().ok()?;
+        let before = u64::from_le_bytes(from.array().ok()?);
         let (kind, body) = frame::open(from.rest(), &self.config).ok()?;
         let fits = kind == Kind::Updates
             && reads_format(self.format_features(), format)
-            && !needs_shapes(self.peers.get(&id)?.shape_features, format)
+            && !self.peers.get(&id)?.handshake.needs_shapes(format)
             && before == self.state.hash();
         let peer = self.peers.get_mut(&id)?;
         if !fits || !peer.is_member() || !matches!(peer.phase, Phase::Greeting { .. }) {
             return None;
         }
-        peer.sent_early_data = true;
-        peer.confirms_type = compares_types(peer.shape_features, format);
+        peer.handshake.accept_early_data(format);
         peer.hurry(now.mono);
         // Agreements must include the writer, even if its hello never comes (I34).
         self.roster.greeted(id, &peer.name, false, &self.config);
         let taken = self.handle_updates(id, (kind, body), &[], now);
         self.keep_confirmed_shape(id);
-        self.peers.get_mut(&id)?.waiting.applied = true;
+        self.peers.get_mut(&id)?.queue.add(Message::Applied);
         self.flush_store(&self.token(), now);
         taken.ok().map(drop)
     }

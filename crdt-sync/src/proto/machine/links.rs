@@ -10,11 +10,14 @@ use crate::proto::config::{CAN_BE_MEMBER, PeerLimits};
 use crate::proto::error::PeerError;
 use crate::proto::event::Event;
 use crate::proto::frame::{
-    Frame, Hello, IS_FROZEN, OFFERS_CHANGES, VECTOR_FOLLOWS, compares_types, needs_shapes,
+    ASKS_TO_SAVE, CHECKS_CHANGES, CHECKS_GROUPS, Frame, Hello, IS_FROZEN, IS_UNSURE, LIMITS_EACH_LINK,
+    OFFERS_CHANGES, PARKS, READ_ONLY, REWINDS, TAKES_BUCKETS, TAKES_GROUPS, VECTOR_FOLLOWS,
 };
 use crate::proto::peer::capabilities::Capabilities;
+use crate::proto::peer::handshake::{Handshake, Phase};
+use crate::proto::peer::queue::{DigestKind, MeshNotice, Message};
 use crate::proto::peer::relay::Relay;
-use crate::proto::peer::{Peer, Phase, Role};
+use crate::proto::peer::{Peer, Role};
 use crate::proto::peer_id::PeerId;
 use crate::proto::time::Now;
 use crate::proto::wire::vector::{self, Buckets, Rest};
@@ -39,9 +42,8 @@ impl Machine {
         let deadline = now.mono.saturating_add(self.config.hello_timeout);
         let relay = Relay::new(now.mono, &self.config);
         let limits = self.strict.get(name).copied().unwrap_or(self.config.accepts());
-        let mut new = Peer::new((name, role), limits, deadline, self.state.log().start(), relay);
-        new.shape_features = self.shape_features();
-        self.peers.insert(peer, new);
+        let handshake = Handshake::new(limits, self.shape_features());
+        self.peers.insert(peer, Peer::new(name, role, handshake, deadline, self.state.log().start(), relay));
     }
 
     /// Lets the timers of a connected peer follow the measurements of its link.
@@ -55,7 +57,7 @@ impl Machine {
     pub(crate) fn first_release_peers(&self) -> Vec<PeerId> {
         self.peers
             .iter()
-            .filter(|(_, peer)| peer.greeted && !peer.capabilities.limits_each_link)
+            .filter(|(_, peer)| peer.is_greeted() && !peer.capabilities.limits_each_link)
             .map(|(id, _)| *id)
             .collect()
     }
@@ -70,7 +72,7 @@ impl Machine {
             self.roster.disconnected(peer);
         }
         if let Some(gone) = self.peers.remove(&peer)
-            && gone.greeted
+            && gone.is_greeted()
         {
             self.tell(Event::PeerDown { peer, name: gone.name.clone() });
             if CAN_BE_MEMBER && gone.is_member() {
@@ -93,17 +95,66 @@ impl Machine {
             self.escrow.forget(peer);
         }
         if let Some(peer) = self.peers.get_mut(&peer) {
-            peer.phase = Phase::Failed;
+            peer.fail();
         }
         self.trim();
     }
 
+    /// Returns the hello for a peer, and notes the updates that it tells.
+    pub(super) fn hello(&mut self, id: PeerId) -> Option<Vec<u8>> {
+        let features = self.features_for(id)?;
+        let peer = self.peers.get_mut(&id)?;
+        let applied = self.state.applied();
+        let accepts = peer.handshake.told_limits();
+        let sample = sample(applied, accepts);
+        let vector_follows = sample.is_some();
+        let updates = sample.unwrap_or_else(|| applied.as_ref().clone());
+        if vector_follows {
+            peer.handshake.defer_vector();
+            peer.reports.restart_from(CausalContext::default());
+        } else {
+            peer.reports.restart_from(updates.clone());
+        }
+        // The fingerprint covers applied updates only. The next report therefore includes the deferred ones.
+        peer.queue.set(Message::Applied, vector_follows || self.state.is_frozen());
+        let hello = Hello {
+            features: features | flag_if(vector_follows, VECTOR_FOLLOWS),
+            nonce: self.nonce,
+            accepts,
+            volatile: self.durable().is_none(),
+            partial: self.state.has_old_fragment(),
+            fingerprint: self.state.doc().fingerprint(),
+            updates,
+        };
+        Some(hello.encode(&self.config))
+    }
+
+    /// Returns the features that this node announces to a peer.
+    fn features_for(&self, id: PeerId) -> Option<u64> {
+        let peer = self.peers.get(&id)?;
+        let of_release = TAKES_GROUPS | REWINDS | LIMITS_EACH_LINK | TAKES_BUCKETS;
+        let of_document = self.escrow_features() | self.format_features() | self.content.feature();
+        let of_node = self.roster_features()
+            | flag_if(self.asks_to_save, ASKS_TO_SAVE)
+            | flag_if(self.offering.is_some(), OFFERS_CHANGES)
+            | flag_if(self.guests.is_unsure || self.is_joining, IS_UNSURE)
+            | flag_if(self.state.is_frozen(), IS_FROZEN);
+        let of_link = peer.handshake.shape_features()
+            | self.member_features(id)
+            | flag_if(peer.is_member(), self.mesh_features())
+            | flag_if(CAN_BE_MEMBER && peer.is_member(), PARKS)
+            | flag_if(peer.checked.is_some(), CHECKS_CHANGES | CHECKS_GROUPS)
+            | flag_if(peer.role == Role::Reader, READ_ONLY);
+        Some(of_release | of_document | of_node | of_link)
+    }
+
     pub(super) fn handle_hello(&mut self, id: PeerId, frame: &[u8], now: Now) -> Result<(), PeerError> {
         let Some(peer) = self.peers.get_mut(&id) else { return Err(PeerError::UnknownPeer { peer: id }) };
-        if peer.is_live() || CAN_BE_MEMBER && peer.unchecked_hello.is_some() {
+        let Phase::Greeting { deadline, unchecked_hello: None } = peer.phase else {
             return Err(PeerError::Unexpected { frame: "hello" });
-        }
-        let hello = match Hello::decode(frame, &peer.name, &peer.told_limits, &self.config) {
+        };
+        let told_limits = peer.handshake.told_limits();
+        let hello = match Hello::decode(frame, &peer.name, &told_limits, &self.config) {
             Err(error @ PeerError::LimitMismatch { .. }) if CAN_BE_MEMBER => {
                 let limits = Hello::strict_limits(frame, &peer.name, &self.config);
                 let name = peer.name.clone();
@@ -112,7 +163,7 @@ impl Machine {
             }
             // The application chooses the name of a guest, for example that of its user.
             Err(PeerError::Name { announced, .. }) if CAN_BE_MEMBER && !peer.is_member() => {
-                Hello::decode(frame, &announced, &peer.told_limits, &self.config)?
+                Hello::decode(frame, &announced, &told_limits, &self.config)?
             }
             hello => hello?,
         };
@@ -120,9 +171,9 @@ impl Machine {
             return Err(PeerError::OwnReflection);
         }
         peer.set_limits(hello.accepts, self.config.max_update_bytes);
-        if CAN_BE_MEMBER && needs_shapes(peer.shape_features, hello.features) {
-            peer.waiting.shape = true;
-            peer.unchecked_hello = Some(Box::new(hello));
+        if CAN_BE_MEMBER && peer.handshake.needs_shapes(hello.features) {
+            peer.queue.add(Message::Shape);
+            peer.phase = Phase::Greeting { deadline, unchecked_hello: Some(Box::new(hello)) };
         } else {
             self.accept_hello(id, &hello, now);
         }
@@ -132,21 +183,22 @@ impl Machine {
     /// Makes a peer live.
     pub(super) fn accept_hello(&mut self, id: PeerId, hello: &Hello, now: Now) {
         let Some(peer) = self.peers.get_mut(&id) else { return };
-        peer.checked.take_if(|_| hello.features & OFFERS_CHANGES == 0);
+        if hello.features & OFFERS_CHANGES == 0 {
+            peer.checked = None;
+        }
         let compact = self.state.doc().is_compact().then(|| self.state.doc().shape());
         peer.capabilities = Capabilities::of(hello, peer, compact.as_ref(), self.offering.is_some());
-        peer.vector_follows = hello.features & VECTOR_FOLLOWS != 0;
-        peer.waiting.buckets = peer.capabilities.takes_buckets && peer.vector_follows;
+        let vector_follows = hello.features & VECTOR_FOLLOWS != 0;
+        peer.queue.set(Message::Buckets, peer.capabilities.takes_buckets && vector_follows);
         if peer.capabilities.limits_each_link {
-            peer.waiting.limits = peer.told_limits != self.config.accepts();
+            peer.queue.set(Message::Limits, peer.handshake.told_limits() != self.config.accepts());
             if CAN_BE_MEMBER {
                 self.strict.remove(&peer.name);
             }
         }
-        peer.phase = Phase::Live;
-        peer.greeted = true;
+        peer.phase = Phase::Live { vector_follows };
         if CAN_BE_MEMBER {
-            peer.confirms_type = compares_types(peer.shape_features, hello.features);
+            peer.handshake.accept_type(hello.features);
         }
         peer.transfers.has_other_donors &= hello.features & IS_FROZEN == 0;
         peer.partial = hello.partial;
@@ -154,12 +206,15 @@ impl Machine {
         peer.holdings.reported(&hello.updates);
         peer.holdings.limit(self.state.held(), self.config.max_runs);
         peer.share(self.state.applied());
-        peer.waiting.durable = true;
-        peer.waiting.mesh = (self.mesh.is_some() && peer.capabilities.tag.is_some()).then_some(false);
+        peer.queue.add(Message::Durable);
+        if self.mesh.is_some() && peer.capabilities.tag.is_some() {
+            peer.queue.add_mesh_notice(MeshNotice::Membership);
+        }
         peer.rewind(self.state.log().start());
         peer.advance_reported(self.state.log());
-        let (name, is_member) = (peer.name.clone(), peer.is_member());
-        if hello.features & VECTOR_FOLLOWS == 0 {
+        let name = peer.name.clone();
+        let is_member = peer.is_member();
+        if !vector_follows {
             self.prefer_state(id);
         }
         self.tell(Event::PeerUp { peer: id, name: name.clone() });
@@ -192,6 +247,10 @@ impl Machine {
     }
 }
 
+fn flag_if(is_set: bool, flag: u64) -> u64 {
+    if is_set { flag } else { 0 }
+}
+
 /// A hello has at most this many replica ids, which take 5 kB. A longer vector takes one more round trip.
 const HELLO_IDS: u64 = 256;
 /// The hello with a longer vector has this many of its ids. A node of the first release takes them for the whole
@@ -199,7 +258,7 @@ const HELLO_IDS: u64 = 256;
 const SAMPLE_IDS: usize = 8;
 
 /// Returns a part of the vector for the hello, or `None` if the whole vector fits.
-pub(super) fn sample(applied: &CausalContext, accepts: PeerLimits) -> Option<CausalContext> {
+fn sample(applied: &CausalContext, accepts: PeerLimits) -> Option<CausalContext> {
     if vector::fits(applied, accepts.replicas.min(HELLO_IDS), accepts.runs) {
         return None;
     }
@@ -212,16 +271,16 @@ impl Machine {
     pub(super) fn vector_frame(&mut self, id: PeerId) -> Option<Vec<u8>> {
         let peer = self.peers.get_mut(&id)?;
         let held = self.state.held();
-        if std::mem::take(&mut peer.waiting.buckets) {
-            peer.hashed = Some(held.clone());
+        if peer.queue.take(Message::Buckets) {
+            peer.handshake.buckets_sent(held.clone());
             return Some(Frame::Buckets(Buckets::of(held)).encode());
         }
-        let buckets = peer.waiting.rest.take()?;
+        let buckets = peer.queue.rest.take()?;
         let durable = self.disk.as_ref().and_then(|disk| disk.durable()).map(AsRef::as_ref);
-        peer.owes_vector = false;
-        peer.told = CausalContext::clone(held);
+        peer.handshake.vector_sent();
+        peer.reports.restart_from(CausalContext::clone(held));
         if let Some(durable) = durable {
-            peer.told_durable = durable.clone();
+            peer.reports.restart_durable_from(durable.clone());
         }
         Some(Frame::Rest(buckets.answer(held, durable)).encode())
     }
@@ -229,9 +288,9 @@ impl Machine {
     /// Processes the peer's vector. An answer without a request is ignored.
     pub(super) fn handle_rest(&mut self, id: PeerId, rest: &Rest) {
         let Some(peer) = self.peers.get_mut(&id) else { return };
-        let Some(hashed) = peer.hashed.take() else { return };
+        let Some(hashed) = peer.handshake.take_hashed_vector() else { return };
         let updates = rest.vector(&hashed);
-        peer.vector_follows = false;
+        peer.vector_arrived();
         peer.holdings.reported(&updates);
         if let Some(unstored) = &rest.unstored {
             peer.holdings.stored(&updates.difference(unstored));
@@ -241,7 +300,7 @@ impl Machine {
         peer.advance_reported(self.state.log());
         if updates == **self.state.applied() {
             // The fingerprint in the hello can be older than this vector.
-            peer.waiting.digest.get_or_insert(false);
+            peer.queue.add_digest(DigestKind::Question);
         }
         self.prefer_state(id);
     }

@@ -7,6 +7,7 @@ use crdt_core::codec::{DecodeError, Limits, Wire};
 use rand::Rng;
 
 use super::Machine;
+use super::write::EditKind;
 use crate::proto::checked::{Answer, GroupRoom, GuestKey, MAX_UNANSWERED};
 use crate::proto::document::Typed;
 use crate::proto::error::{PeerError, UpdateError};
@@ -53,7 +54,9 @@ impl Machine {
     }
 
     pub(crate) fn set_ahead(&mut self, is_ahead: bool) {
-        self.offering.iter_mut().for_each(|offering| offering.is_ahead = is_ahead);
+        if let Some(offering) = &mut self.offering {
+            offering.is_ahead = is_ahead;
+        }
     }
 
     pub(crate) fn draw_seed(&mut self) -> [u8; 32] {
@@ -77,7 +80,7 @@ impl Machine {
         self.begin_write(now)?;
         let staged = self.state.doc_mut().stage(change, &Limits::TRUSTED);
         staged.map_err(|error| UpdateError::Unencodable { reason: error.to_string() })?;
-        self.finish_edit(Vec::new(), true, now).map(drop)
+        self.finish_edit(Vec::new(), EditKind::Restoring, now).map(drop)
     }
 
     pub(crate) fn is_checked_at(&self, peer: PeerId) -> bool {
@@ -99,18 +102,21 @@ impl Machine {
 
     pub(crate) fn offer_group(&mut self, peer: PeerId, keys: &[GuestKey], deltas: &[&[u8]]) {
         if let Some(peer) = self.peers.get_mut(&peer).filter(|peer| peer.capabilities.checks_changes) {
-            changes::put_offer(&mut peer.waiting.changes, keys, deltas);
+            changes::put_offer(&mut peer.queue.changes, keys, deltas);
         }
     }
 
     pub(super) fn changes_frame(&mut self, id: PeerId) -> Option<Vec<u8>> {
-        Some(std::mem::take(&mut self.peers.get_mut(&id)?.waiting.changes)).filter(|frame| !frame.is_empty())
+        let frame = std::mem::take(&mut self.peers.get_mut(&id)?.queue.changes);
+        (!frame.is_empty()).then_some(frame)
     }
 
     pub(super) fn handle_answers(&mut self, id: PeerId, mut from: Reader<'_>) -> Result<bool, PeerError> {
-        let is_expected = self.is_checked_at(id);
         let unexpected = PeerError::Unexpected { frame: Kind::Answers.name() };
-        let Some(offering) = self.offering.as_mut().filter(|_| is_expected) else { return Err(unexpected) };
+        if !self.is_checked_at(id) {
+            return Err(unexpected);
+        }
+        let Some(offering) = &mut self.offering else { return Err(unexpected) };
         while !from.is_empty() {
             if offering.answers.len() > 2 * MAX_UNANSWERED {
                 return Err(unexpected);
@@ -126,8 +132,10 @@ impl Machine {
 
     /// Drops the answers of a link that ends.
     pub(super) fn forget_answers(&mut self, id: PeerId) {
-        if self.peers.get(&id).is_some_and(|peer| peer.capabilities.checks_changes) {
-            self.offering.iter_mut().for_each(|offering| offering.answers.clear());
+        if self.peers.get(&id).is_some_and(|peer| peer.capabilities.checks_changes)
+            && let Some(offering) = &mut self.offering
+        {
+            offering.answers.clear();
         }
     }
 }

@@ -10,7 +10,9 @@ use siphasher::sip::SipHasher24;
 
 use super::Machine;
 use crate::proto::config::{CAN_BE_MEMBER, Config};
-use crate::proto::peer::{Peer, Phase, Role};
+use crate::proto::peer::handshake::Phase;
+use crate::proto::peer::queue::Message;
+use crate::proto::peer::{Peer, Role};
 use crate::proto::peer_id::PeerId;
 use crate::proto::status::{AbsentPeer, PeerState, PeerStatus, Status};
 use crate::proto::time::Now;
@@ -81,8 +83,10 @@ impl Machine {
     /// Returns whether this node has received everything that one of its peers had.
     pub(crate) fn has_all_of_a_peer(&self) -> bool {
         let held = self.state.held();
-        let has_all = |peer: &Peer| peer.is_live() && !peer.vector_follows && peer.holdings.beyond(held) == 0;
-        !self.state.has_old_fragment() && self.peers.values().any(has_all)
+        if self.state.has_old_fragment() {
+            return false;
+        }
+        self.peers.values().any(|peer| peer.is_live_with_vector() && peer.holdings.beyond(held) == 0)
     }
 
     /// Returns the connected members whose hello has arrived.
@@ -90,7 +94,7 @@ impl Machine {
         let members = self.peers.iter().filter(|(_, peer)| peer.is_member() && peer.is_live());
         members.map(|(id, peer)| Source {
             id: *id,
-            updates: (!peer.vector_follows).then(|| peer.holdings.applied()),
+            updates: (!peer.vector_follows()).then(|| peer.holdings.applied()),
             is_sure: !peer.capabilities.is_unsure && !peer.capabilities.has_no_document,
         })
     }
@@ -103,7 +107,7 @@ impl Machine {
     /// Returns the lag of a peer, and whether this node has everything that the peer has. Returns `None` until the peer
     /// has reported its updates.
     pub(crate) fn standing(&self, id: PeerId, now: Duration) -> Option<(PeerStatus, bool)> {
-        let peer = self.peers.get(&id).filter(|peer| peer.is_live() && !peer.vector_follows)?;
+        let peer = self.peers.get(&id).filter(|peer| peer.is_live_with_vector())?;
         let mut status = self.peer_status(id, peer, now);
         if self.left_with.is_some() {
             status.lag_updates = Some(self.owed().updates().difference(peer.holdings.applied()).len());
@@ -117,8 +121,7 @@ impl Machine {
     /// or is no copy.
     pub(crate) fn has_stored(&self, id: PeerId, updates: &CausalContext) -> Option<bool> {
         let peer = self.peers.get(&id)?;
-        let is_copy =
-            peer.is_live() && !peer.vector_follows && peer.is_member() && peer.capabilities.takes_updates;
+        let is_copy = peer.is_live_with_vector() && peer.is_member() && peer.capabilities.takes_updates;
         is_copy.then(|| peer.holdings.kept().is_superset(updates))
     }
 
@@ -130,19 +133,22 @@ impl Machine {
 
     /// Returns whether this node and all connected peers have the same updates, and nothing is under way.
     pub(crate) fn is_settled(&self) -> bool {
-        let held = self.state.held();
-        let is_equal = |peer: &Peer| {
-            let sent =
-                !peer.capabilities.takes_updates || self.state.missing(peer.holdings.applied()).is_empty();
-            let received = peer.role == Role::Reader || peer.holdings.beyond(held) == 0;
-            peer.is_live() && !peer.vector_follows && sent && received && !peer.transfers.diverged
-        };
         let is_busy = self.state.is_frozen()
             || self.state.has_old_fragment()
             || self.receiver.running().is_some()
             || self.escrow.may_be_uneven() && !self.peers.is_empty()
             || self.stability.is_running();
-        !is_busy && self.state.outgoing_transfers().is_empty() && self.peers.values().all(is_equal)
+        !is_busy
+            && self.state.outgoing_transfers().is_empty()
+            && self.peers.values().all(|peer| self.is_level_with(peer))
+    }
+
+    /// Returns whether neither side has data that the other one needs.
+    fn is_level_with(&self, peer: &Peer) -> bool {
+        let has_sent_all =
+            !peer.capabilities.takes_updates || self.state.missing(peer.holdings.applied()).is_empty();
+        let has_received_all = peer.role == Role::Reader || peer.holdings.beyond(self.state.held()) == 0;
+        peer.is_live_with_vector() && has_sent_all && has_received_all && !peer.transfers.diverged
     }
 
     pub(crate) fn is_frozen(&self) -> bool {
@@ -155,8 +161,11 @@ impl Machine {
 
     /// Returns whether the document has a fragment of version 0.1.4 whose rest no connected member has.
     pub(crate) fn is_stuck(&self) -> bool {
-        let has_no_more = |peer: &Peer| peer.is_live() && peer.holdings.beyond(self.state.held()) == 0;
-        self.has_old_fragment() && self.peers.values().filter(|peer| peer.is_member()).all(has_no_more)
+        if !self.has_old_fragment() {
+            return false;
+        }
+        let mut members = self.peers.values().filter(|peer| peer.is_member());
+        members.all(|peer| peer.is_live() && peer.holdings.beyond(self.state.held()) == 0)
     }
 
     pub(crate) fn pause(&self, peer: PeerId, now: Now) -> Option<Duration> {
@@ -192,8 +201,8 @@ impl Machine {
 
     /// Returns whether a connected member has applied these updates. Its store may still lack them.
     pub(crate) fn is_received(&self, token: &Token) -> bool {
-        let has = |peer: &Peer| peer.holdings.applied().is_superset(token.updates());
-        self.peers.values().any(|peer| peer.is_live() && peer.is_member() && has(peer))
+        let mut members = self.peers.values().filter(|peer| peer.is_live() && peer.is_member());
+        members.any(|peer| peer.holdings.applied().is_superset(token.updates()))
     }
 
     /// Returns how many other nodes can report at the same time which updates they have.
@@ -245,7 +254,7 @@ impl Machine {
 
     fn absent(&self, now: Duration) -> Vec<AbsentPeer> {
         let connected: BTreeSet<&str> =
-            self.peers.values().filter(|peer| peer.greeted).map(|peer| peer.name.as_str()).collect();
+            self.peers.values().filter(|peer| peer.is_greeted()).map(|peer| peer.name.as_str()).collect();
         // With few links, links to running members end all the time. These members get everything from others.
         let is_away = |name: &str| !self.config.few_links || !self.members.is_here(name);
         self.absent.lags(|name| !connected.contains(name) && is_away(name), self.state.own(), now)
@@ -254,11 +263,12 @@ impl Machine {
     fn peer_status(&self, id: PeerId, peer: &Peer, now: Duration) -> PeerStatus {
         let state = match peer.phase {
             Phase::Greeting { .. } => PeerState::Greeting,
-            Phase::Live if peer.gap => PeerState::Reconciling,
-            Phase::Live => PeerState::Live,
-            Phase::Failed => PeerState::Failed,
+            Phase::Live { .. } if peer.gap => PeerState::Reconciling,
+            Phase::Live { .. } => PeerState::Live,
+            Phase::Failed { .. } => PeerState::Failed,
         };
-        let (live, applied) = (peer.is_live() && !peer.vector_follows, peer.holdings.applied());
+        let live = peer.is_live_with_vector();
+        let applied = peer.holdings.applied();
         let lag_updates = live.then(|| self.state.missing(applied).len());
         let lacking = self.state.log().lacking(applied, peer.reported, lag_updates.unwrap_or(0));
         PeerStatus {
@@ -305,7 +315,7 @@ impl Machine {
                 continue;
             }
             let question = *asked.entry(*id).or_insert_with(|| {
-                peer.waiting.ask = true;
+                peer.queue.add(Message::Ask);
                 peer.holdings.next_question()
             });
             has_all &= peer.holdings.has_answered(question) && peer.holdings.beyond(self.state.held()) == 0;

@@ -5,6 +5,7 @@ use crdt_core::clock::CausalContext;
 use super::Machine;
 use crate::proto::config::CAN_BE_MEMBER;
 use crate::proto::frame::Frame;
+use crate::proto::peer::queue::Message;
 use crate::proto::peer_id::PeerId;
 use crate::proto::wire::vector;
 
@@ -32,16 +33,15 @@ impl Machine {
         {
             link.awaited.union_with(updates);
             vector::limit(&mut link.awaited, self.state.held(), self.config.max_runs);
-            peer.waiting.awaited = true;
+            peer.queue.add(Message::Awaited);
         }
     }
 
     /// Call it before a complete report or answer. A peer that needs one may get no confirmation for the store either.
     pub(super) fn follow_with_store(&mut self, id: PeerId) {
         let Some(peer) = self.peers.get(&id).filter(|peer| peer.mesh_link().is_some()) else { return };
-        let waiting = &peer.waiting;
-        if (waiting.applied || waiting.answer.or(waiting.answer_all).is_some()) && self.durable().is_some() {
-            let untold = self.state.missing(&peer.told_durable);
+        if (peer.queue.has(Message::Applied) || peer.queue.has_answer()) && self.durable().is_some() {
+            let untold = self.state.missing(peer.reports.told_durable());
             self.report_directly(id, &untold);
         }
     }
@@ -49,55 +49,62 @@ impl Machine {
     /// Reports the updates that this node has received since its last report to the peer.
     pub(super) fn report(&mut self, id: PeerId) -> Option<Vec<u8>> {
         let peer = self.peers.get_mut(&id)?;
-        if peer.owes_vector && peer.capabilities.takes_buckets {
+        if peer.handshake.owes_vector() && peer.capabilities.takes_buckets {
             // The peer is about to ask for the vector, and the answer includes both reports.
-            (peer.waiting.applied, peer.waiting.durable) = (false, false);
+            peer.queue.cancel(Message::Applied);
+            peer.queue.cancel(Message::Durable);
         }
-        let news = match std::mem::take(&mut peer.waiting.applied) {
-            true => self.state.missing(&peer.told),
-            false => CausalContext::default(),
+        let news = if peer.queue.take(Message::Applied) {
+            self.state.missing(peer.reports.told())
+        } else {
+            CausalContext::default()
         };
         if news.is_empty() {
             return self.report_durable(id).or_else(|| self.report_awaited(id));
         }
-        peer.told.union_with(&news);
+        peer.reports.add(&news);
         Some(Frame::Applied(news).encode())
     }
 
     /// Reports the updates that the store has received since the last such report to the peer.
     fn report_durable(&mut self, id: PeerId) -> Option<Vec<u8>> {
         let peer = self.peers.get_mut(&id)?;
-        if !std::mem::take(&mut peer.waiting.durable) {
+        if !peer.queue.take(Message::Durable) {
             return None;
         }
         let durable = self.disk.as_ref()?.durable()?;
-        let news = durable.difference(&peer.told_durable);
+        let news = durable.difference(peer.reports.told_durable());
         if news.is_empty() {
             return None;
         }
-        peer.told_durable.union_with(&news);
+        peer.reports.add_durable(&news);
         Some(Frame::Durable(news).encode())
     }
 
     /// Reports the awaited updates to a member of the mesh. It names all updates of their writers, so that no vector gets gaps.
     fn report_awaited(&mut self, id: PeerId) -> Option<Vec<u8>> {
-        let peer = self.peers.get_mut(&id).filter(|_| CAN_BE_MEMBER)?;
-        let is_due = std::mem::take(&mut peer.waiting.awaited);
-        let link = peer.mesh.as_mut().filter(|_| is_due)?;
+        if !CAN_BE_MEMBER {
+            return None;
+        }
+        let peer = self.peers.get_mut(&id)?;
+        if !peer.queue.take(Message::Awaited) {
+            return None;
+        }
+        let link = peer.mesh.as_mut()?;
         let awaited_in =
             |all: &CausalContext| vector::of_writers(all, link.awaited.iter().map(|(writer, _)| writer));
-        let applied = awaited_in(self.state.held()).difference(&peer.told);
+        let applied = awaited_in(self.state.held()).difference(peer.reports.told());
         if !applied.is_empty() {
-            peer.told.union_with(&applied);
+            peer.reports.add(&applied);
             // The next call reports the store.
-            peer.waiting.awaited = true;
+            peer.queue.add(Message::Awaited);
             return Some(Frame::Applied(applied).encode());
         }
         let durable = self.disk.as_ref().and_then(|disk| disk.durable());
-        let stored = durable.map(|durable| awaited_in(durable).difference(&peer.told_durable));
+        let stored = durable.map(|durable| awaited_in(durable).difference(peer.reports.told_durable()));
         link.awaited = link.awaited.difference(durable.unwrap_or(self.state.held()));
         let stored = stored.filter(|stored| !stored.is_empty())?;
-        peer.told_durable.union_with(&stored);
+        peer.reports.add_durable(&stored);
         Some(Frame::Durable(stored).encode())
     }
 }

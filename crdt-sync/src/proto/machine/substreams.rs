@@ -35,25 +35,28 @@ impl Machine {
 
     /// Returns the data that waits for a peer, without encoding it.
     pub(crate) fn pending(&self, id: PeerId, now: Duration) -> Option<Pending> {
-        let (peer, log) = (self.peers.get(&id)?, self.state.log());
-        let (known, from) = (peer.holdings.known(), peer.cursor.max(log.start()));
-        let (mut bytes, mut oldest) = (0, None);
+        let peer = self.peers.get(&id)?;
+        let log = self.state.log();
+        let known = peer.holdings.known();
+        let from = peer.cursor.max(log.start());
+        let mut bytes = 0;
+        let mut oldest = None;
         for update in log.since(from).take(SAMPLE).filter(|update| !update.is_in(known)) {
             bytes += update.bytes.len();
             oldest.get_or_insert(update.at);
         }
         bytes = bytes.saturating_mul((log.end().saturating_sub(from) as usize).div_ceil(SAMPLE));
         if !known.is_superset(self.state.lost()) {
-            (bytes, oldest) = (bytes.max(STATE_BYTES), Some(peer.relay.since));
+            bytes = bytes.max(STATE_BYTES);
+            oldest = Some(peer.relay.since);
         }
         let since = oldest.or_else(|| Some(log.get(log.end().checked_sub(1)?)?.0.at)).unwrap_or_default();
-        let waiting = &peer.waiting;
-        let holds_up_peer =
-            waiting.request.is_some() || waiting.compared.is_some() || waiting.abort.is_some();
+        let queue = &peer.queue;
+        let holds_up_peer = queue.has_receiver_message() || queue.abort.is_some();
         Some(Pending {
             bytes,
             since: since.max(peer.relay.since),
-            is_urgent: now < peer.urgent_until || !waiting.wants.is_empty() || holds_up_peer && bytes > 0,
+            is_urgent: now < peer.urgent_until || !queue.wants.is_empty() || holds_up_peer && bytes > 0,
             is_guess: !peer.is_live(),
         })
     }

@@ -1,39 +1,54 @@
 //! The state of one connection.
+//!
+//! A [`Peer`] holds no updates. All peers share the log, and each has two positions in it: the *cursor* for the updates that
+//! were sent, and `reported` for those that have arrived. If the peer lacks an update that the log cannot supply, it has a *gap*.
+//! It then gets no newer update (I15) until a state transfer has closed the gap.
+//!
+//! | module | part of the connection |
+//! |---|---|
+//! | [`handshake`], [`capabilities`] | the phase, and the facts from the hellos |
+//! | [`known_updates`], [`reports`] | the updates that each side knows the other one to have |
+//! | [`push`], [`relay`] | the choice of the next update |
+//! | [`intake`] | received updates that wait for earlier ones |
+//! | [`queue`] | the small messages that wait to be sent |
 
 pub(in crate::proto) mod anti_entropy;
 pub(in crate::proto) mod capabilities;
 pub(in crate::proto) mod checked;
 pub(in crate::proto) mod disconnected;
+pub(in crate::proto) mod handshake;
 pub(in crate::proto) mod intake;
 pub(in crate::proto) mod known_updates;
 pub(in crate::proto) mod mesh_link;
 pub(in crate::proto) mod push;
+pub(in crate::proto) mod queue;
 pub(in crate::proto) mod rate_limit;
 pub(in crate::proto) mod relay;
+pub(in crate::proto) mod reports;
 
-use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use crdt_core::clock::CausalContext;
-use crdt_core::{Dot, ReplicaId, Span};
+use crdt_core::{Dot, ReplicaId};
 
 use super::activity::Activity;
-use super::config::CAN_BE_MEMBER;
 use super::config::PeerLimits;
-use super::frame::{AbortReason, Hello, Parts, Stems};
+use super::frame::{Parts, Stems};
 use super::log::{Log, Position, Update};
 use super::peer::capabilities::Capabilities;
 use super::peer::checked::CheckedLink;
+use super::peer::handshake::{Handshake, Phase};
 use super::peer::intake::Intake;
 use super::peer::known_updates::Holdings;
 use super::peer::mesh_link::MeshLink;
 use super::peer::push::{Lead, Next, Search};
+use super::peer::queue::{Message, Queue};
 use super::peer::rate_limit::Meter;
 use super::peer::relay::Relay;
-use super::rights::Want;
-use super::wire::vector::{Buckets, Run};
+use super::peer::reports::Reports;
+use super::wire::vector::Run;
 
 /// The time for which a request makes a document urgent. A caller that still waits repeats its request sooner.
 const URGENT: Duration = Duration::from_secs(2);
@@ -42,80 +57,67 @@ const URGENT: Duration = Duration::from_secs(2);
 /// or a position in the log. It is encoded when the stream can accept it.
 #[derive(Debug)]
 pub(super) struct Peer {
+    // The identity of the peer, and the terms of the connection.
     pub(super) name: String,
     pub(super) role: Role,
+    pub(super) phase: Phase,
+    pub(super) handshake: Handshake,
     pub(super) capabilities: Capabilities,
     /// Set if it is a guest whose changes this host accepts.
     pub(super) checked: Option<Box<CheckedLink>>,
-    pub(super) phase: Phase,
-    /// Whether a frame has arrived since the last look for absent members.
-    pub(super) is_heard: bool,
-    /// The features with which this node offers to compare the types, or 0.
-    pub(super) shape_features: u64,
-    /// Whether its type fits, and the store has yet to record this node's type for that reason.
-    pub(super) confirms_type: bool,
-    /// Its hello, until its shape has passed the check.
-    pub(super) unchecked_hello: Option<Box<Hello>>,
-    /// Whether its hello was valid.
-    pub(super) greeted: bool,
-    /// Updates in the log that it gets by a state transfer: that is cheaper, or they are too large in its format.
-    pub(super) skipped: CausalContext,
-    pub(super) sent_stems: Stems,
-    pub(super) received_stems: Stems,
-    /// The limits that this node has announced to the peer.
-    pub(super) told_limits: PeerLimits,
     /// The limits that the peer has announced.
     pub(super) accepts: PeerLimits,
     /// The size of the largest update that it accepts, in bytes, if it accepts less than this node.
     max_update: Option<usize>,
-    /// The update that is too large for the peer. All later updates in the log wait for a state transfer.
-    pub(super) too_large: Option<TooLarge>,
-    /// The part of a state transfer that is too large for the peer.
-    pub(super) stuck: Option<TooLarge>,
-    /// Whether its vector did not fit into its hello and has not arrived yet.
-    pub(super) vector_follows: bool,
-    /// Whether the vector of this node did not fit into its hello and has not been sent as an answer yet.
-    pub(super) owes_vector: bool,
-    /// The vector whose buckets this node has sent, until the peer answers.
-    pub(super) hashed: Option<Arc<CausalContext>>,
-    pub(super) parts: Parts,
+
+    // The knowledge of each side about the other one.
     /// The updates that the peer has.
     pub(super) holdings: Holdings,
-    /// The updates that the peer knows to be on this node, from a report or because this node sent them.
-    pub(super) told: CausalContext,
-    /// The updates that this node has reported as durable to the peer.
-    pub(super) told_durable: CausalContext,
-    /// Whether it may wait for the next report of the store: it is new, has sent updates, or has asked.
-    pub(super) awaits_store: bool,
-    /// The time of that report for a guest that does not wait for it.
-    pub(super) late_report: Option<Duration>,
-    /// The peer has every update in the log before this position.
+    /// The updates that the peer knows to be on this node.
+    pub(super) reports: Reports,
+    /// The peer has reported every update in the log before this position.
+    pub(super) reported: Position,
+    /// Whether the last digest of the peer said that it has parts of incomplete updates.
+    pub(super) partial: bool,
+
+    // Push.
+    /// Every update in the log before this position is at the peer, or on its way there.
     pub(super) cursor: Position,
     /// Decides which of the later updates wait, because the peer may get them from another node.
     pub(super) relay: Relay,
     search: Search,
     lead: Lead,
-    pub(super) intake: Intake,
-    pub(super) rewinds: Rewinds,
-    /// Whether it has said that it is in a mesh.
-    pub(super) is_in_mesh: bool,
-    /// Set while this node is, too.
-    pub(super) mesh: Option<Box<MeshLink>>,
     /// Own updates from this position on wait until they are durable.
     undurable_from: Position,
-    /// The value of the state's `claims` at the last computation of `gap`.
-    pub(super) claims_seen: Option<u64>,
+
+    // Updates that push cannot deliver.
     /// Whether the peer lacks an update that the log does not have, or has only in a form that the peer does
     /// not accept.
     pub(super) gap: bool,
-    /// The peer has reported every update in the log before this position.
-    pub(super) reported: Position,
-    /// Whether the last digest of the peer said that it has parts of incomplete updates.
-    pub(super) partial: bool,
-    /// Changes of large member lists gather until this time.
-    pub(super) gathers_until: Option<Duration>,
+    /// The value of the state's `claims` when [`refresh_gap`](Self::refresh_gap) last found no lost update missing.
+    claims_seen: Option<u64>,
+    /// Updates in the log that it gets by a state transfer: that is cheaper, or they are too large in its format.
+    pub(super) skipped: CausalContext,
+    /// The update that is too large for the peer. All later updates in the log wait for a state transfer.
+    pub(super) too_large: Option<TooLarge>,
+    /// The part of a state transfer that is too large for the peer.
+    pub(super) stuck: Option<TooLarge>,
+    pub(super) transfers: Transfers,
+
+    // The stream, in both directions.
+    pub(super) queue: Queue,
+    /// The long frames that are being sent and received in parts.
+    pub(super) parts: Parts,
+    /// Bytes of recent updates that later frames need not repeat.
+    pub(super) sent_stems: Stems,
+    pub(super) received_stems: Stems,
+    pub(super) intake: Intake,
+    pub(super) rewinds: Rewinds,
+    pub(super) meter: Meter,
     /// Set if the driver measures the link.
     pub(super) activity: Option<Arc<Activity>>,
+
+    // A link that is shared with other documents.
     /// Whether other documents share the link, and datagrams travel on its stream.
     pub(super) is_substream: bool,
     /// Set for a substream from a digest or an offer until the next input. It gets no repeats, because those of thousands of
@@ -123,11 +125,16 @@ pub(super) struct Peer {
     pub(super) owes_answer: bool,
     /// A caller on either side waits for this document until then.
     pub(super) urgent_until: Duration,
-    /// Whether this node has accepted updates of the peer before its hello.
-    pub(super) sent_early_data: bool,
-    pub(super) meter: Meter,
-    pub(super) waiting: Waiting,
-    pub(super) transfers: Transfers,
+
+    // The peer as a member of the cluster.
+    /// Whether a frame has arrived since the last look for absent members.
+    pub(super) is_heard: bool,
+    /// Changes of large member lists gather until this time.
+    pub(super) gathers_until: Option<Duration>,
+    /// Whether it has said that it is in a mesh.
+    pub(super) is_in_mesh: bool,
+    /// Set while this node is, too.
+    pub(super) mesh: Option<Box<MeshLink>>,
     pub(super) share: Share,
 }
 
@@ -157,72 +164,6 @@ pub(super) enum Role {
     Guest,
     /// A guest whose updates this node refuses.
     Reader,
-}
-
-/// The phase of a connection.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Phase {
-    /// The peer must send its hello before `deadline`.
-    Greeting {
-        deadline: Duration,
-    },
-    Live,
-    /// This node has refused a message of the peer. It no longer sends or accepts anything on this
-    /// connection.
-    Failed,
-}
-
-/// Small messages that wait to be sent, at most one of each kind.
-#[derive(Debug, Default)]
-pub(super) struct Waiting {
-    pub(super) hello: bool,
-    pub(super) shape: bool,
-    /// Whether to request the vector that did not fit into the peer's hello.
-    pub(super) buckets: bool,
-    /// The same request of the peer.
-    pub(super) rest: Option<Box<Buckets>>,
-    /// Whether to request a rewind, and whether to answer such a request.
-    pub(super) rewind: bool,
-    pub(super) rewound: bool,
-    pub(super) ask: bool,
-    /// Like `ask`, but the answer must contain all update ids.
-    pub(super) ask_all: bool,
-    /// The id of the question to answer.
-    pub(super) answer: Option<u64>,
-    /// Like `answer`, but the answer must contain all update ids.
-    pub(super) answer_all: Option<u64>,
-    /// Whether to announce limits that differ from those in the hello.
-    pub(super) limits: bool,
-    pub(super) applied: bool,
-    pub(super) durable: bool,
-    /// Whether to report the [awaited](MeshLink::awaited) updates.
-    pub(super) awaited: bool,
-    /// Whether to send the frame *mesh*. The value says whether it asks for the reporters.
-    pub(super) mesh: Option<bool>,
-    /// Whether to send the last confirmation of each level.
-    pub(super) confirmations: [bool; 2],
-    /// Updates that a caller here waits for, until the peer has stored them.
-    pub(super) save: CausalContext,
-    /// The writers whose updates the peer sent after this node already had them.
-    pub(super) prune: BTreeSet<ReplicaId>,
-    /// Whether to send a digest. The value says whether it is an answer.
-    pub(super) digest: Option<bool>,
-    /// The id of the state transfer to request.
-    pub(super) request: Option<u64>,
-    /// The answer to a question of a state transfer: the id of the transfer, the index of the question, and
-    /// the ranges.
-    pub(super) compared: Option<(u64, u64, Vec<Span>)>,
-    pub(super) offer: bool,
-    /// The id of a state transfer that cannot continue, and the reason.
-    pub(super) abort: Option<(u64, AbortReason)>,
-    /// Whether to send the replica id of this start.
-    pub(super) writer: bool,
-    /// The rights to request from the peer.
-    pub(super) wants: Vec<Want>,
-    /// The next frame of changes for a host, or nothing.
-    pub(super) changes: Vec<u8>,
-    /// Whether an answer for a checked guest may be ready.
-    pub(super) answers: bool,
 }
 
 /// The peer's part in the transfer of rights.
@@ -272,9 +213,11 @@ pub(super) struct Transfers {
 }
 
 impl Peer {
+    /// Returns a peer that must send its hello before `deadline`. `cursor` is the start of the log.
     pub(super) fn new(
-        (name, role): (&str, Role),
-        limits: PeerLimits,
+        name: &str,
+        role: Role,
+        handshake: Handshake,
         deadline: Duration,
         cursor: Position,
         relay: Relay,
@@ -282,59 +225,45 @@ impl Peer {
         Self {
             name: name.to_owned(),
             role,
+            phase: Phase::Greeting { deadline, unchecked_hello: None },
+            // The hello of the peer replaces this guess.
+            accepts: handshake.told_limits(),
+            handshake,
             capabilities: Capabilities::before_hello(),
             checked: None,
-            phase: Phase::Greeting { deadline },
-            shape_features: 0,
-            confirms_type: false,
-            unchecked_hello: None,
-            greeted: false,
-            skipped: CausalContext::default(),
-            sent_stems: Stems::default(),
-            received_stems: Stems::default(),
-            told_limits: limits,
-            accepts: limits,
             max_update: None,
-            too_large: None,
-            stuck: None,
-            vector_follows: false,
-            owes_vector: false,
-            hashed: None,
-            parts: Parts::default(),
             holdings: Holdings::default(),
-            told: CausalContext::default(),
-            told_durable: CausalContext::default(),
-            is_heard: false,
-            awaits_store: true,
-            late_report: None,
+            reports: Reports::default(),
+            reported: cursor,
+            partial: false,
             cursor,
             relay,
             search: Search::default(),
             lead: Lead::default(),
+            undurable_from: Position::MAX,
+            gap: false,
+            claims_seen: None,
+            skipped: CausalContext::default(),
+            too_large: None,
+            stuck: None,
+            transfers: Transfers::default(),
+            queue: Queue::with_hello(),
+            parts: Parts::default(),
+            sent_stems: Stems::default(),
+            received_stems: Stems::default(),
             intake: Intake::open(),
             rewinds: Rewinds::default(),
-            is_in_mesh: false,
-            mesh: None,
-            undurable_from: Position::MAX,
-            claims_seen: None,
-            gap: false,
-            reported: cursor,
-            partial: false,
-            gathers_until: None,
+            meter: Meter::default(),
             activity: None,
             is_substream: false,
             owes_answer: false,
             urgent_until: Duration::ZERO,
-            sent_early_data: false,
-            meter: Meter::default(),
-            waiting: Waiting { hello: true, ..Waiting::default() },
-            transfers: Transfers::default(),
+            is_heard: false,
+            gathers_until: None,
+            is_in_mesh: false,
+            mesh: None,
             share: Share::default(),
         }
-    }
-
-    pub(super) fn is_live(&self) -> bool {
-        self.phase == Phase::Live
     }
 
     /// Returns the time that the link adds to a wait for an answer.
@@ -347,52 +276,15 @@ impl Peer {
         self.urgent_until = now.saturating_add(URGENT);
     }
 
-    /// Returns whether a report about early data is due. It does not wait for the hello of the peer.
-    pub(super) fn reports_early(&self) -> bool {
-        self.sent_early_data && !self.owes_vector && (self.waiting.applied || self.waiting.durable)
-    }
-
     pub(super) fn is_member(&self) -> bool {
         self.role == Role::Member
     }
 
-    /// Returns whether this is a guest that lets the store gather its updates. It needs no report before their commit.
-    pub(super) fn is_patient_guest(&self) -> bool {
-        self.capabilities.asks_to_save && !self.is_member()
-    }
-
-    /// Notes that the peer has sent updates or has asked for the store. The store may have these updates already.
-    pub(super) fn await_store(&mut self) {
-        if CAN_BE_MEMBER
-            && !std::mem::replace(&mut self.awaits_store, true)
-            && self.late_report.take().is_some()
-        {
-            self.report_store();
-        }
-    }
-
-    /// Schedules the report of new updates. A member of a mesh gets only those that it awaits, unless `is_for_all`.
-    pub(super) fn report_applied(&mut self, is_for_all: bool) {
-        match self.mesh_link() {
-            Some(link) if !is_for_all => self.waiting.awaited |= !link.awaited.is_empty(),
-            _ => self.waiting.applied = true,
-        }
-    }
-
-    pub(super) fn report_store(&mut self) {
-        if let Some(link) = self.mesh_link() {
-            self.waiting.awaited |= !link.awaited.is_empty();
-            return;
-        }
-        self.waiting.durable = true;
-        self.waiting.applied |= self.is_patient_guest();
-    }
-
-    /// Sets the limits that the peer has announced. This node itself accepts updates of `own` bytes.
-    pub(super) fn set_limits(&mut self, accepts: PeerLimits, own: usize) {
+    /// Sets the limits that the peer has announced. This node itself accepts updates of `own_max_update` bytes.
+    pub(super) fn set_limits(&mut self, accepts: PeerLimits, own_max_update: usize) {
         self.accepts = accepts;
-        let theirs = usize::try_from(accepts.update_bytes).unwrap_or(usize::MAX);
-        self.max_update = (theirs < own).then_some(theirs);
+        let max_update = usize::try_from(accepts.update_bytes).unwrap_or(usize::MAX);
+        self.max_update = (max_update < own_max_update).then_some(max_update);
     }
 
     /// Returns whether the log may contain updates that the peer does not accept, besides the skipped ones.
@@ -402,39 +294,44 @@ impl Peer {
 
     /// Returns whether this node sends updates to the peer, now or after its hello.
     pub(super) fn reads_log(&self) -> bool {
-        self.phase != Phase::Failed && self.capabilities.takes_updates && !self.capabilities.has_no_document
+        !self.has_failed() && self.capabilities.takes_updates && !self.capabilities.has_no_document
     }
 
     /// Returns whether the peer accepts the update as it is in the log. Other updates reach it by a state
     /// transfer.
     pub(super) fn takes_update(&self, update: &Update<'_>) -> bool {
+        // The frame of a group also has the ids of its updates.
         let size = if update.group.is_some() { update.cost() } else { update.bytes.len() };
+        let fits = self.max_update.is_none_or(|max_update| size <= max_update);
+        let is_readable = update.group.is_none() || self.capabilities.takes_groups;
         let is_skipped = !self.skipped.is_empty() && update.is_in(&self.skipped);
-        (update.group.is_none() || self.capabilities.takes_groups)
-            && self.max_update.is_none_or(|most| size <= most)
-            && !is_skipped
+        is_readable && fits && !is_skipped
     }
 
     /// Lets the vectors of this peer share memory with the vector of this node, if they have its packed updates.
     pub(super) fn share(&mut self, own: &CausalContext) {
         self.holdings.share(own);
-        self.told.share(own);
-        self.told_durable.share(own);
+        self.reports.share(own);
     }
 
     /// Returns whether this node needs a state transfer from the peer. `applied` is the set of updates that
     /// this node has applied.
     pub(super) fn wants_transfer(&self, applied: &CausalContext) -> bool {
-        let lacks = |offered: &CausalContext| !applied.is_superset(offered);
-        let is_donor = self.is_live() && self.role != Role::Reader;
-        is_donor && (self.transfers.diverged || self.transfers.offered.as_ref().is_some_and(lacks))
+        // The state of a reader could bring the writes that this node refuses as updates.
+        if !self.is_live() || self.role == Role::Reader {
+            return false;
+        }
+        self.transfers.diverged
+            || self.transfers.offered.as_ref().is_some_and(|offered| !applied.is_superset(offered))
     }
 
     /// Compares the whole log with the peer's vector again, after a loss.
     pub(super) fn rewind(&mut self, start: Position) {
         self.cursor = start;
+        // The lost frame can have had a stem, on which later frames must not build.
         self.sent_stems.forget();
         self.search = Search::default();
+        // The log may have dropped a lost update since, so the gap needs a new check.
         self.claims_seen = None;
     }
 
@@ -447,7 +344,9 @@ impl Peer {
 
     /// Asks the peer again to rewind, if this node still drops its updates.
     pub(super) fn repeat_rewind(&mut self) {
-        self.waiting.rewind |= self.intake.is_dropping();
+        if self.intake.is_dropping() {
+            self.queue.add(Message::Rewind);
+        }
     }
 
     /// Computes `gap` again, if it can have changed.
@@ -455,59 +354,79 @@ impl Peer {
     /// The peer has everything before its cursor. If the log drops those updates, no gap appears. Only
     /// updates that were never in the log can open one. These are counted by `claims`.
     pub(super) fn refresh_gap(&mut self, log: &Log, lost: &CausalContext, claims: u64) {
-        let overtaken = self.cursor < log.start();
-        if !(self.gap || overtaken || self.claims_seen != Some(claims)) {
+        if !self.gap && !self.may_have_new_gap(log, claims) {
             return;
         }
         self.gap = !self.holdings.known().is_superset(lost);
         if !self.gap {
+            // The peer has all updates that the log has dropped, so push can continue at its start.
             self.cursor = self.cursor.max(log.start());
             self.claims_seen = Some(claims);
             self.skip_known(log);
         }
     }
 
+    /// Returns whether the log has dropped updates behind the cursor, or a state transfer has brought updates past the log.
+    fn may_have_new_gap(&self, log: &Log, claims: u64) -> bool {
+        self.cursor < log.start() || self.claims_seen != Some(claims)
+    }
+
     /// Moves the cursor to the first update that the peer lacks. If the peer does not accept that update, it
     /// is a gap.
     fn skip_known<'a>(&mut self, log: &'a Log) -> Option<(Range<Position>, Update<'a>)> {
-        let known = self.holdings.known();
         while let Some((update, end)) = log.get(self.cursor) {
-            if !update.is_in(known) {
-                self.gap = !self.takes_update(&update);
-                if self.gap && update.group.is_none() && !update.is_in(&self.skipped) {
-                    let (number, size) = (Some(update.number), update.bytes.len());
-                    if self.too_large.is_none_or(|known| known.update != number) {
-                        self.too_large = Some(TooLarge { update: number, size, is_told: false });
-                    }
-                }
-                return (!self.gap).then_some((self.cursor..end, update));
+            if update.is_in(self.holdings.known()) {
+                self.cursor = end;
+                continue;
             }
-            self.cursor = end;
+            self.gap = !self.takes_update(&update);
+            if self.gap {
+                self.note_too_large(&update);
+                return None;
+            }
+            return Some((self.cursor..end, update));
         }
         None
     }
 
-    /// Notes that these updates were sent to the peer.
+    /// Prepares the warning about an update that the peer does not accept, if its size is the reason.
+    fn note_too_large(&mut self, update: &Update<'_>) {
+        // This node has chosen to merge or to skip these, so the application has nothing to correct.
+        if update.group.is_some() || update.is_in(&self.skipped) {
+            return;
+        }
+        // Each poll finds the same update again, and must not repeat its warning.
+        let number = Some(update.number);
+        if self.too_large.is_none_or(|noted| noted.update != number) {
+            self.too_large = Some(TooLarge { update: number, size: update.bytes.len(), is_told: false });
+        }
+    }
+
+    /// Notes that these updates were sent to the peer. It then knows that this node has them, and needs no report.
     pub(super) fn sent(&mut self, run: Run) {
         self.holdings.sent(run);
-        run.add_to(&mut self.told);
+        self.reports.add_run(run);
     }
 
     /// Notes that updates merged into one were sent to the peer.
     pub(super) fn sent_group(&mut self, numbers: &CausalContext) {
         self.holdings.sent_all(numbers);
-        self.told.union_with(numbers);
+        self.reports.add(numbers);
     }
 
     /// Returns whether there may be something to send. It can be wrongly true, but never wrongly false.
     pub(super) fn is_ready(&mut self, log: &Log, claims: u64, now: Duration, is_stopping: bool) -> bool {
         match self.phase {
-            Phase::Failed => false,
-            Phase::Greeting { .. } => self.waiting.hello || self.waiting.shape || self.reports_early(),
-            Phase::Live => {
-                let may_have_gap = self.cursor < log.start() || self.claims_seen != Some(claims);
-                let waits = self.waiting.is_something() || self.parts.is_sending();
-                waits || may_have_gap || !matches!(self.next(log, now, is_stopping), Next::Nothing)
+            Phase::Failed { .. } => false,
+            Phase::Greeting { .. } => {
+                self.queue.has(Message::Hello) || self.queue.has(Message::Shape) || self.reports_early()
+            }
+            Phase::Live { .. } => {
+                let has_frame = !self.queue.is_empty() || self.parts.is_sending();
+                // `next` needs a fresh gap. If that is in doubt, the poll for a frame finds out.
+                has_frame
+                    || self.may_have_new_gap(log, claims)
+                    || !matches!(self.next(log, now, is_stopping), Next::Nothing)
             }
         }
     }
@@ -516,56 +435,11 @@ impl Peer {
     pub(super) fn advance_reported(&mut self, log: &Log) {
         self.reported = self.reported.max(log.start());
         let applied = self.holdings.applied();
-        while let Some((_, end)) = log.get(self.reported).filter(|(update, _)| update.is_in(applied)) {
+        while let Some((update, end)) = log.get(self.reported)
+            && update.is_in(applied)
+        {
             self.reported = end;
         }
-    }
-}
-
-impl Waiting {
-    /// Runs for each peer at each write, so it builds no default value to compare with.
-    fn is_something(&self) -> bool {
-        let Self {
-            hello,
-            shape,
-            buckets,
-            rest,
-            rewind,
-            rewound,
-            ask,
-            ask_all,
-            answer,
-            answer_all,
-            limits,
-            applied,
-            durable,
-            awaited,
-            mesh,
-            confirmations,
-            save,
-            prune,
-            digest,
-            request,
-            compared,
-            offer,
-            abort,
-            writer,
-            wants,
-            changes,
-            answers,
-        } = self;
-        let is_flagged =
-            hello | shape | buckets | ask | ask_all | limits | applied | durable | offer | writer | answers;
-        let has_answer = rest.is_some() | answer.is_some() | answer_all.is_some() | compared.is_some();
-        let has_message = digest.is_some() | request.is_some() | abort.is_some() | !changes.is_empty();
-        let is_for_mesh = awaited | mesh.is_some() | confirmations.contains(&true);
-        is_flagged
-            | rewind
-            | rewound
-            | is_for_mesh
-            | has_answer
-            | has_message
-            | !(save.is_empty() && prune.is_empty() && wants.is_empty())
     }
 }
 

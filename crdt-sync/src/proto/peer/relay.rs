@@ -1,5 +1,8 @@
 //! Decides which updates of other writers go to a peer at once, and which wait for its report.
 //!
+//! A forwarded update is a *copy*. A *prune* is the peer's notice that it has got a writer's updates twice. This module only
+//! delays copies and never drops one, so a wrong guess costs time or duplicates, and no data.
+//!
 //! The method is close to Plumtree (Leitão, Pereira and Rodrigues 2007, "Epidemic Broadcast Trees"). A duplicate prunes
 //! a link, and a missing update restores it. The differences:
 //!
@@ -35,17 +38,16 @@ pub(in crate::proto) struct Relay {
     pub(in crate::proto) in_mesh: bool,
     /// The writers whose updates the peer gets from another source.
     pruned: BTreeSet<ReplicaId>,
-    /// The writers whose updates the peer got from this node without reporting a duplicate. The value is the
-    /// time of the last update that was sent because no report had arrived in time.
-    given: BTreeMap<ReplicaId, Option<Duration>>,
-    /// How long an update waits for the peer's report, as of `raised`.
+    /// The writers whose updates the peer got from this node without reporting a duplicate. None of them is in `pruned`.
+    forwarded: BTreeMap<ReplicaId, Route>,
+    /// How long an update waits for the peer's report, as of `raised_at`.
     hold: Duration,
     /// The time when `hold` was last raised.
-    raised: Duration,
-    /// The lowest value of `hold`.
-    least: Duration,
+    raised_at: Duration,
+    /// The lowest value of `hold`, which is `relay_delay`. If it is zero, no update waits.
+    min_hold: Duration,
     /// The writers of which the peer sent duplicates.
-    told: BTreeMap<ReplicaId, Streak>,
+    streaks: BTreeMap<ReplicaId, Streak>,
     pace: Pace,
     /// The start of the connection. Older updates were not delayed for this peer.
     pub(in crate::proto) since: Duration,
@@ -53,23 +55,27 @@ pub(in crate::proto) struct Relay {
     pub(in crate::proto) woken: bool,
 }
 
+/// The way of one writer's updates through this node to the peer.
+#[derive(Debug, Default)]
+struct Route {
+    /// The time at which an overdue update opened the route, while that may only have been a late report. `None` if the
+    /// route is proven, or its first update did not wait.
+    late_copy: Option<Duration>,
+}
+
 /// Limits the copies for a peer that lags. The writers have probably queued the same updates, and copies would delay them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Pace {
+    /// Each copy goes when it is due.
     Free,
     /// The peer must report a window of copies before it gets a larger one. Both numbers count updates.
-    Probing {
-        since: Duration,
-        window: usize,
-        used: usize,
-    },
+    Probing { since: Duration, window: usize, used: usize },
     /// The peer has another source. The pause lasts as long as its lag, and starts again with each sign of that source.
-    Paused {
-        until: Duration,
-    },
+    Paused { until: Duration },
 }
 
 impl Pace {
+    /// Starts a window of this many copies, unless the peer has passed the last one.
     fn probing(window: usize, since: Duration) -> Self {
         if window > LAST_WINDOW { Self::Free } else { Self::Probing { since, window, used: 0 } }
     }
@@ -91,6 +97,7 @@ pub(in crate::proto) enum Feedback {
 /// Consecutive updates of one writer that a peer sent as duplicates.
 #[derive(Debug)]
 struct Streak {
+    /// The arrival of the first duplicate.
     since: Duration,
     /// The number of the last update.
     last: u64,
@@ -98,20 +105,23 @@ struct Streak {
 }
 
 /// The largest number of writers in each set, for one peer.
-const MAX_ORIGINS: usize = 1_024;
+const MAX_WRITERS: usize = 1_024;
 
 /// From this many writers in `pruned` on, a link that forwards almost nothing counts as part of a full mesh.
 /// Updates of unknown writers then wait. If each node has 8 links, a peer needs the updates of every eighth
 /// writer from this node. If unknown writers were treated like the majority, all writers would share one
 /// tree. With 100 nodes, an update would then take 0.29 s instead of less than 0.25 s
 /// (`tests/sim/spread.rs`).
-const MESH_ORIGINS: usize = 8;
+const MESH_WRITERS: usize = 8;
+
+/// A link forwards almost nothing if it has more than this many pruned writers for each forwarded one.
+const MESH_RATIO: usize = 16;
 
 /// Larger updates of unknown writers wait, unless the peer needs most writers from this node. Otherwise the
 /// first update in a mesh of 100 nodes would reach each node 99 times.
 const LARGE: usize = 4 * 1024;
 
-/// If a peer still sends duplicates of a writer this long after a report, it does not stop.
+/// If a peer still sends duplicates of a writer this long after a prune, it does not stop.
 const PATIENCE: Duration = Duration::from_secs(5);
 /// It must also have sent this many in a row.
 const INSISTING: u32 = 3;
@@ -126,16 +136,17 @@ const LAST_WINDOW: usize = 256;
 /// The longest pause without a sign of another source. A dead link to that source ends within about this time.
 const MAX_PAUSE: Duration = Duration::from_secs(10);
 
+/// The decision.
 impl Relay {
     pub(in crate::proto) fn new(now: Duration, config: &Config) -> Self {
         Self {
             in_mesh: false,
             pruned: BTreeSet::new(),
-            given: BTreeMap::new(),
+            forwarded: BTreeMap::new(),
             hold: config.relay_delay,
-            raised: now,
-            least: config.relay_delay,
-            told: BTreeMap::new(),
+            raised_at: now,
+            min_hold: config.relay_delay,
+            streaks: BTreeMap::new(),
             pace: Pace::Free,
             since: now,
             woken: false,
@@ -149,24 +160,30 @@ impl Relay {
 
     /// Returns when to send a waiting update, or `None` if it does not wait.
     pub(in crate::proto) fn due(&self, update: &Update<'_>) -> Option<Duration> {
-        if update.own || self.least.is_zero() {
+        // No other node has an own update sooner.
+        if update.own || self.min_hold.is_zero() {
             return None;
         }
-        // If the peer is only slow to report, one late copy of this writer is enough to learn that.
-        let late = self.given.get(&update.number.replica).copied().flatten();
+        let late_copy = self.forwarded.get(&update.number.replica).and_then(|route| route.late_copy);
         if !self.has_other_source(update) {
-            // A late copy does not prove that the peer needs this node for the writer.
-            return late.and(self.resumes_at());
+            // A late copy does not prove that the peer needs this node for the writer, so the pace still applies.
+            return if late_copy.is_some() { self.resumes_at() } else { None };
         }
-        let since = late.map_or(update.at, |late| late.max(update.at));
-        Some(since.saturating_add(self.hold(update.at))).max(self.resumes_at())
+        // If the peer is only slow to report, one late copy of this writer is enough to learn that. So the updates behind
+        // that copy start their wait again, which leaves time for the prune.
+        let waits_from = late_copy.map_or(update.at, |late_copy| late_copy.max(update.at));
+        let due = waits_from.saturating_add(self.hold(update.at));
+        Some(self.resumes_at().map_or(due, |resumes_at| due.max(resumes_at)))
     }
 
     /// Returns the time before which no waiting update is due.
     pub(in crate::proto) fn resumes_at(&self) -> Option<Duration> {
         match self.pace {
             Pace::Paused { until } => Some(until),
-            Pace::Probing { since, window, used } if used >= window => Some(since.saturating_add(self.least)),
+            // A full window gives the peer time to report. It must not block the link if no report comes.
+            Pace::Probing { since, window, used } if used >= window => {
+                Some(since.saturating_add(self.min_hold))
+            }
             Pace::Probing { .. } | Pace::Free => None,
         }
     }
@@ -175,14 +192,161 @@ impl Relay {
         matches!(self.pace, Pace::Paused { .. })
     }
 
+    /// Returns whether the peer gets the updates of this writer from this node.
+    pub(in crate::proto) fn forwards(&self, writer: ReplicaId) -> bool {
+        self.forwarded.contains_key(&writer)
+    }
+
+    /// Returns whether the peer probably gets this update from another node.
+    fn has_other_source(&self, update: &Update<'_>) -> bool {
+        let writer = &update.number.replica;
+        // A group merges old updates of the log, which have had time to spread.
+        if update.group.is_some() || self.pruned.contains(writer) {
+            return true;
+        }
+        if let Some(route) = self.forwarded.get(writer) {
+            // The updates that waited when the route opened keep waiting. Otherwise one late report would cause a burst.
+            return route.late_copy.is_some_and(|late_copy| update.at < late_copy);
+        }
+
+        // The writer is unknown on this link, so the other writers decide.
+        if update.bytes.len() > LARGE {
+            return self.forwarded.len() <= self.pruned.len();
+        }
+        let forwards_almost_nothing =
+            self.pruned.len() >= MESH_WRITERS && MESH_RATIO * self.forwarded.len() < self.pruned.len();
+        self.in_mesh || forwards_almost_nothing
+    }
+
+    /// Returns how long an update applied at this time waits.
+    fn hold(&self, applied_at: Duration) -> Duration {
+        // The decay is computed on demand, so that an idle link needs no timer.
+        let quiet_periods = applied_at.saturating_sub(self.raised_at).as_secs() / QUIET.as_secs();
+        let halved = self.hold / 2_u32.saturating_pow(u32::try_from(quiet_periods).unwrap_or(u32::MAX));
+        halved.max(self.min_hold)
+    }
+}
+
+/// The routes of the writers.
+impl Relay {
+    /// Learns from an update that was sent to the peer: later updates of its writer go at once.
+    pub(in crate::proto) fn sent(&mut self, update: &Update<'_>) {
+        // These say nothing about routes. An own update is no copy, no other node has the same group, and the peer may lack
+        // an update from before the link only because it was away.
+        if update.own || update.group.is_some() || update.at < self.since {
+            return;
+        }
+        let writer = update.number.replica;
+        // This must come first, because the changes below end the wait.
+        let late_copy = self.due(update);
+        if let Pace::Probing { used, .. } = &mut self.pace {
+            *used += 1;
+        }
+        self.pruned.remove(&writer);
+        let Some(route) = self.forwarded.get_mut(&writer) else {
+            self.make_room();
+            self.forwarded.insert(writer, Route { late_copy });
+            return;
+        };
+        // No report or prune takes twice the wait, so an update after that time proves the route. If the peer reports
+        // duplicates later, its routes have changed. A backlog also has such updates, so the peer must have none.
+        if self.pace == Pace::Free {
+            route.late_copy.take_if(|late_copy| update.at > late_copy.saturating_add(2 * self.hold));
+        }
+    }
+
+    /// Learns that the peer also gets the updates of these writers from another node.
+    pub(in crate::proto) fn prune(&mut self, writers: &BTreeSet<ReplicaId>, now: Duration, config: &Config) {
+        let mut last_late_copy = None;
+        for writer in writers {
+            if let Some(route) = self.forwarded.remove(writer) {
+                last_late_copy = last_late_copy.max(route.late_copy);
+            }
+            self.make_room();
+            self.pruned.insert(*writer);
+        }
+        // A copy that went along with a later update can be pruned before it was due. The wait was then long enough.
+        if let Some(late_copy) = last_late_copy
+            && late_copy <= now
+        {
+            self.raise_hold(late_copy, config);
+        }
+    }
+
+    /// Forwards the updates of a writer at once, unless the peer gets them elsewhere.
+    pub(in crate::proto) fn adopt(&mut self, writer: ReplicaId) {
+        if !self.pruned.contains(&writer) && !self.forwards(writer) {
+            self.make_room();
+            self.forwarded.insert(writer, Route::default());
+        }
+    }
+
+    /// Notes that the peer sent a duplicate. Returns whether it has sent each update of this writer for some time, in
+    /// spite of prunes. It is then the writer itself, or a node without a relay delay, and other nodes can stop instead.
+    pub(in crate::proto) fn insists(&mut self, update: Dot, now: Duration) -> bool {
+        // A peer can name any number of writers (I16), so old streaks make room.
+        if self.streaks.len() >= MAX_WRITERS {
+            self.streaks.retain(|_, streak| now < streak.since.saturating_add(PATIENCE));
+        }
+        let streak = match self.streaks.remove(&update.replica) {
+            Some(Streak { since, last, count }) if update.seq <= last + 1 => {
+                Streak { since, last: update.seq, count: count.saturating_add(1) }
+            }
+            // A skipped update ends the streak. A peer that sends a late copy now and then must not replace the faster source.
+            _ => Streak { since: now, last: update.seq, count: 1 },
+        };
+        // The count alone would include the copies that were in transit before the prune arrived.
+        let insists = streak.count >= INSISTING && now >= streak.since.saturating_add(PATIENCE);
+        if !insists && self.streaks.len() < MAX_WRITERS {
+            self.streaks.insert(update.replica, streak);
+        }
+        insists
+    }
+
+    /// Doubles the wait, because the peer had the update of a late copy, and only its report took longer.
+    fn raise_hold(&mut self, late_copy: Duration, config: &Config) {
+        // The new value lasts for minutes, so it does not exceed `exchange_every`. A longer lag causes a pause instead,
+        // which ends with the lag.
+        let max_hold = config.exchange_every.max(self.min_hold);
+        self.hold = (self.hold(late_copy) * 2).min(max_hold);
+        self.raised_at = late_copy;
+        debug_assert!(self.hold >= self.min_hold, "an update waits for at least `relay_delay`");
+    }
+
+    /// Forgets every second writer if a set is full (I16). Writers that are still active are learned again.
+    fn make_room(&mut self) {
+        if self.pruned.len() < MAX_WRITERS && self.forwarded.len() < MAX_WRITERS {
+            return;
+        }
+        // Both sets shrink, because their ratio decides about unknown writers.
+        let mut keep = false;
+        let mut every_second = || {
+            keep = !keep;
+            keep
+        };
+        self.pruned.retain(|_| every_second());
+        self.forwarded.retain(|_, _| every_second());
+        debug_assert!(self.pruned.len().max(self.forwarded.len()) < MAX_WRITERS, "both sets have room");
+    }
+}
+
+/// The pace of the copies.
+impl Relay {
     /// Learns from a report or a prune. `oldest` is the time of the oldest update that the peer has not reported.
     pub(in crate::proto) fn adapt(&mut self, feedback: Feedback, oldest: Option<Duration>, now: Duration) {
+        // The time before the link does not count, or each peer that returns would seem to be slow.
         let lag = oldest.map_or(Duration::ZERO, |at| now.saturating_sub(at.max(self.since)));
+        if !CAN_BE_MEMBER || lag <= self.min_hold {
+            self.pace = Pace::Free;
+            return;
+        }
         let pause = Pace::Paused { until: now.saturating_add(lag.min(MAX_PAUSE)) };
         self.pace = match (self.pace, feedback) {
-            _ if !CAN_BE_MEMBER || lag <= self.least => Pace::Free,
+            // Another node works off the lag, and further copies would only compete with it.
             (_, Feedback::Duplicate) => pause,
+            // A report of other updates is common. It counts only after a pause or a full window has held copies back.
             (_, Feedback::OtherSource) if self.resumes_at().is_some() => pause,
+            // The peer has taken a whole window without a prune, so it may need this node.
             (Pace::Probing { window, used, .. }, Feedback::Delivered) if used >= window => {
                 Pace::probing(window * GROWTH, now)
             }
@@ -193,345 +357,17 @@ impl Relay {
     /// Lets the updates that an answer shows as overdue start with a small window. Returns `false` during a pause.
     pub(in crate::proto) fn probe(&mut self, now: Duration) -> bool {
         // An answer is never late, so duplicates are no reason for a longer wait.
-        self.hold = self.least;
+        self.hold = self.min_hold;
         let window = match self.pace {
             Pace::Paused { until } if now < until => return false,
+            // Only the report of a full window earns a larger one.
             Pace::Probing { window, .. } => window,
             Pace::Paused { .. } | Pace::Free => 1,
         };
         self.pace = Pace::probing(window, now);
         true
     }
-
-    /// Returns whether the peer gets the updates of this writer from this node.
-    pub(in crate::proto) fn forwards(&self, writer: ReplicaId) -> bool {
-        self.given.contains_key(&writer)
-    }
-
-    /// Returns whether the peer probably gets this update from another node.
-    fn has_other_source(&self, update: &Update<'_>) -> bool {
-        let id = &update.number.replica;
-        if update.group.is_some() || self.pruned.contains(id) {
-            return true;
-        }
-        if let Some(late) = self.given.get(id) {
-            return late.is_some_and(|late| update.at < late);
-        }
-        if update.bytes.len() > LARGE {
-            return self.given.len() <= self.pruned.len();
-        }
-        self.in_mesh || self.pruned.len() >= MESH_ORIGINS && 16 * self.given.len() < self.pruned.len()
-    }
-
-    /// Returns how long an update applied at this time waits.
-    fn hold(&self, at: Duration) -> Duration {
-        let quiet = at.saturating_sub(self.raised).as_secs() / QUIET.as_secs();
-        let halved = self.hold / 2_u32.saturating_pow(u32::try_from(quiet).unwrap_or(u32::MAX));
-        halved.max(self.least)
-    }
-
-    /// Learns from an update that was sent to the peer. Groups give no information, because no other node has
-    /// the same group.
-    pub(in crate::proto) fn sent(&mut self, update: &Update<'_>) {
-        if update.own || update.group.is_some() || update.at < self.since {
-            return;
-        }
-        let id = update.number.replica;
-        let late = self.due(update);
-        if let Pace::Probing { used, .. } = &mut self.pace {
-            *used += 1;
-        }
-        self.pruned.remove(&id);
-        if let Some(known) = self.given.get_mut(&id) {
-            // Reports do not take this long. If the peer reports duplicates from now on, its routes have
-            // changed.
-            let is_old = |late: &mut Duration| update.at > late.saturating_add(2 * self.hold);
-            // A backlog also has such updates, so only a peer without one proves the route.
-            if self.pace == Pace::Free {
-                known.take_if(is_old);
-            }
-        } else {
-            self.make_room();
-            self.given.insert(id, late);
-        }
-    }
-
-    /// Learns that the peer also gets the updates of these writers from another node.
-    pub(in crate::proto) fn prune(&mut self, origins: &BTreeSet<ReplicaId>, now: Duration, config: &Config) {
-        let mut late = None;
-        for id in origins {
-            late = late.max(self.given.remove(id).flatten());
-            self.make_room();
-            self.pruned.insert(*id);
-        }
-        // A copy that went along with a later update can be pruned before it was due.
-        if let Some(late) = late
-            && late <= now
-        {
-            // The peer had the update, but its report took longer than `hold`. The new value does not exceed
-            // `exchange_every`, because it lasts for minutes. A longer lag causes a pause, which ends with the lag.
-            let most = config.exchange_every.max(self.least);
-            self.hold = (self.hold(late) * 2).min(most);
-            self.raised = late;
-        }
-    }
-
-    /// Forwards the updates of a writer at once, unless the peer gets them elsewhere.
-    pub(in crate::proto) fn adopt(&mut self, writer: ReplicaId) {
-        if !self.pruned.contains(&writer) && !self.forwards(writer) {
-            self.make_room();
-            self.given.insert(writer, None);
-        }
-    }
-
-    /// Notes that the peer sent a duplicate. Returns whether it has sent each update of this writer for some time, in
-    /// spite of reports. It is then the writer itself, or a node without a relay delay, and other nodes can stop instead.
-    ///
-    /// A peer that sends a late copy now and then must not replace the faster source.
-    pub(in crate::proto) fn insists(&mut self, update: Dot, now: Duration) -> bool {
-        if self.told.len() >= MAX_ORIGINS {
-            self.told.retain(|_, streak| now < streak.since.saturating_add(PATIENCE));
-        }
-        let earlier = self.told.remove(&update.replica).filter(|streak| update.seq <= streak.last + 1);
-        let (since, count) =
-            earlier.map_or((now, 1), |streak| (streak.since, streak.count.saturating_add(1)));
-        let insists = count >= INSISTING && now >= since.saturating_add(PATIENCE);
-        if !insists && self.told.len() < MAX_ORIGINS {
-            self.told.insert(update.replica, Streak { since, last: update.seq, count });
-        }
-        insists
-    }
-
-    /// Forgets every second writer if a set is full. The sets keep their ratio, which decides about unknown
-    /// writers. Writers that are still active are learned again.
-    fn make_room(&mut self) {
-        if self.pruned.len() < MAX_ORIGINS && self.given.len() < MAX_ORIGINS {
-            return;
-        }
-        let mut keep = false;
-        let mut every_second = || {
-            keep = !keep;
-            keep
-        };
-        self.pruned.retain(|_| every_second());
-        self.given.retain(|_, _| every_second());
-    }
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    const DELAY: Duration = Duration::from_millis(50);
-
-    fn origin(id: u128) -> ReplicaId {
-        ReplicaId::from_u128(id)
-    }
-
-    fn update(id: u128, at: Duration) -> Update<'static> {
-        Update { number: Dot::new(origin(id), 1), group: None, bytes: &[], at, own: false }
-    }
-
-    fn config() -> Config {
-        let mut config = Config::new("c");
-        config.relay_delay = DELAY;
-        config
-    }
-
-    fn relay() -> Relay {
-        Relay::new(Duration::ZERO, &config())
-    }
-
-    /// Returns the state of a link on which the peer has reported duplicates of this writer.
-    fn pruned(id: u128) -> Relay {
-        let mut relay = relay();
-        relay.sent(&update(id, Duration::ZERO));
-        relay.prune(&[origin(id)].into(), Duration::MAX, &config());
-        relay
-    }
-
-    fn waits(relay: &Relay, update: &Update<'_>) -> Option<Duration> {
-        relay.due(update).map(|due| due - update.at)
-    }
-
-    #[test]
-    fn updates_go_at_once_until_the_peer_reports_duplicates() {
-        let mut relay = relay();
-        assert_eq!(waits(&relay, &update(1, DELAY)), None);
-        relay.sent(&update(1, DELAY));
-        assert_eq!(waits(&relay, &update(1, DELAY)), None);
-        relay.prune(&[origin(1)].into(), Duration::MAX, &config());
-        assert_eq!(waits(&relay, &update(1, DELAY)), Some(DELAY));
-        assert!(!relay.is_due(&update(1, DELAY), DELAY));
-        assert!(relay.is_due(&update(1, DELAY), 2 * DELAY));
-        let own = Update { own: true, ..update(1, DELAY) };
-        assert_eq!(waits(&relay, &own), None, "nobody else has it earlier");
-    }
-
-    #[test]
-    fn an_update_that_the_peer_did_not_report_in_time_opens_the_link_for_its_origin() {
-        let mut relay = pruned(1);
-        relay.sent(&update(1, DELAY));
-        assert_eq!(waits(&relay, &update(1, 2 * DELAY + Duration::from_millis(1))), None);
-    }
-
-    /// A busy peer reports late. It gets one copy for each writer, not all copies of a burst.
-    #[test]
-    fn updates_that_already_wait_give_the_peer_time_to_report_the_first_one() {
-        let mut relay = pruned(1);
-        relay.sent(&update(1, DELAY));
-        assert_eq!(waits(&relay, &update(1, DELAY)), Some(2 * DELAY));
-        relay.prune(&[origin(1)].into(), Duration::MAX, &config());
-        assert_eq!(waits(&relay, &update(1, DELAY)), Some(2 * DELAY), "the wait has doubled");
-        assert_eq!(waits(&relay, &update(1, 9 * DELAY)), Some(2 * DELAY));
-    }
-
-    /// In a full mesh, a new writer costs no duplicates.
-    #[test]
-    fn an_unknown_origin_waits_if_the_peer_needs_nothing_from_here() {
-        let mut relay = relay();
-        for id in 0..8 {
-            assert_eq!(waits(&relay, &update(9, DELAY)), None, "{id} origins are known");
-            relay.sent(&update(id, DELAY));
-            relay.prune(&[origin(id)].into(), Duration::MAX, &config());
-        }
-        assert_eq!(waits(&relay, &update(9, DELAY)), Some(DELAY));
-        relay.sent(&update(7, DELAY));
-        relay.sent(&update(8, DELAY));
-        assert_eq!(waits(&relay, &update(9, DELAY)), None, "two of nine come from here");
-        for id in 10..50 {
-            relay.prune(&[origin(id)].into(), Duration::MAX, &config());
-        }
-        assert_eq!(waits(&relay, &update(9, DELAY)), Some(DELAY), "two of 49 come from here");
-    }
-
-    /// Without this rule, 30 nodes that all write at the same time receive each update 20 times.
-    #[test]
-    fn an_unknown_origin_waits_if_this_node_is_linked_to_all_members() {
-        let mut relay = Relay { in_mesh: true, ..relay() };
-        assert_eq!(waits(&relay, &update(1, DELAY)), Some(DELAY));
-        relay.sent(&update(1, DELAY));
-        assert_eq!(waits(&relay, &update(1, 3 * DELAY)), None, "the peer has no link to this writer");
-        assert_eq!(waits(&relay, &update(2, DELAY)), Some(DELAY));
-    }
-
-    /// In a mesh of 100 nodes, 98 copies of the first update reach each node.
-    #[test]
-    fn a_large_update_of_an_unknown_origin_waits_on_a_new_link() {
-        let mut relay = relay();
-        let large = |id, at| Update { bytes: &[0; LARGE + 1], ..update(id, at) };
-        assert_eq!(waits(&relay, &large(1, DELAY)), Some(DELAY));
-        relay.sent(&large(1, DELAY));
-        assert_eq!(waits(&relay, &large(1, 3 * DELAY)), None, "the peer has no other source");
-        assert_eq!(waits(&relay, &large(2, 3 * DELAY)), None, "it needs most origins from here");
-    }
-
-    /// The peer had the update, but its report was late. The next report gets more time.
-    #[test]
-    fn a_late_report_doubles_the_wait_and_quiet_minutes_halve_it() {
-        let mut relay = pruned(1);
-        for waited in [1, 2, 4] {
-            assert_eq!(waits(&relay, &update(1, DELAY)), Some(waited * DELAY));
-            relay.sent(&update(1, DELAY));
-            relay.prune(&[origin(1)].into(), Duration::MAX, &config());
-        }
-        let after = |minutes: u64| waits(&relay, &update(1, 9 * DELAY + Duration::from_secs(60 * minutes)));
-        assert_eq!([0, 1, 2, 3, 99].map(after), [8, 4, 2, 1, 1].map(|waited| Some(waited * DELAY)));
-    }
-
-    #[test]
-    fn the_wait_never_exceeds_the_time_between_exchanges() {
-        let mut relay = pruned(1);
-        for _ in 0..20 {
-            relay.sent(&update(1, DELAY));
-            relay.prune(&[origin(1)].into(), Duration::MAX, &config());
-        }
-        assert_eq!(waits(&relay, &update(1, DELAY)), Some(config().exchange_every));
-    }
-
-    /// The peer lost its other source for a while. Its reports were never late.
-    #[test]
-    fn a_route_that_comes_back_later_does_not_change_the_wait() {
-        let mut relay = pruned(1);
-        relay.sent(&update(1, DELAY));
-        relay.sent(&update(1, 10 * DELAY));
-        relay.prune(&[origin(1)].into(), Duration::MAX, &config());
-        assert_eq!(waits(&relay, &update(1, 20 * DELAY)), Some(DELAY));
-    }
-
-    #[test]
-    fn each_reported_window_of_copies_earns_a_larger_one() {
-        let (mut relay, mut now) = (pruned(1), 20 * DELAY);
-        assert!(relay.probe(now));
-        for window in [1, 4, 16] {
-            for _ in 0..window {
-                assert!(relay.is_due(&update(1, DELAY), now));
-                relay.sent(&update(1, DELAY));
-            }
-            relay.adapt(Feedback::InTransit, Some(DELAY), now);
-            assert!(!relay.is_due(&update(1, DELAY), now) && !relay.is_due(&update(1, now), now));
-            now += DELAY;
-            relay.adapt(Feedback::Delivered, Some(DELAY), now);
-        }
-    }
-
-    #[test]
-    fn a_duplicate_pauses_the_copies_while_another_source_works_off_the_lag() {
-        let mut relay = pruned(1);
-        relay.adapt(Feedback::Duplicate, Some(DELAY), 21 * DELAY);
-        assert_eq!(relay.due(&update(1, DELAY)), Some(41 * DELAY));
-        assert!(!relay.probe(30 * DELAY));
-        relay.adapt(Feedback::Delivered, Some(DELAY), 30 * DELAY);
-        assert_eq!(relay.due(&update(1, DELAY)), Some(41 * DELAY), "a stalled peer gets copies again");
-        relay.adapt(Feedback::OtherSource, Some(10 * DELAY), 40 * DELAY);
-        assert_eq!(relay.due(&update(1, 10 * DELAY)), Some(70 * DELAY));
-        relay.adapt(Feedback::OtherSource, None, 45 * DELAY);
-        assert_eq!(waits(&relay, &update(1, 46 * DELAY)), Some(DELAY), "the peer has caught up");
-    }
-
-    #[test]
-    fn updates_from_before_the_connection_teach_nothing() {
-        let mut relay = Relay::new(2 * DELAY, &config());
-        relay.prune(&[origin(1)].into(), Duration::MAX, &config());
-        relay.sent(&update(1, DELAY));
-        assert_eq!(waits(&relay, &update(1, 3 * DELAY)), Some(DELAY));
-        relay.sent(&update(1, 2 * DELAY));
-        assert_eq!(waits(&relay, &update(1, 4 * DELAY)), None);
-    }
-
-    #[test]
-    fn any_number_of_origins_takes_bounded_memory_and_keeps_the_direction_of_the_link() {
-        let mut relay = relay();
-        for id in 0..10_000 {
-            relay.sent(&update(id, DELAY));
-            if id % 32 > 0 {
-                relay.prune(&[origin(id)].into(), Duration::MAX, &config());
-            }
-            assert!(relay.pruned.len() <= MAX_ORIGINS && relay.given.len() <= MAX_ORIGINS);
-        }
-        assert!(waits(&relay, &update(9_999, DELAY)).is_some(), "a recent one is known");
-        assert!(waits(&relay, &update(20_000, DELAY)).is_some(), "the peer needs almost nothing from here");
-    }
-
-    #[test]
-    fn a_peer_that_was_told_and_goes_on_insists() {
-        let (mut relay, second) = (relay(), Duration::from_secs(1));
-        let mut copy = |(seq, at): (u64, u32)| relay.insists(Dot::new(origin(1), seq), at * second);
-        let told = [(1, 0), (2, 1), (3, 2), (4, 6), (5, 7)].map(&mut copy);
-        assert_eq!(told, [false, false, false, true, false], "copies in transit say nothing");
-        assert_eq!([(10, 20), (11, 30), (13, 40), (15, 50)].map(copy), [false; 4], "nor do single late ones");
-        for id in 0..10_000 {
-            relay.insists(Dot::new(origin(id), 1), 60 * second);
-        }
-        assert!(relay.told.len() <= MAX_ORIGINS);
-    }
-
-    #[test]
-    fn nothing_waits_without_a_relay_delay() {
-        let mut config = config();
-        config.relay_delay = Duration::ZERO;
-        let mut relay = Relay::new(Duration::ZERO, &config);
-        relay.prune(&[origin(1)].into(), Duration::MAX, &config);
-        assert_eq!(waits(&relay, &update(1, DELAY)), None);
-    }
-}
+mod tests;
