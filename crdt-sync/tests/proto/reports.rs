@@ -159,7 +159,7 @@ fn the_snapshot_of_a_large_first_write_has_the_updates_of_a_freeze() {
     lab.settle();
     let node = lab.engine("node");
     assert!(node.doc().get("late").is_none());
-    while !node.thaw(now) {}
+    while node.thaw(now) {}
     while let Some(batch) = node.poll_persist() {
         stored.apply(&batch);
         node.persisted(now);
