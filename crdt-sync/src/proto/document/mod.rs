@@ -270,7 +270,7 @@ pub(crate) enum Form {
 }
 
 /// Returns whether a delta is in version 6 of the format.
-pub(crate) fn is_tree(delta: &[u8]) -> bool {
+pub(crate) fn is_v6(delta: &[u8]) -> bool {
     delta.first() == Some(&6)
 }
 

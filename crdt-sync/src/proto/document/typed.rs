@@ -15,7 +15,7 @@ use crdt_core::{Delta, Doc, Dot, Journal, Json, Observed, Past, Pending, Replica
 
 use super::chunk_cache::ChunkCache;
 use super::guest_changes::GuestChanges;
-use super::{Chunk, Document, Drawn, Form, MaxChunk, TransferId, is_tree, merge_staged};
+use super::{Chunk, Document, Drawn, Form, MaxChunk, TransferId, is_v6, merge_staged};
 use crate::proto::config::{CAN_BE_MEMBER, StoreFormat};
 use crate::proto::rights::CounterPath;
 
@@ -132,7 +132,7 @@ impl<T: Wire> Parts<T> {
 
     fn check_version(&self, bytes: &[u8]) -> Result<(), DecodeError> {
         match bytes.first() {
-            Some(&found) if self.form == Form::Opaque && found != WITH_LENGTHS && !is_tree(bytes) => {
+            Some(&found) if self.form == Form::Opaque && found != WITH_LENGTHS && !is_v6(bytes) => {
                 Err(DecodeError::Version { found })
             }
             _ => Ok(()),
@@ -287,15 +287,14 @@ impl<T: Wire> Document for Typed<T> {
 
     fn merge_stored(&mut self, bytes: &[u8], each: &mut dyn FnMut(Stamp)) -> Result<(), DecodeError> {
         // Decoded entries take more memory than the document that they become.
-        if T::SHARES_PATHS && is_tree(bytes) && self.transfers.is_empty() {
+        if T::SHARES_PATHS && is_v6(bytes) && self.transfers.is_empty() {
             return self.doc.merge_tree(bytes, &Limits::TRUSTED, each);
         }
         merge_staged(self, bytes, each)
     }
 
     fn delimited(&self, bytes: &[u8]) -> Option<Vec<u8>> {
-        let is_short =
-            self.form == Form::Delimited && bytes.first() != Some(&WITH_LENGTHS) && !is_tree(bytes);
+        let is_short = self.form == Form::Delimited && bytes.first() != Some(&WITH_LENGTHS) && !is_v6(bytes);
         if !is_short {
             return None;
         }
@@ -356,7 +355,7 @@ impl<T: Wire> Document for Typed<T> {
     #[cfg(not(crdt_guest))]
     fn merge_encoded(&mut self, bytes: &[u8]) {
         // The values of other types need not come back unchanged from their bytes.
-        if T::GAINS_RIGHTS && self.json().is_some() && is_tree(bytes) {
+        if T::GAINS_RIGHTS && self.json().is_some() && is_v6(bytes) {
             drop(self.take_staged());
             self.doc.merge_tree(bytes, &Limits::TRUSTED, &mut |_| {}).expect("the bytes were checked");
         } else {

@@ -86,7 +86,7 @@ pub(crate) const PARKS: u64 = 8_388_608;
 pub(crate) const REWINDS: u64 = 16_777_216;
 
 /// The node accepts version 6 of the document format from peers with the same [`TYPE_HASH`].
-const TAKES_TREES: u64 = 32768;
+const TAKES_V6: u64 = 32768;
 /// The node compares its type with that of a peer with another [`TYPE_HASH`].
 const CHECKS_SHAPE: u64 = 2_097_152;
 const TYPE_HASH: u64 = u64::MAX << 32;
@@ -112,18 +112,18 @@ const KNOWN: u64 = MOVES_RIGHTS
     | CONFIRMS
     | PARKS
     | REWINDS
-    | TAKES_TREES
+    | TAKES_V6
     | CHECKS_SHAPE
     | TYPE_HASH;
 
 /// Returns the features of a node that accepts version 6 for this type.
-pub(crate) fn tree_features(shape: &Shape) -> u64 {
-    TAKES_TREES | SipHasher24::new().hash(&shape.to_bytes()) & TYPE_HASH
+pub(crate) fn v6_features(shape: &Shape) -> u64 {
+    TAKES_V6 | SipHasher24::new().hash(&shape.to_bytes()) & TYPE_HASH
 }
 
 /// Returns the features of a node that compares this type with those of its peers.
 pub(crate) fn shape_features(shape: &Shape) -> u64 {
-    CHECKS_SHAPE | tree_features(shape) & TYPE_HASH
+    CHECKS_SHAPE | v6_features(shape) & TYPE_HASH
 }
 
 /// Returns whether two nodes with these features exchange data only if their types fit.
@@ -138,7 +138,7 @@ pub(crate) fn needs_shapes(ours: u64, theirs: u64) -> bool {
 
 /// Returns whether a node with the features `ours` reads the updates in the log of a node with `theirs`.
 pub(crate) fn reads_format(ours: u64, theirs: u64) -> bool {
-    theirs & TAKES_TREES == 0 || (ours ^ theirs) & (TAKES_TREES | TYPE_HASH) == 0
+    theirs & TAKES_V6 == 0 || (ours ^ theirs) & (TAKES_V6 | TYPE_HASH) == 0
 }
 
 /// The content of a compatible peer's hello.
@@ -162,8 +162,8 @@ pub(crate) struct Hello {
 
 impl Hello {
     /// Returns whether the peer accepts version 6 for this type.
-    pub(crate) fn takes_trees(&self, shape: &Shape) -> bool {
-        self.features & (TAKES_TREES | TYPE_HASH) == tree_features(shape)
+    pub(crate) fn takes_v6(&self, shape: &Shape) -> bool {
+        self.features & (TAKES_V6 | TYPE_HASH) == v6_features(shape)
     }
 
     pub(crate) fn encode(&self, config: &Config) -> Vec<u8> {

@@ -86,7 +86,7 @@ pub(super) use self::hello::{
     ASKS_TO_SAVE, CHECKS_CHANGES, CHECKS_GROUPS, CONFIRMS, FEW_LINKS, HAS_NO_DOCUMENT, Hello, IS_FROZEN,
     IS_UNSURE, IS_UNTYPED, KEEPS_MEMBERS, KEEPS_ROSTER, LIMITS_EACH_LINK, MOVES_RIGHTS, OFFERS_CHANGES,
     PARKS, READ_ONLY, REWINDS, TAKES_BUCKETS, TAKES_GROUPS, VECTOR_FOLLOWS, compares_types, needs_shapes,
-    reads_format, shape_features, tree_features,
+    reads_format, shape_features, v6_features,
 };
 pub(super) use self::kind::Kind;
 pub(super) use self::packed::Packed;

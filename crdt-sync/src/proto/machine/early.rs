@@ -7,7 +7,7 @@
 use crdt_core::clock::CausalContext;
 
 use super::Machine;
-use crate::proto::frame::{self, Kind, UpdatesWriter, reads_format, tree_features};
+use crate::proto::frame::{self, Kind, UpdatesWriter, reads_format, v6_features};
 use crate::proto::peer::handshake::Phase;
 use crate::proto::peer::queue::Message;
 use crate::proto::peer_id::PeerId;
@@ -76,6 +76,6 @@ impl Machine {
     /// Returns the features of a hello that name the format of updates.
     pub(super) fn format_features(&self) -> u64 {
         let doc = self.state.doc();
-        if doc.is_compact() { tree_features(&doc.shape()) } else { 0 }
+        if doc.is_compact() { v6_features(&doc.shape()) } else { 0 }
     }
 }

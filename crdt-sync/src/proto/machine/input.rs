@@ -333,7 +333,7 @@ impl Machine {
         missing: &[Dot],
         now: Now,
     ) -> Result<bool, PeerError> {
-        let Some(peer) = self.peers.get_mut(&id).filter(|peer| peer.capabilities.takes_trees) else {
+        let Some(peer) = self.peers.get_mut(&id).filter(|peer| peer.capabilities.takes_v6) else {
             return Err(PeerError::Unexpected { frame: Kind::Stem.name() });
         };
         let Some(frame) = peer.received_stems.restore(body)? else {

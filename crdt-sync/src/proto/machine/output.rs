@@ -20,7 +20,7 @@ use crdt_core::codec::stem_of;
 
 use super::Machine;
 use crate::proto::config::{CAN_BE_MEMBER, Config};
-use crate::proto::document::{Document, is_tree};
+use crate::proto::document::{Document, is_v6};
 use crate::proto::event::Event;
 use crate::proto::frame::{Digest, Frame, UpdatesWriter, after, group, is_told_by_short};
 use crate::proto::log::{Position, Update};
@@ -389,7 +389,7 @@ fn context_for_request(donor: &Peer, doc: &dyn Document) -> CausalContext {
 /// Returns the bytes of an update in a format that the peer reads, or `None` if these exceed its limit.
 fn bytes_for<'a>(peer: &Peer, update: &Update<'a>, doc: &dyn Document) -> Option<Cow<'a, [u8]>> {
     let max_bytes = usize::try_from(peer.accepts.update_bytes).unwrap_or(usize::MAX);
-    if peer.capabilities.takes_trees || !is_tree(update.bytes) {
+    if peer.capabilities.takes_v6 || !is_v6(update.bytes) {
         return (update.bytes.len() <= max_bytes).then_some(update.bytes.into());
     }
     // The peer lacks the compact format, and gets the same delta in the old one (I12). The ids of a group need room too.

@@ -3,7 +3,7 @@
 use crdt_core::codec::{DecodeError, Limits, Wire};
 
 use super::Machine;
-use crate::proto::document::{Typed, is_tree};
+use crate::proto::document::{Typed, is_v6};
 use crate::proto::time::Now;
 
 impl<T: Wire> Machine<Typed<T>> {
@@ -14,7 +14,7 @@ impl<T: Wire> Machine<Typed<T>> {
         progress: &mut dyn FnMut(),
     ) -> Result<bool, DecodeError> {
         let typed = self.state.doc_mut();
-        if !(T::SHARES_PATHS && is_tree(bytes) && typed.doc.is_new() && typed.journal.is_none()) {
+        if !(T::SHARES_PATHS && is_v6(bytes) && typed.doc.is_new() && typed.journal.is_none()) {
             return Ok(false);
         }
         let mut stamps = Vec::new();

@@ -28,7 +28,7 @@ use crate::proto::peer_id::PeerId;
 use crate::proto::persist::Disk;
 use crate::proto::state::State;
 use crate::proto::time::Now;
-use crate::proto::transfer::places::Admission;
+use crate::proto::transfer::places::DonorPlace;
 use crate::proto::transfer::receiver::{DonorState, Step};
 
 /// The pause before the next state transfer if the last one had data that is larger than the peer accepts.
@@ -353,10 +353,10 @@ impl Machine {
         }
         let name_of = |id| self.peers.get(&id).map_or("", |peer| peer.name.as_str());
         let admission = self.receiver.guest_places.admit(id, &served, name_of, now.mono, &self.config);
-        if let Admission::Replace(other) = admission {
+        if let DonorPlace::Replace(other) = admission {
             self.abort(other, AbortReason::Busy);
         }
-        admission != Admission::Wait
+        admission != DonorPlace::Wait
     }
 
     /// Returns the next frame of the state transfer to this peer, if there is one. Returns `None` while the
@@ -487,9 +487,8 @@ fn is_state_better(peer: &Peer, state: &State, kind: Kind) -> bool {
 
     // The log also brings deltas and conflicts one by one. So it stays the way if a state cannot be much smaller.
     let is_mostly_stale = || state.applied().difference(known).len().div_ceil(2) <= removed_dots(doc);
-    let can_save = has_other_donors
-        || peer.capabilities.takes_trees
-        || peer.capabilities.takes_states && is_mostly_stale();
+    let can_save =
+        has_other_donors || peer.capabilities.takes_v6 || peer.capabilities.takes_states && is_mostly_stale();
     if !known.is_empty() && !can_save {
         return false;
     }
@@ -508,7 +507,7 @@ fn is_state_better(peer: &Peer, state: &State, kind: Kind) -> bool {
     }
 
     // Even a short log would show a new replica the removed values.
-    let is_new = known.is_empty() && (peer.capabilities.takes_trees || !peer.is_member());
+    let is_new = known.is_empty() && (peer.capabilities.takes_v6 || !peer.is_member());
     is_new && removed_dots(doc) > 0
 }
 
@@ -526,7 +525,7 @@ fn max_chunk(peer: &Peer) -> MaxChunk {
     MaxChunk {
         bytes: to_usize(peer.accepts.chunk_bytes),
         entries,
-        is_compact: peer.capabilities.takes_trees,
+        is_compact: peer.capabilities.takes_v6,
         is_for_guest: !peer.is_member(),
     }
 }

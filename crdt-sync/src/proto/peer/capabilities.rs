@@ -27,7 +27,7 @@ pub(in crate::proto) struct Capabilities {
     /// Whether it accepts updates merged into one.
     pub(in crate::proto) takes_groups: bool,
     /// Whether both nodes use version 6 of the document format.
-    pub(in crate::proto) takes_trees: bool,
+    pub(in crate::proto) takes_v6: bool,
     /// Whether it keeps the document without its type.
     pub(in crate::proto) is_untyped: bool,
     /// Whether it only keeps the member list, and has no document.
@@ -72,7 +72,7 @@ impl Capabilities {
             // A checked guest waits for each answer, and an answer waits for the store.
             asks_to_save: has(ASKS_TO_SAVE) && peer.checked.is_none(),
             takes_groups: has(TAKES_GROUPS),
-            takes_trees: compact.is_some_and(|shape| hello.takes_trees(shape)),
+            takes_v6: compact.is_some_and(|shape| hello.takes_v6(shape)),
             is_untyped: has(IS_UNTYPED),
             has_no_document: has(HAS_NO_DOCUMENT),
             limits_each_link: has(LIMITS_EACH_LINK),

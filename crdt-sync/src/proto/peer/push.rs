@@ -26,7 +26,7 @@ use super::Peer;
 use super::intake::{MAX_PARKED, parked_cost};
 use super::relay::Feedback;
 use crate::proto::config::{CAN_BE_MEMBER, Config};
-use crate::proto::document::is_tree;
+use crate::proto::document::is_v6;
 use crate::proto::frame::after::MAX_NAMES;
 use crate::proto::log::{Log, Position, Update};
 use crate::proto::wire::vector::Run;
@@ -253,7 +253,7 @@ impl Peer {
             return false;
         }
         // In the old format, the update can be many times as long as in the log.
-        self.capabilities.takes_trees || !is_tree(update.bytes)
+        self.capabilities.takes_v6 || !is_v6(update.bytes)
     }
 
     /// Forgets the overtakers that the peer has reported, or will have released before the next frame.

@@ -4,7 +4,7 @@ use crdt_core::ReplicaId;
 use crdt_core::clock::CausalContext;
 
 use super::{Head, Stored};
-use crate::proto::document::is_tree;
+use crate::proto::document::is_v6;
 use crate::proto::error::{FrameError, RecoverError};
 use crate::proto::wire::Reader;
 
@@ -25,8 +25,8 @@ impl Stored {
             };
         };
         let mut seen = CausalContext::default();
-        // Only a head of version 3 needs the ids, and its pieces are no trees.
-        for piece in pieces.iter().filter(|piece| !is_tree(piece)) {
+        // Only a head of version 3 needs the ids, and its pieces are not in format 6.
+        for piece in pieces.iter().filter(|piece| !is_v6(piece)) {
             add_replicas(piece, &mut seen).map_err(|error| corrupt(&error.to_string()))?;
         }
         let Head { end, mut updates, .. } = Head::begin(head)?.1.read(&seen)?;

@@ -37,7 +37,7 @@ pub(super) use self::recover::Loaded;
 use self::writer::Wall;
 pub(crate) use self::writer::Writer;
 use super::config::{CAN_BE_MEMBER, Config};
-use super::document::{Document, is_tree};
+use super::document::{Document, is_v6};
 use super::error::UpdateError;
 use super::log::{Log, Position, Update};
 use super::peer::Peer;
@@ -167,7 +167,7 @@ impl State {
 
         // A large update in the compact format, such as an import, has two shortcuts. The second one depends on the
         // document before the merge.
-        let is_large = CAN_BE_MEMBER && bytes.len() > LARGE_UPDATE && is_tree(&bytes);
+        let is_large = CAN_BE_MEMBER && bytes.len() > LARGE_UPDATE && is_v6(&bytes);
         let is_whole_document = is_large && self.applied.is_empty() && self.doc.context().is_empty();
 
         // First shortcut: the staged delta takes more memory than its part of the document, so the document may
@@ -190,7 +190,7 @@ impl State {
     pub(super) fn stage(&mut self, bytes: &[u8], limits: &Limits) -> Result<(), DecodeError> {
         // An update goes to the log and the store as it came. So a node that keeps the old format must refuse the
         // compact one, or an earlier release could no longer read its store.
-        if is_tree(bytes) && !self.doc.is_compact() {
+        if is_v6(bytes) && !self.doc.is_compact() {
             return Err(DecodeError::Version { found: bytes[0] });
         }
         self.doc.stage(bytes, limits)

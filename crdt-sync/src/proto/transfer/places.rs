@@ -19,7 +19,7 @@ const PRESENCE: u32 = 3;
 
 /// The answer to the request of a guest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::proto) enum Admission {
+pub(in crate::proto) enum DonorPlace {
     Start,
     /// The transfer starts, and the one to this other guest ends.
     Replace(PeerId),
@@ -64,18 +64,18 @@ impl GuestPlaces {
         name_of: impl Fn(PeerId) -> &'a str,
         now: Duration,
         config: &Config,
-    ) -> Admission {
+    ) -> DonorPlace {
         let ticket = self.tickets.entry(guest).or_default();
         if ticket.refused.replace(now).is_none() {
             ticket.since = now;
         }
         let admission = self.decide(guest, served, name_of, now, config);
-        if let Admission::Replace(other) = admission
+        if let DonorPlace::Replace(other) = admission
             && let Some(ticket) = self.tickets.get_mut(&other)
         {
             ticket.doublings = (ticket.doublings + 1).min(MAX_DOUBLINGS);
         }
-        if admission != Admission::Wait
+        if admission != DonorPlace::Wait
             && let Some(ticket) = self.tickets.get_mut(&guest)
         {
             ticket.since = now;
@@ -91,7 +91,7 @@ impl GuestPlaces {
         name_of: impl Fn(PeerId) -> &'a str,
         now: Duration,
         config: &Config,
-    ) -> Admission {
+    ) -> DonorPlace {
         let places = config.max_donor_walks.max(2);
         let share = places / 2;
         let held = |guest| served.iter().filter(|other| name_of(**other) == name_of(guest)).count();
@@ -102,16 +102,16 @@ impl GuestPlaces {
         let is_namesake = |other: PeerId| name_of(other) == name_of(guest);
         let has_share = held(guest) + usize::from(reserved.is_some_and(is_namesake)) >= share;
         if !has_share && served.len() + usize::from(reserved.is_some()) < places {
-            return Admission::Start;
+            return DonorPlace::Start;
         }
         if first != Some(guest) {
-            return Admission::Wait;
+            return DonorPlace::Wait;
         }
         let rivals = served.iter().filter(|other| !has_share || is_namesake(**other));
         let turns = rivals.filter_map(|rival| Some((self.tickets.get(rival)?.end_of_turn(config), *rival)));
         match turns.min() {
-            Some((end, other)) if end <= now => Admission::Replace(other),
-            _ => Admission::Wait,
+            Some((end, other)) if end <= now => DonorPlace::Replace(other),
+            _ => DonorPlace::Wait,
         }
     }
 

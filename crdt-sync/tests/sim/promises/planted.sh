@@ -139,8 +139,8 @@ fails shares-of-deliveries $MACHINE/escrow/deliveries.rs 'self.disk.is_some()'
 switch stored-admission $PROTO/keepers/completeness.rs 'is_stored: start' 'is_stored: !OFF && start'
 holds admission $PROTO/keepers/shares.rs 'hosts().all(has_delivered)'
 switch epochs $PROTO/keepers/shares.rs 'ours.admission.epoch == Some(epoch)' '(OFF && ours.is_sure() || ours.admission.epoch == Some(epoch))'
-fails one-list $CORE/shares.rs 'key as u32 != self.list()'
-holds lowest-bid $CORE/shares.rs 'bid.2 == taker.name && is_stable(it, bid)'
+fails one-list $CORE/shares.rs 'key.list != self.list()'
+holds lowest-bid $CORE/shares.rs 'bid.member == taker.name && is_stable(bid.topic())'
 
 if [[ "$*" == --check ]]; then
     echo "the switches of ${#rules[@]} rules fit the sources"
