@@ -263,7 +263,7 @@ impl<T: Wire> Doc<T> {
     /// If a user's key or value cannot be serialised.
     #[doc(alias = "save")]
     pub fn encode_named(&self) -> Result<Vec<u8>, EncodeError> {
-        let loaded = self.source().and_then(|source| source.v6_shape.as_deref());
+        let loaded = self.source().and_then(|source| source.v6_bytes.as_deref());
         let document = match loaded {
             Some(loaded) if self.live_len() > 1 && !self.has_kept() => self.encode_like(loaded)?,
             _ => self.encode()?,

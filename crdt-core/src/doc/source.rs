@@ -19,7 +19,7 @@ pub(crate) struct Source {
     /// The shape of the loaded data, if a required field that it lacks hides records.
     pub(crate) shape: Option<Box<[u8]>>,
     /// The loaded bytes, if they have texts in unknown fields. Only they tell where these texts are.
-    pub(crate) v6_shape: Option<Box<[u8]>>,
+    pub(crate) v6_bytes: Option<Box<[u8]>>,
 }
 
 impl Source {
@@ -53,7 +53,7 @@ impl Source {
     pub(super) fn heap_bytes(&self) -> usize {
         let originals =
             self.originals.values().map(|kept| 2 * size_of::<(LocalDot, Kept)>() + kept.bytes.len());
-        originals.chain([&self.shape, &self.v6_shape].into_iter().flatten().map(|bytes| bytes.len())).sum()
+        originals.chain([&self.shape, &self.v6_bytes].into_iter().flatten().map(|bytes| bytes.len())).sum()
     }
 }
 

@@ -57,7 +57,7 @@ impl<T: Wire> Doc<T> {
         doc.index_late(late);
         doc.see(&dead);
         if has_unknown_texts {
-            doc.source_mut().v6_shape = Some(bytes.into());
+            doc.source_mut().v6_bytes = Some(bytes.into());
         }
         Ok(doc)
     }
