@@ -155,10 +155,11 @@ impl Dot {
         Self { replica, seq }
     }
 
-    /// Returns the id of a *named* list item. Its number follows from its content, and its replica never writes.
+    /// Returns the id of a *named* list item. Its replica never writes. The caller derives the number from
+    /// the content or the index of the item, and keeps it in `1..=MAX_SEQ`.
     ///
-    /// Such an item has a move and content, but no insertion. Replicas that add an item of one name at the same time get one
-    /// item. It is in the list while it has content.
+    /// Such an item has a move and content, but no insertion. Replicas that add an item of one name at the
+    /// same time get one item. It is in the list while it has content.
     pub(crate) const fn name(number: u64) -> Self {
         Self::new(NAMED_ITEMS, number)
     }
@@ -196,7 +197,6 @@ impl FromStr for Dot {
     type Err = ParseDotError;
 
     fn from_str(text: &str) -> Result<Self, ParseDotError> {
-        // A UUID contains no full stop, so the first one ends the id.
         let (replica, seq) = text.split_once('.').ok_or(ParseDotError)?;
         let replica = Uuid::try_parse(replica).map_err(|_| ParseDotError)?;
         let seq = seq.parse().map_err(|_| ParseDotError)?;
@@ -288,7 +288,8 @@ mod id_bytes {
         }
 
         fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<Self::Value, A::Error> {
-            // A format without byte strings, such as JSON, has written a list of numbers.
+            // A format without byte strings, such as JSON, has written a list of numbers. A list that is
+            // too long is an error of that format, which must find the end of the list after these 16.
             let mut id = [0; 16];
             for (index, byte) in id.iter_mut().enumerate() {
                 *byte = items.next_element()?.ok_or_else(|| A::Error::invalid_length(index, &self))?;

@@ -64,7 +64,9 @@ pub struct Replica {
     /// replica's increments that share one running total. A fork closes the runs of a replica that it takes
     /// over.
     pub(crate) closed: u64,
-    /// The highest start of a counter run that this replica has [ended](RunEvent::Ended).
+    /// The highest start of a counter run that this replica has [ended](RunEvent::Ended). A copy of the
+    /// document may not know that yet, so an older run up to this number is not continued if it has a
+    /// successor.
     pub(crate) last_ended: u64,
     /// The lengths of its counter runs, so that only one copy of a document continues each. It is `None`
     /// until the replica edits a document that lacks one of its writes.
@@ -121,8 +123,8 @@ impl Replica {
 
     /// Creates a writer whose timestamps follow `clock`.
     ///
-    /// Timestamps never go back by less than a minute. If the clock steps back further, it was wrong before, and
-    /// later timestamps follow the new time.
+    /// If the clock steps back by up to a minute, timestamps keep increasing. If it steps back further, it was
+    /// wrong before, and later timestamps follow the new time.
     ///
     /// A write over a timestamp ahead of the clock gets the next larger one, so that the write is visible. It
     /// does not move the clock: writes to other keys get smaller timestamps.
@@ -182,8 +184,9 @@ impl Replica {
 
     /// Returns the next free sequence number for a document that has dots of this id up to `last_seen`.
     pub(crate) fn next_seq(&self, last_seen: u64) -> u64 {
-        // No real writer reaches the limit, so such a dot is invented. Decoding would refuse all numbers
-        // above it, and skipping past it would thus stop this writer forever.
+        // No real writer reaches the limit, so such a dot is invented. Do not skip past it, because decoding
+        // refuses all larger numbers. This is no full defence against invented dots: a caller that sees one
+        // must continue with a new id, as `last` explains.
         let last_seen = if last_seen >= Dot::MAX_SEQ { 0 } else { last_seen };
         // The replica is ahead if it has written to other documents. The document is ahead if another writer
         // has used this id, and its merge would ignore a new entry under a seen dot.

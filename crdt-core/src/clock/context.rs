@@ -4,8 +4,9 @@
 //! Operations work on whole runs and never dot by dot, so their cost does not depend on the number of dots
 //! (I5).
 //!
-//! Usually all sets are *loose*: the context owns them, in one list. An engine with many past writers can
-//! also *pack* their sets into an immutable part, which many contexts share. These invariants hold:
+//! Usually all sets are *loose*: the context owns them, in one list. A document or an engine with many
+//! past writers also *packs* their sets into an immutable part, which many contexts share. These invariants
+//! hold:
 //!
 //! - The loose sets ascend by replica id, and no id occurs twice.
 //! - No set is empty, and a packed part has at least one set.
@@ -323,7 +324,8 @@ impl CausalContext {
         }
         // Sharing must add no dot. Otherwise the context would claim updates that it has never seen.
         let has_all_dots = if self.is_packed_part_in(other) {
-            // That part was made from the own one, so only the sets that have grown since need a check.
+            // The packed part of `other` was made from the own one. It differs only in the sets that it lists
+            // as grown, so only these need a check.
             self.contains_sets(packed.grown())
         } else {
             self.contains_sets(Sets::new(&[], Some(packed)))
@@ -331,7 +333,8 @@ impl CausalContext {
         if !has_all_dots {
             return;
         }
-        // Sharing must lose no dot either, so each set that differs from its packed one stays loose.
+        // Sharing must lose no dot either, so each set that differs from its new packed one stays loose. If
+        // this skips the own packed sets, the new part includes them.
         let loose = self.sets_to_compare_with(other).filter(|(id, seqs)| packed.get(*id) != Some(seqs));
         *self = Self::layered(loose.map(|(id, seqs)| (id, seqs.clone())).collect(), packed.clone());
     }
@@ -374,8 +377,8 @@ impl CausalContext {
         self.packed()?.get(replica)
     }
 
-    /// Returns whether this context has packed sets, and `other` is known to have all their dots. It compares
-    /// only pointers, so false proves nothing.
+    /// Returns whether the packed part of `other` is that of this context, or was made directly from it. Then
+    /// `other` has all packed dots of this context. It compares only pointers, so false proves nothing.
     fn is_packed_part_in(&self, other: &Self) -> bool {
         self.packed().zip(other.packed()).is_some_and(|(packed, other_packed)| other_packed.includes(packed))
     }
@@ -468,6 +471,7 @@ impl Serialize for CausalContext {
 }
 
 /// Rejects input that no context serialises to: ids or runs out of order, empty or adjacent runs, zero.
+/// Numbers above [`Dot::MAX_SEQ`] pass, because [`insert`](CausalContext::insert) accepts them too.
 impl<'de> Deserialize<'de> for CausalContext {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
         from.deserialize_seq(ContextVisitor)

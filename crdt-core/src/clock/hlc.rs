@@ -146,8 +146,8 @@ impl Hlc {
 /// assert_eq!(me.id(), ReplicaId::from_u128(1));
 /// ```
 pub trait Clock {
-    /// Returns the milliseconds since the Unix epoch. The result may jump, but the stamps made from it do
-    /// not.
+    /// Returns the milliseconds since the Unix epoch. The result may jump in both directions: see
+    /// [`Replica::with_clock`](crate::Replica::with_clock) for the effect on stamps.
     fn now_millis(&mut self) -> u64;
 }
 

@@ -113,8 +113,10 @@ impl<T: Crdt> Delta<T> {
     pub fn live(&self) -> CausalContext {
         let mut live: CausalContext = self.first_dots().collect();
         // A run also has the dots after its first one.
-        for run in self.entries.iter().filter(|(_, entry)| runs::span::<T>(entry) > 1) {
-            live.insert_range(run.0.replica, run.0.seq, runs::last_seq::<T>(run));
+        for run @ (first, entry) in self.entries.iter() {
+            if runs::span::<T>(entry) > 1 {
+                live.insert_range(first.replica, first.seq, runs::last_seq::<T>(run));
+            }
         }
         // Unreadable entries are as live as the others.
         if self.has_kept_bytes() {
@@ -123,7 +125,8 @@ impl<T: Crdt> Delta<T> {
         live
     }
 
-    /// Returns whether an entry belongs to a counter, or may belong to one in a newer build.
+    /// Returns whether a readable entry belongs to a counter, or to an unknown field, which may be a counter
+    /// in a newer build.
     #[doc(hidden)]
     #[must_use]
     pub fn has_counts(&self) -> bool {
@@ -168,7 +171,7 @@ impl<T: Crdt> Delta<T> {
         runs::extend_without::<T>(&mut tail, other.entries.into_vec(), &|id| self.dead.get(id));
 
         // Both sides can have the same dots. The sort makes such entries neighbours, and each dot is appended
-        // once.
+        // once. The entries before the tail end before the first dot of `other`, so the whole list ascends.
         sort::by_dot(&mut tail);
         for entry in tail {
             append_new_part::<T>(&mut entries, entry);
@@ -196,7 +199,8 @@ impl<T: Crdt> Delta<T> {
     }
 
     /// Returns a copy in which `rename` has replaced or dropped the dot of each entry. The copy has the dead
-    /// dots `dead`, and no kept bytes.
+    /// dots `dead`, and no kept bytes. `rename` must keep the order of the dots. Of a run, it gets only the
+    /// first dot, and the others follow that one.
     #[cfg(feature = "codec")]
     #[inline(never)]
     pub(crate) fn renamed(&self, dead: CausalContext, rename: &dyn Fn(Dot) -> Option<Dot>) -> Self {
@@ -220,8 +224,8 @@ impl<T: Crdt> Delta<T> {
     fn cut_into_singles(&self) -> Vec<(Dot, T::Entry)> {
         let mut singles = Vec::new();
         if self.entries.iter().any(|(_, entry)| runs::span::<T>(entry) > 1) {
-            for entry in self.entries.iter() {
-                let mut ranges = (entry.0.seq..=runs::last_seq::<T>(entry)).map(|seq| (seq, seq));
+            for entry @ (first, _) in self.entries.iter() {
+                let mut ranges = (first.seq..=runs::last_seq::<T>(entry)).map(|seq| (seq, seq));
                 runs::cut::<T>(entry, &mut ranges, &mut |single| singles.push(single));
             }
         }
@@ -273,9 +277,10 @@ fn dot_of<E>((dot, _): &(Dot, E)) -> Dot {
 /// Appends the part of an entry whose dots the list does not have yet. No entry of the list may begin after
 /// this one.
 fn append_new_part<T: Crdt>(entries: &mut Vec<(Dot, T::Entry)>, entry: (Dot, T::Entry)) {
-    let previous = entries.last().filter(|previous| previous.0.replica == entry.0.replica);
+    let first = entry.0;
+    let previous = entries.last().filter(|(dot, _)| dot.replica == first.replica);
     match previous.map(runs::last_seq::<T>) {
-        Some(previous_end) if previous_end >= entry.0.seq => {
+        Some(previous_end) if previous_end >= first.seq => {
             // Equal dots have equal content (I2), so the overlap is a duplicate. Only a run can reach beyond
             // it.
             if T::HAS_RUNS {

@@ -131,10 +131,10 @@ impl<T: Crdt> Doc<T> {
     /// This is no snapshot: data that was replaced or removed since is missing. So indices can differ from those on the
     /// screen, and `set_from` writes old values again, or fails at a changed counter. Use a [`Fork`](crate::Fork) for both.
     ///
-    /// Use this call for removals by key or id from a stale screen.
-    /// Users press "remove" for the entries on their screen, not for
-    /// entries that arrived later. A plain [`update`](Doc::update) would remove the later ones too, and their
-    /// writer would get no notice. A register keeps both values, as a visible conflict.
+    /// Use this call for removals by key or id from a stale screen. Users press "remove" for the entries on
+    /// their screen, not for entries that arrived later. A plain [`update`](Doc::update) would remove the
+    /// later ones too, and their writer would get no notice. A register keeps both values, as a visible
+    /// conflict.
     ///
     /// `observed` can come from another replica. Entries that were on its screen, but have not arrived here
     /// yet, stay. A counter stores the increments of one replica as one entry. If that replica has counted
@@ -334,6 +334,10 @@ impl<T: Crdt> Doc<T> {
         if seen_seqs.map_or(0, Intervals::prefix) < me.last() {
             me.run_lengths.get_or_insert_default();
         }
+
+        // The document keeps the shape of loaded data if its records lack a field that this build requires.
+        // Such records are hidden like the rest of a removed value, and an edit must not drop them as such.
+        let keeps_leftovers = self.source().is_some_and(|source| source.shape.is_some());
         TxStart {
             ids: &self.ids,
             place,
@@ -341,7 +345,7 @@ impl<T: Crdt> Doc<T> {
             observed: observed.map(|observed| &observed.context),
             latest_unread: self.unread.latest(),
             has_all_causes: self.has_all_causes,
-            keeps_leftovers: self.source().is_some_and(|source| source.shape.is_some()),
+            keeps_leftovers,
         }
     }
 

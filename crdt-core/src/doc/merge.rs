@@ -69,12 +69,13 @@ impl<T: Crdt> Doc<T> {
         // view.
         let News { live, dead } = other.news_since(self);
 
-        // Rule 1. Kept bytes go first, because the original bytes of an entry are accepted only while its dot
-        // is new.
+        // Rule 1, beginning with the entries that have no slot because this build cannot read them.
         let mut changed = false;
         for (dot, kept) in other.unread.among(&other.ids, &live) {
             changed |= self.join_unread(dot, kept);
         }
+        // The *source* has the original bytes of entries that this build reads only in part. They must go
+        // before their entries, because they are accepted only while the dot is new.
         if let Some(source) = other.source() {
             self.join_source(other, source, &live);
         }
@@ -210,7 +211,7 @@ impl<T: Crdt> Doc<T> {
         black_box(reads.fold(0, |sum, read| sum ^ read));
 
         if T::HAS_RUNS && replica.runs(block, dots).any(|(_, count, _)| count > 1) {
-            // The entries of the previous block are already merged.
+            // A view takes a run faster than its single characters, but only as a list of copies.
             buffer.clear();
             other.copy_entries((other_place, replica), block, dots, buffer);
             return self.join_copies(buffer);
@@ -316,7 +317,8 @@ impl<T: Crdt> Doc<T> {
         if !self.unread.is_empty() && self.remove_unread(dot) {
             return seq;
         }
-        // A removal of runs would skip the unreadable entries between them, and leave these alive.
+        // The removal of runs takes only entries with a slot, but reports its whole range as gone. So it
+        // would leave an unreadable entry in that range alive.
         if T::HAS_RUNS && seq != first && self.unread.is_empty() {
             return self.remove_runs_in_block(place, first, seq);
         }
@@ -352,8 +354,8 @@ impl<T: Crdt> Doc<T> {
 
     /// Adds the new parts of one entry that stands for several characters, each with its own dot.
     fn join_characters(&mut self, run: &(Dot, T::Entry)) -> bool {
-        let place = self.intern_replica(run.0.replica);
-        let first = run.0.seq;
+        let Dot { replica: id, seq: first } = run.0;
+        let place = self.intern_replica(id);
         let last = runs::last_seq::<T>(run);
 
         // Find the new ranges before the context gets the dots, because all of them count as seen afterwards.
@@ -405,7 +407,7 @@ impl<T: Crdt> Doc<T> {
 }
 
 /// Returns whether the second entry has the next dot of the same replica, and the view can take both as one
-/// run.
+/// run. Entries that [join](Crdt::joins) have one dot each, so such a series has as many dots as entries.
 fn continues_run<T: Crdt>((dot, entry): &(Dot, T::Entry), (next_dot, next_entry): &(Dot, T::Entry)) -> bool {
     T::HAS_RUNS
         && (dot.replica, dot.seq + 1) == (next_dot.replica, next_dot.seq)

@@ -133,7 +133,8 @@ pub struct Doc<T: Crdt> {
     index: Index<T::Slot>,
     /// Whether the document certainly has all entries that its writers had seen. Only then can an edit tell
     /// the rest of a removed value from a change that has arrived before its value. Own edits and merges of
-    /// such documents keep the flag. Deltas and files clear it, because they do not name their causes.
+    /// such documents keep the flag. Deltas and files do not name their causes, so they clear it, in
+    /// [`intern_replica`](Self::intern_replica).
     has_all_causes: bool,
 }
 

@@ -12,9 +12,13 @@
 //!
 //! 1. The editor from [`edit`](Crdt::edit) puts the entry into the *scratch*, the private store of one edit.
 //! 2. [`drain`](Crdt::drain) moves it from there into a delta.
-//! 3. Each document that merges the delta calls [`take_in`](Crdt::take_in), at most once for a dot. The view
-//!    returns a *slot*, its own handle for the entry, and the document keeps that slot.
+//! 3. Each document that merges the delta calls [`take_in`](Crdt::take_in) or one of its faster forms, unless
+//!    it has seen the dot. The view returns a *slot*, its own handle for the entry, and the document keeps it.
 //! 4. When a later delta supersedes the dot, the document calls [`take_out`](Crdt::take_out) with the slot.
+//!
+//! To free memory, a document can also replace its view at any merge. It copies each live entry out with
+//! [`entry_at`](Crdt::entry_at) and puts it into a new view. So a view must have no state that its entries
+//! cannot restore.
 //!
 //! Use this module to write a type by hand, as the example `leaderboard` of this repository does. For structs
 //! of CRDT fields, `#[derive(Crdt)]` writes the code.
@@ -157,7 +161,8 @@ pub trait Crdt: Default + 'static {
     #[doc(hidden)]
     const HAS_REQUIRED: bool = false;
 
-    /// Whether ordinary edits never empty a value. As a list item it then needs no insertion, so an undo can keep its id.
+    /// Whether ordinary edits never empty a value. Its content then suffices to keep it in a list, without the
+    /// entry of its insertion. So the undo of a removal can bring the item back under its old id.
     #[doc(hidden)]
     const KEEPS_CONTENT: bool = Self::HAS_REQUIRED;
 
@@ -254,17 +259,17 @@ pub trait Crdt: Default + 'static {
 
     /// Returns whether two slots are equal. The document then stores one slot for neighbouring dots.
     #[must_use]
-    fn is_same_slot(one: Self::Slot, other: Self::Slot) -> bool {
+    fn is_same_slot(slot: Self::Slot, other_slot: Self::Slot) -> bool {
         // False is always safe. It only costs one stored slot for each dot.
-        let _ = (one, other);
+        let _ = (slot, other_slot);
         false
     }
 
-    /// Returns whether [`take_in_run`](Crdt::take_in_run) can add two entries with consecutive dots at once. They
-    /// then get the same slot.
+    /// Returns whether [`take_in_run`](Crdt::take_in_run) can add two entries with consecutive dots at once.
+    /// They then get the same slot. It must be false for an entry that has several dots itself.
     #[must_use]
-    fn joins(one: &Self::Entry, next: &Self::Entry) -> bool {
-        let _ = (one, next);
+    fn joins(entry: &Self::Entry, next: &Self::Entry) -> bool {
+        let _ = (entry, next);
         false
     }
 

@@ -6,7 +6,8 @@
 //! rules hold for each edit:
 //!
 //! - Its new dots have consecutive numbers, above all earlier ones of the writer.
-//! - It supersedes only dots that it has seen. That is why a concurrent write survives a removal.
+//! - It supersedes only its own dots and those of its document. That is why a concurrent write survives a
+//!   removal.
 //! - It does not change the document (I6). The [`Replica`] gets the used numbers and stamps only from a
 //!   finished edit.
 //!
@@ -52,7 +53,7 @@ pub struct Tx<'a> {
     /// The dots that the edit may see, or `None` for all.
     pub(crate) observed: Option<&'a CausalContext>,
     /// The largest stamp of the entries that this build cannot read. They may have any path, so each write
-    /// must beat it.
+    /// must beat it. It is zero if there is no such stamp, or if it is too far ahead of the clock.
     latest_unread: Stamp,
     /// See [`Replica::run_lengths`].
     pub(crate) run_lengths: Option<&'a RunLengths>,
@@ -120,6 +121,7 @@ impl<'a> Tx<'a> {
         let now_millis = if T::HAS_STAMPS { replica.now_millis() } else { 0 };
         // Copy the logical clock only now, because reading the time resets a clock that has run far ahead.
         let hlc = replica.hlc();
+        // The document knows only the largest of these stamps. If that one is implausible, none counts.
         let latest_unread = start.latest_unread.filter(|stamp| is_plausible(*stamp, now_millis));
         Self {
             ids: start.ids,
@@ -197,8 +199,8 @@ impl<'a> Tx<'a> {
     /// from a clock that runs ahead. The next write elsewhere may therefore have a smaller stamp. If a type
     /// [has no stamps](Crdt::HAS_STAMPS), the time is unknown, and the stamp gives only the order.
     ///
-    /// The stamp is also larger than those of unreadable entries, unless they are more than a minute ahead of
-    /// the clock. So the write shows on builds that can read both.
+    /// The stamp is also larger than those of unreadable entries, so the write shows on builds that can read
+    /// both. If one of these stamps is more than a minute ahead of the clock, all of them are ignored.
     #[must_use]
     pub fn stamp(&self, above: Option<Stamp>) -> Stamp {
         let mut hlc = self.hlc.get();
@@ -206,7 +208,8 @@ impl<'a> Tx<'a> {
         self.hlc.set(hlc);
 
         // A write must beat the entries that it replaces, even if their writer's clock was ahead of this one.
-        // An equal stamp is not enough, because other criteria would then decide the tie.
+        // Otherwise it could lose against a concurrent write that these entries had beaten. An equal stamp is
+        // not enough, because it would leave the decision to the tie-break.
         let to_beat = above.unwrap_or_default().max(self.latest_unread);
         let stamp = if to_beat < ticked { ticked } else { to_beat.next() };
         debug_assert!(
@@ -237,7 +240,6 @@ impl<'a> Tx<'a> {
         let index = match superseded.binary_search_by_key(&first.replica(), |(place, _)| *place) {
             Ok(index) => index,
             Err(index) => {
-                // This is the first superseded dot of that replica. The list must stay sorted for the search.
                 superseded.insert(index, (first.replica(), Intervals::default()));
                 index
             }
@@ -257,7 +259,8 @@ impl<'a> Tx<'a> {
         self.observed.is_none()
     }
 
-    /// Returns whether this edit has created the writer's dot with this number.
+    /// Returns whether this edit has created the writer's dot with this number. The dot must exist, so the
+    /// number needs no upper bound.
     pub(crate) fn has_minted(&self, seq: u64) -> bool {
         seq >= self.first_seq
     }
@@ -326,8 +329,8 @@ impl<'a> Tx<'a> {
         (self.minted() - self.dots_in_runs.get()) as usize
     }
 
-    /// Returns the state of an edit that has changed nothing, and sees only these dots. It is for reads: its
-    /// new dots would repeat those of this edit.
+    /// Returns a state that has superseded nothing, and sees only these dots of the document. Use it with an
+    /// empty scratch, and only for reads: its new dots would repeat those of this edit.
     #[cfg(feature = "derive")]
     pub(crate) fn observing<'b>(&self, observed: &'b CausalContext) -> Tx<'b>
     where
