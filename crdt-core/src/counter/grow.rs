@@ -84,8 +84,8 @@ impl GCounterEditor<'_> {
     /// Adds `amount`. Zero changes and sends nothing.
     #[doc(alias("increment", "inc"))]
     pub fn add(&self, amount: u64) {
-        // The delta carries the new total of the run, not `amount`. So it also covers earlier deltas of the
-        // run that are late.
+        // The delta carries the new total of the run, not `amount`, so it includes earlier additions whose
+        // deltas are late.
         self.runs.increment(amount);
     }
 

@@ -92,7 +92,6 @@ impl PnCounterEditor<'_> {
     /// Subtracts `amount`. Zero changes and sends nothing.
     #[doc(alias("decrement", "dec"))]
     pub fn sub(&self, amount: u64) {
-        // A check against the value would promise nothing, because other replicas subtract at the same time.
         self.runs.decrement(amount);
     }
 

@@ -137,8 +137,8 @@ impl RunsEditor<'_> {
             return None;
         }
 
-        // Read all records of the own runs, even if the edit is limited to an older state of the document.
-        // Otherwise it could drop a prefix while a record of that run is still live.
+        // An edit can be limited to an older state of the document. `is_superseded` would then also hide the
+        // newer records, and the step could drop a prefix while a record of that run is still live.
         let writer = self.tx.replica();
         let own = self.select(Some(writer), |dot| self.tx.has_superseded(dot));
         let open = self.open_run(&own);
@@ -164,8 +164,8 @@ impl RunsEditor<'_> {
 
     /// Returns whether the next step may continue the run whose newest record this is.
     fn is_open(self, own: &Lists, newest: &Record) -> bool {
-        // A fork has taken over this replica id since the run began. Nodes may have removed the run and freed
-        // its prefix meanwhile, so a further step would bring the removed ones back.
+        // The edit belongs to a fork, a private copy that reuses the replica of an earlier fork. While it is
+        // open, nodes can remove that fork's run and free the prefix. A step would then revive the run.
         if newest.run.seq <= self.tx.closed {
             return false;
         }
@@ -184,7 +184,7 @@ impl RunsEditor<'_> {
     /// Returns whether no other copy of the document can have continued or ended the run of this record.
     ///
     /// One replica can edit several copies. If two of them continued the same tally, their merge would keep
-    /// only one of the two steps (I7).
+    /// only one of the two steps. And a step in a run whose prefix is gone would revive the removed steps.
     fn is_current(self, own: &Lists, newest: &Record) -> bool {
         let run = newest.run;
         if let Some(lengths) = self.tx.run_lengths {
@@ -193,15 +193,16 @@ impl RunsEditor<'_> {
             return self.tx.has_minted(run.seq) || lengths.may_continue(run.seq, newest.tally.count);
         }
 
-        // The document has all dots of the writer, so the tally is the newest. But the document can lack the
-        // removal of a run that a later run has replaced, and the writer may have dropped that prefix
-        // already.
+        // The document has all dots of the writer, so the tally is the newest. But it can lack another
+        // replica's removal of the run, whose prefix a step in another copy has dropped since. That step went
+        // into a later run, so the last run is safe. `last_ended` alone is too strict, because it covers all
+        // counters of the replica.
         let is_last_run = own.runs.last().is_some_and(|last| last.run == run);
         let may_have_ended = !is_last_run && run.seq <= self.tx.last_ended;
         if may_have_ended {
             return false;
         }
-        // A prefix of a later run also shows that this one was replaced.
+        // The run may only seem to be the last, because a removal has replaced the later run by a prefix.
         own.taken.last().is_none_or(|prefix| prefix.run < run)
     }
 
@@ -222,14 +223,14 @@ impl RunsEditor<'_> {
         }
     }
 
-    /// Supersedes the prefixes of finished runs. Only the owner may do that, because only it knows that no
-    /// further step is on its way.
+    /// Supersedes the prefixes of finished runs. The owner knows that no further step is on its way. Other
+    /// replicas need an agreement of all members for that (I35).
     fn supersede_finished_prefixes(self, own: &Lists) {
         let live = self.select(None, |dot| self.tx.has_superseded(dot));
         let is_return_mark = marks_return(&live.runs, &live.taken);
         for prefix in &own.taken {
-            // A prefix that marks the return of its steps stays. Without it, the undo of another user would
-            // restore them a second time.
+            // A prefix that `restore` has written marks the return of its steps. Without it, the undo of
+            // another user would restore them a second time.
             if self.is_finished(own, prefix.run) && !is_return_mark(prefix) {
                 self.supersede(prefix.dot);
                 // From now on, no copy of the document may continue the run.

@@ -203,7 +203,8 @@ impl<K: Hash + Eq, V> LwwMap<K, V> {
         self.writes.add_lacking(key, write);
     }
 
-    /// Adds a write before all others of its key, without a comparison.
+    /// Adds a write before all others of its key, without a comparison. An undo fills the scratch this way,
+    /// from the last loser up to the winner.
     fn add_winner(&mut self, key: K, write: Write<V>) {
         let slot = self.writes.add(key, write, |_| true);
         self.count_new_winner(slot);
@@ -504,7 +505,7 @@ impl<K: Hash + Eq, V> LwwMapEditor<'_, K, V> {
     /// winner.
     fn supersede_key(&self, key: &K) -> Option<Stamp> {
         // The losers go with the winner, which resolves their conflict. The first write has the largest
-        // timestamp.
+        // timestamp. `Tx::supersede` spares a write that the edit may not see, but its timestamp counts.
         let mut winner_stamp = None;
         for write in self.base.into_iter().flat_map(|base| base.chain(key)) {
             winner_stamp = winner_stamp.or(Some(write.stamped.stamp));
@@ -512,7 +513,7 @@ impl<K: Hash + Eq, V> LwwMapEditor<'_, K, V> {
         }
 
         // An earlier write of this edit must not reach the delta. Its dot is already used, so the delta lists
-        // it as dead.
+        // it as dead. There is at most one, because an undo is an edit of its own.
         let mut scratch = self.scratch.borrow_mut();
         if let Some(slot) = scratch.writes.head(key) {
             self.tx.supersede(scratch.take(slot).dot);

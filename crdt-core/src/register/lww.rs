@@ -61,7 +61,6 @@ impl<V> Order<Stamped<V>> for Latest {
         (new_dot, new): (LocalDot, &Stamped<V>),
         (old_dot, old): (LocalDot, &Stamped<V>),
     ) -> bool {
-        // The values have no part in the order, so they need no `Ord`.
         outranks(ids, (new.stamp, new_dot), (old.stamp, old_dot))
     }
 
@@ -70,7 +69,7 @@ impl<V> Order<Stamped<V>> for Latest {
     }
 
     fn break_tie(entry: &mut Stamped<V>) {
-        // The smallest step wins the tie, and overtakes no write with a later timestamp (I40).
+        // Take the smallest step, because the entry must still lose against later concurrent writes (I40).
         entry.stamp = entry.stamp.next();
     }
 }

@@ -247,7 +247,6 @@ impl<K: Hash + Eq> OrSetEditor<'_, K> {
     where
         K: Borrow<Q>,
     {
-        // The delta carries only the superseded dots, and no entry for the removal itself.
         self.supersede_element(element)
     }
 
@@ -292,6 +291,7 @@ impl<K: Hash + Eq> OrSetEditor<'_, K> {
         K: Clone,
     {
         let scratch = self.scratch.borrow();
+        // Only an undo can put an element into the scratch and leave dots of it in the base.
         let only_in_base = self.base_elements().filter(|element| !scratch.contains(*element));
         only_in_base.chain(scratch.iter()).cloned().collect()
     }
@@ -374,7 +374,8 @@ impl<K: Hash + Eq> OrSetEditor<'_, K> {
     {
         let changed = change.part(|set| Some(&set.elements));
         for element in changed.keys() {
-            // First supersede the dots that the change added. Those of other writers stay.
+            // First supersede the dots that the change added. Those of other writers stay, and `room` tells
+            // whether the change knew all of them.
             let base = self.base.map(|base| &base.elements);
             let room = changed.clear_key(self.tx, element, base, |dot| *dot);
 

@@ -327,15 +327,16 @@ impl<E: Clone, O: Order<E>> PlaceEditor<'_, E, O> {
         let room = change.clear(self.tx, added_dots, self.base_dots());
         let latest_remaining = self.fold_seen(None, |latest, _, entry| O::stamp(entry).max(latest));
 
-        // Then restore the removed entries, from the last to the first. The former winner thus gets the largest
-        // dot, and still wins if the dots decide the order.
+        // Then restore the removed entries, from the last to the first. The former winner thus gets the
+        // largest dot, and still wins if the dots decide the order.
         let removed = change.removed().into_iter().flat_map(|place| place.siblings.iter().rev());
         for (old_dot, mut entry) in removed.cloned() {
             // Writers without a clock often have equal timestamps. The restored entry wins such a tie.
             if room.is_tie(O::stamp(&entry), latest_remaining) {
                 O::break_tie(&mut entry);
             }
-            // An entry stays away if another writer may have replaced it too.
+            // An entry stays away if another writer may have replaced it too. A concurrent writer with a
+            // smaller timestamp cannot have seen the entry, so then it comes back.
             if room.admits(O::stamp(&entry), latest_remaining) {
                 // A superseded dot never becomes live again. Earlier steps of the undo log name the old dot,
                 // and must find the new one (I42).
@@ -353,8 +354,9 @@ impl<E: Clone, O: Order<E>> PlaceEditor<'_, E, O> {
     {
         change.take_back_growth(self, self.tx, self.base_dots());
 
-        // A value that has replaced that of another user stands for it. Without the mark as shared, the undo
-        // of an earlier step would remove that user's contribution with the value.
+        // An entry is *shared* if it stands for a write of another user, and undos leave such an entry. The
+        // entries that have replaced a shared one inherit the mark. Otherwise the undo of an earlier step
+        // would remove them, and the other user's write would be lost.
         let has_replaced_shared =
             change.removed().into_iter().flat_map(Place::dots).any(|dot| change.was_shared(dot));
         if has_replaced_shared {
