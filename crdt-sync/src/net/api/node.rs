@@ -486,7 +486,7 @@ impl<T: Replicated> Node<T> {
     /// handles refuse writes until it is opened again.
     #[doc(alias("stop", "close"))]
     pub async fn shutdown(&self) -> bool {
-        // The root, the document without a name, stands for the whole node. A named one shares its host with others.
+        // The *root*, the document without a name, stands for the whole node. A named one shares its host with others.
         if self.loaded().is_root() {
             shutdown::drain(self.hub()).await.is_complete
         } else {
@@ -532,11 +532,11 @@ impl<T: Replicated> Node<T> {
         // The lock is not reentrant. A call from within the user's closure must fail here, or it would wait for itself. The guard
         // marks this thread until the function returns.
         let _inside = Inside::enter(loaded)?;
-        // A shutdown hands over the data that exists at its start, so a later write could be lost.
+        // A write during or after a shutdown might reach neither the store nor a peer.
         hub.check_running()?;
         loaded.check_open()?;
 
-        // A used document stays in memory for longer, and its links leave gaps for the application's calls.
+        // A used document stays in memory for longer. For the root, the count also makes busy links pause for these calls.
         loaded.visited();
         let engine = loaded.write_lock(&self.handle.document.engine);
         // A deletion is marked under the same lock. With a check before the lock, a write could succeed after the deletion.

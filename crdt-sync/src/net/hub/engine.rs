@@ -80,7 +80,7 @@ impl Loaded {
         unlock: Unlock,
         input: impl FnOnce(&mut Machine<D>, Now) -> R,
     ) -> R {
-        // Periodic tasks skip an idle document until its alarm rings.
+        // Periodic tasks skip an idle document until its alarm rings, and any input may give them work.
         self.alarm.ring();
         // A time from before the wait for the lock could be earlier than that of the previous input.
         let now = hub.now();
@@ -111,7 +111,8 @@ impl Loaded {
         let engine: &mut Machine = &mut *guard;
         let result = output(engine, hub.now());
 
-        // An output can cause events and start timers too, for example if it sends the end of a state transfer.
+        // An output can cause events and start timers too, for example if it sends the end of a state transfer. It performs no
+        // other effects, so a caller that may change the document must use `input`.
         self.publish_events(hub, engine);
         let timeout = engine.poll_timeout();
         RwLockWriteGuard::unlock_fair(guard);
@@ -172,7 +173,7 @@ impl Loaded {
     /// Performs the requested actions. The engine's lock must be released.
     fn perform(&self, hub: &Hub, effects: &Effects) {
         for (peer, error) in &effects.refused_peers {
-            // The table of sinks must be unlocked for the refusal, which can call this engine again.
+            // A *sink* is the sending side of a peer. Their table must be unlocked for the refusal, which takes other locks.
             let sink = self.sinks().get(peer).cloned();
             if let Some(sink) = sink {
                 hub.refuse(self, &*sink, error);
@@ -207,8 +208,8 @@ impl Loaded {
             request_links(hub, &effects.missing_members);
         }
 
-        // The document is *quiet* while a peer that has it may have no substream. Only the first change opens these. The next
-        // changes use them, until the end of a substream sets the flag again.
+        // The document is *quiet* while a *holder*, a peer that has it, may have no substream. The first change opens the missing
+        // substreams, and later changes use them. The end of a substream makes the document quiet again.
         let ends_quiet = effects.is_changed && self.is_quiet.swap(false, Ordering::SeqCst);
         match Reach::of(ends_quiet, can_reach_members, effects.lacks_peers) {
             Reach::Nobody => {}

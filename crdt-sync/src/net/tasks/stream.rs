@@ -74,7 +74,7 @@ fn report_close(hub: &Hub, link: &Link) {
     };
     let Some(error) = error else { return };
     if error == LinkError::Stopped {
-        // The member list tells an orderly stop from a failure.
+        // The member list then shows the peer as stopped, and not as failed.
         hub.input(|engine, now| engine.peer_stopped(link.peer, now));
     }
     hub.report(&link.name, link.address(), error);
@@ -206,7 +206,7 @@ async fn handle_frames(hub: &Hub, link: &Link, mut stream: RecvStream) -> Result
 /// Passes the peer's datagrams to the engine, until one is refused or the connection ends.
 async fn receive_datagrams(hub: Arc<Hub>, link: Arc<Link>) {
     while let Ok(datagram) = link.connection.read_datagram().await {
-        // The link itself handles the probes that test whether an old connection still answers.
+        // An empty datagram means nothing. The link itself handles the probes that test whether an old connection still answers.
         let bypasses_engine = datagram.is_empty() || link.handle_datagram(&datagram);
         if bypasses_engine {
             // The engine's rate limit does not see these, so this pause limits them. A correct peer sends only a few.

@@ -40,7 +40,7 @@ const BUSY_PAUSE: Duration = Duration::from_millis(5);
 
 /// Writes new data of all documents until the node ends, and then closes the store.
 ///
-/// A disk that does not respond does not delay the shutdown. Its store is closed when the disk responds.
+/// If the disk does not respond, the task ends at the [`shutdown_deadline`]. The store is then closed when the disk responds.
 pub(in crate::net) fn keep(hub: Arc<Hub>) -> impl Future<Output = ()> {
     // The drop of this guard makes the last commits if the task is cancelled. The guard is made outside the future, because
     // that can happen before the first poll.
@@ -107,7 +107,8 @@ async fn write_root(hub: &Arc<Hub>) {
             // After a failure, only the pause counts. The failure is itself an input, and must not cause a retry at once.
             () = sleep(spread_below(backoff.failed())), if has_failed => {}
             input = inputs.changed(), if !has_failed => {
-                // The store works, so its next failure starts with the shortest pause.
+                // The store works, so its next failure starts with the shortest pause. The reset must come after `failed` above,
+                // which `select!` calls even if that branch is disabled.
                 backoff.reset();
                 if input.is_err() {
                     break;
@@ -139,7 +140,7 @@ async fn gather(hub: &Hub, deadline: Instant) {
 /// Writes batches until nothing is left, or only updates that may gather. Returns the number of batches.
 async fn write_batches(hub: &Arc<Hub>) -> Result<usize, StoreError> {
     let mut batches = 0;
-    // `next_batch` fails only for a busy named document, and only such a document is stored with its hash.
+    // `next_batch` cannot fail here, because it waits for the lock of the root. Only named documents are stored with a hash.
     while let Ok(Some((batch, _state_hash))) = next_batch(hub, &hub.root).await {
         // `commit` tells the engine the result. After a failure, the engine returns the same data again.
         let documents = vec![DocumentGuard::new(hub.root.clone())];
@@ -170,7 +171,9 @@ async fn shutdown_deadline(hub: &Hub) {
     }
 }
 
-/// Loads the content of the store into a new engine, and returns the store. Without `has_root`, it loads only the roster.
+/// Loads the content of the store into a new engine, and returns the store.
+///
+/// `has_root` is false for a host with only named documents. Then it loads only the roster.
 pub(in crate::net) async fn recover(
     engine: Arc<SharedMachine>,
     mut store: Box<dyn Store>,
