@@ -426,3 +426,24 @@ async fn a_subscriber_sees_updates_in_the_order_of_their_numbers() {
         assert_eq!(update.seq, seq);
     }
 }
+
+#[test]
+#[expect(clippy::disallowed_methods, reason = "the locked engine can block all threads of the runtime")]
+fn a_write_that_gets_the_engine_after_a_shutdown_has_begun_is_refused() {
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let node = runtime.block_on(cluster(&["a"])).remove(0);
+    std::thread::scope(|scope| {
+        let writer = node.read(|_| {
+            let writer = scope.spawn(|| node.update(|set| set.insert("late".to_owned())).map(drop));
+            // The write passes its first check, and waits for this read.
+            std::thread::sleep(MULTI);
+            scope.spawn(|| runtime.block_on(node.shutdown()));
+            while node.add_peer("") != Err(NodeError::Stopped) {
+                std::thread::sleep(Duration::from_millis(1));
+            }
+            writer
+        });
+        assert_eq!(writer.unwrap().join().unwrap(), Err(NodeError::Stopped));
+    });
+    assert!(!has(&node, "late"));
+}

@@ -532,17 +532,23 @@ impl<T: Replicated> Node<T> {
         // The lock is not reentrant. A call from within the user's closure must fail here, or it would wait for itself. The guard
         // marks this thread until the function returns.
         let _inside = Inside::enter(loaded)?;
-        // A write during or after a shutdown might reach neither the store nor a peer.
-        hub.check_running()?;
-        loaded.check_open()?;
+        // This early check only saves a stopped node the wait for the lock.
+        self.check_running()?;
 
         // A used document stays in memory for longer. For the root, the count also makes busy links pause for these calls.
         loaded.visited();
         let engine = loaded.write_lock(&self.handle.document.engine);
-        // A deletion is marked under the same lock. With a check before the lock, a write could succeed after the deletion.
+        // A shutdown or a deletion can have passed while this thread waited. The write would then reach no store and no peer.
+        self.check_running()?;
         loaded.check_present()?;
         // A fair unlock would make a loop of writes wait for the links after each one.
         Ok(loaded.drive(hub, engine, Machine::any_mut, Unlock::Fast, input))
+    }
+
+    /// Returns an error if the shutdown of the host or of this document has begun.
+    fn check_running(&self) -> Result<(), NodeError> {
+        self.hub().check_running()?;
+        self.loaded().check_open()
     }
 
     /// Reads the engine under its shared lock. That also works after a shutdown.
