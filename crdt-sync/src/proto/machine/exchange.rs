@@ -22,6 +22,7 @@ impl Machine {
     /// Compares the peer's digest with this node's version vector and state.
     pub(super) fn handle_digest(&mut self, id: PeerId, digest: Digest, now: Now) {
         let has_equal_vector = digest.vector == self.state.hash();
+        // In a large mesh, writers confirm who has their updates. The confirmation of an older update is overdue.
         let confirmed_until = now.mono.saturating_sub(self.confirmation_time());
         let Some(peer) = self.peers.get_mut(&id) else { return };
         peer.partial = digest.partial;
@@ -61,7 +62,8 @@ impl Machine {
             Answer::Lost => {
                 // The cursor has passed the lost update, so push searches the log from its start.
                 peer.rewind(self.state.log().start());
-                // A confirmation can have overtaken the answer, which has now replaced it.
+                // `reported` starts again too. A confirmation can have overtaken the answer, and moved it past updates that
+                // the answer has now taken out of the peer's holdings.
                 peer.reported = peer.cursor;
                 peer.advance_reported(self.state.log());
             }

@@ -10,7 +10,7 @@
 //! | deferred | the node is frozen (I26) | applied when the node thaws |
 //! | dropped | the node has dropped earlier data of this link, or has no room | sent again after a rewind |
 //!
-//! Only a fault of the peer gives an error, and each error ends the connection. A valid update is never refused (I13).
+//! Each error ends the connection. A valid update of a peer that may write is never an error (I13).
 //!
 //! Most handlers return whether the frame *brought new data*. All other traffic counts towards the rate limit of its sender.
 
@@ -275,7 +275,7 @@ impl Machine {
         if peer.role == Role::Reader {
             return Err(PeerError::ReadOnly);
         }
-        // A frozen node without room drops the update in `defer`, which counts it.
+        // A frozen node without room drops each update. It skips the two returns below, so that `defer` counts the loss.
         let has_room = !self.state.is_full();
         if has_room && peer.intake.is_dropping() {
             // The update can build on dropped data. The sender has made no mistake, so the rate limit spares a member. But a
@@ -316,7 +316,7 @@ impl Machine {
         self.counters.in_groups += new_count;
         self.counters.duplicates += numbers.len() - new_count;
 
-        // The sender has these updates, so the group must not go back to it.
+        // The sender has these updates, so the group must not go back to it. It may wait for the report of their commit.
         let Some(peer) = self.peers.get_mut(&id) else { return Ok(brought) };
         peer.holdings.reported(&numbers);
         peer.advance_reported(self.state.log());
@@ -391,7 +391,7 @@ impl Machine {
             return;
         }
         let now = self.now;
-        // A guest has one link, so it has no other source to stop.
+        // The build for guests has one link, so it has no other source to stop.
         let sender_insists =
             CAN_BE_MEMBER && self.peers.get_mut(&from).is_some_and(|peer| peer.relay.insists(update, now));
         for (id, peer) in self.peers.iter_mut() {
@@ -422,7 +422,7 @@ impl Machine {
             }
             Frame::Members(body) => return self.handle_members(id, body, now),
             Frame::Roster(body) => return self.handle_roster(id, body, now),
-            // A confirmation reports the updates of other members, so only a member of the mesh may send one.
+            // A confirmation reports the updates of other members, so only a member that has announced them may send one.
             Frame::Mesh { .. } | Frame::Confirm(_) if !CAN_BE_MEMBER || peer.capabilities.tag.is_none() => {
                 return Err(PeerError::Unexpected { frame: "mesh" });
             }
@@ -433,7 +433,8 @@ impl Machine {
             }
             Frame::Rewind { id: request, updates } => self.handle_rewind(id, request, &updates),
             Frame::Rewound { id: request } => self.handle_rewound(id, request),
-            // A caller at the peer waits until the store of this node has these updates.
+            // A caller at the peer waits until the store of this node has these updates. So neither the commit nor its report
+            // may wait for further ones, and the document goes first on a shared link.
             Frame::Save(updates) => {
                 peer.hurry(now.mono);
                 peer.await_store();
@@ -463,7 +464,7 @@ impl Machine {
                 peer.holdings.limit(self.state.held(), self.config.max_runs);
                 self.mesh_after_report(id, Level::Stored);
             }
-            // The answer can be a whole vector, so a peer gets it only once.
+            // The peer asks for the vector that did not fit into the hello. That answer can be long, so it is given only once.
             Frame::Buckets(buckets) => {
                 peer.queue.rest = peer.handshake.owes_vector().then(|| Box::new(buckets));
             }

@@ -17,6 +17,9 @@
 //! | [`persist`], [`retention`] | batches for the store, and the length of the log |
 //!
 //! Each way that brings new updates must end with [`Machine::grown`]. Otherwise peers get no report, and the log is not trimmed.
+//!
+//! A *member* is a node of the cluster, and a *guest* is a replica outside it, such as a web page. [`CAN_BE_MEMBER`] is false
+//! only in the build for browsers, which leaves out the code that no guest runs.
 
 mod conversions;
 mod early;
@@ -218,6 +221,7 @@ impl<T: Wire> Machine<Typed<T>> {
         is_opaque: bool,
     ) -> Result<Self, ConfigError> {
         let mut doc = Typed::new(fingerprint_key(&config.cluster), config.store_format);
+        // A host without the type needs the length of each entry. The short form of a struct already has these lengths.
         doc.set_form(match (is_opaque, T::IS_STRUCT) {
             (true, _) => Form::Opaque,
             (false, true) => Form::Short,
@@ -278,10 +282,11 @@ impl<D> Machine<D> {
         // From here on, the field has the limit that is in effect.
         config.max_update_bytes = config.update_bytes();
         let (mut rng, nonce) = seeded(seed);
-        let [a, b, c, d, ..] = nonce;
-        let members = Members::new(&config, [a, b, c, d]);
+        // The member list tells the starts of a node apart by a random value.
+        let start_tag = [nonce[0], nonce[1], nonce[2], nonce[3]];
+        let members = Members::new(&config, start_tag);
         let roster = Roster::new(&config);
-        // Without a roster, a node cannot know that all members have agreed, so it never looks for an agreement.
+        // Without a roster, a node cannot know that all members have agreed, so it starts no timer for that.
         let stability_due = roster.is_kept().then(|| now.mono.saturating_add(PAUSE));
         Ok(Self {
             exchange: Exchange::new(&config, now.mono, &mut rng),
@@ -337,9 +342,10 @@ impl Machine {
 
     /// Schedules reports to peers after new updates, and trims the log if necessary.
     ///
-    /// Push needs no such step, because each peer finds the new updates behind its position in the log.
+    /// Push needs no such step, because each peer finds the new updates after its position in the log.
     fn grown(&mut self, now: Now) {
-        // A push of these updates can be lost, so the next exchange must come soon.
+        // A push of these updates can be lost, so the next exchange must come soon. Only a large mesh needs none, because
+        // a missing confirmation shows the loss sooner.
         if self.needs_exchange() {
             self.exchange.changed(&self.config, now.mono, &mut self.rng);
         }

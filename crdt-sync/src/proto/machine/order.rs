@@ -6,8 +6,8 @@
 //! - It *parks* an update until it has the named ones.
 //! - If it drops data that was sent, it accepts no further update on that link until the sender has *rewound*.
 //!
-//! A parked update is in no vector, log or store, and ends with its link. So nothing else has to know about it: to the rest of
-//! the machine and to all peers, it has not arrived yet.
+//! A parked update is not in the vector, the log or the store of this node, and ends with its link. No report names it, so
+//! its sender counts it as in transit.
 
 use crdt_core::Dot;
 use crdt_core::clock::CausalContext;
@@ -89,6 +89,7 @@ impl Machine {
                 self.note_duplicate(from, number);
             } else {
                 let update = Update { number, group: None, bytes: &bytes, at: now.mono, own: false };
+                // The role of the peer and the limits have not changed since `accept` decoded these bytes.
                 self.accept(update, &[], from, now).expect("a parked update was checked when it arrived");
             }
             self.note_received(from, Run::extend(&mut run, number));

@@ -108,7 +108,7 @@ impl Machine {
         let peer = self.peers.get_mut(&id)?;
         match peer.phase {
             Phase::Failed { .. } => return None,
-            // The hello of the peer can arrive first. It still refuses any other frame before these two.
+            // The peer refuses any other frame before these two, even if its own hello has already made it live here.
             _ if peer.queue.take(Message::Hello) => return self.hello(id),
             _ if CAN_BE_MEMBER && peer.queue.take(Message::Shape) => return self.shape_frame(id),
             Phase::Greeting { .. } if peer.reports_early() => return self.report(id),
@@ -185,13 +185,15 @@ impl Machine {
             queue.cancel(Message::Ask);
             Frame::All { id: peer.ask() }
         } else if queue.take(Message::Ask) {
-            // The question opens only now, because its answer must name exactly the updates that have left before it.
+            // The question opens only now, because its answer must name all updates that have left before it.
             Frame::Ask { id: peer.ask() }
         } else if !queue.prune.is_empty() {
             Frame::Prune(std::mem::take(&mut queue.prune))
         } else if queue.take(Message::Offer) {
+            // A substream loses no offer, so it needs no repeat until the peer has answered.
             peer.owes_answer = peer.is_substream;
-            let lacking = self.state.walked(peer).difference(peer.holdings.known());
+            let beyond_log = self.state.walked(peer);
+            let lacking = beyond_log.difference(peer.holdings.known());
             Frame::Offer(vector::shortened(lacking, OFFERED_RUNS, OFFERED_RUNS))
         } else {
             return self.report(id);
@@ -269,10 +271,10 @@ struct UpdatesFrame {
     stem: Option<Stem>,
 }
 
-/// The long path in the only update of a frame. The frame can leave it out if an earlier one had it.
+/// The deepest path in the only update of a frame. The frame leaves out the bytes that an earlier stem had too.
 struct Stem {
     update_len: usize,
-    /// The places of the path in the bytes of the update.
+    /// The places of the stem, and of the fields and keys above it, in the bytes of the update.
     ranges: [Range<usize>; 2],
 }
 
@@ -290,7 +292,7 @@ impl UpdatesFrame {
         update: &Update<'_>,
         held: &CausalContext,
     ) -> bool {
-        // An update with a stem has its own frame, and all updates of a frame have the same names.
+        // A frame has at most one stem and one list of names. So an update with a stem or other names starts a new frame.
         let stem_ranges = stem_of(update.bytes);
         let has_other_names = CAN_BE_MEMBER && peer.names(place.start) != self.names;
         if !self.is_empty() && (stem_ranges.is_some() || has_other_names) {
@@ -311,7 +313,8 @@ impl UpdatesFrame {
 
         peer.pass(place, update);
         if self.names.is_empty() && peer.has_waiting_updates() {
-            // The next search must not take this update for a waiting one.
+            // The search may have listed this update as waiting. It must count as sent at once, or the next overtaker would
+            // still name it. An overtaker itself is never in that list, so its run may stay open.
             peer.sent(Run::of(update.number));
         } else if let Some(ended) = Run::extend(&mut self.open_run, update.number) {
             peer.sent(ended);
@@ -355,7 +358,8 @@ fn answer_frame(peer: &mut Peer, state: &mut State) -> Option<Vec<u8>> {
     let question_for_all = peer.queue.answer_all.take();
     let id = question_for_all.or(question_for_news)?;
     if peer.handshake.owes_vector() {
-        // The answer names all updates, even if the request for the vector was lost.
+        // The hello had only a sample of the vector, and this answer names all updates. It says nothing about the store, so
+        // that report follows.
         peer.handshake.vector_sent();
         peer.queue.add(Message::Durable);
     }

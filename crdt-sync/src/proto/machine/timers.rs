@@ -60,7 +60,7 @@ impl Machine {
     /// Returns the time of the next report of applied updates, if a peer needs it.
     fn report_due(&self) -> Option<Duration> {
         let due = self.report_at?;
-        // A patient guest gets its report after the commit of the store.
+        // A *patient* guest lets the store gather its updates, and gets its report only after their commit.
         let has_store = self.durable().is_some();
         let is_awaited =
             self.peers.values().any(|peer| peer.is_live() && !(has_store && peer.is_patient_guest()));
@@ -125,6 +125,7 @@ impl Machine {
         for id in self.peers.ids().to_vec() {
             self.offer(id);
         }
+        // The agreement of the members runs between the timers of the rights, because it can release units of a stock.
         if CAN_BE_MEMBER {
             self.escrow_around_timeout(Self::check_stability, now);
         }
@@ -162,7 +163,6 @@ impl Machine {
         if partners == 0 {
             return;
         }
-        // The range is of `u64`, so that a seed gives the same choice on each platform.
         let chosen = self.rng.random_range(0..partners) as usize;
         if let Some(peer) = self.peers.values_mut().filter(|peer| is_partner(peer, now)).nth(chosen) {
             peer.queue.add_digest(DigestKind::Question);
@@ -177,7 +177,7 @@ impl Machine {
                 peer.report_store();
             }
             peer.gathers_until.take_if(|until| *until <= now.mono);
-            // The stream may have no room for the update yet. The mark keeps its timer off until the next poll.
+            // The stream may have no room for the update yet. The mark keeps the timer off until no update is due.
             if peer.relay_due(log).is_some_and(|due| due <= now.mono) {
                 peer.relay.woken = true;
             }
@@ -186,6 +186,7 @@ impl Machine {
 
     /// Moves the deadlines of hellos and state transfers whose frames may only be queued behind other data.
     fn follow_links(&mut self, now: Now) {
+        // Without a store, no transfer waits for one.
         let stored = self.disk.as_ref().map_or(Position::MAX, Disk::cursor);
         let timeout = self.config.walk_timeout;
         for (id, peer) in self.peers.iter_mut() {
@@ -224,7 +225,7 @@ impl Machine {
         }
     }
 
-    /// Ends the connections whose hello is overdue. Each of them takes the place of a peer.
+    /// Ends the connections whose hello is overdue. They would otherwise count towards the limit of peers forever.
     fn refuse_silent_peers(&mut self, now: Now) {
         let silent: Vec<PeerId> = self
             .peers

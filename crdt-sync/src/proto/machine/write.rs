@@ -77,7 +77,7 @@ impl<T: Wire> Machine<Typed<T>> {
         edit: impl FnOnce(T::Editor<'_>) -> Result<R, E>,
         rule: impl FnOnce(&Offered<'_, T>, &Doc<T>) -> Result<(), E>,
     ) -> Result<Written<R>, TryUpdateError<E>> {
-        // A rule would take the hidden edits of other users for a part of this change.
+        // The rule would take the removal of other users' leftovers for a part of this change.
         self.assume_order(false);
         self.write_if(now, observed, edit, |delta, doc| rule(&doc.offered(delta), doc))
     }
@@ -118,7 +118,9 @@ impl<T: Wire> Machine<Typed<T>> {
         self.state.doc_mut().take_watched(watcher)
     }
 
-    /// Lets the next edit drop the hidden edits in the place of a new value, if they cannot be early ones. Links keep the order (I15),
+    /// Lets the next edit drop the *leftovers* in the place of a new value: the hidden edits of a value that was removed.
+    ///
+    /// An edit that has arrived before its value looks the same, and must stay. So this needs causal order. Links keep it (I15),
     /// but a checked guest can bring an edit from another host. A page cannot tell whether there are such guests.
     pub(crate) fn assume_order(&mut self, is_wanted: bool) {
         let machine = self.any();
@@ -179,7 +181,8 @@ impl<T: Wire> Machine<Typed<T>> {
             && T::GAINS_RIGHTS
             && let Some(units) = self.any().units_elsewhere(&drawn)
         {
-            self.any_mut().escrow_after_write(drawn, false, now);
+            let is_committed = false;
+            self.any_mut().escrow_after_write(drawn, is_committed, now);
             return Err(UpdateError::UnitsElsewhere { units });
         }
         self.any_mut().finish_edit(drawn, kind, now)
@@ -240,7 +243,7 @@ impl Machine {
         let new_id = || draw_replica_id(&mut self.rng, self.offering.as_deref_mut());
         self.state.ready_writer(new_id, now, &self.config);
         debug_assert!(self.state.replica().is_some(), "the node has a replica id to write with");
-        // The next start can take over the rights of this id only if the store lists it (I22).
+        // If this member is retired, its heir takes over the rights of only those ids that the roster lists.
         if self.state.replica() != earlier_id {
             self.list_ids();
         }
@@ -268,13 +271,15 @@ impl Machine {
             self.grown(now);
         }
         // This also follows an edit that wrote nothing, because a lack of rights makes the node ask its peers for them.
-        self.escrow_after_write(drawn, matches!(written, Ok(Some(_))), now);
+        let is_committed = matches!(written, Ok(Some(_)));
+        self.escrow_after_write(drawn, is_committed, now);
         written
     }
 
     /// Returns whether the staged edit has the receipt of a request, and a linked guest could return it as an update (I18).
     ///
-    /// After a crash, that guest could bring this run of the request back when the receipt of its repeat is gone.
+    /// A *receipt* makes a repeated request count once. If a crash lost this edit, the client would repeat the request. The
+    /// guest could return the lost edit after the receipt of that repeat is gone, and the request would count twice.
     fn must_store_before_sending(&self) -> bool {
         CAN_BE_MEMBER
             && self.peers.values().any(|peer| peer.role == Role::Guest && peer.checked.is_none())
@@ -296,8 +301,8 @@ impl Machine {
         Some(ParkedWriter { writer: self.state.take_writer()?, inherited })
     }
 
-    /// Continues to write under the replica id of an earlier machine, if the document is not older. Returns whether
-    /// it is not.
+    /// Continues to write under the replica id of an earlier machine. Returns `false` if the document lacks a write of that
+    /// id, whose dots would then be used twice (I7).
     pub(crate) fn resume(&mut self, parked: ParkedWriter) -> bool {
         let resumes = self.state.resume(parked.writer);
         if resumes {

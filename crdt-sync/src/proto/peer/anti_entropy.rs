@@ -1,6 +1,6 @@
 //! The timer of anti-entropy: the periodic *exchange* of digests with a random peer.
 //!
-//! Push can lose an update without notice, and only an exchange finds that loss. Losses happen while data changes, so the
+//! Push can lose an update without notice, and an exchange finds that loss. Losses happen while data changes, so the
 //! interval is then short. Each exchange that finds equal states doubles it, which makes an idle cluster cheap.
 //!
 //! The interval has an upper limit, so the exchanges never stop. Convergence depends on that.
@@ -40,7 +40,7 @@ impl Exchange {
 
     /// Returns to the short interval after new updates, a new link or a difference.
     pub(in crate::proto) fn changed(&mut self, config: &Config, now: Duration, rng: &mut ChaCha12Rng) {
-        // Each write comes here. If each drew a new time, the earliest draw would win, and shorten the interval further.
+        // Most writes come here. If each drew a new time, the earliest draw would win, and shorten the interval further.
         if self.interval <= config.exchange_every {
             return;
         }
@@ -58,7 +58,6 @@ impl Exchange {
 /// Returns a random duration from half of the interval to one and a half of it, so that nodes do not
 /// synchronise.
 pub(in crate::proto) fn spread_around(interval: Duration, rng: &mut ChaCha12Rng) -> Duration {
-    // The substitute for an interval of centuries leaves room for the sum below.
     let nanos = u64::try_from(interval.as_nanos()).unwrap_or(u64::MAX / 2);
     Duration::from_nanos(nanos / 2 + rng.random_range(0..=nanos))
 }

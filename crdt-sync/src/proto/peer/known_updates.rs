@@ -8,8 +8,8 @@
 //! Anti-entropy checks the assumption with a *question*. The question travels behind the updates that were sent before it, so
 //! the answer must name all of those. A missing one was lost, leaves the known set, and is sent again.
 //!
-//! An update that is wrongly missing from a set only costs a duplicate. An update that is wrongly in it is never sent, or
-//! counts as a copy that does not exist. So an assumption never enters the applied or the durable set.
+//! If a set wrongly lacks an update, that costs only a duplicate or a wait. But an update that is wrongly in the applied or the
+//! durable set counts as a copy that does not exist. So an assumption never enters these two.
 
 use crdt_core::clock::CausalContext;
 
@@ -209,9 +209,10 @@ impl Holdings {
 
 /// Memory. In each method, `own` are the updates of this node.
 impl Holdings {
-    /// Limits each set to `max_runs` runs, or to two for each replica id in `own` if that is more.
+    /// Forgets updates of each set that has too many runs, first those that this node lacks.
     ///
-    /// A peer can report any ids, so the sets would otherwise grow without a bound (I16).
+    /// A peer can report any ids, so the sets would otherwise grow without a bound (I16). The limit grows with the vector of
+    /// this node, because no number of replica ids is an error (I28).
     pub(in crate::proto) fn limit(&mut self, own: &CausalContext, max_runs: usize) {
         let max_runs = max_runs.max(2 * own.replicas());
         for updates in [&mut self.durable, &mut self.applied, &mut self.known] {
@@ -233,7 +234,8 @@ impl Holdings {
         self.applied.difference(own).len().max(dropped_replicas as u64)
     }
 
-    /// Returns whether many reports of the peer were dropped. This happens while this node is almost empty.
+    /// Returns whether [`limit`](Self::limit) has cut the vector of the peer, and would cut it again: this node still has less
+    /// than half of its replica ids.
     fn is_cut(&self, own: &CausalContext) -> bool {
         own.replicas() < self.replicas_before_cut / 2
     }

@@ -1,8 +1,8 @@
 //! The state of one connection.
 //!
-//! A [`Peer`] holds no updates. All peers share the log, and each has two positions in it: the *cursor* for the updates that
-//! were sent, and `reported` for those that have arrived. If the peer lacks an update that the log cannot supply, it has a *gap*.
-//! It then gets no newer update (I15) until a state transfer has closed the gap.
+//! A [`Peer`] has no queue of updates to send. All peers share the log, and each has two positions in it: the *cursor* for the
+//! updates that were sent, and `reported` for those that have arrived. If the peer lacks an update that the log cannot supply,
+//! it has a *gap*. It then gets no newer update (I15) until a state transfer has closed the gap.
 //!
 //! | module | part of the connection |
 //! |---|---|
@@ -94,7 +94,8 @@ pub(super) struct Peer {
     /// Whether the peer lacks an update that the log does not have, or has only in a form that the peer does
     /// not accept.
     pub(super) gap: bool,
-    /// The value of the state's `claims` when [`refresh_gap`](Self::refresh_gap) last found no lost update missing.
+    /// The value of `claims` when [`refresh_gap`](Self::refresh_gap) last found no gap before the log. That number grows
+    /// whenever a state transfer brings this node data that the log lacks.
     claims_seen: Option<u64>,
     /// Updates in the log that it gets by a state transfer: that is cheaper, or they are too large in its format.
     pub(super) skipped: CausalContext,
@@ -349,10 +350,10 @@ impl Peer {
         }
     }
 
-    /// Computes `gap` again, if it can have changed.
+    /// Computes `gap` again, if it can have changed. `lost` are the applied updates that the log has dropped or never had.
     ///
-    /// The peer has everything before its cursor. If the log drops those updates, no gap appears. Only
-    /// updates that were never in the log can open one. These are counted by `claims`.
+    /// The comparison of the vectors is too slow for each write. The peer has everything before its cursor, so the log can
+    /// drop those updates without that check.
     pub(super) fn refresh_gap(&mut self, log: &Log, lost: &CausalContext, claims: u64) {
         if !self.gap && !self.may_have_new_gap(log, claims) {
             return;
@@ -366,7 +367,7 @@ impl Peer {
         }
     }
 
-    /// Returns whether the log has dropped updates behind the cursor, or a state transfer has brought updates past the log.
+    /// Returns whether the log has dropped the update at the cursor, or a state transfer has brought data that the log lacks.
     fn may_have_new_gap(&self, log: &Log, claims: u64) -> bool {
         self.cursor < log.start() || self.claims_seen != Some(claims)
     }
@@ -391,7 +392,7 @@ impl Peer {
 
     /// Prepares the warning about an update that the peer does not accept, if its size is the reason.
     fn note_too_large(&mut self, update: &Update<'_>) {
-        // This node has chosen to merge or to skip these, so the application has nothing to correct.
+        // A group or a skipped update is a gap for other reasons than the size with which it was written.
         if update.group.is_some() || update.is_in(&self.skipped) {
             return;
         }

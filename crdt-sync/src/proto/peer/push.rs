@@ -41,7 +41,7 @@ pub(in crate::proto) enum Next<'a> {
     Nothing,
 }
 
-/// The progress of the search for a due update behind the cursor. It lasts between calls, so that a write does not scan all
+/// The progress of the search for a due update after the cursor. It lasts between calls, so that a write does not scan all
 /// waiting updates again.
 #[derive(Debug, Default)]
 pub(super) struct Search {
@@ -91,7 +91,7 @@ impl Peer {
         self.trim_lead();
         let Some((oldest_place, oldest)) = oldest else { return self.rest() };
         if !self.takes_update(&oldest) {
-            // This gap is behind own updates that wait for the store. The state transfer would wait for the store too, so
+            // This gap follows own updates that wait for the store. The state transfer would wait for the store too, so
             // the timer stays off until then.
             return Next::Nothing;
         }
@@ -130,7 +130,8 @@ impl Peer {
         if place.start == self.cursor {
             self.cursor = place.end;
         }
-        // An update that only goes along with a later one says nothing about the routes of a mesh.
+        // The relay learns that the peer needs this writer's updates from here. In a mesh, only an answer of the peer shows
+        // that. An update that merely goes along with a later one does not.
         if self.mesh_link().is_none_or(|link| self.relay.is_due(update, link.answered_at)) {
             self.relay.sent(update);
         }
@@ -138,12 +139,13 @@ impl Peer {
             && !update.own
             && let Some(link) = &mut self.mesh
         {
-            // The report also closes the gaps that forwarded updates leave in the peer's picture of this node.
+            // A member of a mesh gets few reports, so it would know this update of the writer to be here, and not the earlier
+            // ones. The report of an awaited update names them all.
             update.add_to(&mut link.awaited);
         }
     }
 
-    /// Makes own updates from this position on wait until they are durable, because one of them moved rights.
+    /// Makes own updates from this position on wait until they are durable, for example because one of them moved rights.
     pub(in crate::proto) fn await_durable(&mut self, from: Position) {
         if self.undurable_from != from {
             self.undurable_from = from;
@@ -179,7 +181,7 @@ impl Peer {
         Next::Nothing
     }
 
-    /// Returns the first unsent update behind own ones that wait for the store.
+    /// Returns the first unsent update after own ones that wait for the store.
     fn skip_undurable<'a>(&mut self, log: &'a Log) -> Option<(Range<Position>, Update<'a>)> {
         self.search.oldest = self.search.oldest.max(self.cursor);
         while let Some((update, end)) = log.get(self.search.oldest) {
@@ -309,6 +311,7 @@ impl Peer {
 
     /// Advances [`reported`](Self::reported) after a report, and adapts the pace of copies.
     pub(in crate::proto) fn follow_report(&mut self, log: &Log, now: Duration) {
+        // This advances `reported`, so it must precede the comparison.
         let oldest = self.oldest_unreported(log);
         let feedback = match self.reported.cmp(&self.cursor) {
             Ordering::Less => Feedback::InTransit,

@@ -51,15 +51,15 @@ pub(in crate::proto) struct Relay {
     pace: Pace,
     /// The start of the connection. Older updates were not delayed for this peer.
     pub(in crate::proto) since: Duration,
-    /// Whether a waiting update is due and the peer has not been polled since.
+    /// Whether the timer of a waiting update has fired. It stays off until push finds no due update any more.
     pub(in crate::proto) woken: bool,
 }
 
 /// The way of one writer's updates through this node to the peer.
 #[derive(Debug, Default)]
 struct Route {
-    /// The time at which an overdue update opened the route, while that may only have been a late report. `None` if the
-    /// route is proven, or its first update did not wait.
+    /// The due time of the *late copy*: the waiting update that was sent, and so opened the route. The peer may only have been
+    /// slow to report it. `None` if the route is proven, or its first update did not wait.
     late_copy: Option<Duration>,
 }
 
@@ -169,7 +169,7 @@ impl Relay {
             // A late copy does not prove that the peer needs this node for the writer, so the pace still applies.
             return if late_copy.is_some() { self.resumes_at() } else { None };
         }
-        // If the peer is only slow to report, one late copy of this writer is enough to learn that. So the updates behind
+        // If the peer is only slow to report, one late copy of this writer is enough to learn that. So the updates after
         // that copy start their wait again, which leaves time for the prune.
         let waits_from = late_copy.map_or(update.at, |late_copy| late_copy.max(update.at));
         let due = waits_from.saturating_add(self.hold(update.at));
@@ -200,7 +200,8 @@ impl Relay {
     /// Returns whether the peer probably gets this update from another node.
     fn has_other_source(&self, update: &Update<'_>) -> bool {
         let writer = &update.number.replica;
-        // A group merges old updates of the log, which have had time to spread.
+        // A group can have several writers, so the route of one says nothing about it. Its wait counts from its oldest
+        // member, and is usually over if this node has merged it.
         if update.group.is_some() || self.pruned.contains(writer) {
             return true;
         }
@@ -209,7 +210,8 @@ impl Relay {
             return route.late_copy.is_some_and(|late_copy| update.at < late_copy);
         }
 
-        // The writer is unknown on this link, so the other writers decide.
+        // The writer is unknown on this link, so the other writers decide. A large update also waits on a new link, where
+        // both sets are empty.
         if update.bytes.len() > LARGE {
             return self.forwarded.len() <= self.pruned.len();
         }
@@ -248,8 +250,8 @@ impl Relay {
             self.forwarded.insert(writer, Route { late_copy });
             return;
         };
-        // No report or prune takes twice the wait, so an update after that time proves the route. If the peer reports
-        // duplicates later, its routes have changed. A backlog also has such updates, so the peer must have none.
+        // If no prune has come within twice the wait, the route is proven. A later prune then means that the routes of the
+        // peer have changed, and must not raise the wait. A peer that lags may not have seen the late copy yet.
         if self.pace == Pace::Free {
             route.late_copy.take_if(|late_copy| update.at > late_copy.saturating_add(2 * self.hold));
         }
