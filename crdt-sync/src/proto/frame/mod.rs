@@ -151,7 +151,7 @@ pub(super) enum Frame<'a> {
     /// The receiver seems to lack these updates and can get them only by a state transfer. It should request
     /// one.
     Offer(CausalContext),
-    /// A request for a state transfer. The document of the sender has this causal context.
+    /// A request for a state transfer. The donor may leave out the entries with the dots in `context`.
     Request { id: u64, context: CausalContext },
     /// The start of a state transfer.
     Begin {

@@ -29,7 +29,7 @@ use self::groups::Groups;
 
 /// The cost of an update in addition to its bytes. Without it, empty updates could grow the log without limit.
 const OVERHEAD: usize = 64;
-/// The cost of the update ids of one writer in a group.
+/// The cost of the update ids of one writer in a group, in bytes.
 const ORIGIN: usize = 64;
 /// Bytes of a segment in a long log. A segment for a larger update has more.
 const SEGMENT: usize = 64 << 10;
@@ -275,7 +275,7 @@ impl Log {
         self.update_count
     }
 
-    /// Returns the size in bytes of the last update.
+    /// Returns the size in bytes of the update that was pushed last, or 0 if the log has dropped or merged it.
     pub(super) fn last_size(&self) -> usize {
         self.entries.back().map_or(0, |last| last.len)
     }

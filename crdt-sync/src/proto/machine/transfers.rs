@@ -206,8 +206,10 @@ impl Machine {
         if let Some(peer) = self.peers.get_mut(&donor) {
             // These updates are not in the log. Without this report, the donor itself would seem to have a gap.
             peer.holdings.reported(&state.updates);
+            // The donor may wait to learn when its updates are durable here.
             peer.await_store();
             peer.advance_reported(self.state.log());
+            // Otherwise this node would request the same repair again. If the states still differ, anti-entropy finds that.
             peer.transfers.diverged = false;
         }
         self.receiver.stop(now.mono, Duration::ZERO);
@@ -247,7 +249,7 @@ impl Machine {
         }
         self.receiver.stop(now.mono, pause);
         self.receiver.stalled_donor = if outcome == WalkOutcome::Cut { donor } else { None };
-        // A request that got no answer had no event at its start, so it gets none now.
+        // A transfer without *begin* had no event at its start, and gets none now. Only a refusal is reported anyway.
         if let Some(donor) = donor
             && (has_begun || outcome == WalkOutcome::Busy)
         {
@@ -353,8 +355,8 @@ impl Machine {
         }
         let name_of = |id| self.peers.get(&id).map_or("", |peer| peer.name.as_str());
         let admission = self.receiver.guest_places.admit(id, &served, name_of, now.mono, &self.config);
-        if let DonorPlace::Replace(other) = admission {
-            self.abort(other, AbortReason::Busy);
+        if let DonorPlace::Replace(displaced) = admission {
+            self.abort(displaced, AbortReason::Busy);
         }
         admission != DonorPlace::Wait
     }
@@ -366,6 +368,7 @@ impl Machine {
         if self.peers.get(&id)?.transfers.undurable_until > stored {
             return None;
         }
+        // Only the engine of a web page offers changes to a host.
         let first_chunk = if self.offering.is_some() { FIRST_CHUNK_OF_PAGE } else { usize::MAX };
         let piece = self.state.next_piece(id, budget, first_chunk, now, &self.config);
         let outgoing = self.state.outgoing(id)?;
@@ -482,24 +485,26 @@ impl Machine {
 /// peer takes only one state. A new replica must not see removed values.
 fn is_state_better(peer: &Peer, state: &State, kind: Kind) -> bool {
     let doc = state.doc();
-    let known = peer.holdings.known();
+    let peer_updates = peer.holdings.known();
     let has_other_donors = peer.transfers.has_other_donors;
 
-    // The log also brings deltas and conflicts one by one. So it stays the way if a state cannot be much smaller.
-    let is_mostly_stale = || state.applied().difference(known).len().div_ceil(2) <= removed_dots(doc);
-    let can_save =
-        has_other_donors || peer.capabilities.takes_v6 || peer.capabilities.takes_states && is_mostly_stale();
-    if !known.is_empty() && !can_save {
+    // The log also brings deltas and conflicts one by one. So a peer that is not new gets it, unless a state can be
+    // much smaller: it replaces the logs of several donors, shares paths in the compact format, or omits removed values.
+    let can_be_smaller = has_other_donors
+        || peer.capabilities.takes_v6
+        || (peer.capabilities.takes_states && may_be_mostly_removed(state, peer_updates));
+    if !peer_updates.is_empty() && !can_be_smaller {
         return false;
     }
 
-    // A transfer scans the whole document, so a large document needs a longer backlog to pay for it.
+    // A transfer scans the whole document, so a large document needs a longer backlog to pay for it. The scan of
+    // one live entry counts as two bytes of backlog, or as half a byte if several donors would each send them.
     let mut room = match (has_other_donors, kind) {
         (true, Kind::Unnamed) => (doc.live_len() / 2).max(SHORT_DUPLICATE),
         (true, Kind::Named) => (doc.live_len() / 2).max(SHORT_NAMED_DUPLICATE),
         (false, _) => doc.live_len().saturating_mul(2).max(SHORT_BACKLOG),
     };
-    for update in state.log().since(peer.reported).filter(|update| !update.is_in(known)) {
+    for update in state.log().since(peer.reported).filter(|update| !update.is_in(peer_updates)) {
         room = room.saturating_sub(update.cost());
         if room == 0 {
             return true;
@@ -507,8 +512,14 @@ fn is_state_better(peer: &Peer, state: &State, kind: Kind) -> bool {
     }
 
     // Even a short log would show a new replica the removed values.
-    let is_new = known.is_empty() && (peer.capabilities.takes_v6 || !peer.is_member());
+    let is_new = peer_updates.is_empty() && (peer.capabilities.takes_v6 || !peer.is_member());
     is_new && removed_dots(doc) > 0
+}
+
+/// Returns whether the document has removed at least one entry for every two updates that the peer lacks.
+fn may_be_mostly_removed(state: &State, peer_updates: &CausalContext) -> bool {
+    let lacking = state.applied().difference(peer_updates).len();
+    lacking.div_ceil(2) <= removed_dots(state.doc())
 }
 
 /// Returns how many entries the document has seen and no longer has.

@@ -235,6 +235,7 @@ impl Disk {
         let keep_from =
             if leaves_compact_format { head.end } else { first_kept_record(log, head.end, config) };
         debug_assert!(keep_from <= head.end, "each record that is newer than the snapshot stays");
+        // The store never gets the records between its cursor and `keep_from`. That matters if this batch fails.
         batch.skips_records = keep_from > self.cursor;
         Some((records, keep_from))
     }
@@ -350,6 +351,7 @@ impl Disk {
 
     /// Returns whether the stored snapshot may lack the data of a state transfer.
     pub(super) fn lacks_transfer(&self, claims: u64) -> bool {
+        // `None` has forgotten the number of the snapshot. Only a start without any transfer then surely lacks none.
         self.snapshot_claims.unwrap_or(0) != claims
     }
 
@@ -417,7 +419,8 @@ impl Disk {
         self.awaited_end > self.cursor || is_wanted
     }
 
-    /// Returns whether the store lacks one of the latest updates, and another node wrote it.
+    /// Returns whether the store lacks one of the latest updates, and another node wrote it. A peer that does not
+    /// [ask](Self::flush_with) for writes may be waiting for that update.
     pub(super) fn lacks_others(&self, log: &Log) -> bool {
         let first_examined = log.end().saturating_sub(EXAMINED_UPDATES).max(self.cursor);
         log.since(first_examined).any(|update| !update.own)

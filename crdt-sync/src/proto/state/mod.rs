@@ -83,7 +83,7 @@ pub(super) struct State<D: ?Sized = dyn Document> {
     /// The bytes of a large first write, while they are the whole document. The next snapshot uses them in place of
     /// the document, so any other merge must clear them.
     only_update: Option<Vec<u8>>,
-    /// Set while the node is frozen: it then logs the updates of peers, and applies nothing.
+    /// Set while the node is frozen: it then logs the updates of peers and applies nothing. The engine refuses writes.
     frozen: Option<Frozen>,
     /// `None` until this start needs a replica id (I7).
     writer: Option<Writer>,
@@ -226,8 +226,8 @@ impl State {
         self.claim(&donor.updates);
 
         // A transfer that repairs a divergence brings entries and no new update, and these need a snapshot too. A
-        // mere fragment gets none: if its rest is lost, an eviction or a restart can then make the document whole
-        // again.
+        // mere fragment causes none, so that the store keeps the state without it. If the rest of the fragment never
+        // comes, the document is then whole again when it is next loaded.
         if has_changed && !self.has_old_fragment() {
             self.claims += 1;
         }
@@ -295,7 +295,8 @@ impl State {
 
 /// The memory of the log and of the version vector.
 impl State {
-    /// Returns whether the log exceeds `limit` bytes and can drop something. The newest update always stays.
+    /// Returns whether the log exceeds `limit` bytes and can drop something. A single last update stays, even
+    /// if it alone exceeds the limit.
     pub(super) fn may_trim(&self, limit: usize) -> bool {
         // The content of a deferred update is only in the log, so only an applied update may go.
         self.log.bytes() > limit && self.log.start() < self.applied_end() && self.log.len() > 1
@@ -365,7 +366,7 @@ impl State {
         self.held().difference(peer_vector)
     }
 
-    /// Returns the updates that this peer can get only by a state transfer, if it lacks them.
+    /// Returns the updates that this peer can get only by a state transfer, or *walk*, if it lacks them.
     pub(super) fn walked(&self, peer: &Peer) -> CausalContext {
         let mut beyond_log = self.lost.clone();
         // The log has these, but the node has chosen a state transfer for them.

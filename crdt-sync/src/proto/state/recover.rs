@@ -80,7 +80,8 @@ impl State {
         self.parts = head.parts;
 
         // New updates must continue the indices of the store, so the log takes over its positions.
-        // A gap before the first record does not prevent the start. The vector then lacks those updates, so peers send them.
+        // Only a damaged store has a gap between `head.end` and its first record, and this is not checked. The vector
+        // then lacks those updates, so peers send them.
         let log_start = first_index.unwrap_or(head.end);
         // A damaged index near the end of the range would let later positions overflow.
         if log_start > Dot::MAX_SEQ {

@@ -114,6 +114,7 @@ pub(in crate::proto) struct DonorState {
 pub(in crate::proto) struct Unfinished {
     /// The new updates of their donors. If these arrive in another way, the chunks are useless.
     pub(in crate::proto) updates: CausalContext,
+    /// When the last chunk with new data arrived. Zero before the first one.
     pub(in crate::proto) last_chunk_at: Duration,
     /// Whether a member of the cluster sent one of the chunks, and not only guests.
     pub(in crate::proto) has_member_donor: bool,
@@ -304,7 +305,7 @@ impl Receiver {
         }
     }
 
-    /// Sets a later deadline for a transfer from this peer.
+    /// Replaces the deadline of a transfer from this peer, because its link has made progress.
     pub(in crate::proto) fn extend(&mut self, peer: PeerId, deadline: Duration) {
         if let Some(transfer) = &mut self.transfer
             && transfer.donor == peer

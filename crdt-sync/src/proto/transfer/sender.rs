@@ -165,6 +165,7 @@ impl OutgoingTransfer {
         }
 
         // This check follows the loading, because the new chunk may be the one that the receiver would refuse.
+        // A document that has kept too many removed entries still has these to send, so that failure gets here too.
         if self.is_overflown(doc) {
             return None;
         }
