@@ -1,7 +1,7 @@
 //! The database of a store, and its recovery after an error of the disk.
 //!
-//! After a failed `fsync`, the cache of the operating system can show data that the disk lacks. So every error closes the
-//! database, and the next call opens and verifies it again. Each transaction counts itself in the file. This count shows
+//! After a failed `fsync`, the cache of the operating system can show data that the disk lacks. So every failed write closes
+//! the database, and the next call opens and verifies it again. Each transaction counts itself in the file. This count shows
 //! whether the file still has all acknowledged data.
 
 use std::fs::File;
@@ -36,11 +36,12 @@ enum State {
     Open(Opened),
     /// An error has closed the database. Its file should still have all acknowledged data.
     Failed,
-    /// The database is closed, and the file at its path lacks acknowledged data.
+    /// The database is closed, and its path had no file with the acknowledged data at the last attempt. Only
+    /// [`DatabaseFile::reopen`] notices that the file is back.
     Replaced,
 }
 
-/// A database that is opened again after each error.
+/// A database that is opened again after each failed write.
 pub(super) struct DatabaseFile {
     path: PathBuf,
     state: State,
@@ -124,7 +125,7 @@ impl DatabaseFile {
         done
     }
 
-    /// Runs work on the open database. A panic of the database becomes an error.
+    /// Runs work on the open database. A panic of the database becomes an error. No error closes the database.
     pub(super) fn read<R>(
         &self,
         work: impl FnOnce(&Database) -> Result<R, StoreFault>,
@@ -142,7 +143,8 @@ impl DatabaseFile {
         matches!(self.state, State::Open(_)) && !self.is_lost()
     }
 
-    /// Returns whether the file with the acknowledged data is gone from its path.
+    /// Returns whether the file with the acknowledged data is gone from its path. A path that cannot be examined, for
+    /// example without the permission, counts as gone.
     pub(super) fn is_lost(&self) -> bool {
         let has_other_content = match &self.state {
             State::Open(opened) => opened.is_overwritten(),

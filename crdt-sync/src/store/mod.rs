@@ -254,7 +254,7 @@ pub trait Store: Send {
         Ok(Vec::new())
     }
 
-    /// Removes starts from the list. Their rights together are zero.
+    /// Removes starts from the list. Their rights together are zero. Default: nothing happens.
     ///
     /// # Errors
     ///
@@ -280,9 +280,10 @@ pub trait Store: Send {
         true
     }
 
-    /// Records that the store has lost no data of its node.
+    /// Records that the store has lost no data of its node. Default: nothing happens.
     ///
     /// # Errors
+    ///
     /// If the store cannot be written. The node tries again.
     fn confirm(&mut self) -> Result<(), StoreError> {
         Ok(())
@@ -295,8 +296,8 @@ pub trait Store: Send {
     ///
     /// # Errors
     ///
-    /// [`StoreFault::Replaced`] if the data is gone, for example with a removed file. Until it is back, the node counts no
-    /// update as durable.
+    /// [`StoreFault::Replaced`] if the data is gone, for example with a removed file. Until it is back, the node tells no
+    /// caller that an update is durable.
     fn check_presence(&mut self) -> Result<(), StoreError> {
         Ok(())
     }
@@ -308,7 +309,7 @@ pub trait Store: Send {
     }
 
     /// Returns whether the data is lost when the process ends. A node with such a store does not acknowledge
-    /// updates as durable, and tells its peers so.
+    /// updates as durable, and tells its peers so. Default no.
     fn is_volatile(&self) -> bool {
         false
     }
@@ -337,7 +338,7 @@ pub trait Store: Send {
     }
 
     /// Returns the last [`Batch::members`] of a named document, as [`members`](Store::members) does for the document
-    /// without a name.
+    /// without a name. Default empty.
     ///
     /// # Errors
     ///
@@ -357,7 +358,7 @@ pub trait Store: Send {
         Err(StoreError::new(self.place(), StoreFault::NotAStore { reason }))
     }
 
-    /// Removes a named document, and the list of its starts.
+    /// Removes a named document, and the list of its starts. Default: nothing happens.
     ///
     /// # Errors
     ///
@@ -425,7 +426,7 @@ pub trait Store: Send {
     }
 
     /// Returns [`StoredChanges::last`] without reading the disk. It may be 0 until [`changes`](Store::changes) was called.
-    /// If there can be newer changes that have no number yet, it is higher.
+    /// If there can be newer changes that have no number yet, it is higher. Default 0.
     fn last_change(&self) -> u64 {
         0
     }

@@ -42,10 +42,10 @@ const FREQUENT_COMMITS: u32 = 8;
 
 /// Stores the data of a node in one file. Each batch is one transaction, or an entry of a [journal](RedbOptions::journal).
 ///
-/// A second process that opens the file is refused. If the file is removed, replaced or overwritten while it is open, all
-/// further commits fail. After an error of the disk, the store opens the file again at the next commit,
-/// because the cache of the operating system is unreliable after a failed `fsync`. If the file then lacks
-/// acknowledged data, the store returns an error and does not change the file.
+/// A second process that opens the file is refused. If the file is removed, replaced or overwritten while it is open,
+/// commits fail until a file with all acknowledged data is back. After an error of the disk, the store opens the file again
+/// at the next commit, because the cache of the operating system is unreliable after a failed `fsync`. If the file then
+/// lacks acknowledged data, the store returns an error and does not change the file.
 ///
 /// The store writes a new state before it deletes the old one. A file therefore needs two to five times the
 /// size of its content. Later writes use the free space again. Closing the store frees the space at the end
@@ -257,6 +257,7 @@ impl RedbStore {
     ) -> Result<R, StoreError> {
         self.reopen()?;
         let number = self.file.next_commit();
+        // The file can be an older copy, so the feed must note where the numbers of this process begin.
         let is_first = self.last_change.is_none();
 
         // This ends the epoch of the journal. After an error, the database may name the old epoch or the new one, so the
@@ -547,6 +548,7 @@ impl Store for RedbStore {
 
     fn checkpoint(&mut self) -> Result<bool, StoreError> {
         if std::mem::take(&mut self.recent_commits) >= FREQUENT_COMMITS {
+            // The journal starts again at its beginning, so it stays short. If there is none, nothing happens.
             self.flush_journal()?;
         } else if self.journal.is_open() {
             // Commits have become rare. Without a journal, the one file is the whole store again.
@@ -557,8 +559,10 @@ impl Store for RedbStore {
 
     fn shrink(&mut self) -> Result<(), StoreError> {
         let size = self.file.path().metadata().map_or(0, |file| file.len());
+        // Only a file that is half empty shrinks, so half of its size is the gain that is sure.
+        let is_worthwhile = size >= 2 * MIN_SHRINK_GAIN;
         // Counting the used pages reads the whole file, so wait until a sixteenth of it was freed.
-        if size < 2 * MIN_SHRINK_GAIN || self.freed_bytes < size / 16 {
+        if !is_worthwhile || self.freed_bytes < size / 16 {
             return Ok(());
         }
         let is_done = self.maintain(|database| shrink(database, size))?;
