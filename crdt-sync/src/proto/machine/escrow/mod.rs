@@ -11,6 +11,7 @@ mod shortage;
 mod state;
 mod stock;
 mod stranded;
+mod takeover;
 
 use self::rights::TRANSFER;
 pub(super) use self::state::{Escrow, InheritedRights};
