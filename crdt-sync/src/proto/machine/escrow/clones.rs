@@ -1,14 +1,26 @@
-//! Two starts that continue from copies of one store.
+//! Decides which start keeps the rights when several continue from clones of one store.
 //!
-//! A store notices a copied file, but not a clone of its whole disk. Both starts then take over the same rights. The
-//! [roster](crate::proto::membership::roster) shows this as soon as both are in one cluster: the line of this node has replica ids of
-//! another start, together with ids that both know. The rights of all these ids together are those that are left.
-//! The start with the lower replica id keeps them, and the others give theirs back. If an operator has said that no
-//! other copy runs, this start takes them all.
+//! A *start* is one run of a node. It has new replica ids, and [takes over](super::takeover) the rights of the earlier
+//! starts that its store lists. A store notices a copied file, but not a clone of its whole disk. Two starts then take
+//! over the same rights, and each could sell the same units. This module ends that state when the node learns of it:
+//!
+//! - The [roster](crate::proto::membership::roster) reveals a *clone*, another start from the same store: a peer's row for
+//!   this node has unknown replica ids beside known ones. The start with the lower replica id then keeps the rights
+//!   that are left, and the other one gives its rights back.
+//! - A member refuses this node as a *double*, because another process has its name. That process may be a clone, so
+//!   this node gives back all rights until a member accepts it.
+//!
+//! Both rely on one invariant: a takeover does not change the sum of the balances of a node's ids. A start pays for its
+//! takeover from a second id, the *transfer id*, whose balance becomes negative. To *give back* rights is to transfer
+//! them to that id, which undoes the takeover and keeps the sum, too.
+//!
+//! For example, an earlier start has left 10 rights, and two starts take them over. Each now holds 10, and each transfer
+//! id has -10. The five ids add up to 10, so the start with the higher id gives back all its rights.
 
 use std::time::Duration;
 
 use crdt_core::ReplicaId;
+use crdt_core::view::Rights;
 
 use super::rights::held;
 use crate::proto::machine::Machine;
@@ -16,84 +28,143 @@ use crate::proto::membership::roster::clones::Clones;
 use crate::proto::peer_id::PeerId;
 use crate::proto::time::Now;
 
-/// The pause after a look at the rights, for each live entry. A look takes about a hundredth of this time.
-const PAUSE_EACH: Duration = Duration::from_micros(5);
-/// The longest pause between two looks.
-const PAUSE: Duration = Duration::from_secs(1);
+/// The pause after a check of the rights, for each live entry. A check takes about a hundredth of this time.
+const PAUSE_PER_ENTRY: Duration = Duration::from_micros(5);
+/// The longest pause between two checks, because this start can sell a clone's units until the next one.
+const MAX_PAUSE: Duration = Duration::from_secs(1);
 
+/// Clones that the roster reveals.
 impl Machine {
-    /// Returns whether another start has continued from a copy of this node's store, and may still run.
-    pub(super) fn is_cloned(&self) -> bool {
-        self.has_clones() && !self.roster.clones.running.is_empty()
-    }
-
-    /// Returns whether another process may use the rights of this node.
-    pub(super) fn is_contested(&self) -> bool {
-        self.is_cloned() || self.escrow.is_double || self.roster.is_disowned()
-    }
-
-    /// Returns whether another start has ever done so.
-    pub(super) fn has_clones(&self) -> bool {
-        !self.roster.clones.is_empty()
-            && self.escrow.inherited.as_ref().is_some_and(|inherited| inherited.has_earlier())
-    }
-
-    /// Forgets clones of the store if this start took over nothing. It then has no rights that they have, too.
-    pub(super) fn notice_clones(&mut self) {
-        if !self.has_clones() {
-            self.roster.clones = Clones::default();
-        }
-    }
-
-    pub(super) fn pause_beside_clones(&self) -> Duration {
-        let entries = u32::try_from(self.state.doc().live_len()).unwrap_or(u32::MAX);
-        PAUSE_EACH.saturating_mul(entries).min(PAUSE)
-    }
-
-    /// Gives back the rights that another start has, too. If no other copy of the store runs, takes over the rest.
+    /// Gives back the rights that a clone holds, too. If no clone runs any more, takes over the rest instead.
+    ///
+    /// A later update can bring a clone's takeover or sale, so the node repeats this check when the document changes.
     pub(super) fn share_with_clones(&mut self, now: Now) {
-        let (Some(own), Some(inherited)) = (self.state.replica(), &mut self.escrow.inherited) else { return };
+        let Some(own) = self.state.replica() else { return };
+        let Some(inherited) = &mut self.escrow.inherited else { return };
+
+        // Only an operator can know that a clone never runs again. An ended clone counts as an earlier start.
         if inherited.is_sole {
             self.roster.end_clones();
         }
         inherited.add(self.roster.clones.ended.iter().copied());
+
+        // The sum needs every id of this node. Without a clone's transfer id, it would count the same rights twice.
         let transfer_id = inherited.transfer_id.id();
-        let mut family: Vec<ReplicaId> = inherited.of.iter().copied().chain(self.roster.own_ids()).collect();
-        family.push(own);
-        family.sort_unstable();
-        family.dedup();
-        let first: Vec<ReplicaId> = self.roster.clones.running.range(..own).copied().collect();
+        let mut node_ids: Vec<ReplicaId> =
+            inherited.of.iter().copied().chain(self.roster.own_ids()).collect();
+        node_ids.push(own);
+        node_ids.sort_unstable();
+        node_ids.dedup();
+        debug_assert!(node_ids.binary_search(&transfer_id).is_ok(), "rights that go back stay in the sum");
+
+        // All starts order the ids alike, so they need no message to agree on the one that keeps the rights.
+        let lower_clones: Vec<ReplicaId> = self.roster.clones.running.range(..own).copied().collect();
         self.give_each(own, now, &mut |rights| {
-            let (left, holders) = (rights.together(&family), rights.holders());
-            let theirs = first.iter().fold(0u128, |sum, id| sum.saturating_add(held(&holders, *id)));
-            let excess = held(&holders, own).saturating_sub(left.saturating_sub(theirs));
-            rights.give(transfer_id, excess);
+            rights.give(transfer_id, excess_rights(rights, own, &node_ids, &lower_clones));
         });
+
+        // A running clone can still sell, so a takeover beside it could duplicate rights again.
         if self.roster.clones.running.is_empty() {
             self.inherit_all(now);
         }
     }
 
-    /// Handles that a member refuses this node, because another process has its name. That process may run from a clone
-    /// of the same disk. So this node gives its rights back to its store until a member accepts it.
-    pub(crate) fn refused_as_double(&mut self, by: &str, now: Now) {
-        self.now = now.mono;
-        let is_linked = self.peers.values().any(|peer| peer.is_live() && peer.is_member() && peer.name != by);
-        let (Some(own), Some(inherited)) = (self.state.replica(), &self.escrow.inherited) else { return };
-        if is_linked || self.escrow.is_double || !inherited.has_earlier() {
-            return;
+    /// Forgets the clones on the roster if this start has no earlier one. It then shares no rights with them.
+    pub(super) fn forget_harmless_clones(&mut self) {
+        if !self.has_clones() {
+            self.roster.clones = Clones::default();
         }
-        self.escrow.is_double = true;
-        let transfer_id = inherited.transfer_id.id();
-        self.give_each(own, now, &mut |rights| _ = rights.give(transfer_id, u128::MAX));
     }
 
-    /// Handles that a member accepts this node again. It takes its rights back when it knows of all other starts.
-    pub(super) fn accepted_by(&mut self, peer: PeerId, now: Now) {
-        if self.escrow.is_double && (!self.roster.is_supported(peer) || self.roster.agrees(peer)) {
-            self.escrow.is_double = false;
-            self.escrow.grown = true;
-            self.escrow.expect_late(now);
-        }
+    /// Returns whether a clone, running or ended, may have taken over the same rights as this start.
+    pub(super) fn has_clones(&self) -> bool {
+        !self.roster.clones.is_empty()
+            && self.escrow.inherited.as_ref().is_some_and(|inherited| inherited.has_earlier())
     }
+
+    /// Returns whether such a clone may still run.
+    pub(super) fn has_running_clone(&self) -> bool {
+        self.has_clones() && !self.roster.clones.running.is_empty()
+    }
+
+    /// Returns whether another process may use the rights of this node: a clone, a process with the same name, or the
+    /// heir of this node after its retirement.
+    pub(super) fn is_contested(&self) -> bool {
+        self.has_running_clone() || self.escrow.is_double || self.roster.is_disowned()
+    }
+
+    /// Returns the pause between two calls of [`share_with_clones`](Self::share_with_clones). It grows with the
+    /// document, because each call searches the document for rights.
+    pub(super) fn pause_beside_clones(&self) -> Duration {
+        let entries = u32::try_from(self.state.doc().live_len()).unwrap_or(u32::MAX);
+        PAUSE_PER_ENTRY.saturating_mul(entries).min(MAX_PAUSE)
+    }
+}
+
+/// The refusal of this node as a double.
+impl Machine {
+    /// Gives back all rights, because the member `refuser` reports that another process has this node's name.
+    ///
+    /// A refused link brings no roster, so this node cannot tell whether that process is a clone.
+    pub(crate) fn refused_as_double(&mut self, refuser: &str, now: Now) {
+        self.now = now.mono;
+
+        // A link to another member can bring the roster, which then decides between the starts.
+        let has_other_link =
+            self.peers.values().any(|peer| peer.is_live() && peer.is_member() && peer.name != refuser);
+        if has_other_link || self.escrow.is_double {
+            return;
+        }
+
+        // Without an earlier start, this one has taken over nothing that a clone could hold, too.
+        let Some(own) = self.state.replica() else { return };
+        let Some(inherited) = &self.escrow.inherited else { return };
+        if !inherited.has_earlier() {
+            return;
+        }
+
+        // The flag stops the takeover from earlier starts, which would return the rights to this start.
+        self.escrow.is_double = true;
+        let transfer_id = inherited.transfer_id.id();
+        self.give_each(own, now, &mut |rights| {
+            rights.give(transfer_id, u128::MAX);
+        });
+    }
+
+    /// Lets a refused node take over its rights again, after the member `peer` has accepted it.
+    pub(super) fn accepted_by(&mut self, peer: PeerId, now: Now) {
+        if !self.escrow.is_double {
+            return;
+        }
+
+        // Wait for equal rosters, because the peer's roster may reveal a clone. `agrees` asks for a comparison, and the
+        // answer leads here again. A peer without a roster can reveal nothing.
+        if self.roster.is_supported(peer) && !self.roster.agrees(peer) {
+            return;
+        }
+
+        // The rights are with the transfer id, so the search for late transfers to earlier starts finds them.
+        self.escrow.is_double = false;
+        self.escrow.grown = true;
+        self.escrow.expect_late(now);
+    }
+}
+
+/// Returns how many rights of one counter the start `own` must give back.
+///
+/// `node_ids` has all ids of this node, sorted. `lower_clones` has the ids of running clones that are lower than `own`.
+fn excess_rights(
+    rights: &dyn Rights,
+    own: ReplicaId,
+    node_ids: &[ReplicaId],
+    lower_clones: &[ReplicaId],
+) -> u128 {
+    // Negative balances count in this sum, so it has each unsold unit once, however many starts have taken it over.
+    let unsold = rights.together(node_ids);
+
+    // The clones with lower ids keep their rights. This start may keep only the rest.
+    let holders = rights.holders();
+    let kept_by_clones = lower_clones.iter().map(|id| held(&holders, *id)).fold(0, u128::saturating_add);
+    let allowed = unsold.saturating_sub(kept_by_clones);
+    held(&holders, own).saturating_sub(allowed)
 }

@@ -29,7 +29,7 @@ impl Machine {
 
     /// The roster of a peer can show that another start runs from a clone of this store.
     pub(super) fn escrow_after_roster(&mut self, peer: PeerId, now: Now) {
-        self.notice_clones();
+        self.forget_harmless_clones();
         self.accepted_by(peer, now);
     }
 
@@ -97,7 +97,7 @@ impl Machine {
 
     /// Returns whether another process may run from a copy of this store.
     pub(super) fn is_store_cloned(&self) -> bool {
-        self.is_cloned() || self.escrow.is_double
+        self.has_running_clone() || self.escrow.is_double
     }
 
     /// Returns whether the store lists the starts of this document, for the sake of its rights.

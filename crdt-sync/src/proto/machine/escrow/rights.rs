@@ -185,7 +185,7 @@ impl Machine {
         let (batch, pause) = (self.config.rights_batch, self.config.rights_pause);
         let looked = self.escrow.look(batch, now.mono, pause);
         let short = looked.iter().filter(|looked| looked.lacking(u128::MAX) > 0);
-        if !self.is_cloned() {
+        if !self.has_running_clone() {
             self.inherit_at(short.map(|looked| &looked.place[..]).collect(), now);
         }
         let Some(own) = self.state.replica().filter(|_| !looked.is_empty()) else { return };

@@ -36,7 +36,7 @@ impl Machine {
         if !self.escrow.stranded.is_moving() {
             self.count_now(true, now);
             // A lost start looks like a clone if this store has learned of it only after a restart.
-            self.escrow.stranded.ends_clones = self.is_cloned();
+            self.escrow.stranded.ends_clones = self.has_running_clone();
         }
         // A peer closes a silent substream after a second, so slower looks can miss one peer each time.
         self.check_stability_within(if self.escrow.stranded.is_moving() { NEXT } else { RETRY }, now);
