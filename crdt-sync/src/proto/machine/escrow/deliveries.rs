@@ -26,11 +26,18 @@ impl Machine {
         self.escrow.is_device = keepers.is_none();
         // A clone, or the next start without a store, would take the share again.
         let may_take = self.disk.is_some() && !self.is_contested();
-        let Some(taker) = self.taker(keepers.filter(|_| may_take).unwrap_or_default(), now) else { return };
-        let is_due = |this: &Self| this.state.doc().json().is_some_and(|json| json.has_share_for(&taker));
-        while is_due(self) && self.draw(now, &|json, most| json.take_shares(&taker, name, most)) {
+        let keepers = if may_take { keepers.unwrap_or_default() } else { &[] };
+        let Some(taker) = self.taker(keepers, now) else { return };
+        while self.has_share_for(&taker) {
+            if !self.draw(now, &|json, most| json.take_shares(&taker, name, most)) {
+                break;
+            }
             self.check_stability_soon(now);
         }
+    }
+
+    fn has_share_for(&self, taker: &Taker) -> bool {
+        self.state.doc().json().is_some_and(|json| json.has_share_for(taker))
     }
 
     /// Closes some of the deliveries that all members have, or bids for their rest. Returns whether there were any.
@@ -39,7 +46,9 @@ impl Machine {
             return false;
         }
         let mut members = self.others();
-        members.extend((!self.escrow.is_device).then(|| self.roster.own().to_owned()));
+        if !self.escrow.is_device {
+            members.push(self.roster.own().to_owned());
+        }
         let Some(taker) = self.taker(&members, now) else { return false };
         self.draw(now, &|json, most| json.close_deliveries(&taker, stable, most))
     }
@@ -47,7 +56,10 @@ impl Machine {
     fn taker(&mut self, members: &[String], now: Now) -> Option<Taker> {
         // A part of a state can have a delivery without its shares.
         let is_ready = !self.state.has_old_fragment() && self.may_repair() && !self.needs_listing();
-        is_ready.then(|| self.begin_write(now).ok())??;
+        if !is_ready {
+            return None;
+        }
+        self.begin_write(now).ok()?;
         Some(Taker::new(self.state.replica()?, self.roster.own(), members))
     }
 
@@ -57,7 +69,9 @@ impl Machine {
         while most > 0 && self.state.doc_mut().stage_json(&|json| change(json, most)) {
             if matches!(self.finish_write(Vec::new(), now), Ok(Some(_))) {
                 let end = self.state.log().end();
-                self.disk.iter_mut().for_each(|disk| disk.await_durable(end));
+                if let Some(disk) = &mut self.disk {
+                    disk.await_durable(end);
+                }
                 return true;
             }
             // The paths are long.

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use crdt_core::clock::CausalContext;
 
 use crate::proto::machine::Machine;
-use crate::proto::peer::Peer;
 use crate::proto::peer_id::PeerId;
 use crate::proto::time::Now;
 use crate::proto::token::Token;
@@ -38,11 +37,8 @@ impl Machine {
     ///
     /// No program may use the document during the attempt. Call [`stay`](Self::stay) if the document stays after all.
     pub(crate) fn deliver_to(&mut self, handover: &mut Handover, holders: &[String], now: Now) -> bool {
-        let find = |name: &String| {
-            let is_holder = |peer: &Peer| peer.is_live() && peer.is_member() && peer.name == *name;
-            self.peers.iter().find(|(_, peer)| is_holder(peer)).map(|(id, _)| *id)
-        };
-        let Some(ids) = holders.iter().map(find).collect::<Option<Vec<_>>>() else { return false };
+        let ids: Option<Vec<PeerId>> = holders.iter().map(|name| self.live_member_named(name)).collect();
+        let Some(ids) = ids else { return false };
         if self.peers.values().any(|peer| !peer.is_member()) {
             handover.token = None;
             return false;
@@ -57,12 +53,21 @@ impl Machine {
                 return false;
             }
             // A holder can have sent rights before it got the announcement.
-            if handover.token.is_none() && !self.catch_up(None, &mut handover.asked) || self.holds_rights() {
+            if handover.token.is_none() && !self.catch_up(None, &mut handover.asked) {
+                return false;
+            }
+            if self.holds_rights() {
                 return false;
             }
         }
         let token = self.store_handover(handover, now);
         ids.into_iter().all(|id| self.has_stored(id, token.updates()) == Some(true))
+    }
+
+    /// Returns the first live connection to the member with this name.
+    fn live_member_named(&self, name: &str) -> Option<PeerId> {
+        let mut members = self.peers.iter().filter(|(_, peer)| peer.is_live() && peer.is_member());
+        members.find(|(_, peer)| peer.name == name).map(|(id, _)| *id)
     }
 
     /// Asks all stores for the updates up to the last one of this start, and returns these.
@@ -82,7 +87,8 @@ impl Machine {
 
     /// Returns the facts from which the host decides whom the agreements of this document need.
     pub(crate) fn needs(&self, departed: &[String]) -> Needs {
-        let (excused, restored) = (self.roster.excused.clone(), self.roster.restored().cloned().collect());
+        let excused = self.roster.excused.clone();
+        let restored = self.roster.restored().cloned().collect();
         let departed = departed.iter().filter(|name| self.roster.has(name)).cloned().collect();
         Needs { keepers: self.needs_keepers(), excused, restored, departed }
     }
@@ -98,10 +104,12 @@ impl Machine {
     }
 
     fn has_written_since(&self, token: &Token) -> bool {
-        let last = |updates: &CausalContext| {
-            let (_, numbers) = updates.iter().find(|(id, _)| Some(*id) == self.state.replica())?;
-            numbers.iter().last()
-        };
-        last(self.vector()) != last(token.updates())
+        self.last_own_range(self.vector()) != self.last_own_range(token.updates())
+    }
+
+    /// Returns the last range of this start's update numbers in `updates`.
+    fn last_own_range(&self, updates: &CausalContext) -> Option<(u64, u64)> {
+        let (_, numbers) = updates.iter().find(|(id, _)| Some(*id) == self.state.replica())?;
+        numbers.iter().last()
     }
 }

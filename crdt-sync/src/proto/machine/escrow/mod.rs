@@ -86,7 +86,8 @@ impl Machine {
     /// Returns the units that an edit lacks, if this node can ask for them.
     pub(super) fn units_elsewhere(&self, drawn: &[Drawn]) -> Option<u64> {
         let lacking = drawn.iter().map(|(_, lacking)| *lacking).filter(|lacking| *lacking != TRANSFER);
-        lacking.max().filter(|units| *units > 0 && self.moves_rights())
+        let units = lacking.max()?;
+        (units > 0 && self.moves_rights()).then_some(units)
     }
 
     /// Returns whether rights, or their takeover, would end with this machine.

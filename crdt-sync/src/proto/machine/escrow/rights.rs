@@ -40,10 +40,11 @@ impl Machine {
     }
 
     pub(crate) fn has_left(&self) -> bool {
-        let unnamed = |peer: &Peer| peer.is_live() && peer.share.agreed && peer.share.writer.is_none();
-        self.escrow.leaving != Some(Leaving::ToAnybody)
-            || !self.peers.values().any(unnamed)
-            || !self.holds_rights()
+        if self.escrow.leaving != Some(Leaving::ToAnybody) {
+            return true;
+        }
+        let mut agreed = self.peers.values().filter(|peer| peer.is_live() && peer.share.agreed);
+        agreed.all(|peer| peer.share.writer.is_some()) || !self.holds_rights()
     }
 
     /// Gives all rights to a peer, because this host forgets the document. Returns `false` if no other host has it.
@@ -101,9 +102,12 @@ impl Machine {
 
     /// Tells peers the replica id of this start, and whether the node is leaving.
     pub(in crate::proto::machine) fn announce(&mut self) {
-        let takes_rights = self.takes_rights();
-        let agreed = self.peers.values_mut().filter(|peer| peer.share.agreed && takes_rights);
-        agreed.for_each(|peer| peer.queue.add(Message::Writer));
+        if !self.takes_rights() {
+            return;
+        }
+        for peer in self.peers.values_mut().filter(|peer| peer.share.agreed) {
+            peer.queue.add(Message::Writer);
+        }
     }
 
     /// Records the replica id under which a peer writes.
@@ -114,7 +118,8 @@ impl Machine {
     ) -> Result<(), PeerError> {
         let peer = self.peers.get_mut(&id).filter(|peer| peer.share.agreed);
         let peer = peer.ok_or(PeerError::Unexpected { frame: "writer" })?;
-        (peer.share.writer, peer.share.leaving) = (Some(writer), leaving);
+        peer.share.writer = Some(writer);
+        peer.share.leaving = leaving;
         // A handover can take several attempts. The peer would hand back a share in each.
         peer.share.is_withheld |= leaving;
         peer.share.brings_earlier = true;
@@ -164,8 +169,11 @@ impl Machine {
         drawn.sort_unstable();
         self.note_shortage(&mut drawn, now);
         let longest = self.longest_place();
-        let drawn = drawn.into_iter().filter(|(place, _)| place.len() <= longest);
-        drawn.for_each(|(place, lacking)| self.escrow.drew(place, lacking));
+        for (place, lacking) in drawn {
+            if place.len() <= longest {
+                self.escrow.drew(place, lacking);
+            }
+        }
         self.ask_for_rights(now);
     }
 
@@ -182,25 +190,33 @@ impl Machine {
 
     /// Checks the counters whose turn it is, and requests rights if they run low.
     pub(super) fn ask_for_rights(&mut self, now: Now) {
-        let (batch, pause) = (self.config.rights_batch, self.config.rights_pause);
-        let looked = self.escrow.look(batch, now.mono, pause);
+        let pause = self.config.rights_pause;
+        let looked = self.escrow.look(self.config.rights_batch, now.mono, pause);
         let short = looked.iter().filter(|looked| looked.lacking(u128::MAX) > 0);
         if !self.has_running_clone() {
             self.inherit_at(short.map(|looked| &looked.place[..]).collect(), now);
         }
-        let Some(own) = self.state.replica().filter(|_| !looked.is_empty()) else { return };
-        let (places, holders) = (looked.iter().map(|looked| &looked.place[..]).collect(), self.holders());
+        if looked.is_empty() {
+            return;
+        }
+        let Some(own) = self.state.replica() else { return };
+        let places = looked.iter().map(|looked| &looked.place[..]).collect();
+        let holders = self.holders();
         let may_visit = self.config.few_links && looked.iter().any(|looked| looked.lacking(0) > 0);
         let unlinked = if may_visit { self.unlinked_members(&holders) } else { Vec::new() };
-        let (mut asked, mut awaits_release, mut lacks_peers) = (Vec::new(), None, false);
+        let mut asked = Vec::new();
+        let mut awaits_release = None;
+        let mut lacks_peers = false;
         // This edit only reads the rights.
         let _ = self.edit_rights(places, now, &mut |at, rights| {
             let held = held(&rights.holders(), own);
             let lacking = looked[at].lacking(held);
-            awaits_release = awaits_release.max((rights.held_back() > 0).then_some(lacking > 0));
+            if rights.held_back() > 0 {
+                awaits_release = awaits_release.max(Some(lacking > 0));
+            }
             lacks_peers |= lacking > 0 && !can_cover(rights, lacking, &holders);
             let far = members_to_visit(rights, lacking, &holders, &unlinked);
-            asked.push((at, (held, lacking), peers_to_ask(rights, (own, lacking), &holders), far));
+            asked.push((at, (held, lacking), peers_to_ask(rights, own, lacking, &holders), far));
         });
         if let Some(is_awaited) = awaits_release {
             self.hasten_release(is_awaited, now);
@@ -267,7 +283,8 @@ impl Machine {
         let allowed = self.longest_place();
         for (_, place) in &wants {
             if place.len() > allowed {
-                let (found, allowed) = (place.len() as u64, allowed as u64);
+                let found = place.len() as u64;
+                let allowed = allowed as u64;
                 return Err(PeerError::LimitExceeded { limit: "max_update_bytes", found, allowed });
             }
             let checked = self.state.doc().check_place(place, &self.config.update_limits());
@@ -284,9 +301,13 @@ impl Machine {
     /// If two nodes lack the same rights and ask each other, the one with the lower id gets them. Otherwise
     /// they would swap them forever.
     pub(super) fn give_rights(&mut self, now: Now) {
-        let (most, room) = (self.config.rights_batch, self.transfer_room());
+        let most = self.config.rights_batch;
+        let room = self.transfer_room();
         let served = self.escrow.serve((most, room), now.mono, self.config.rights_pause);
-        let Some(own) = self.state.replica().filter(|_| !served.is_empty()) else { return };
+        if served.is_empty() {
+            return;
+        }
+        let Some(own) = self.state.replica() else { return };
         let named = served.into_iter().filter_map(|(peer, levels, place)| {
             let to = self.peers.get(&peer).filter(|peer| peer.is_live())?.share.writer?;
             let keeps = own < to && self.escrow.is_lacking(&place, now.mono);
@@ -295,7 +316,8 @@ impl Machine {
         let named: Vec<(ReplicaId, Levels, CounterPath)> = named.collect();
         let places = named.iter().map(|(_, _, place)| &place[..]).collect();
         self.transfer(places, now, &mut |at, rights| {
-            let ((to, levels, _), holders) = (&named[at], rights.holders());
+            let (to, levels, _) = &named[at];
+            let holders = rights.holders();
             rights.give(*to, gift(held(&holders, own), held(&holders, *to), *levels).into());
         });
     }
@@ -303,13 +325,18 @@ impl Machine {
     /// Hands over all rights to the peer with the oldest connection that is not leaving.
     fn hand_over_rights(&mut self, now: Now) {
         self.escrow.grown = false;
-        let may_take = |id: &PeerId| {
-            self.escrow.leaving == Some(Leaving::ToAnybody)
-                || self.peers.get(id).is_some_and(|peer| self.takes_share(peer))
-        };
-        let heir = self.holders().into_iter().filter(|(_, id)| may_take(id)).min_by_key(|(_, peer)| *peer);
-        let (Some((heir, _)), Some(own)) = (heir, self.state.replica()) else { return };
-        self.give_each(own, now, &mut |rights| _ = rights.give(heir, u128::MAX));
+        let takers = self.holders().into_iter().filter(|(_, peer)| self.may_take_handover(*peer));
+        let Some((heir, _)) = takers.min_by_key(|(_, peer)| *peer) else { return };
+        let Some(own) = self.state.replica() else { return };
+        self.give_each(own, now, &mut |rights| {
+            rights.give(heir, u128::MAX);
+        });
+    }
+
+    /// Returns whether a peer may get the rights of this node, which is leaving.
+    fn may_take_handover(&self, id: PeerId) -> bool {
+        self.escrow.leaving == Some(Leaving::ToAnybody)
+            || self.peers.get(&id).is_some_and(|peer| self.takes_share(peer))
     }
 
     /// Calls `give` for each counter for which this start has rights.
@@ -323,7 +350,8 @@ impl Machine {
 
     /// Returns the counters for which one of these ids has rights that can move, sorted.
     pub(super) fn places_of(&self, ids: &[ReplicaId]) -> Vec<CounterPath> {
-        let (doc, longest) = (self.state.doc(), self.longest_place());
+        let doc = self.state.doc();
+        let longest = self.longest_place();
         let mut places: Vec<CounterPath> = ids.iter().flat_map(|id| doc.rights_of(*id)).collect();
         places.retain(|place| place.len() <= longest);
         places.sort_unstable();
@@ -333,7 +361,8 @@ impl Machine {
 
     /// Returns the rights of these sorted ids together, over all counters.
     pub(super) fn rights_together(&mut self, ids: &[ReplicaId], now: Now) -> u128 {
-        let (places, mut sum) = (self.places_of(ids), 0u128);
+        let places = self.places_of(ids);
+        let mut sum = 0u128;
         self.read_rights(&places, now, &mut |_, rights| sum = sum.saturating_add(rights.together(ids)));
         sum
     }
@@ -358,7 +387,6 @@ impl Machine {
         let pause = if has_clones { self.pause_beside_clones() } else { LATE_PAUSE };
         let Some(inherited) = &mut self.escrow.inherited else { return };
         // On a slow link, the updates that a peer had at its hello take any time.
-        let is_catching_up = |peer: &Peer| peer.is_member() && peer.share.brings_earlier;
         if has_clones || inherited.awaits_release || self.peers.values().any(is_catching_up) {
             for peer in self.peers.values_mut().filter(|peer| peer.share.brings_earlier) {
                 peer.share.brings_earlier = peer.holdings.beyond(self.state.held()) > 0;
@@ -380,7 +408,10 @@ impl Machine {
         let end = self.state.log().end();
         let may_return =
             self.escrow.inherited.is_some() || self.escrow.lists_later || !self.escrow.retirements.is_empty();
-        if let Some(disk) = self.disk.as_mut().filter(|_| may_return) {
+        if !may_return {
+            return;
+        }
+        if let Some(disk) = &mut self.disk {
             disk.await_durable(end);
         }
     }
@@ -390,11 +421,15 @@ impl Machine {
         let mut updates = Vec::new();
         while !left.is_empty() {
             let mut room = self.transfer_room();
-            let fits = |place: &&CounterPath| {
+            let mut count = 0;
+            for place in left {
                 room = room.saturating_sub(transfer_bytes(place.len()));
-                room > 0
-            };
-            let (fitting, rest) = left.split_at(left.iter().take_while(fits).count().max(1));
+                if room == 0 {
+                    break;
+                }
+                count += 1;
+            }
+            let (fitting, rest) = left.split_at(count.max(1));
             updates.push(fitting);
             left = rest;
         }
@@ -432,10 +467,16 @@ impl Machine {
 /// Edits the rights of one of several counters, given by its index.
 type EachRights<'a> = &'a mut dyn FnMut(usize, &dyn Rights);
 
+/// Returns whether a member may still send updates that it had at its hello.
+fn is_catching_up(peer: &Peer) -> bool {
+    peer.is_member() && peer.share.brings_earlier
+}
+
 /// Returns which peers to ask for rights of a counter. This node, `own`, lacks this many.
 fn peers_to_ask(
     rights: &dyn Rights,
-    (own, lacking): (ReplicaId, u64),
+    own: ReplicaId,
+    lacking: u64,
     peers: &BTreeMap<ReplicaId, PeerId>,
 ) -> Vec<(PeerId, Levels)> {
     let holders = rights.holders();
@@ -487,7 +528,8 @@ impl Machine {
     pub(super) fn gain_rights(&mut self, now: Now) {
         let has_rights = self.state.doc().gains_rights() && self.takes_rights();
         self.escrow.may_be_uneven = has_rights;
-        if !std::mem::replace(&mut self.escrow.has_gained, has_rights) && has_rights {
+        let had_rights = std::mem::replace(&mut self.escrow.has_gained, has_rights);
+        if has_rights && !had_rights {
             self.ready_writer(now);
             self.list_ids();
             self.announce();

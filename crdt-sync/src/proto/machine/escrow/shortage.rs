@@ -16,22 +16,28 @@ impl Machine {
     ///
     /// A stock with several counters reports its whole shortage at each. This divides it by the rights of the peers.
     pub(super) fn note_shortage(&mut self, drawn: &mut [Drawn], now: Now) {
-        let mut short: Vec<&mut Drawn> = drawn.iter_mut().filter(|(_, lacking)| *lacking > 0).collect();
+        let short: Vec<&mut Drawn> = drawn.iter_mut().filter(|(_, lacking)| *lacking > 0).collect();
         let Some(lacking) = short.iter().map(|(_, lacking)| *lacking).max() else { return };
         let places: Vec<_> = short.iter().map(|(place, _)| place.clone()).collect();
-        if places.len() > 1 && self.may_have_stock() && short.iter().all(|it| it.1 == lacking) {
-            let (peers, mut parts, mut rest) = (self.holders(), vec![0; places.len()], lacking);
+        let may_be_one_stock = places.len() > 1 && self.may_have_stock();
+        if may_be_one_stock && short.iter().all(|(_, reported)| *reported == lacking) {
+            let peers = self.holders();
+            let mut parts = vec![0; places.len()];
+            let mut rest = lacking;
             self.read_rights(&places, now, &mut |at, rights| {
                 let holders = rights.holders();
-                parts[at] = clamped(peers.keys().map(|id| held(&holders, *id)).fold(0, u128::saturating_add))
-                    .min(rest);
+                let supply = peers.keys().map(|id| held(&holders, *id)).fold(0, u128::saturating_add);
+                parts[at] = clamped(supply).min(rest);
                 rest -= parts[at];
             });
             if rest == 0 {
-                short.iter_mut().zip(parts).for_each(|(drawn, part)| drawn.1 = part);
+                for ((_, reported), part) in short.into_iter().zip(parts) {
+                    *reported = part;
+                }
             }
         }
-        let (number, mark) = (self.refusals() + 1, self.progress_mark());
+        let number = self.refusals() + 1;
+        let mark = self.progress_mark();
         self.escrow.shortage = Some(Box::new(Shortage { number, mark, places, lacking }));
     }
 
@@ -47,26 +53,31 @@ impl Machine {
         else {
             return false;
         };
-        let is_typed =
-            |name: &&str| !self.peers.values().any(|peer| peer.name == *name && peer.capabilities.is_untyped);
-        let takers: Vec<_> =
-            members.iter().map(String::as_str).filter(is_typed).chain([self.roster.own()]).collect();
+        let typed = members.iter().map(String::as_str).filter(|name| !self.has_untyped_peer(name));
+        let takers: Vec<_> = typed.chain([self.roster.own()]).collect();
         let is_outdated = mark != self.progress_mark() || refusals.is_some_and(|before| number != before + 1);
         if is_outdated || takers.into_iter().any(|name| self.awaits_share_of(name)) {
             return false;
         }
-        let ids_of = |name: &String| {
-            let peers = self.peers.values().filter(|peer| peer.name == *name);
-            let ids: BTreeSet<_> =
-                peers.filter_map(|peer| peer.share.writer).chain(self.roster.ids_of(name)).collect();
-            Vec::from_iter(ids)
-        };
         let earlier = self.escrow.inherited.iter().map(|inherited| inherited.of.clone());
-        let owners: Vec<Vec<ReplicaId>> = members.iter().map(ids_of).chain(earlier).collect();
+        let owners: Vec<Vec<ReplicaId>> =
+            members.iter().map(|name| self.ids_of_member(name)).chain(earlier).collect();
         let mut theirs = 0;
         self.read_rights(&places, now, &mut |_, rights| {
             theirs = owners.iter().map(|ids| rights.together(ids)).fold(theirs, u128::saturating_add);
         });
         theirs < lacking.into()
+    }
+
+    fn has_untyped_peer(&self, name: &str) -> bool {
+        self.peers.values().any(|peer| peer.name == name && peer.capabilities.is_untyped)
+    }
+
+    /// Returns the replica ids of a member from its connections and from the roster, sorted.
+    fn ids_of_member(&self, name: &str) -> Vec<ReplicaId> {
+        let peers = self.peers.values().filter(|peer| peer.name == name);
+        let ids: BTreeSet<_> =
+            peers.filter_map(|peer| peer.share.writer).chain(self.roster.ids_of(name)).collect();
+        Vec::from_iter(ids)
     }
 }

@@ -246,7 +246,9 @@ impl Escrow {
     pub(super) fn look_again(&mut self) {
         let waiting = self.lacking.keys().filter(|place| !self.drawn.contains_key(*place));
         let waiting: Vec<CounterPath> = waiting.cloned().collect();
-        waiting.into_iter().for_each(|place| self.queue(place, 0));
+        for place in waiting {
+            self.queue(place, 0);
+        }
     }
 
     fn queue(&mut self, place: CounterPath, lacking: u64) {
@@ -267,12 +269,13 @@ impl Escrow {
         let mut turns: Vec<_> = turns.collect();
         turns.sort_unstable();
         let chosen: Vec<CounterPath> = turns.into_iter().take(most).map(|(_, place)| place.clone()).collect();
-        let taken = chosen.into_iter().filter_map(|place| {
-            let Drawn { lacking, .. } = self.drawn.remove(&place)?;
+        let mut looked = Vec::new();
+        for place in chosen {
+            let Some(Drawn { lacking, .. }) = self.drawn.remove(&place) else { continue };
             let needed = self.lacking.get(&place).map_or(0, |lack| lack.needed);
-            Some(Looked { place, lacking, needed })
-        });
-        taken.collect()
+            looked.push(Looked { place, lacking, needed });
+        }
+        looked
     }
 
     /// Notes that this node lacks rights at a counter until it has `needed`. If the table is full, it drops
@@ -343,11 +346,14 @@ impl Escrow {
         while let Some(peer) = self.next_served() {
             let Some(requests) = self.requests.get_mut(&peer) else { break };
             let size = requests.front().map_or(0, |(_, place)| transfer_bytes(place.len()));
-            if served.len() >= most || size > left && !served.is_empty() {
+            let has_room = size <= left || served.is_empty();
+            if served.len() >= most || !has_room {
                 break;
             }
             left = left.saturating_sub(size);
-            served.extend(requests.pop_front().map(|(levels, place)| (peer, levels, place)));
+            if let Some((levels, place)) = requests.pop_front() {
+                served.push((peer, levels, place));
+            }
             if requests.is_empty() {
                 self.requests.remove(&peer);
             }
@@ -359,15 +365,18 @@ impl Escrow {
     /// Returns the next peer to serve. Each turn is a single counter, so a long request does not delay a
     /// short one.
     fn next_served(&self) -> Option<PeerId> {
-        let after = |last: &PeerId| self.requests.keys().find(|peer| *peer > last);
-        self.served.as_ref().and_then(after).or_else(|| self.requests.keys().next()).copied()
+        let after_last = self.served.and_then(|last| self.requests.keys().find(|peer| **peer > last));
+        after_last.or_else(|| self.requests.keys().next()).copied()
     }
 
     /// Returns when there is something to check or to give.
     pub(in crate::proto::machine) fn due(&self) -> Option<Duration> {
         let ask = (!self.drawn.is_empty()).then_some(self.ask_at);
         let give = (!self.requests.is_empty()).then_some(self.give_at);
-        let late = self.inherited.as_ref().filter(|_| self.grown).and_then(|inherited| inherited.late_due());
+        let late = match &self.inherited {
+            Some(inherited) if self.grown => inherited.late_due(),
+            _ => None,
+        };
         let share = self.may_be_uneven.then_some(self.share_at);
         ask.into_iter().chain(give).chain(late).chain(share).min()
     }

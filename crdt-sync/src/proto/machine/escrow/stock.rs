@@ -66,28 +66,36 @@ impl Machine {
             takers.into_iter().filter_map(|peer| Some((peer.share.writer?, peer))).collect();
         let has_no_vector = ids.values().any(|peer| peer.vector_follows());
         // A missing update can be the takeover of a new start, or a share. Its arrival causes the next look.
-        let has_more =
-            |peer: &&Peer| peer.holdings.beyond(self.state.held()) > 0 || self.awaits_share_of(&peer.name);
-        let is_behind = self.state.has_old_fragment() || ids.values().any(has_more);
+        let is_behind = self.state.has_old_fragment() || ids.values().any(|peer| self.awaits_update_of(peer));
         let ids: Vec<ReplicaId> = ids.into_keys().collect();
         self.escrow.may_be_uneven = has_no_vector;
-        if has_no_vector || is_behind || ids.is_empty() || self.escrow.is_leaving() || self.is_contested() {
+        if has_no_vector || is_behind {
+            return;
+        }
+        if ids.is_empty() || self.escrow.is_leaving() || self.is_contested() {
             return;
         }
         let (places, gifts) = self.gifts(&ids, now);
         let mut gifts = &gifts[..];
         for fitting in self.in_updates(&places) {
             self.transfer(fitting.iter().map(|place| &place[..]).collect(), now, &mut |at, rights| {
-                rights.give(gifts[at].0, gifts[at].1);
+                let (receiver, amount) = gifts[at];
+                rights.give(receiver, amount);
             });
             gifts = &gifts[fitting.len()..];
         }
     }
 
+    /// Returns whether a peer has updates that this node lacks, or may still take a share of a delivery.
+    fn awaits_update_of(&self, peer: &Peer) -> bool {
+        peer.holdings.beyond(self.state.held()) > 0 || self.awaits_share_of(&peer.name)
+    }
+
     /// Returns the transfers that make the shares of these replicas even: the stock of each, its receiver and its amount.
     fn gifts(&mut self, takers: &[ReplicaId], now: Now) -> (Vec<CounterPath>, Vec<(ReplicaId, u128)>) {
         let Some(own) = self.state.replica() else { return Default::default() };
-        let (places, mut found) = (self.places_of(&[own]), Vec::new());
+        let places = self.places_of(&[own]);
+        let mut found = Vec::new();
         self.read_rights(&places, now, &mut |at, rights| {
             let holders = rights.holders();
             let theirs: Vec<u128> = takers.iter().map(|id| held(&holders, *id)).collect();
@@ -119,13 +127,11 @@ impl Machine {
             return true;
         }
         if self.holds_rights() {
-            let has_answered = |name: &str| {
-                let is_known = |peer: &Peer| peer.share.writer.is_some() || !peer.share.agreed;
-                self.peers.values().any(|peer| peer.is_live() && peer.name == name && is_known(peer))
-            };
+            if !linked.iter().all(|name| self.has_answered_on_stock(name)) {
+                return false;
+            }
             // Beside a taker, only the units of a keyed delivery are left. They follow after their release.
-            let takes = |peer: &Peer| self.takes_share(peer) && peer.share.writer.is_some();
-            return linked.iter().all(|name| has_answered(name)) && !self.peers.values().any(takes);
+            return !self.peers.values().any(|peer| self.takes_share(peer) && peer.share.writer.is_some());
         }
         // A peer can have sent units before it got the announcement.
         let may_answer = |peer: &Peer| !peer.share.is_withheld || linked.contains(&peer.name);
@@ -136,9 +142,15 @@ impl Machine {
         self.replicas_covering(token) > 0 || !self.peers.values().any(Peer::is_member)
     }
 
+    /// Returns whether a live peer with this name has sent its replica id, or exchanges no rights.
+    fn has_answered_on_stock(&self, name: &str) -> bool {
+        let mut peers = self.peers.values().filter(|peer| peer.is_live() && peer.name == name);
+        peers.any(|peer| peer.share.writer.is_some() || !peer.share.agreed)
+    }
+
     /// Returns the units of all stocks that this start may sell.
     pub(crate) fn own_units(&mut self, now: Now) -> u64 {
-        let own = self.state.replica().filter(|_| self.may_have_stock());
+        let own = if self.may_have_stock() { self.state.replica() } else { None };
         clamped(self.rights_together(own.as_slice(), now))
     }
 }

@@ -40,12 +40,18 @@ impl Machine {
         }
         // A peer closes a silent substream after a second, so slower looks can miss one peer each time.
         self.check_stability_within(if self.escrow.stranded.is_moving() { NEXT } else { RETRY }, now);
+        if self.escrow.stranded.is_moving() {
+            return None;
+        }
         // Held units can be stranded after their release.
-        let has_ended = !self.escrow.stranded.is_moving()
-            && !self.state.doc().json().is_some_and(|json| json.has_held_units())
-            && !self.state.has_old_fragment()
-            && (self.escrow.stranded.moved == 0 || self.is_stored());
-        has_ended.then(|| std::mem::take(&mut self.escrow.stranded.moved))
+        let has_held_units = self.state.doc().json().is_some_and(|json| json.has_held_units());
+        if has_held_units || self.state.has_old_fragment() {
+            return None;
+        }
+        if self.escrow.stranded.moved > 0 && !self.is_stored() {
+            return None;
+        }
+        Some(std::mem::take(&mut self.escrow.stranded.moved))
     }
 
     /// Returns the members that a takeover waits for.
@@ -74,7 +80,8 @@ impl Machine {
             return;
         }
         let mut earlier = std::mem::take(&mut self.escrow.stranded.transfer_ids);
-        let (mut sum, mut work) = (0u128, 0usize);
+        let mut sum = 0u128;
+        let mut work = 0usize;
         for (name, ids) in self.stranded_ids() {
             let rights = self.rights_together(&ids, now);
             sum = sum.saturating_add(rights);
@@ -82,14 +89,18 @@ impl Machine {
             if rights == 0 {
                 continue;
             }
-            let is_asked = is_asked || self.escrow.stranded.is_reclaimed && name == self.roster.own();
-            let transfer_id =
-                earlier.remove(&name).or_else(|| is_asked.then(|| self.list_transfer_id(&name))?);
-            self.escrow.stranded.transfer_ids.extend(transfer_id.map(|id| (name, id)));
+            let is_reclaimed = self.escrow.stranded.is_reclaimed && name == self.roster.own();
+            let mut transfer_id = earlier.remove(&name);
+            if transfer_id.is_none() && (is_asked || is_reclaimed) {
+                transfer_id = self.list_transfer_id(&name);
+            }
+            if let Some(transfer_id) = transfer_id {
+                self.escrow.stranded.transfer_ids.insert(name, transfer_id);
+            }
         }
         let pause = PAUSE_EACH.saturating_mul(u32::try_from(work).unwrap_or(u32::MAX));
-        (self.escrow.stranded.rights, self.escrow.stranded.count_at) =
-            (clamped(sum), now.mono.saturating_add(pause));
+        self.escrow.stranded.rights = clamped(sum);
+        self.escrow.stranded.count_at = now.mono.saturating_add(pause);
     }
 
     /// Adds a new id to those of a member, so that their sum is zero after the takeover. Returns `None` if there is no room.
@@ -103,7 +114,10 @@ impl Machine {
     /// Moves the stranded rights to this start. Call it after an agreement: this node then has all their sales that any
     /// member has.
     pub(super) fn take_over_stranded(&mut self, now: Now) {
-        if !self.escrow.stranded.is_moving() || self.disk.is_some() && !self.roster.is_saved() {
+        if !self.escrow.stranded.is_moving() {
+            return;
+        }
+        if self.disk.is_some() && !self.roster.is_saved() {
             return;
         }
         if std::mem::take(&mut self.escrow.stranded.ends_clones) {
@@ -132,19 +146,22 @@ impl Machine {
         if self.content != Content::Readable || !self.state.doc().has_rights() || self.is_contested() {
             return Vec::new();
         }
-        let listed = self.escrow.inherited.as_ref().map_or(&[][..], |inherited| &inherited.of);
-        let is_listed = |id: &ReplicaId| {
-            Some(*id) == self.state.replica()
-                || listed.binary_search(id).is_ok()
-                || self.roster.clones.ended.contains(id)
-        };
         let own = self.roster.own();
-        let mut all = vec![(own.to_owned(), self.roster.own_ids().filter(|id| !is_listed(id)).collect())];
+        let unlisted = self.roster.own_ids().filter(|id| !self.is_listed_start(*id));
+        let mut all = vec![(own.to_owned(), unlisted.collect())];
         // Two keepers would take the same rights.
         if self.roster.others().all(|name| name > own) {
             let former = self.roster.excused.iter().filter(|name| !self.roster.is_retired(name));
             all.extend(former.map(|name| (name.clone(), self.roster.ids_of(name).collect())));
         }
         all
+    }
+
+    /// Returns whether an id belongs to this start, or to a start whose rights this one takes over by itself.
+    fn is_listed_start(&self, id: ReplicaId) -> bool {
+        let listed = self.escrow.inherited.as_ref().map_or(&[][..], |inherited| &inherited.of);
+        Some(id) == self.state.replica()
+            || listed.binary_search(&id).is_ok()
+            || self.roster.clones.ended.contains(&id)
     }
 }

@@ -68,7 +68,8 @@ impl Machine {
         if has_none || self.begin_write(now).is_err() {
             return;
         }
-        let (Some(own), Some(inherited)) = (self.state.replica(), &mut self.escrow.inherited) else { return };
+        let Some(own) = self.state.replica() else { return };
+        let Some(inherited) = &mut self.escrow.inherited else { return };
         let (doc, _) = self.state.writing();
         let InheritedRights { of, transfer_id, awaits_release, .. } = &mut **inherited;
         // A store from a backup can list starts whose rights a start that it does not list has taken over.
@@ -135,9 +136,8 @@ impl Machine {
                 self.rng.fill_bytes(&mut transfer_id);
                 let transfer_id = ReplicaId::from_bytes(transfer_id);
                 self.roster.add_transfer_id(&name, transfer_id, &self.config);
-                self.escrow
-                    .retirements
-                    .insert(name, RetiredRights { transfer_id: Replica::new(transfer_id), moved: None });
+                let retired_rights = RetiredRights { transfer_id: Replica::new(transfer_id), moved: None };
+                self.escrow.retirements.insert(name, retired_rights);
             }
         }
     }
@@ -178,11 +178,15 @@ impl Machine {
         for (name, _) in self.roster.retirements() {
             let moved =
                 self.escrow.retirements.get(&name).and_then(|retired_rights| retired_rights.moved.as_ref());
-            let is_stored = |moved| self.disk.as_ref().is_none_or(|disk| disk.holds(moved));
-            if !has_rights || moved.is_some_and(is_stored) {
+            if !has_rights || moved.is_some_and(|moved| self.has_stored_takeover(moved)) {
                 self.escrow.retirements.remove(&name);
                 self.roster.settle(&name, &self.config);
             }
         }
+    }
+
+    /// Returns whether the store has the updates that moved rights. A node without a store has nothing to wait for.
+    fn has_stored_takeover(&self, moved: &CausalContext) -> bool {
+        self.disk.as_ref().is_none_or(|disk| disk.holds(moved))
     }
 }
