@@ -103,7 +103,7 @@ impl StrandedRights {
     }
 }
 
-/// The rights of a retired member. `bridge` moves them, as in a [`InheritedRights`].
+/// The rights of a retired member. `transfer_id` moves them, as in [`InheritedRights`].
 #[derive(Debug)]
 pub(super) struct RetiredRights {
     pub(super) transfer_id: Replica,
@@ -113,11 +113,11 @@ pub(super) struct RetiredRights {
 
 /// The rights of earlier starts from the same store. This start takes them over.
 ///
-/// `bridge` is a writer with an id of its own, which moves these rights. Its balance is negative. The sum
+/// `transfer_id` is a writer with an id of its own, which moves these rights. Its balance is negative. The sum
 /// over all ids in `of` is then zero, and the next start counts nothing twice.
 #[derive(Debug)]
 pub(in crate::proto::machine) struct InheritedRights {
-    /// The ids of earlier starts, and the ids of all bridges, including this one. Sorted.
+    /// The ids of earlier starts, and all transfer ids, including this one. Sorted.
     pub(super) of: Vec<ReplicaId>,
     pub(super) transfer_id: Replica,
     /// Whether an operator has said that no other copy of the store runs.

@@ -119,7 +119,7 @@ impl Machine {
     /// Moves the rights of retired members to this node. Call it after an agreement, because then no member has
     /// unknown updates of a retired one.
     ///
-    /// The first agreement only puts the bridge on the roster. So every member that sees a transfer of the bridge
+    /// The first agreement only puts the transfer id on the roster. So every member that sees a transfer of that id
     /// knows that it belongs to the retired member, and no later heir takes the rights again.
     pub(super) fn take_over_all_retired(&mut self, now: Now) {
         if self.disk.is_some() && !self.roster.is_saved() {
