@@ -11,6 +11,7 @@ mod shortage;
 mod state;
 mod stock;
 mod stranded;
+mod takeover;
 
 use self::rights::TRANSFER;
 pub(super) use self::state::{Escrow, InheritedRights};
@@ -28,7 +29,7 @@ impl Machine {
 
     /// The roster of a peer can show that another start runs from a clone of this store.
     pub(super) fn escrow_after_roster(&mut self, peer: PeerId, now: Now) {
-        self.notice_clones();
+        self.forget_harmless_clones();
         self.accepted_by(peer, now);
     }
 
@@ -85,7 +86,8 @@ impl Machine {
     /// Returns the units that an edit lacks, if this node can ask for them.
     pub(super) fn units_elsewhere(&self, drawn: &[Drawn]) -> Option<u64> {
         let lacking = drawn.iter().map(|(_, lacking)| *lacking).filter(|lacking| *lacking != TRANSFER);
-        lacking.max().filter(|units| *units > 0 && self.moves_rights())
+        let units = lacking.max()?;
+        (units > 0 && self.moves_rights()).then_some(units)
     }
 
     /// Returns whether rights, or their takeover, would end with this machine.
@@ -96,7 +98,7 @@ impl Machine {
 
     /// Returns whether another process may run from a copy of this store.
     pub(super) fn is_store_cloned(&self) -> bool {
-        self.is_cloned() || self.escrow.is_double
+        self.has_running_clone() || self.escrow.is_double
     }
 
     /// Returns whether the store lists the starts of this document, for the sake of its rights.
