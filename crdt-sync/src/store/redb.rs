@@ -414,7 +414,8 @@ impl Store for RedbStore {
     }
 
     fn check_presence(&mut self) -> Result<(), StoreError> {
-        if self.file.is_lost() {
+        // A failed commit has closed the database of a lost file. Only opening it shows whether the file is back.
+        if self.file.is_lost() && (self.reopen().is_err() || self.file.is_lost()) {
             return Err(self.error(StoreFault::Replaced));
         }
         Ok(())

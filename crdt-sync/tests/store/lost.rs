@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use crdt_core::GCounter;
 use crdt_sync::certs::Ca;
-use crdt_sync::store::{RedbStore, StoreFault};
+use crdt_sync::proto::Batch;
+use crdt_sync::store::{RedbStore, Store, StoreFault};
 use crdt_sync::{Health, Host, Node, WaitError};
 
 use crate::net::support::{LIMIT, until};
@@ -51,13 +52,25 @@ async fn a_stop_reports_the_documents_of_a_removed_file_as_lost() {
     assert_eq!(error.fault, StoreFault::Replaced);
 }
 
+#[test]
+fn a_file_that_returns_after_a_failed_commit_is_present_again() {
+    let file = path("returning.redb");
+    let elsewhere = path("elsewhere.redb");
+    let mut store = RedbStore::open(&file).unwrap();
+    fs::rename(&file, &elsewhere).unwrap();
+    assert_eq!(store.commit(&Batch::default()).unwrap_err().fault, StoreFault::Replaced);
+    assert_eq!(store.check_presence().unwrap_err().fault, StoreFault::Replaced);
+    fs::rename(&elsewhere, &file).unwrap();
+    assert_eq!(store.check_presence(), Ok(()));
+}
+
 /// Windows refuses to overwrite a locked file.
 #[cfg(unix)]
 #[test]
 fn a_file_that_an_older_copy_overwrites_acknowledges_nothing_and_stays_whole() {
     use crdt_core::{Dot, ReplicaId};
-    use crdt_sync::proto::{Batch, Record};
-    use crdt_sync::store::{DocumentInfo, NamedBatch, Store};
+    use crdt_sync::proto::Record;
+    use crdt_sync::store::{DocumentInfo, NamedBatch};
 
     let record = |index| Record {
         index,
@@ -65,7 +78,8 @@ fn a_file_that_an_older_copy_overwrites_acknowledges_nothing_and_stays_whole() {
         bytes: vec![7; 3_000].into(),
     };
     let batches = |index| {
-        let batch = Batch { records: vec![record(index)], ..Batch::default() };
+        let mut batch = Batch::default();
+        batch.records.push(record(index));
         [NamedBatch::new("notes", DocumentInfo::default(), batch)]
     };
     for has_journal in [false, true] {
