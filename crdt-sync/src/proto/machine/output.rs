@@ -192,7 +192,7 @@ impl Machine {
         } else if queue.take(Message::Offer) {
             // A substream loses no offer, so it needs no repeat until the peer has answered.
             peer.owes_answer = peer.is_substream;
-            let beyond_log = self.state.walked(peer);
+            let beyond_log = self.state.beyond_log(peer);
             let lacking = beyond_log.difference(peer.holdings.known());
             Frame::Offer(vector::shortened(lacking, OFFERED_RUNS, OFFERED_RUNS))
         } else {

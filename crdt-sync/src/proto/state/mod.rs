@@ -367,7 +367,7 @@ impl State {
     }
 
     /// Returns the updates that this peer can get only by a state transfer, or *walk*, if it lacks them.
-    pub(super) fn walked(&self, peer: &Peer) -> CausalContext {
+    pub(super) fn beyond_log(&self, peer: &Peer) -> CausalContext {
         let mut beyond_log = self.lost.clone();
         // The log has these, but the node has chosen a state transfer for them.
         beyond_log.union_with(&peer.skipped);
