@@ -6,6 +6,9 @@
 //! - Each transaction also stores all batches of the journal. So the journal has only batches that are newer than the database.
 //! - Each read of a named document also sees the batches of the journal.
 //!
+//! The store also lists the *starts* of each document, which are the replica ids that wrote it from this file. A later start takes
+//! over their *rights*, the units of a bounded counter that each may sell. A copy of the file must not, or units would sell twice.
+//!
 //! [`DatabaseFile`] handles errors of the disk. The modules `root`, `named` and their siblings know the tables.
 
 use std::collections::BTreeMap;
@@ -293,7 +296,7 @@ impl RedbStore {
         Ok(result)
     }
 
-    /// Runs a transaction without a batch of the document without a name.
+    /// Runs a transaction that has only the changes of `work`.
     fn write<R>(
         &mut self,
         notes: &[(&str, Note)],

@@ -370,7 +370,7 @@ impl Settings {
         if self.frozen {
             hub.input(Machine::freeze);
         }
-        hub.store_health.opened(has_store);
+        hub.store_health.set_open(has_store);
         spawn(&hub, monitor::guard(hub.clone(), replacement));
         start_tasks(&hub, self.peers, history);
         #[cfg(feature = "mdns")]
@@ -384,7 +384,7 @@ impl Settings {
 
 /// Starts the work of a host. `history` is that of its placement.
 fn start_tasks(hub: &Arc<Hub>, peers: Vec<DialTarget>, history: Vec<u8>) {
-    tokio::spawn(root::keep(hub.clone()).instrument(hub.span()));
+    tokio::spawn(root::run_store(hub.clone()).instrument(hub.span()));
     spawn(hub, evict::sweep(hub.clone()));
     if hub.store_handle.is_given {
         spawn(hub, stock::review(hub.clone()));

@@ -100,7 +100,7 @@ impl StoreHealth {
         self.writing.lock().iter().flatten().map(Instant::elapsed).max().filter(|since| *since >= BLOCKED)
     }
 
-    pub(in crate::net) fn opened(&self, open: bool) {
+    pub(in crate::net) fn set_open(&self, open: bool) {
         self.open.send_replace(open);
     }
 

@@ -181,7 +181,7 @@ impl Machine {
             }
         };
         if let Some(disk) = &mut self.disk {
-            disk.flush(answer.1);
+            disk.request_flush(answer.1);
         }
         link.changes += 1;
         link.answers.push_back(answer);

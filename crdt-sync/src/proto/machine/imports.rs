@@ -19,7 +19,7 @@ pub(super) struct MigrationRepair {
     names: Migrations,
     /// A pointer, so that only a program with migrations compiles the function.
     stage: fn(&mut dyn Any, &Migrations) -> bool,
-    /// The state's `claims` at the last repair. `None` if an update may have brought a run since.
+    /// The state's `generation` at the last repair. `None` if an update may have brought a run since.
     pub(super) checked: Option<u64>,
 }
 
@@ -86,14 +86,14 @@ impl<T: Wire> Machine<Typed<T>> {
 impl Machine {
     /// Removes the losing runs of migrations, if a run may have arrived.
     pub(super) fn repair_migrations(&mut self, now: Now) {
-        let claims = Some(self.state.claims());
-        let is_due = self.migrations.as_ref().is_some_and(|repair| repair.checked != claims);
+        let generation = Some(self.state.generation());
+        let is_due = self.migrations.as_ref().is_some_and(|repair| repair.checked != generation);
         // A part of a state can have a part of the winner.
         if !is_due || self.state.has_old_fragment() || !self.may_repair() {
             return;
         }
         let Some(repair) = &mut self.migrations else { return };
-        repair.checked = claims;
+        repair.checked = generation;
         let doc: &mut dyn Document = self.state.doc_mut();
         if (repair.stage)(doc, &repair.names)
             && self.begin_write(now).is_ok()

@@ -85,7 +85,7 @@ impl Machine {
         let undurable_from = self.undurable_from();
         let is_stopping = self.is_stopping();
         let log = self.state.log();
-        let claims = self.state.claims();
+        let generation = self.state.generation();
         let mut ready = Vec::new();
         for (id, peer) in self.peers.iter_mut() {
             // A commit of the store can have released own updates since the last poll.
@@ -93,7 +93,7 @@ impl Machine {
             let has_member_changes =
                 peer.gathers_until.is_none() && (self.members.waits(*id) || self.roster.waits(*id));
             let has_transfer = self.state.outgoing(*id).is_some();
-            if peer.is_ready(log, claims, now.mono, is_stopping)
+            if peer.is_ready(log, generation, now.mono, is_stopping)
                 || has_transfer
                 || peer.is_live() && has_member_changes
             {
@@ -217,7 +217,7 @@ impl Machine {
         let log = self.state.log();
         let held = self.state.held();
         peer.await_durable(undurable_from);
-        peer.refresh_gap(log, self.state.lost(), self.state.claims());
+        peer.refresh_gap(log, self.state.lost(), self.state.generation());
 
         let mut frame = UpdatesFrame::new(budget.min(self.config.batch_bytes).min(self.config.max_frame));
         while !frame.is_closed() {

@@ -51,7 +51,7 @@ impl Machine {
         ));
         disk.note_live(self.state.doc().live_len(), &self.config);
         if self.config.store_format == StoreFormat::Old {
-            disk.convert(false);
+            disk.require_format(false);
         }
         self.trim();
         // Data without a roster is from a version that kept none. Members of that time may be missing.
@@ -110,7 +110,7 @@ impl Machine {
         self.now = now.mono;
         let end = self.state.log().end();
         if let Some(disk) = self.disk.as_mut().filter(|disk| !disk.holds(token.updates())) {
-            disk.flush(end);
+            disk.request_flush(end);
         }
     }
 
@@ -136,7 +136,7 @@ impl Machine {
     /// Handles the request of a peer to store these updates at once, or when they arrive.
     pub(super) fn save_soon(&mut self, updates: &CausalContext) {
         if let Some(disk) = &mut self.disk {
-            disk.flush_with(updates);
+            disk.request_flush_of(updates);
         }
     }
 
@@ -167,14 +167,14 @@ impl Machine {
     /// waits for it, here or on a peer, and that it is not full.
     pub(crate) fn may_gather(&self) -> bool {
         let log = self.state.log();
-        let claims = self.state.claims();
+        let generation = self.state.generation();
         self.disk.as_ref().is_some_and(|disk| {
             let is_awaited = self.roster.is_unsaved() || disk.is_awaited(self.state.held());
             let may_gather = disk.may_gather(log, self.may_peers_wait(), &self.config);
             !is_awaited
                 && may_gather
                 && !self.state.is_saving()
-                && !disk.wants_snapshot(log, claims, &self.config)
+                && !disk.wants_snapshot(log, generation, &self.config)
         })
     }
 
@@ -183,11 +183,11 @@ impl Machine {
     pub(crate) fn wants_store(&self) -> Option<bool> {
         let disk = self.disk.as_ref().filter(|disk| !disk.is_writing())?;
         let log = self.state.log();
-        let claims = self.state.claims();
+        let generation = self.state.generation();
         let lacks = disk.cursor() < log.end()
             || self.state.is_saving()
             || self.roster.is_unsaved()
-            || disk.wants_snapshot(log, claims, &self.config);
+            || disk.wants_snapshot(log, generation, &self.config);
         lacks.then(|| self.is_batch_urgent(disk))
     }
 
@@ -217,12 +217,12 @@ impl Machine {
         let state = &mut self.state;
         let disk = self.disk.as_mut()?;
         if state.doc().is_compact() && disk.cursor() < state.log().end() {
-            disk.convert(true);
+            disk.require_format(true);
             if !state.is_saving() {
                 disk.note_live(state.doc().live_len(), &self.config);
             }
         }
-        let first = !state.is_saving() && disk.wants_snapshot(state.log(), state.claims(), &self.config);
+        let first = !state.is_saving() && disk.wants_snapshot(state.log(), state.generation(), &self.config);
         if first {
             disk.begins_snapshot();
             // Only named documents are so many that the size of a small one in the store matters.
@@ -235,7 +235,7 @@ impl Machine {
                 state.save(&self.config);
             }
         }
-        let records = disk.begin(state.log(), state.claims(), &self.config);
+        let records = disk.begin(state.log(), state.generation(), &self.config);
         let snapshot = state.is_saving().then(|| Snapshot { first, ..Snapshot::default() });
         let members = self.roster.save();
         if snapshot.is_none() && records.is_empty() && members.is_none() {
@@ -271,7 +271,9 @@ impl Machine {
                 snapshot.pieces.push(piece);
                 return true;
             }
-            Saved::Whole(whole) => disk.finish(&whole, self.state.log(), self.state.claims(), &self.config),
+            Saved::Whole(whole) => {
+                disk.finish(&whole, self.state.log(), self.state.generation(), &self.config)
+            }
             Saved::Missed => None,
         };
         if let Some((records, keep_from)) = finished {

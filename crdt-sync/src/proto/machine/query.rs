@@ -58,7 +58,7 @@ impl Machine {
     /// Rights of bounded counters do, if the store does not list the starts that have them.
     pub(crate) fn can_evict(&self) -> bool {
         let is_busy = self.state.is_frozen() || self.state.is_saving() || self.escrow_needs_memory();
-        let has_state = self.disk.as_ref().is_some_and(|disk| !disk.lacks_transfer(self.state.claims()));
+        let has_state = self.disk.as_ref().is_some_and(|disk| !disk.lacks_transfer(self.state.generation()));
         let is_stored = has_state && self.is_stored() && self.roster.is_saved();
         !is_busy && self.peers.is_empty() && is_stored
     }

@@ -231,7 +231,7 @@ impl Machine {
         let undurable_from = self.undurable_from();
         let Some(peer) = self.peers.get_mut(&id) else { return false };
         peer.await_durable(undurable_from);
-        peer.is_ready(self.state.log(), self.state.claims(), self.now, is_stopping)
+        peer.is_ready(self.state.log(), self.state.generation(), self.now, is_stopping)
             || self.state.outgoing(id).is_some()
     }
 

@@ -159,7 +159,7 @@ impl Machine {
     }
 
     pub(super) fn progress_mark(&self) -> (u64, u64) {
-        (self.state.log().end(), self.state.claims())
+        (self.state.log().end(), self.state.generation())
     }
 
     /// Returns whether the document has no work for an agreement, whatever the members are.

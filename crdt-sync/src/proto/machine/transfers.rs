@@ -394,7 +394,7 @@ impl Machine {
             peer.holdings.sent_all(&outgoing.updates);
             peer.cursor = peer.cursor.max(outgoing.pin);
             // A gap can remain, if this node has itself received a state meanwhile.
-            peer.refresh_gap(log, self.state.lost(), self.state.claims());
+            peer.refresh_gap(log, self.state.lost(), self.state.generation());
             // Otherwise the trim below could drop the next updates, and the peer would need another transfer.
             peer.transfers.catching_up = Some(log.end());
             peer.too_large = None;

@@ -221,7 +221,7 @@ impl Machine {
         let needs_store = self.must_store_before_sending();
         let Some(update) = self.commit(drawn, max_bytes, now)? else { return Ok(None) };
         if needs_store && let Some(disk) = &mut self.disk {
-            disk.await_durable(self.state.log().end());
+            disk.hold_back(self.state.log().end());
         }
         // The first edit shows that the application uses the right type, so the store may record that type (I23).
         if !self.has_edited {

@@ -50,7 +50,7 @@ pub(in crate::proto) struct Stability {
     pub(in crate::proto) stable: Option<Box<CausalContext>>,
     /// The time of the next look.
     pub(in crate::proto) due: Option<Duration>,
-    /// The end of the log and the claims at the last look, if only a change or a peer can give the next one any work.
+    /// The end of the log and the generation at the last look, if only a change or a peer can give the next one any work.
     pub(in crate::proto) idle_at: Option<(u64, u64)>,
     /// Members without a connection, which are all that the last look missed.
     pub(in crate::proto) missing: Vec<String>,

@@ -28,7 +28,7 @@ pub(in crate::proto) struct Own<'a> {
     /// Those that the log lacks.
     pub(in crate::proto) lost: &'a CausalContext,
     /// Grows with each state transfer that brings data.
-    pub(in crate::proto) claims: u64,
+    pub(in crate::proto) generation: u64,
 }
 
 /// The position of a peer when its connection ended.
@@ -43,8 +43,8 @@ struct Report {
     reported: Position,
     /// The end of the log.
     end: Position,
-    /// The value of [`Own::claims`], if the log had all updates that the peer lacked.
-    claims: Option<u64>,
+    /// The value of [`Own::generation`], if the log had all updates that the peer lacked.
+    generation: Option<u64>,
     left: Duration,
 }
 
@@ -67,7 +67,7 @@ impl Absent {
             lacking: own.log.lacking(applied, peer.reported, missing),
             reported: peer.reported,
             end: own.log.end(),
-            claims: applied.is_superset(own.lost).then_some(own.claims),
+            generation: applied.is_superset(own.lost).then_some(own.generation),
             left: now,
         };
         self.peers.insert(peer.name, report);
@@ -110,7 +110,7 @@ impl Report {
     /// Returns the lag of the peer. `count` is the number of updates in `own`.
     fn lag(&self, name: &str, own: Own<'_>, count: u64, now: Duration) -> AbsentPeer {
         let lag_updates = self.missing(own.held, count);
-        let is_in_log = self.claims == Some(own.claims) && own.log.start() <= self.reported;
+        let is_in_log = self.generation == Some(own.generation) && own.log.start() <= self.reported;
         let lag_bytes = match lag_updates {
             0 => Some(0),
             _ => is_in_log.then(|| self.lacking.bytes + own.log.bytes_since(self.end)),

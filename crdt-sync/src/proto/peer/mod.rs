@@ -94,9 +94,9 @@ pub(super) struct Peer {
     /// Whether the peer lacks an update that the log does not have, or has only in a form that the peer does
     /// not accept.
     pub(super) gap: bool,
-    /// The value of `claims` when [`refresh_gap`](Self::refresh_gap) last found no gap before the log. That number grows
+    /// The value of `generation` when [`refresh_gap`](Self::refresh_gap) last found no gap before the log. That number grows
     /// whenever a state transfer brings this node data that the log lacks.
-    claims_seen: Option<u64>,
+    generation_seen: Option<u64>,
     /// Updates in the log that it gets by a state transfer: that is cheaper, or they are too large in its format.
     pub(super) skipped: CausalContext,
     /// The update that is too large for the peer. All later updates in the log wait for a state transfer.
@@ -243,7 +243,7 @@ impl Peer {
             lead: Lead::default(),
             undurable_from: Position::MAX,
             gap: false,
-            claims_seen: None,
+            generation_seen: None,
             skipped: CausalContext::default(),
             too_large: None,
             stuck: None,
@@ -333,7 +333,7 @@ impl Peer {
         self.sent_stems.forget();
         self.search = Search::default();
         // The log may have dropped a lost update since, so the gap needs a new check.
-        self.claims_seen = None;
+        self.generation_seen = None;
     }
 
     /// Prepares to send all unreported updates again, because the peer has dropped them.
@@ -354,22 +354,22 @@ impl Peer {
     ///
     /// The comparison of the vectors is too slow for each write. The peer has everything before its cursor, so the log can
     /// drop those updates without that check.
-    pub(super) fn refresh_gap(&mut self, log: &Log, lost: &CausalContext, claims: u64) {
-        if !self.gap && !self.may_have_new_gap(log, claims) {
+    pub(super) fn refresh_gap(&mut self, log: &Log, lost: &CausalContext, generation: u64) {
+        if !self.gap && !self.may_have_new_gap(log, generation) {
             return;
         }
         self.gap = !self.holdings.known().is_superset(lost);
         if !self.gap {
             // The peer has all updates that the log has dropped, so push can continue at its start.
             self.cursor = self.cursor.max(log.start());
-            self.claims_seen = Some(claims);
+            self.generation_seen = Some(generation);
             self.skip_known(log);
         }
     }
 
     /// Returns whether the log has dropped the update at the cursor, or a state transfer has brought data that the log lacks.
-    fn may_have_new_gap(&self, log: &Log, claims: u64) -> bool {
-        self.cursor < log.start() || self.claims_seen != Some(claims)
+    fn may_have_new_gap(&self, log: &Log, generation: u64) -> bool {
+        self.cursor < log.start() || self.generation_seen != Some(generation)
     }
 
     /// Moves the cursor to the first update that the peer lacks. If the peer does not accept that update, it
@@ -416,7 +416,7 @@ impl Peer {
     }
 
     /// Returns whether there may be something to send. It can be wrongly true, but never wrongly false.
-    pub(super) fn is_ready(&mut self, log: &Log, claims: u64, now: Duration, is_stopping: bool) -> bool {
+    pub(super) fn is_ready(&mut self, log: &Log, generation: u64, now: Duration, is_stopping: bool) -> bool {
         match self.phase {
             Phase::Failed { .. } => false,
             Phase::Greeting { .. } => {
@@ -426,7 +426,7 @@ impl Peer {
                 let has_frame = !self.queue.is_empty() || self.parts.is_sending();
                 // `next` needs a fresh gap. If that is in doubt, the poll for a frame finds out.
                 has_frame
-                    || self.may_have_new_gap(log, claims)
+                    || self.may_have_new_gap(log, generation)
                     || !matches!(self.next(log, now, is_stopping), Next::Nothing)
             }
         }

@@ -50,7 +50,7 @@ const MIN_OLD_RECORDS_BYTES: usize = 2 << 10;
 
 /// The engine's knowledge of its store.
 ///
-/// Several methods take `claims`, a number of the state that grows whenever a state transfer brings data that the log
+/// Several methods take `generation`, a number of the state that grows whenever a state transfer brings data that the log
 /// lacks. If it differs from that of the last snapshot, the store needs a new one.
 #[derive(Debug)]
 pub(super) struct Disk {
@@ -67,8 +67,8 @@ pub(super) struct Disk {
     /// The positions from the first to the last update that must be durable before it leaves. The range has no
     /// effect once `cursor` reaches its end.
     held_back: Range<Position>,
-    /// The value of `claims` in the stored snapshot. `None` if the store needs a snapshot before any record.
-    snapshot_claims: Option<u64>,
+    /// The value of `generation` in the stored snapshot. `None` if the store needs a snapshot before any record.
+    snapshot_generation: Option<u64>,
     /// The size of the stored snapshot.
     snapshot_bytes: usize,
     /// The size of the records since that snapshot.
@@ -115,17 +115,17 @@ struct BatchInFlight {
 /// The facts that [`Disk`] keeps of a snapshot.
 #[derive(Debug)]
 struct CompletedSnapshot {
-    claims: u64,
+    generation: u64,
     bytes: usize,
     is_compact: bool,
 }
 
 /// A snapshot whose pieces have all been produced.
 #[derive(Debug)]
-pub(super) struct Whole {
+pub(super) struct FinishedSnapshot {
     pub(super) head: Head,
-    /// The value of `claims` when the snapshot began.
-    pub(super) claims: u64,
+    /// The value of `generation` when the snapshot began.
+    pub(super) generation: u64,
     /// The size of its pieces in bytes.
     pub(super) bytes: usize,
 }
@@ -153,8 +153,8 @@ impl Disk {
             awaited_end: 0,
             wanted: CausalContext::default(),
             held_back: 0..0,
-            // Each start counts its claims from 0. An empty store needs a snapshot first.
-            snapshot_claims: stored.is_some().then_some(0),
+            // Each start counts its generations from 0. An empty store needs a snapshot first.
+            snapshot_generation: stored.is_some().then_some(0),
             snapshot_bytes: content.state_bytes,
             record_bytes: content.later_bytes,
             record_bytes_before_snapshot: 0,
@@ -167,11 +167,11 @@ impl Disk {
 
     /// Starts a batch, and returns its records: the next updates that the store lacks, as many as fit. There are none
     /// while the store needs a snapshot first.
-    pub(super) fn begin(&mut self, log: &Log, claims: u64, config: &Config) -> Vec<Record> {
+    pub(super) fn begin(&mut self, log: &Log, generation: u64, config: &Config) -> Vec<Record> {
         debug_assert!(self.in_flight.is_none(), "the store writes one batch at a time");
 
         let mut updates = CausalContext::default();
-        let (records, record_bytes) = if self.can_append(log, claims) {
+        let (records, record_bytes) = if self.can_append(log, generation) {
             read_records(log, self.cursor..log.end(), config.store_batch_bytes, &mut updates)
         } else {
             (Vec::new(), 0)
@@ -186,10 +186,10 @@ impl Disk {
     }
 
     /// Returns whether the records from the cursor on would continue the content of the store without a gap.
-    fn can_append(&self, log: &Log, claims: u64) -> bool {
+    fn can_append(&self, log: &Log, generation: u64) -> bool {
         // Without the snapshot of the last state transfer, a crash would leave later updates without the state on
         // which they build, such as a booking without its ledger (I15).
-        let has_base = self.snapshot_claims == Some(claims);
+        let has_base = self.snapshot_generation == Some(generation);
         // Before `start_as_came`, the log has dropped or merged its updates, and so has no record for each index.
         has_base && self.cursor >= log.start_as_came()
     }
@@ -198,9 +198,9 @@ impl Disk {
     /// the first record that stays in the store. Returns `None` if the snapshot is useless.
     pub(super) fn finish(
         &mut self,
-        snapshot: &Whole,
+        snapshot: &FinishedSnapshot,
         log: &Log,
-        claims: u64,
+        generation: u64,
         config: &Config,
     ) -> Option<(Vec<Record>, u64)> {
         let batch = self.in_flight.as_mut()?;
@@ -215,7 +215,7 @@ impl Disk {
 
         // The batch takes the whole rest of the log, so that the store has caught up afterwards. But if a state
         // transfer has ended meanwhile, the rest may build on it, and waits for the next snapshot.
-        let end = if snapshot.claims == claims { log.end() } else { covered_end };
+        let end = if snapshot.generation == generation { log.end() } else { covered_end };
         let (records, record_bytes) = read_records(log, batch.cursor..end, usize::MAX, &mut batch.updates);
         batch.updates.union_with(&head.updates);
         batch.cursor = end;
@@ -225,7 +225,7 @@ impl Disk {
             batch.record_bytes = 0;
         }
         batch.snapshot = Some(CompletedSnapshot {
-            claims: snapshot.claims,
+            generation: snapshot.generation,
             bytes: snapshot.bytes,
             is_compact: head.is_compact,
         });
@@ -262,7 +262,7 @@ impl Disk {
             // Records that were written between its pieces still count towards the next snapshot.
             self.record_bytes -= self.record_bytes_before_snapshot;
             self.snapshot_bytes = snapshot.bytes;
-            self.snapshot_claims = Some(snapshot.claims);
+            self.snapshot_generation = Some(snapshot.generation);
             self.is_compact = snapshot.is_compact;
             self.next_snapshot = NextSnapshot::InPieces;
         }
@@ -274,7 +274,7 @@ impl Disk {
         let Some(batch) = self.in_flight.take() else { return };
         if batch.skips_records {
             // The store may have the new snapshot. Records from the cursor on would leave a gap before its records.
-            self.snapshot_claims = None;
+            self.snapshot_generation = None;
         }
     }
 
@@ -286,26 +286,26 @@ impl Disk {
 /// When and how a snapshot is written.
 impl Disk {
     /// Returns whether to start a snapshot now.
-    pub(super) fn wants_snapshot(&self, log: &Log, claims: u64, config: &Config) -> bool {
+    pub(super) fn wants_snapshot(&self, log: &Log, generation: u64, config: &Config) -> bool {
         // The records must also exceed the last snapshot, so that a snapshot costs no more than they did.
         let is_outgrown = self.record_bytes > config.store_log_bytes.max(self.snapshot_bytes);
-        let is_due = !self.can_append(log, claims) || is_outgrown;
-        is_due && !self.delays_retry(log, claims)
+        let is_due = !self.can_append(log, generation) || is_outgrown;
+        is_due && !self.delays_retry(log, generation)
     }
 
     /// Returns whether it is too early to repeat a snapshot that failed even in one pass.
-    fn delays_retry(&self, log: &Log, claims: u64) -> bool {
+    fn delays_retry(&self, log: &Log, generation: u64) -> bool {
         let NextSnapshot::Later { failed_at } = self.next_snapshot else { return false };
         // Each attempt blocks the node. But after a state transfer, no update becomes durable without the snapshot,
         // and each new update can have removed the value that prevents it.
-        let delay = if self.lacks_transfer(claims) { 1 } else { UPDATES_BEFORE_RETRY };
+        let delay = if self.lacks_transfer(generation) { 1 } else { UPDATES_BEFORE_RETRY };
         log.end() < failed_at + delay
     }
 
     /// Lets a snapshot in this format come before any further record, unless the store has the format.
-    pub(super) fn convert(&mut self, is_compact: bool) {
+    pub(super) fn require_format(&mut self, is_compact: bool) {
         if self.is_compact != is_compact {
-            self.snapshot_claims = None;
+            self.snapshot_generation = None;
         }
     }
 
@@ -315,7 +315,7 @@ impl Disk {
         // The record of a large removal is small, so the size of the records would not bring a snapshot.
         let has_halved = live_entries < self.peak_live_entries / 2;
         if has_halved && self.snapshot_bytes + self.record_bytes > config.store_log_bytes {
-            self.snapshot_claims = None;
+            self.snapshot_generation = None;
             // Otherwise the same removal would ask for snapshots again and again.
             self.peak_live_entries = live_entries;
         }
@@ -350,9 +350,9 @@ impl Disk {
     }
 
     /// Returns whether the stored snapshot may lack the data of a state transfer.
-    pub(super) fn lacks_transfer(&self, claims: u64) -> bool {
+    pub(super) fn lacks_transfer(&self, generation: u64) -> bool {
         // `None` has forgotten the number of the snapshot. Only a start without any transfer then surely lacks none.
-        self.snapshot_claims.unwrap_or(0) != claims
+        self.snapshot_generation.unwrap_or(0) != generation
     }
 
     pub(super) fn is_compact(&self) -> bool {
@@ -363,12 +363,12 @@ impl Disk {
 /// Callers and updates that wait for the store. If none does, small updates may gather and share a commit.
 impl Disk {
     /// Notes that a caller waits until everything in the log before `end` is durable.
-    pub(super) fn flush(&mut self, end: Position) {
+    pub(super) fn request_flush(&mut self, end: Position) {
         self.awaited_end = self.awaited_end.max(end);
     }
 
     /// Notes that callers on another node wait until these updates are durable.
-    pub(super) fn flush_with(&mut self, updates: &CausalContext) {
+    pub(super) fn request_flush_of(&mut self, updates: &CausalContext) {
         self.wanted.union_with(&updates.difference(&self.durable));
         // A peer can name any ids, so the set needs a limit (I16). A forgotten update is only stored a little later.
         if self.wanted.runs() > MAX_WANTED_RUNS {
@@ -379,14 +379,14 @@ impl Disk {
 
     /// Notes that the update before `end` must be durable before a peer gets it. For example, a crash would
     /// otherwise restore rights that a peer already has or has seen used.
-    pub(super) fn await_durable(&mut self, end: Position) {
+    pub(super) fn hold_back(&mut self, end: Position) {
         if end <= self.cursor {
             return;
         }
         // If an earlier update still waits, the range must keep its start, or that update could leave now.
         let start = if self.holds_back() { self.held_back.start } else { end - 1 };
         self.held_back = start..end;
-        self.flush(end);
+        self.request_flush(end);
     }
 
     /// Returns the position from which own updates wait for the store, or `Position::MAX` if none does.
@@ -403,7 +403,7 @@ impl Disk {
         }
         // The state also waits for the updates after `held_back`. Otherwise a peer could build on an own update that
         // the links still hold back, and its answer would pass that update (I15).
-        self.flush(end);
+        self.request_flush(end);
         end
     }
 
@@ -420,7 +420,7 @@ impl Disk {
     }
 
     /// Returns whether the store lacks one of the latest updates, and another node wrote it. A peer that does not
-    /// [ask](Self::flush_with) for writes may be waiting for that update.
+    /// [ask](Self::request_flush_of) for writes may be waiting for that update.
     pub(super) fn lacks_others(&self, log: &Log) -> bool {
         let first_examined = log.end().saturating_sub(EXAMINED_UPDATES).max(self.cursor);
         log.since(first_examined).any(|update| !update.own)

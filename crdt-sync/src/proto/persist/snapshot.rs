@@ -2,7 +2,7 @@
 
 use crdt_core::clock::CausalContext;
 
-use super::{Head, Whole};
+use super::{FinishedSnapshot, Head};
 use crate::proto::config::{CAN_BE_MEMBER, Config};
 use crate::proto::document::{Document, MaxChunk, TransferId};
 
@@ -12,7 +12,7 @@ use crate::proto::document::{Document, MaxChunk, TransferId};
 /// The new state becomes valid with the last piece, as for the receiver of a state transfer.
 pub(in crate::proto) struct Saving {
     transfer: TransferId,
-    whole: Whole,
+    whole: FinishedSnapshot,
     /// The dots of the document at the start.
     seen: CausalContext,
     /// Whether a part of the state cannot be encoded, because a value of the application refuses. The other
@@ -28,7 +28,7 @@ pub(in crate::proto) struct Saving {
 pub(in crate::proto) enum Saved {
     Piece(Vec<u8>),
     /// All pieces have been produced.
-    Whole(Whole),
+    Whole(FinishedSnapshot),
     /// The saving failed.
     Missed,
 }
@@ -37,7 +37,7 @@ impl Saving {
     pub(in crate::proto) fn begin(
         doc: &mut dyn Document,
         (head, encoded): (Head, Option<Vec<u8>>),
-        claims: u64,
+        generation: u64,
         config: &Config,
     ) -> Self {
         let most = MaxChunk {
@@ -49,7 +49,7 @@ impl Saving {
         let transfer = doc.begin_transfer(&CausalContext::default(), config.walk_stash, most);
         Self {
             transfer,
-            whole: Whole { head, claims, bytes: 0 },
+            whole: FinishedSnapshot { head, generation, bytes: 0 },
             seen: doc.context(),
             is_unwritable: false,
             encoded,

@@ -69,7 +69,7 @@ pub(super) struct State<D: ?Sized = dyn Document> {
     lost: CausalContext,
     /// Grows whenever a state transfer brings data that the log lacks. The store and the peers remember the value,
     /// and so notice that the log no longer suffices for them.
-    claims: u64,
+    generation: u64,
     /// Updates of which the document may have only parts. Only stores and peers up to version 0.1.4 create such
     /// *fragments*.
     parts: CausalContext,
@@ -108,7 +108,7 @@ impl<D> State<D> {
             log: Log::default(),
             compaction: Compaction::default(),
             lost: CausalContext::default(),
-            claims: 0,
+            generation: 0,
             parts: CausalContext::default(),
             outgoing_transfers: Vec::new(),
             largest_chunk: 0,
@@ -229,7 +229,7 @@ impl State {
         // mere fragment causes none, so that the store keeps the state without it. If the rest of the fragment never
         // comes, the document is then whole again when it is next loaded.
         if has_changed && !self.has_old_fragment() {
-            self.claims += 1;
+            self.generation += 1;
         }
         has_changed
     }
@@ -245,7 +245,7 @@ impl State {
         // A state has no single updates for the log. So peers can get the new ones only by a state transfer, and
         // the store only by a snapshot.
         self.lost.union_with(&new_updates);
-        self.claims += 1;
+        self.generation += 1;
         self.vector_changed();
     }
 
@@ -385,7 +385,7 @@ impl State {
 
     /// Returns the data from which the lag of a disconnected peer is computed.
     pub(super) fn own(&self) -> Own<'_> {
-        Own { held: self.held(), log: &self.log, lost: &self.lost, claims: self.claims }
+        Own { held: self.held(), log: &self.log, lost: &self.lost, generation: self.generation }
     }
 
     pub(super) fn log(&self) -> &Log {
@@ -398,8 +398,8 @@ impl State {
     }
 
     /// Returns a number that grows whenever a state transfer brings data that the log lacks.
-    pub(super) fn claims(&self) -> u64 {
-        self.claims
+    pub(super) fn generation(&self) -> u64 {
+        self.generation
     }
 
     /// Returns whether the document may have parts of updates that are not applied.

@@ -106,13 +106,13 @@ impl State {
         let head = Head { end: self.applied_end(), updates, parts, is_compact: self.doc.is_compact() };
         self.stop_saving();
         let encoded = self.take_only_update();
-        self.saving = Some(Saving::begin(&mut self.doc, (head, encoded), self.claims, config));
+        self.saving = Some(Saving::begin(&mut self.doc, (head, encoded), self.generation, config));
     }
 
     /// Returns whether the updates in the log alone give this state.
     pub(in crate::proto) fn is_all_in_log(&self) -> bool {
         let has_all = self.log.start_as_came() == 0 && self.lost.is_empty() && self.parts.is_empty();
-        has_all && self.claims == 0 && self.frozen.is_none()
+        has_all && self.generation == 0 && self.frozen.is_none()
     }
 
     /// Starts to save the state before the first update. The log then follows it as records.
@@ -126,7 +126,7 @@ impl State {
         };
         self.stop_saving();
         self.take_only_update();
-        self.saving = Some(Saving::begin(&mut self.doc, (head, Some(Vec::new())), self.claims, config));
+        self.saving = Some(Saving::begin(&mut self.doc, (head, Some(Vec::new())), self.generation, config));
     }
 
     pub(in crate::proto) fn is_saving(&self) -> bool {

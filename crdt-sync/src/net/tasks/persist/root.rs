@@ -41,7 +41,7 @@ const BUSY_PAUSE: Duration = Duration::from_millis(5);
 /// Writes new data of all documents until the node ends, and then closes the store.
 ///
 /// If the disk does not respond, the task ends at the [`shutdown_deadline`]. The store is then closed when the disk responds.
-pub(in crate::net) fn keep(hub: Arc<Hub>) -> impl Future<Output = ()> {
+pub(in crate::net) fn run_store(hub: Arc<Hub>) -> impl Future<Output = ()> {
     // The drop of this guard makes the last commits if the task is cancelled. The guard is made outside the future, because
     // that can happen before the first poll.
     let mut close_guard = CloseGuard::new(hub.clone());
@@ -60,7 +60,7 @@ pub(in crate::net) fn keep(hub: Arc<Hub>) -> impl Future<Output = ()> {
         }
         // A shutdown returns when the store is reported as closed, so the guard must do its work before that.
         drop(close_guard);
-        hub.store_health.opened(false);
+        hub.store_health.set_open(false);
     }))
 }
 

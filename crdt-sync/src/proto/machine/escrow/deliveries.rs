@@ -70,7 +70,7 @@ impl Machine {
             if matches!(self.finish_write(Vec::new(), now), Ok(Some(_))) {
                 let end = self.state.log().end();
                 if let Some(disk) = &mut self.disk {
-                    disk.await_durable(end);
+                    disk.hold_back(end);
                 }
                 return true;
             }

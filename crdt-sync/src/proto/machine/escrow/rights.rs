@@ -412,7 +412,7 @@ impl Machine {
             return;
         }
         if let Some(disk) = &mut self.disk {
-            disk.await_durable(end);
+            disk.hold_back(end);
         }
     }
 
