@@ -351,7 +351,7 @@ impl Disk {
 
     /// Returns whether the stored snapshot may lack the data of a state transfer.
     pub(super) fn lacks_transfer(&self, generation: u64) -> bool {
-        // `None` has forgotten the number of the snapshot. Only a start without any transfer then surely lacks none.
+        // If the generation of the snapshot is unknown, it can lack any transfer since this start. Generation 0 has had none.
         self.snapshot_generation.unwrap_or(0) != generation
     }
 
