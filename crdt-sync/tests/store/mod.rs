@@ -11,8 +11,8 @@ mod gather;
 mod idle;
 mod journal;
 mod kill;
-#[cfg(unix)]
 mod lost;
+#[cfg(unix)]
 mod making;
 mod memory;
 mod restore;
