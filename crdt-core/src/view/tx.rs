@@ -67,6 +67,7 @@ pub struct Tx<'a> {
     /// See [`TxStart::keeps_leftovers`].
     pub(crate) keeps_leftovers: bool,
     /// See [`TxStart::has_all_causes`].
+    #[cfg_attr(not(feature = "derive"), expect(dead_code, reason = "only JSON reads it"))]
     pub(crate) has_all_causes: bool,
     /// The superseded sequence numbers of each replica, ascending by its position in `ids`.
     superseded: RefCell<Few<(u32, Intervals)>>,
