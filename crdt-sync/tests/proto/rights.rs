@@ -417,6 +417,25 @@ fn a_leaving_node_passes_on_arriving_rights_and_waits_for_an_heir() {
     assert_eq!(lab.engine("a").doc().holders(), [(b, 100)]);
 }
 
+/// The node can stop as soon as its heir has the handover, so rights that came back would be lost.
+#[test]
+fn a_leaving_node_gets_no_rights_back_for_its_failed_sales() {
+    let mut lab = Lab::<Stock>::new(&["a", "b"], &config());
+    lab.link("a", "b");
+    let now = lab.now;
+    // The request for the second sale waits for the end of a pause.
+    for _ in 0..2 {
+        assert!(lab.engine("a").try_update(now, |stock| stock.sub(1)).is_err());
+    }
+    lab.engine("a").update(now, |stock| stock.add(7)).expect("a small write");
+    lab.engine("a").leave(now);
+    lab.settle();
+    lab.run_for(SECOND);
+    let heir = lab.engine("b").status();
+    assert_eq!(heir.counters.rights_given, 0);
+    assert_eq!(lab.engine("b").doc().holders(), [(heir.replica.expect("an id"), 7)]);
+}
+
 /// This is documented behaviour. No node knows that the crashed start is gone forever, so none may take its
 /// rights.
 #[test]

@@ -309,7 +309,9 @@ impl Machine {
         }
         let Some(own) = self.state.replica() else { return };
         let named = served.into_iter().filter_map(|(peer, levels, place)| {
-            let to = self.peers.get(&peer).filter(|peer| peer.is_live())?.share.writer?;
+            // The request of a leaving peer is outdated. That peer can stop before it has handed the rights back.
+            let to =
+                self.peers.get(&peer).filter(|peer| peer.is_live() && !peer.share.leaving)?.share.writer?;
             let keeps = own < to && self.escrow.is_lacking(&place, now.mono);
             if keeps { None } else { Some((to, levels, place)) }
         });
