@@ -4,7 +4,7 @@ use std::fmt;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 use crate::net::env;
@@ -43,8 +43,10 @@ impl fmt::Display for Health {
 #[derive(Default)]
 pub(in crate::net) struct StoreHealth {
     failing: watch::Sender<Option<(Instant, StoreError)>>,
-    /// Whether the store has lost data that it had acknowledged, since it last worked.
+    /// Whether the store has lost data that it had acknowledged.
     has_lost_data: watch::Sender<bool>,
+    /// Asks for a check whether the lost data is back.
+    pub(in crate::net) recheck: Notify,
     open: watch::Sender<bool>,
     /// Since when the writer of the named documents, and that of the other one, has waited for a commit.
     writing: Mutex<[Option<Instant>; 2]>,
@@ -64,11 +66,8 @@ impl StoreHealth {
 
     /// Records a success or a failure. Returns whether the state or the error is new.
     pub(in crate::net) fn set(&self, failure: Option<StoreError>) -> bool {
-        match &failure {
-            None => _ = self.has_lost_data.send_replace(false),
-            Some(error) if error.fault == StoreFault::Replaced => _ = self.has_lost_data.send_replace(true),
-            // A removed file gives other errors at later commits, and is still gone.
-            Some(_) => {}
+        if failure.as_ref().is_some_and(|error| error.fault == StoreFault::Replaced) {
+            self.has_lost_data.send_replace(true);
         }
         self.failing.send_if_modified(|failing| match (failing.as_mut(), failure) {
             (None, None) => false,
@@ -82,6 +81,11 @@ impl StoreHealth {
 
     pub(in crate::net) fn has_lost_data(&self) -> bool {
         *self.has_lost_data.borrow()
+    }
+
+    /// Records that the lost data is back.
+    pub(in crate::net) fn end_loss(&self) {
+        self.has_lost_data.send_replace(false);
     }
 
     /// Waits until the store has its acknowledged data again.

@@ -131,6 +131,11 @@ pub(super) async fn commit(
 /// can still take a small commit.
 pub(super) fn note(hub: &Hub, failure: Option<StoreError>) {
     let mut owed = hub.store_health.owed.lock();
+    // A success can be reported late, and be older than the loss. So only a new check of the store ends a loss.
+    if failure.is_none() && hub.store_health.has_lost_data() {
+        hub.store_health.recheck.notify_one();
+        return;
+    }
     if failure.is_some() {
         let documents = hub.loaded();
         let unstored = documents.iter().filter(|document| !is_volatile(&document.name));

@@ -11,17 +11,24 @@ const INTERVAL: u32 = 5;
 
 /// Checks the store regularly. It never ends.
 pub(super) async fn watch(hub: &Hub) {
-    let mut was_lost = false;
     loop {
-        // An idle node wakes at its ticks anyway.
-        for _ in 0..INTERVAL {
-            sleep(env::until_tick(hub.started)).await;
+        tokio::select! {
+            () = pause(hub) => {}
+            () = hub.store_health.recheck.notified() => {}
         }
-        let is_lost = check(hub).await;
-        if was_lost && !is_lost {
+        // A loss that a commit reports during the check is newer than its result, and must stay.
+        let was_lost = hub.store_health.has_lost_data();
+        if !check(hub).await && was_lost {
+            hub.store_health.end_loss();
             note(hub, None);
         }
-        was_lost = is_lost;
+    }
+}
+
+/// Waits for the next check. An idle node wakes at its ticks anyway.
+async fn pause(hub: &Hub) {
+    for _ in 0..INTERVAL {
+        sleep(env::until_tick(hub.started)).await;
     }
 }
 
