@@ -1,6 +1,7 @@
 //! The file of a running store is removed, or overwritten in place.
 
 use std::fs;
+use std::io::ErrorKind;
 use std::path::Path;
 use std::time::Duration;
 
@@ -8,7 +9,7 @@ use crdt_core::GCounter;
 use crdt_sync::certs::Ca;
 use crdt_sync::proto::Batch;
 use crdt_sync::store::{RedbStore, Store, StoreFault};
-use crdt_sync::{Health, Host, Node, WaitError};
+use crdt_sync::{Health, Host, Node, Notice, Replicated, Subscription, WaitError};
 
 use crate::net::support::{LIMIT, until};
 use crate::store::file::{path, remove_open};
@@ -22,6 +23,18 @@ async fn start(file: &Path) -> (Host, Node<GCounter>) {
     let written = visits.update(|visits| visits.add(1)).unwrap();
     visits.durable(&written.token, LIMIT).await.unwrap();
     (host, visits)
+}
+
+/// Waits for the notice of a replaced file. `Host::health` has only the last error, and a retry fails with another one.
+pub(super) async fn until_replaced<T: Replicated>(mut notices: Subscription<T>) {
+    loop {
+        let notice = tokio::time::timeout(LIMIT, notices.next()).await.ok().flatten();
+        if let Notice::Health(Health::StoreFailing { error, .. }) = notice.expect("a notice of the loss")
+            && error.fault == StoreFault::Replaced
+        {
+            return;
+        }
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -44,12 +57,30 @@ async fn an_idle_host_confirms_nothing_while_its_file_is_gone() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stop_reports_the_documents_of_a_removed_file_as_lost() {
     let file = path("removed.redb");
-    let (host, _visits) = start(&file).await;
+    let (host, visits) = start(&file).await;
+    let notices = visits.subscribe();
     remove_open(&file);
     let report = host.drain().await;
     assert_eq!((report.unsaved, report.is_complete), (1, false));
-    let Health::StoreFailing { error, .. } = host.health() else { panic!("the store counts as healthy") };
-    assert_eq!(error.fault, StoreFault::Replaced);
+    assert_ne!(host.health(), Health::Healthy);
+    until_replaced(notices).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_reports_the_loss_of_its_file_before_the_error_of_the_next_attempt() {
+    let file = path("retried.redb");
+    let (host, visits) = start(&file).await;
+    let notices = visits.subscribe();
+    remove_open(&file);
+    visits.update(|visits| visits.add(1)).unwrap();
+    until("a retry finds no file", || match host.health() {
+        Health::StoreFailing { error, .. } => {
+            matches!(error.fault, StoreFault::Disk { kind: ErrorKind::NotFound, .. })
+        }
+        _ => false,
+    })
+    .await;
+    until_replaced(notices).await;
 }
 
 #[test]

@@ -12,13 +12,12 @@ use crdt_core::json::{Kind, Kinds};
 use crdt_core::{BoundedCounter, Crdt, Json, OrSet, ReplicaId};
 use crdt_sync::certs::Ca;
 use crdt_sync::proto::{Batch, Config, Engine, Now, Stored};
-use crdt_sync::store::{
-    DiskFault, DocumentInfo, FaultyStore, NamedBatch, RedbStore, Store, StoreError, StoreFault,
-};
+use crdt_sync::store::{DiskFault, DocumentInfo, FaultyStore, NamedBatch, RedbStore, Store, StoreError};
 use crdt_sync::{Health, Host, HostBuilder, NetConfig, Node, OpenError, WaitError};
 
 use crate::net::support::{LIMIT, eager, until};
 use crate::store::file::{path, remove_open};
+use crate::store::lost::until_replaced;
 
 const NAMES: [&str; 2] = ["pens", "ink"];
 
@@ -246,9 +245,11 @@ async fn a_document_rests_only_when_its_store_has_it() {
     until("it rests", || host.resting() == 1).await;
     remove_open(&file);
     std::fs::write(&file, b"another file").unwrap();
+    let shelf = host.open::<Shelf>("pens").await.unwrap();
+    let notices = shelf.subscribe();
     write(&host, "two").await;
-    let is_replaced = |health: Health| matches!(health, Health::StoreFailing { error, .. } if error.fault == StoreFault::Replaced);
-    until("somebody is told", || is_replaced(host.status().health)).await;
+    until_replaced(notices).await;
+    drop(shelf);
     assert_eq!((host.resting(), notes(&host).await), (0, 2));
     drop(host);
     assert_eq!(std::fs::read(&file).unwrap(), b"another file", "it was not touched");
