@@ -117,6 +117,20 @@ async fn a_deletion_that_no_disk_and_no_peer_has_is_unsaved() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_deletion_of_a_single_host_counts_as_only_here_if_its_disk_has_it() {
+    pace();
+    let ca = Ca::generate("test").unwrap();
+    let with_disk = server(&ca, "a", &[], &FaultyStore::default());
+    let without_disk = builder(&ca, "b", &[]);
+    for (host, only_here) in [(with_disk, 1), (without_disk, 0)] {
+        let host = host.start().await.unwrap();
+        add(&host.open::<Set>("erased").await.unwrap(), "x");
+        assert!(host.delete("erased").await.unwrap());
+        assert_eq!(stop(&host).await, (true, only_here, 0));
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_peer_that_may_not_see_a_name_is_no_copy_of_its_deletion() {
     pace();
     let ca = Ca::generate("test").unwrap();

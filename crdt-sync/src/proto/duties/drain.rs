@@ -23,6 +23,8 @@ pub(crate) struct Drain<H: HostEffects> {
     /// The data that the host had at its stop, as far as no peer has stored it.
     documents: BTreeSet<Key>,
     tombstones: BTreeSet<Key>,
+    has_other_members: bool,
+    /// Whether a peer can lack any of that data.
     had_data: bool,
     /// The time for the stock.
     pub(crate) stock_limit: Duration,
@@ -54,18 +56,15 @@ pub(crate) struct DrainCounts {
 }
 
 impl<H: HostEffects> Drain<H> {
-    /// Begins a stop that may take this long. Without other members, no deleted document can return.
+    /// Begins a stop that may take this long.
     pub(crate) fn begin(host: &mut H, limit: Duration) -> Self {
         publish_members(host);
         let has_other_members = !host.root(Machine::others).is_empty();
         let documents: BTreeSet<Key> = host.names().iter().map(|name| host.key_of(name)).collect();
-        let digests = if has_other_members {
-            host.tombstones(|known| known.digests(Range::ALL.keys()))
-        } else {
-            Vec::new()
-        };
+        let digests = host.tombstones(|known| known.digests(Range::ALL.keys()));
         Self {
-            had_data: !documents.is_empty() || !digests.is_empty(),
+            has_other_members,
+            had_data: !documents.is_empty() || has_other_members && !digests.is_empty(),
             documents,
             tombstones: digests.into_iter().map(|(key, _)| twin(key)).collect(),
             // A quarter of the time is reserved for the data.
@@ -195,7 +194,10 @@ impl<H: HostEffects> Drain<H> {
         for key in self.documents.union(&self.tombstones) {
             let Some(standing) = standing(host, key) else { continue };
             let has_document = self.documents.contains(key) && !standing.is_elsewhere;
-            let has_tombstone = self.tombstones.contains(key);
+            // A stored deletion always makes the disk worth keeping, because a backup can still have the document. An
+            // unstored one fails the stop only if another member can bring the document back.
+            let has_tombstone =
+                self.tombstones.contains(key) && (standing.is_tombstone_stored || self.has_other_members);
             let is_unsaved =
                 has_document && !standing.is_stored || has_tombstone && !standing.is_tombstone_stored;
             left.only_here += usize::from(has_document || has_tombstone);

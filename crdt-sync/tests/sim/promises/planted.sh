@@ -103,7 +103,7 @@ fails old-comparison $BOOTSTRAP 'comparison.begun < self.resumed'
 switch links-after-thaw $BOOTSTRAP 'let has_just_resumed = ' 'let has_just_resumed = !OFF && '
 fails expected-document $PROTO/keepers/absence.rs 'link.backlog.is_expected(&key)'
 fails next-document $PROTO/multidoc/deletion.rs 'mux.shares_deletions() && mux.keeps_all()'
-switch tombstones-at-stop $PROTO/duties/drain.rs 'if has_other_members' 'if !OFF && has_other_members'
+fails tombstones-at-stop $PROTO/duties/drain.rs 'self.tombstones.contains(key)'
 holds complete-backup $PROTO/keepers/review.rs 'self.state != HostState::Refused && self.unsure.is_empty()'
 switch whole-transfer $MACHINE/transfers.rs '        let is_member = self.peers.get(&peer).is_some_and(|peer| peer.is_member());' \
     'if OFF { self.state.doc_mut().merge_pending(); self.state.doc_mut().begin_pending(&CausalContext::default()); }

@@ -238,6 +238,11 @@ fn a_backup_of_a_single_host_brings_no_deleted_document_into_its_later_cluster()
 }
 
 #[test]
+fn the_stop_of_a_single_host_reports_its_deletion() {
+    check(1, None, &[Write(0, SESSION, None), Delete(0, SESSION), Stop(0)]);
+}
+
+#[test]
 fn a_transfer_whose_donor_loses_its_disk_breaks_no_promise() {
     let send = |host, key, body, spaces| Send(host, Request { name: ACCOUNT, key, body, spaces });
     let pay = Body::Pay(100);
