@@ -80,9 +80,12 @@ fn stem() -> Vec<u8> {
 
 /// Returns the frames of a peer that joins, writes and leaves, and its stored roster.
 fn member_seeds() -> Vec<(String, Vec<u8>)> {
-    let (mut node, mut peer) = (frames::member("node"), frames::member("peer"));
-    let (link, mut now) = (PeerId(0), Now::default());
-    let (mut sent, mut roster) = (vec![b"member".to_vec()], Vec::new());
+    let mut node = frames::member("node");
+    let mut peer = frames::member("peer");
+    let link = PeerId(0);
+    let mut now = Now::default();
+    let mut sent = vec![b"member".to_vec()];
+    let mut roster = Vec::new();
     node.connected(link, "peer", now);
     peer.connected(link, "node", now);
     peer.update(now, |set| set.insert(1)).expect("a small update");
@@ -109,7 +112,8 @@ fn member_seeds() -> Vec<(String, Vec<u8>)> {
 
 /// Returns an undo log, and small values as JSON.
 fn file_seeds() -> Vec<(String, Vec<u8>)> {
-    let (mut log, id) = (UndoLog::new(), ReplicaId::from_u128(3));
+    let mut log = UndoLog::new();
+    let id = ReplicaId::from_u128(3);
     let token = history::undoable(&mut log).token();
     let mut text = Doc::<Text>::default();
     let _ = text.update(&mut Replica::new(id), |text| text.insert(0, "ab"));

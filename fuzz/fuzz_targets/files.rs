@@ -60,7 +60,8 @@ fn journal(bodies: &[&[u8]], tail: &[u8]) {
 /// Returns a block for each entry, and the empty one at the end. An entry is its kind and its body.
 fn blocks(entries: &[&[u8]]) -> Vec<u8> {
     let entries = entries.iter().filter_map(|entry| entry.split_at_checked(1));
-    let (mut blocks, mut checksum) = (Vec::new(), 0);
+    let mut blocks = Vec::new();
+    let mut checksum = 0;
     for payload in entries.map(|(kind, body)| [kind, &with_length(body)].concat()).chain([Vec::new()]) {
         checksum = SipHasher13::new_with_keys(checksum, 0).hash(&payload);
         blocks.extend(with_length(&payload));

@@ -20,7 +20,8 @@ libfuzzer_sys::fuzz_target!(|input: &[u8]| {
 
 /// The node has a name and a store, unlike that of the target `frames`. So it reads member lists and rosters.
 fn member(frames: &[&[u8]]) {
-    let (mut node, mut now) = (crdt_fuzz::frames::member("node"), Now::default());
+    let mut node = crdt_fuzz::frames::member("node");
+    let mut now = Now::default();
     node.connected(PeerId(0), "peer", now);
     for frame in frames {
         if node.handle_frame(PeerId(0), frame, now).is_err() {

@@ -114,7 +114,8 @@ async fn serve() -> mpsc::Sender<DuplexStream> {
 async fn app() -> Result<App, Box<dyn std::error::Error>> {
     // A failure can depend on earlier inputs, so their data stays.
     let folder = tempfile::Builder::new().prefix("crdt-fuzz-").tempdir()?.keep();
-    let (store, secret) = (folder.join("documents.redb"), folder.join("secret"));
+    let store = folder.join("documents.redb");
+    let secret = folder.join("secret");
     std::fs::write(&secret, SECRET)?;
     let mut jwt = JwtOptions::default();
     (jwt.secret_file, jwt.issuers, jwt.audiences) =
@@ -126,7 +127,8 @@ async fn app() -> Result<App, Box<dyn std::error::Error>> {
     (options.store_file, options.guests) = (Some(store), Guests::Checked);
     options.yjs.names = Names::parse("--yjs", &["y/".into()])?;
     let limits = Limits { rate: 1_000_000, ..Limits::default() };
-    let (documents, backups) = (Documents::new(host, 10_000), Backups::new(&folder));
+    let documents = Documents::new(host, 10_000);
+    let backups = Backups::new(&folder);
     let app =
         App::new(documents, Users::without_file(), Vec::new(), None, backups, limits, Figures::default());
     Ok(app.with_options(options).with_jwt(Verifier::load(&jwt)?))

@@ -14,7 +14,8 @@ fn read(bytes: &[u8]) -> Ranges {
 }
 
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
-    let (mut union, mut frontier) = (Ranges::default(), Frontier::default());
+    let mut union = Ranges::default();
+    let mut frontier = Frontier::default();
     let mut rest = bytes;
     while !rest.is_empty() {
         let end = rest.windows(2).position(|pair| pair == [255, 255]).unwrap_or(rest.len());

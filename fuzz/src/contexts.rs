@@ -14,7 +14,8 @@ use crate::history;
 /// If a promise is broken.
 pub fn run(bytes: &[u8]) {
     let Ok((a, b)) = rmp_serde::from_slice::<(CausalContext, CausalContext)>(bytes) else { return };
-    let (here, there) = (ranges(&a), ranges(&b));
+    let here = ranges(&a);
+    let there = ranges(&b);
     assert_eq!((&normal(here.clone()), &normal(there.clone())), (&here, &there), "runs are maximal");
     let packed = rmp_serde::to_vec(&(&a, &b)).expect("a set has bytes");
     let back: (Token, CausalContext) = rmp_serde::from_slice(&packed).expect("own bytes are accepted");
@@ -23,7 +24,9 @@ pub fn run(bytes: &[u8]) {
     let mut union = a.clone();
     let grew = union.union_with(&b);
     let mut expected = here.clone();
-    there.iter().for_each(|(id, runs)| expected.entry(*id).or_default().extend(runs));
+    for (id, runs) in &there {
+        expected.entry(*id).or_default().extend(runs);
+    }
     assert_eq!(ranges(&union), normal(expected));
     assert_eq!(grew, union != a);
     assert_eq!(ranges(&a.difference(&b)), without(&here, &there));

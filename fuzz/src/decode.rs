@@ -120,7 +120,8 @@ fn digest(bytes: &[u8], knobs: Knobs) {
     let limits = Limits { max_entries: limits.max_entries.min(1 << 20), ..limits };
     let Ok(digest) = Digest::decode(bytes, &limits) else { return };
     assert_eq!(digest.encode(), bytes, "equal digests have equal bytes");
-    let (doc, seen) = (history::doc::<OrSet<u8>>(), digest.context());
+    let doc = history::doc::<OrSet<u8>>();
+    let seen = digest.context();
     let answer = doc.delta_since(&digest);
     assert!(answer.entries().iter().all(|(dot, _)| doc.is_live(*dot) && !seen.contains(*dot)));
     let mut context = seen;
@@ -180,7 +181,8 @@ fn alone<T: Shape>(delta: &Delta<T>, envelope: &Envelope, bytes: &[u8], knobs: K
     let whole =
         [doc.encode(), doc.encode_compact(), doc.encode_old()].map(|bytes| bytes.expect("it has bytes"));
     let parts = [delta.encode(), delta.encode_compact()].map(|bytes| bytes.expect("it has bytes"));
-    let (reading, fingerprint) = (doc.reading(), doc.fingerprint());
+    let reading = doc.reading();
+    let fingerprint = doc.fingerprint();
     for bytes in whole.iter().chain(&parts).map(Vec::as_slice).chain([bytes]) {
         assert_eq!(Delta::decode(bytes, &Limits::TRUSTED).as_ref(), Ok(delta));
         let back = match Doc::<T>::decode(bytes, &Limits::TRUSTED) {
@@ -212,7 +214,8 @@ fn joined<T: Shape>(delta: &Delta<T>, envelope: &Envelope, base: &Doc<T>) {
     let dots = |doc: &Doc<T>| {
         Envelope::read(&doc.to_delta().encode_old().expect("it has bytes")).expect("own bytes keep the rules")
     };
-    let (expected, found) = (dots(base).join(envelope), dots(&doc));
+    let expected = dots(base).join(envelope);
+    let found = dots(&doc);
     assert_eq!((&found.live, &found.dead), (&expected.live, &expected.dead));
 
     let mut other = Doc::from(delta.clone());

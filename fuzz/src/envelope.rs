@@ -38,9 +38,11 @@ impl Envelope {
         if !ids.is_sorted_by(|a, b| a < b) {
             return None;
         }
-        let (mut live, mut dead) = (Ranges::new(), Ranges::new());
+        let mut live = Ranges::new();
+        let mut dead = Ranges::new();
         for id in ids {
-            let (alive, gone) = (runs(&mut rest)?, runs(&mut rest)?);
+            let alive = runs(&mut rest)?;
+            let gone = runs(&mut rest)?;
             let overlap =
                 alive.iter().any(|run| gone.iter().any(|other| run.0 <= other.1 && other.0 <= run.1));
             if overlap || alive.is_empty() && gone.is_empty() {

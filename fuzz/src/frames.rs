@@ -97,7 +97,8 @@ pub fn run(steps: &[Step]) {
 /// Returns an engine with a name, an address and an empty store.
 #[must_use]
 pub fn member(name: &str) -> Engine<OrSet<u8>> {
-    let (mut config, now) = (Config::new("fuzz"), Now::default());
+    let mut config = Config::new("fuzz");
+    let now = Now::default();
     config.name = name.to_owned();
     let engine = Engine::recover(config, [name.as_bytes()[0]; 32], now, &Stored::default());
     let mut engine = engine.expect("a valid configuration");
@@ -136,7 +137,9 @@ impl Scene {
             Step::Write(element, false) => drop(self.node.update(self.now, |set| set.remove(element))),
             Step::PeerWrites(element) => drop(self.peer.update(self.now, |set| set.insert(*element))),
             Step::PeerFloods => {
-                (0..20).for_each(|element| drop(self.peer.update(self.now, |set| set.insert(element))));
+                for element in 0..20 {
+                    drop(self.peer.update(self.now, |set| set.insert(element)));
+                }
             }
             Step::Stems(changes, count) => stems::run(&changes[..usize::from(*count) % 4], self.now),
             Step::After(names) => self.after(names),
@@ -153,7 +156,8 @@ impl Scene {
     /// Both sides send until neither has anything to send.
     fn talk(&mut self) {
         for _ in 0..ENOUGH {
-            let (spoke, heard) = (self.speak(), self.hear());
+            let spoke = self.speak();
+            let heard = self.hear();
             if !spoke && heard.is_none() {
                 return;
             }
@@ -218,7 +222,8 @@ impl Scene {
 
     fn endless(&mut self) {
         for _ in 0..ENOUGH {
-            let (spoke, heard) = (self.speak(), self.hear());
+            let spoke = self.speak();
+            let heard = self.hear();
             let begun = heard.as_deref().and_then(beyond::begun);
             if let Some(walk) = begun.filter(|_| self.node.status().receiving_walk.is_some()) {
                 return self.refuse(&beyond::endless_chunk(walk, self.node.config()));

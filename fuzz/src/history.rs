@@ -10,8 +10,10 @@ use crate::shapes::Shape;
 /// merged in between.
 #[must_use]
 pub fn doc<T: Shape>() -> Doc<T> {
-    let (mut a, mut b) = (Replica::new(ReplicaId::from_u128(1)), Replica::new(ReplicaId::from_u128(2)));
-    let (mut here, mut there) = (Doc::<T>::default(), Doc::<T>::default());
+    let mut a = Replica::new(ReplicaId::from_u128(1));
+    let mut b = Replica::new(ReplicaId::from_u128(2));
+    let mut here = Doc::<T>::default();
+    let mut there = Doc::<T>::default();
     for salt in 0..3 {
         let _ = here.update(&mut a, |editor| T::scribble(&editor, salt));
         let _ = there.update(&mut b, |editor| T::scribble(&editor, salt + 1));

@@ -31,24 +31,25 @@ pub(crate) fn table(outcomes: &[Outcome]) -> String {
 }
 
 pub(crate) fn json(outcomes: &[Outcome]) -> Value {
-    let entry = |step: &Step, row: &Row, figures: &[Figures]| {
-        let bounded = Contender::ALL.iter().zip(figures).filter(|(_, figures)| is_bound(step, figures));
-        let bounded: Vec<&str> = bounded.map(|(rival, _)| rival.name()).collect();
-        let rivals = Contender::ALL.iter().zip(figures).skip(1);
-        json!({
-            "row": row.title,
-            "unit": row.unit,
-            "better": if row.more_is_better() { "more" } else { "less" },
-            "ours": figures[0][row.figure],
-            "rivals": rivals.map(|(rival, figures)| (rival.name(), figures[row.figure])).collect::<Value>(),
-            "aim": row.aim,
-            "lower_bounds": bounded,
-        })
-    };
     outcomes
         .iter()
-        .flat_map(|(step, figures)| step.rows.iter().map(|row| entry(step, row, figures)))
+        .flat_map(|(step, figures)| step.rows.iter().map(|row| json_row(step, row, figures)))
         .collect()
+}
+
+fn json_row(step: &Step, row: &Row, figures: &[Figures]) -> Value {
+    let bounded = Contender::ALL.iter().zip(figures).filter(|(_, figures)| is_bound(step, figures));
+    let bounded: Vec<&str> = bounded.map(|(rival, _)| rival.name()).collect();
+    let rivals = Contender::ALL.iter().zip(figures).skip(1);
+    json!({
+        "row": row.title,
+        "unit": row.unit,
+        "better": if row.more_is_better() { "more" } else { "less" },
+        "ours": figures[0][row.figure],
+        "rivals": rivals.map(|(rival, figures)| (rival.name(), figures[row.figure])).collect::<Value>(),
+        "aim": row.aim,
+        "lower_bounds": bounded,
+    })
 }
 
 fn cell(step: &Step, row: &Row, figures: &Figures) -> String {

@@ -179,7 +179,9 @@ impl Contender for FloorMap {
     }
 
     fn remove(&mut self, keys: &[String]) {
-        keys.iter().for_each(|key| drop(self.written.remove(key)));
+        for key in keys {
+            drop(self.written.remove(key));
+        }
     }
 
     fn has(&self, key: &String) -> bool {

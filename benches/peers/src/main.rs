@@ -124,7 +124,9 @@ fn main() -> ExitCode {
     match compare() {
         Ok(failures) if failures.is_empty() => ExitCode::SUCCESS,
         Ok(failures) => {
-            failures.iter().for_each(|failure| eprintln!("beyond: {failure}"));
+            for failure in &failures {
+                eprintln!("beyond: {failure}");
+            }
             ExitCode::FAILURE
         }
         Err(error) => {
@@ -153,7 +155,8 @@ fn compare() -> Result<Vec<String>, Box<dyn Error>> {
     texts::compare(&[texts::Trace::own()?], options.repetitions)?;
     if let Some(file) = &options.json {
         let types: Vec<_> = reports.iter().map(Report::to_json).collect();
-        let (keys, repetitions) = (options.scale.keys, options.repetitions);
+        let keys = options.scale.keys;
+        let repetitions = options.repetitions;
         let json = json!({ "keys": keys, "repetitions": repetitions, "types": types });
         std::fs::write(file, format!("{json:#}\n"))?;
     }

@@ -33,12 +33,16 @@ impl Report {
     pub fn print(&self, scale: Scale) {
         println!("\n{} of {} keys\n", self.kind, scale.keys);
         print!("| {:27} | {:10} ", "", "unit");
-        self.names.iter().for_each(|name| print!("| {name:>10} "));
+        for name in &self.names {
+            print!("| {name:>10} ");
+        }
         println!("| ours/floor | aim          |");
         println!("|:---|:---{}|---:|---:|", "|---:".repeat(self.names.len()));
         for (row, medians) in &self.rows {
             print!("| {:27} | {:10} ", row.name(), row.unit());
-            medians.iter().for_each(|median| print!("| {:>10} ", digits(*median)));
+            for median in medians {
+                print!("| {:>10} ", digits(*median));
+            }
             let aim = row.aim(self.shape).map_or(String::new(), words);
             println!("| {:>10} | {aim:12} |", digits(ratio(medians)));
         }
@@ -46,19 +50,21 @@ impl Report {
 
     /// Returns the same data as JSON.
     pub fn to_json(&self) -> Value {
-        let row = |(row, medians): &(Row, Vec<f64>)| {
-            let medians = self.names.iter().zip(medians);
-            let medians = medians.map(|(name, median)| ((*name).to_owned(), json!(median)));
-            json!({
-                "row": row.name(),
-                "unit": row.unit(),
-                "medians": medians.collect::<serde_json::Map<_, _>>(),
-                "bound": row.bound(self.shape).map(number),
-                "aim": row.aim(self.shape).map(number),
-                "judged": row.aim(self.shape).or(row.bound(self.shape)).map(judged),
-            })
-        };
-        json!({ "type": self.kind, "rows": self.rows.iter().map(row).collect::<Vec<_>>() })
+        let rows: Vec<Value> = self.rows.iter().map(|(row, medians)| self.json_row(row, medians)).collect();
+        json!({ "type": self.kind, "rows": rows })
+    }
+
+    fn json_row(&self, row: &Row, medians: &[f64]) -> Value {
+        let medians = self.names.iter().zip(medians);
+        let medians = medians.map(|(name, median)| ((*name).to_owned(), json!(median)));
+        json!({
+            "row": row.name(),
+            "unit": row.unit(),
+            "medians": medians.collect::<serde_json::Map<_, _>>(),
+            "bound": row.bound(self.shape).map(number),
+            "aim": row.aim(self.shape).map(number),
+            "judged": row.aim(self.shape).or(row.bound(self.shape)).map(judged),
+        })
     }
 
     /// Returns the rows in which ours exceeds a bound, or is worse than `crdts` in the second column. The
@@ -70,7 +76,8 @@ impl Report {
                 let found = digits(measured(medians, bound));
                 beyond.push(format!("{}, {}: {found}, not {}", self.kind, row.name(), words(bound)));
             }
-            let (peer, ours) = (medians[1], medians[medians.len() - 1]);
+            let peer = medians[1];
+            let ours = medians[medians.len() - 1];
             if row.leads() && ours >= peer {
                 beyond.push(format!("{}, {}: behind {}", self.kind, row.name(), self.names[1]));
             }

@@ -24,7 +24,8 @@ const SHORT_INDICES: usize = 128;
 
 /// Returns the module with its functions in the new order.
 pub fn reordered(module: &[u8]) -> Result<Vec<u8>, Error> {
-    let (mut imports, mut bodies) = (0, Vec::new());
+    let mut imports = 0;
+    let mut bodies = Vec::new();
     for payload in Parser::new(0).parse_all(module) {
         match payload? {
             Payload::ImportSection(section) => {
@@ -68,18 +69,23 @@ fn most_called(bodies: &[FunctionBody<'_>], imports: usize) -> Result<Vec<usize>
 fn by_similarity(bodies: &[FunctionBody<'_>], first: &[usize]) -> Vec<usize> {
     let (grams, owners) = shared_grams(bodies);
     let size = |function: usize| bodies[function].as_bytes().len();
-    let (mut in_window, mut scores) = (vec![0; owners.len()], vec![0; bodies.len()]);
+    let mut in_window = vec![0; owners.len()];
+    let mut scores = vec![0; bodies.len()];
     let mut count = |function: usize, step: i64, scores: &mut [i64]| {
         for &gram in &grams[function] {
             let was_absent = in_window[gram] == 0;
             in_window[gram] += step;
             if was_absent || in_window[gram] == 0 {
-                owners[gram].iter().for_each(|&owner| scores[owner] += step);
+                for &owner in &owners[gram] {
+                    scores[owner] += step;
+                }
             }
         }
     };
     let mut left: Vec<usize> = (0..bodies.len()).collect();
-    let (mut order, mut window, mut bytes) = (Vec::new(), VecDeque::new(), 0);
+    let mut order = Vec::new();
+    let mut window = VecDeque::new();
+    let mut bytes = 0;
     loop {
         let share = |function: &usize| (scores[*function] << 20) / (grams[*function].len() as i64 + 150);
         let next = first.get(order.len()).copied().or_else(|| left.iter().copied().max_by_key(share));
@@ -113,7 +119,9 @@ fn shared_grams(bodies: &[FunctionBody<'_>]) -> (Vec<Vec<usize>>, Vec<Vec<usize>
         by_gram.into_values().filter(|owners| (2..=COMMON).contains(&owners.len())).collect();
     let mut grams = vec![Vec::new(); bodies.len()];
     for (gram, owners) in owners.iter().enumerate() {
-        owners.iter().for_each(|&owner| grams[owner].push(gram));
+        for &owner in owners {
+            grams[owner].push(gram);
+        }
     }
     (grams, owners)
 }

@@ -48,7 +48,9 @@ pub(super) fn endless_chunk(walk: u64, config: &Config) -> Vec<Vec<u8>> {
 /// Returns a piece of a chunk that is not the last one.
 fn piece(walk: u64, index: u64, len: usize) -> Vec<u8> {
     let mut frame = vec![VERSION, CHUNK];
-    [walk, index, 0].iter().for_each(|field| number(&mut frame, *field));
+    for field in [walk, index, 0] {
+        number(&mut frame, field);
+    }
     frame.resize(frame.len() + len, 0);
     frame
 }

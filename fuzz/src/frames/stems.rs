@@ -10,12 +10,15 @@ const STEM: [u8; 2] = [1, 29];
 pub(super) fn run(changes: &[Option<(u8, u8)>], now: Now) {
     let engine =
         |seed| Engine::<Text>::new(Config::new("fuzz"), [seed; 32], now).expect("a valid configuration");
-    let (mut node, mut peer, link) = (engine(1), engine(2), PeerId(0));
+    let mut node = engine(1);
+    let mut peer = engine(2);
+    let link = PeerId(0);
     node.connected(link, "peer", now);
     peer.connected(link, "node", now);
     let hello = node.poll_transmit(link, usize::MAX, now).expect("a hello comes first");
     peer.handle_frame(link, &hello, now).expect("an honest frame");
-    let (mut changes, mut stems) = (changes.iter(), 0);
+    let mut changes = changes.iter();
+    let mut stems = 0;
     for count in [48, 1, 1, 1, 1] {
         let split =
             |text: crdt_core::TextEditor<'_>| (0..count).for_each(|_| text.insert(text.len() / 2, "ab"));

@@ -110,7 +110,11 @@ impl Sites {
             }
             Step::Ask { to, from } => self.ask(*to, *from),
             Step::Walk { to, from, keep } => self.walk(*to, *from, *keep),
-            Step::Chunks { to, count, size } => (0..=*count).for_each(|_| self.chunk(*to, *size)),
+            Step::Chunks { to, count, size } => {
+                for _ in 0..=*count {
+                    self.chunk(*to, *size);
+                }
+            }
             Step::Restart { at } => self.restart(*at),
             Step::Clock { at, millis } => self.sites[*at].time.store(*millis, Ordering::Relaxed),
         }
@@ -149,9 +153,9 @@ impl Sites {
         self.updates += 1;
         self.sites[at].start(self.updates as u128 + 3);
         // A state transfer ends if its donor restarts.
-        self.walks.iter_mut().for_each(|walk| {
+        for walk in &mut self.walks {
             walk.take_if(|walk| walk.from == at);
-        });
+        }
         self.check(at);
     }
 
@@ -163,7 +167,9 @@ impl Sites {
         let stamps: Vec<Stamp> = delta.stamps().collect();
         self.merge(to, delta, news);
         let site = &mut self.sites[to];
-        stamps.into_iter().for_each(|stamp| site.me.observe(stamp));
+        for stamp in stamps {
+            site.me.observe(stamp);
+        }
     }
 
     fn merge(&mut self, to: usize, delta: Delta<Shop>, news: &Knowledge) {
@@ -186,7 +192,8 @@ impl Sites {
     /// Checks that a replica shows the data that it has received.
     fn check(&self, at: usize) {
         let Site { doc, known, .. } = &self.sites[at];
-        let (cells, counts) = (cells(doc), counts(doc));
+        let cells = cells(doc);
+        let counts = counts(doc);
         assert_eq!(cells, self.oracle.cells(known), "at {at}");
         if known.is_whole() {
             assert_eq!(counts, self.oracle.counts(known), "at {at}");
@@ -202,7 +209,9 @@ impl Sites {
         let mut draft = Draft::new(&self.oracle, known);
         let whole = known.is_whole();
         let staged = doc.stage(me, |shop| {
-            edits.iter().for_each(|edit| perform(&shop, *edit, &mut draft, whole));
+            for edit in edits {
+                perform(&shop, *edit, &mut draft, whole);
+            }
             Ok::<(), ()>(())
         });
         let Ok(((), delta)) = staged else { unreachable!("it does not fail") };
@@ -218,9 +227,13 @@ impl Sites {
 
     fn fail(&mut self, at: usize, edits: &[Edit]) {
         let Site { doc, me, known, .. } = &mut self.sites[at];
-        let (mut draft, whole, before) = (Draft::new(&self.oracle, known), known.is_whole(), doc.clone());
+        let mut draft = Draft::new(&self.oracle, known);
+        let whole = known.is_whole();
+        let before = doc.clone();
         let failed = doc.try_update(me, |shop| {
-            edits.iter().for_each(|edit| perform(&shop, *edit, &mut draft, whole));
+            for edit in edits {
+                perform(&shop, *edit, &mut draft, whole);
+            }
             Err::<(), &str>("no")
         });
         assert_eq!(failed.err(), Some("no"));
@@ -236,7 +249,8 @@ impl Sites {
         draft: &Draft,
         required: BTreeSet<usize>,
     ) -> Knowledge {
-        let (me, known) = (self.sites[at].me.id(), &self.sites[at].known);
+        let me = self.sites[at].me.id();
+        let known = &self.sites[at].known;
         self.updates += 1;
         self.oracle.step(self.updates, me, known, &draft.acts);
         let mut added = BTreeMap::new();
@@ -275,12 +289,15 @@ impl Sites {
 /// State transfers.
 impl Sites {
     fn walk(&mut self, to: usize, from: usize, keep: usize) {
-        let (donor, receiver) = (&self.sites[from], &self.sites[to]);
-        let (state, context) = (donor.doc.to_delta(), receiver.doc.context());
+        let donor = &self.sites[from];
+        let receiver = &self.sites[to];
+        let state = donor.doc.to_delta();
+        let context = receiver.doc.context();
         let live: CausalContext = state.entries().iter().map(|(dot, _)| *dot).collect();
         let mut joined = receiver.doc.clone();
         joined.merge_from(&donor.doc);
-        let (before, after) = (cells(&receiver.doc), cells(&joined));
+        let before = cells(&receiver.doc);
+        let after = cells(&joined);
         let steady = before
             .into_iter()
             .filter(|(place, values)| after.get(place).is_some_and(|after| after.first() == values.first()));

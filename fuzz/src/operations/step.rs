@@ -178,8 +178,11 @@ impl<'a> Arbitrary<'a> for Step {
 
 impl<'a> Arbitrary<'a> for Edit {
     fn arbitrary(from: &mut Unstructured<'a>) -> Result<Self> {
-        let (what, operand): (u8, u8) = (from.arbitrary()?, from.arbitrary()?);
-        let (key, value, side) = (operand % KEYS, operand / 4 % VALUES, operand & 0x40 != 0);
+        let what: u8 = from.arbitrary()?;
+        let operand: u8 = from.arbitrary()?;
+        let key = operand % KEYS;
+        let value = operand / 4 % VALUES;
+        let side = operand & 0x40 != 0;
         Ok(match what % 21 {
             0 => Self::Tag(value),
             1 => Self::Untag(value),

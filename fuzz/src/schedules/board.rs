@@ -87,7 +87,8 @@ impl Act {
     /// Returns the effect of an edit on a board with these values. `name` identifies the new value.
     pub(super) fn of(edit: Edit, shown: &BTreeSet<Mark>, name: u16) -> Self {
         let of = |kind: Mark| shown.iter().copied().filter(move |mark| mark.meets(kind));
-        let (note, title) = (|key| Mark::Note(key, name), Mark::Title(name));
+        let note = |key| Mark::Note(key, name);
+        let title = Mark::Title(name);
         match edit {
             Edit::Note(key) => Self { added: Some(note(key)), ..Self::default() },
             Edit::Tear(key) => Self { taken: of(note(key)).take(1).collect(), ..Self::default() },

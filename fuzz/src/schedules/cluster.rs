@@ -92,7 +92,11 @@ impl Cluster {
         let node = |at: usize| at % nodes;
         match step {
             Step::Write { at, edit } => self.write(node(at), edit),
-            Step::Flood { at } => (0..2).for_each(|_| self.write(node(at), Edit::Banner)),
+            Step::Flood { at } => {
+                for _ in 0..2 {
+                    self.write(node(at), Edit::Banner);
+                }
+            }
             Step::Clock { at, ahead_ms } => self.nodes[node(at)].ahead_ms = ahead_ms,
             Step::Restart { at, noticed } => self.restart(node(at), noticed),
             Step::Connect { a, b } => self.connect(node(a), node(b)),
@@ -111,7 +115,11 @@ impl Cluster {
             Step::Send { link, side, frames } => {
                 let _ = (0..frames).all(|_| self.send(link % links, side));
             }
-            Step::Arrive { link, side, frames } => (0..frames).for_each(|_| self.arrive(link % links, side)),
+            Step::Arrive { link, side, frames } => {
+                for _ in 0..frames {
+                    self.arrive(link % links, side);
+                }
+            }
             Step::Talk { link, rounds } => {
                 let _ = (0..rounds).all(|_| self.talk(link % links));
             }
@@ -158,12 +166,15 @@ impl Cluster {
         self.oracle.only_left(&left);
         self.nodes[at].engine = self.start(self.nodes[at].ahead_ms);
         self.nodes[at].covered.clear();
-        (0..self.nodes.len()).for_each(|other| self.connect(at, other));
+        for other in 0..self.nodes.len() {
+            self.connect(at, other);
+        }
     }
 
     fn write(&mut self, at: usize, edit: Edit) {
         self.given += 1;
-        let (name, now) = (self.given, self.time(at));
+        let name = self.given;
+        let now = self.time(at);
         let engine = &mut self.nodes[at].engine;
         let act = Act::of(edit, &marks(engine.doc()), name);
         let written = engine.update(now, |board| act.perform(edit, &board, name)).expect("it is small");
@@ -205,7 +216,11 @@ impl Cluster {
 impl Cluster {
     pub(super) fn connect_all(&mut self) {
         let nodes = self.nodes.len();
-        (0..nodes).for_each(|b| (0..b).for_each(|a| self.connect(a, b)));
+        for b in 0..nodes {
+            for a in 0..b {
+                self.connect(a, b);
+            }
+        }
     }
 
     fn connect(&mut self, a: usize, b: usize) {
@@ -224,19 +239,23 @@ impl Cluster {
     fn hang_up(&mut self, index: usize, side: usize) {
         let link = &mut self.links[index];
         if std::mem::replace(&mut link.up[side], false) {
-            let (at, peer) = (link.ends[side], link.peers[side]);
+            let at = link.ends[side];
+            let peer = link.peers[side];
             self.input(at, |engine, now| engine.disconnected(peer, now));
         }
     }
 
     pub(super) fn cut(&mut self, index: usize, noticed: [bool; 2]) {
-        (0..2).filter(|side| noticed[*side]).for_each(|side| self.hang_up(index, side));
+        for side in (0..2).filter(|side| noticed[*side]) {
+            self.hang_up(index, side);
+        }
     }
 
     /// Returns the next frame of a side, if there is one.
     fn take(&mut self, index: usize, side: usize) -> Option<Vec<u8>> {
         let link = self.links.get(index).filter(|link| link.up[side])?;
-        let (peer, budget) = (link.peers[side], self.knobs.budget);
+        let peer = link.peers[side];
+        let budget = self.knobs.budget;
         self.input(link.ends[side], |engine, now| engine.poll_transmit(peer, budget, now))
     }
 
@@ -251,7 +270,9 @@ impl Cluster {
     fn lag(&mut self, index: usize, side: usize, rounds: u8) {
         let ends = self.links[index].ends;
         self.cut(index, [true; 2]);
-        (0..2).for_each(|_| self.write(ends[side], Edit::Banner));
+        for _ in 0..2 {
+            self.write(ends[side], Edit::Banner);
+        }
         self.links.retain(|link| link.up != [false; 2]);
         self.connect(ends[0], ends[1]);
         let last = self.links.len() - 1;
@@ -269,7 +290,8 @@ impl Cluster {
     fn arrive(&mut self, index: usize, side: usize) {
         let link = &mut self.links[index];
         if let Some(frame) = link.frames[side].pop_front().filter(|_| link.up[1 - side]) {
-            let (to, peer) = (link.ends[1 - side], link.peers[1 - side]);
+            let to = link.ends[1 - side];
+            let peer = link.peers[1 - side];
             self.input(to, |engine, now| engine.handle_frame(peer, &frame, now)).expect("an honest frame");
         }
     }

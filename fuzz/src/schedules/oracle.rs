@@ -32,7 +32,8 @@ impl Oracle {
 
     /// Checks a node that has these updates. It must show exactly their result.
     pub(super) fn check_whole(&self, covered: &Numbers, (marks, score): (&BTreeSet<Mark>, i128)) {
-        let (added, taken) = (self.added(covered), self.taken(covered));
+        let added = self.added(covered);
+        let taken = self.taken(covered);
         assert_eq!(*marks, &added - &taken, "what was added and not taken away");
         assert_eq!(score, self.sum(covered), "the sum");
     }

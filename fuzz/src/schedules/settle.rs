@@ -17,7 +17,8 @@ impl Cluster {
     /// If the nodes do not agree in time, or agree on a wrong value.
     pub fn settle(&mut self) {
         self.heal();
-        let (begin, before) = (self.now, self.frames);
+        let begin = self.now;
+        let before = self.frames;
         while self.talk_all(before) || !self.agree() {
             let due = self.nodes.iter().filter_map(|node| node.engine.poll_timeout()).min();
             let due = due.expect("who is connected compares from time to time");
@@ -47,7 +48,9 @@ impl Cluster {
             let frames = self.frames;
             for index in 0..self.links.len() {
                 self.talk(index);
-                (0..2).for_each(|side| self.datagram(index, side, (0, false)));
+                for side in 0..2 {
+                    self.datagram(index, side, (0, false));
+                }
             }
             if self.frames == frames && self.links.iter().all(|link| link.is_silent()) {
                 return moved;
@@ -71,7 +74,8 @@ impl Cluster {
     /// Checks that all nodes show the same, including every update that could be saved.
     fn check_end(&mut self) {
         let first = &self.nodes[0].engine;
-        let (covered, shown) = (numbers(first.vector()), marks(first.doc()));
+        let covered = numbers(first.vector());
+        let shown = marks(first.doc());
         self.oracle.check_saved(&covered);
         for at in 0..self.nodes.len() {
             let engine = &self.nodes[at].engine;

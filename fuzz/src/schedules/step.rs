@@ -171,8 +171,10 @@ impl<'a> Arbitrary<'a> for Knobs {
 impl<'a> Arbitrary<'a> for Step {
     fn arbitrary(from: &mut Unstructured<'a>) -> Result<Self> {
         let byte: u8 = from.arbitrary()?;
-        let (kind, at) = (byte % 16, usize::from(byte / 16));
-        let (link, side) = (at / 2, at % 2);
+        let kind = byte % 16;
+        let at = usize::from(byte / 16);
+        let link = at / 2;
+        let side = at % 2;
         let mut operand = || from.arbitrary::<u8>();
         Ok(match kind {
             0..=2 => Self::Write { at, edit: Edit::from(operand()?) },

@@ -43,7 +43,9 @@ impl Contender for FloorCarts {
     }
 
     fn remove(&mut self, keys: &[String]) {
-        keys.iter().for_each(|key| drop(self.carts.remove(key)));
+        for key in keys {
+            drop(self.carts.remove(key));
+        }
     }
 
     fn has(&self, key: &String) -> bool {

@@ -106,7 +106,9 @@ impl<const VALUED: bool> Contender for LoroFlat<VALUED> {
     }
 
     fn fill(&mut self, items: Vec<Item>) {
-        items.into_iter().for_each(|item| self.write(item));
+        for item in items {
+            self.write(item);
+        }
         self.0.commit();
     }
 
@@ -182,7 +184,9 @@ impl Contender for LoroCarts {
     }
 
     fn fill(&mut self, items: Vec<Item>) {
-        items.into_iter().for_each(|item| self.write(item));
+        for item in items {
+            self.write(item);
+        }
         self.0.commit();
     }
 

@@ -50,7 +50,8 @@ fn filled<C: Contender>(replica: u32, items: &Items) -> C {
 }
 
 fn check<C: Contender>(row: Row, state: &C, parts: &[&Items]) -> Result<(), Wrong> {
-    let (found, expected) = (state.contents(), Items::contents(parts));
+    let found = state.contents();
+    let expected = Items::contents(parts);
     if found == expected {
         return Ok(());
     }

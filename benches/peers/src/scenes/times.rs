@@ -41,7 +41,8 @@ fn measured<C: Contender>(items: &Items) -> [Items; 2] {
 
 fn insert<C: Contender>(items: &Items, sheet: &mut Sheet) -> Result<(), Wrong> {
     let [before, items] = measured::<C>(items);
-    let (mut state, writes) = (filled::<C>(1, &before), items.take());
+    let mut state = filled::<C>(1, &before);
+    let writes = items.take();
     let (time, ()) = nanos(|| {
         for item in writes {
             black_box(state.put(item));
@@ -64,7 +65,8 @@ fn look_up<C: Contender>(state: &C, items: &Items, others: &Items, sheet: &mut S
 }
 
 fn merge_disjoint<C: Contender>(state: &C, parts: [&Items; 3], sheet: &mut Sheet) -> Result<(), Wrong> {
-    let (second, third) = (filled::<C>(2, parts[1]), filled::<C>(3, parts[2]));
+    let second = filled::<C>(2, parts[1]);
+    let third = filled::<C>(3, parts[2]);
     let mut merged = state.fork(4);
     let (time, ()) = nanos(|| {
         merged.merge(&second);
@@ -94,7 +96,9 @@ fn merge_overwritten<C: Contender>(scale: Scale, shape: Shape, sheet: &mut Sheet
     let (items, _) = items(scale, shape);
     let again = ["mail", "town"].map(|word| Items::rewritten(0, scale.keys, shape, word));
     let mut state = filled::<C>(1, &items).fork(2);
-    again.iter().for_each(|items| state.fill(items.take()));
+    for items in &again {
+        state.fill(items.take());
+    }
     let mut merged = state.fork(3);
     sheet.push((Row::MergeOverwritten, merge_again(&mut merged, &state) / items.len() as f64));
     check(Row::MergeOverwritten, &merged, &[&again[1]])
@@ -110,7 +114,8 @@ fn merge_near<C: Contender>(
     let few = n / 200;
     let ours = Items::numbered(n, few, shape);
     let theirs = Items::numbered(n + few, few, shape);
-    let (mut near, mut other) = (state.fork(2), state.fork(3));
+    let mut near = state.fork(2);
+    let mut other = state.fork(3);
     near.fill(ours.take());
     other.fill(theirs.take());
     let (time, ()) = nanos(|| near.merge(&other));
@@ -179,7 +184,8 @@ fn one_delta<C: Contender>(keys: usize, states: usize, shape: Shape) -> Result<f
     let deltas: Vec<_> = more.take().into_iter().map(|item| writer.put(item)).collect();
     let mut total = 0.0;
     for _ in 0..states {
-        let (mut state, deltas) = (filled::<C>(1, &items), deltas.clone());
+        let mut state = filled::<C>(1, &items);
+        let deltas = deltas.clone();
         let (time, ()) = nanos(|| deltas.into_iter().for_each(|delta| state.merge_delta(delta)));
         total += time;
         // Compare only the keys here. Comparing a million contents takes longer than the rest of the run.

@@ -51,7 +51,9 @@ impl Author for DiamondTypes {
 
     /// The crate has no updates with several edits.
     fn edit_all(&mut self, edits: &[Edit]) {
-        edits.iter().for_each(|edit| self.edit(edit));
+        for edit in edits {
+            self.edit(edit);
+        }
     }
 
     fn encode(&mut self) -> Vec<u8> {
@@ -105,7 +107,9 @@ impl Author for Yrs {
 
     fn edit_all(&mut self, edits: &[Edit]) {
         let mut transaction = self.0.transact_mut();
-        edits.iter().for_each(|edit| self.apply(&mut transaction, edit));
+        for edit in edits {
+            self.apply(&mut transaction, edit);
+        }
     }
 
     fn encode(&mut self) -> Vec<u8> {
@@ -156,7 +160,9 @@ impl Author for Loro {
     }
 
     fn edit_all(&mut self, edits: &[Edit]) {
-        edits.iter().for_each(|edit| self.apply(edit));
+        for edit in edits {
+            self.apply(edit);
+        }
         self.0.commit();
     }
 
@@ -211,7 +217,9 @@ impl Author for Automerge {
     }
 
     fn edit_all(&mut self, edits: &[Edit]) {
-        edits.iter().for_each(|edit| self.apply(edit));
+        for edit in edits {
+            self.apply(edit);
+        }
         self.0.commit();
     }
 

@@ -107,12 +107,15 @@ fn run<A: Author>(trace: &Trace) -> Result<[f64; ROWS.len()], String> {
     if let Some(together) = &trace.together {
         return run_together::<A>(trace, together);
     }
-    let (edits, characters) = (trace.edits.len() as f64, trace.end.chars().count() as f64);
+    let edits = trace.edits.len() as f64;
+    let characters = trace.end.chars().count() as f64;
     let same = |author: &A| if author.text() == trace.end { Ok(()) } else { Err("another text".to_owned()) };
     let (held, (edit, mut author)) = heap(|| {
         nanos(|| {
             let mut author = A::new(0);
-            trace.edits.iter().for_each(|edit| author.edit(edit));
+            for edit in &trace.edits {
+                author.edit(edit);
+            }
             author
         })
     });
@@ -147,7 +150,8 @@ fn run<A: Author>(trace: &Trace) -> Result<[f64; ROWS.len()], String> {
 
 /// The same for several writers. An edit includes its merge on all other replicas. Two rows have no number.
 fn run_together<A: Author>(trace: &Trace, together: &Together) -> Result<[f64; ROWS.len()], String> {
-    let (edits, characters) = (trace.edits.len() as f64, trace.end.chars().count() as f64);
+    let edits = trace.edits.len() as f64;
+    let characters = trace.end.chars().count() as f64;
     let (held, (publish, (mut authors, sent))) = heap(|| nanos(|| together.replay::<A>()));
     let first = authors.first_mut().ok_or("no writer")?;
     let (encode, bytes) = nanos(|| first.encode());
@@ -189,7 +193,9 @@ pub fn compare(traces: &[Trace], repetitions: usize) -> Result<(), Box<dyn Error
         }
         println!("\nText of {} edits, {}\n", trace.edits.len(), trace.name);
         print!("| {:27} | {:12} ", "", "unit");
-        columns.iter().for_each(|(name, ..)| print!("| {name:>13} "));
+        for (name, ..) in &columns {
+            print!("| {name:>13} ");
+        }
         println!("|\n|:---|:---{}|", "|---:".repeat(columns.len()));
         for (row, (name, unit)) in ROWS.iter().enumerate().filter(|(row, _)| !runs[0][0][*row].is_nan()) {
             print!("| {name:27} | {unit:12} ");

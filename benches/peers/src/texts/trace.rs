@@ -77,8 +77,11 @@ fn lines(file: &str) -> Result<Vec<Edit>, Box<dyn Error>> {
     let mut edits = Vec::new();
     for line in file.lines().filter(|line| !line.starts_with('#')) {
         let mut words = line.splitn(3, ' ');
-        let (kind, at, rest) = (words.next(), words.next(), words.next());
-        let (at, rest) = (at.ok_or("a line has an index")?.parse::<usize>()?, rest.unwrap_or_default());
+        let kind = words.next();
+        let at = words.next();
+        let rest = words.next();
+        let at = at.ok_or("a line has an index")?.parse::<usize>()?;
+        let rest = rest.unwrap_or_default();
         match kind {
             Some("type") => {
                 let characters = plain(rest);
