@@ -89,7 +89,7 @@ pub struct ReclaimReport {
     pub units: u64,
     /// The documents that have them.
     pub documents: usize,
-    /// The documents that may still have stranded units. The call has succeeded if there are none.
+    /// The documents that may still have stranded units. The call has succeeded if no such document remains.
     pub unfinished: usize,
     /// The members that have not agreed in time, sorted.
     pub silent: Vec<String>,
@@ -162,7 +162,7 @@ pub struct KnownPeer {
     /// link, if the peer keeps all documents. The store keeps the number for such a peer: after a restart, it is a lower
     /// bound until the next link. `None` for other peers that were not linked since the start.
     pub lag_documents: Option<usize>,
-    /// The age of the oldest data that the peer has not confirmed, or `None` if there is none.
+    /// The age of the oldest data that the peer has not confirmed, or `None` if it has confirmed all data.
     pub lag: Option<Duration>,
 }
 

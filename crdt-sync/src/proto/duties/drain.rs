@@ -225,13 +225,13 @@ pub(crate) fn is_stored(engine: &Machine) -> bool {
     engine.durable().is_some() && engine.has_stored_owed()
 }
 
-/// Returns whether a connected peer has stored these updates, or there are none.
+/// Returns whether a connected peer has stored the updates that depend on this node. Without such updates, it is true.
 pub(crate) fn is_elsewhere(engine: &Machine) -> bool {
     let applied = engine.owed_and_applied();
     is_received(engine) && (applied.updates().is_empty() || engine.replicas_covering(&applied) > 0)
 }
 
-/// Returns whether a connected peer has received these updates, or there are none.
+/// Returns whether a connected peer has received the updates that depend on this node. Without such updates, it is true.
 pub(crate) fn is_received(engine: &Machine) -> bool {
     let owed = engine.owed();
     owed.updates().is_empty() || engine.is_received(&owed)
