@@ -20,35 +20,20 @@ impl<T: Crdt> Doc<T> {
             LocalDot::new(place, dot.seq())
         };
 
-        let look = Look { ids: &self.ids, unknown: &self.unknown, holder: ROOT };
-        let mut root = T::default();
-        let mut unknown = Unknown::default();
-        let mut run = Vec::new();
-        let mut slots = |first: LocalDot, count, slot, new: &mut dyn FnMut(u64, T::Slot)| {
-            let mut at = At::new(&ids, &mut unknown, ROOT);
-            if !T::HAS_RUNS || count == 1 {
-                for dot in (first.seq()..first.seq() + count).map(|seq| LocalDot::new(first.replica(), seq)) {
-                    new(1, root.take_in(&mut at, moved(dot), self.root.entry_at(look, dot, slot)));
-                }
-                return;
-            }
-            if let Some(entry) = self.root.run_entry(look, first, count, slot) {
-                return new(count, root.take_in(&mut at, moved(first), entry));
-            }
-            run.clear();
-            self.root.run_at(look, first, count, slot, &mut |entry| run.push(entry));
-            // Entries that shared a slot can get different ones.
-            let mut dot = moved(first);
-            for part in run.chunk_by(T::joins) {
-                let slot = match part {
-                    [entry] => root.take_in_copy(&mut at, dot, entry),
-                    _ => root.take_in_run(&mut at, dot, &mut part.iter()),
-                };
-                new(part.len() as u64, slot);
-                dot = LocalDot::new(dot.replica(), dot.seq() + part.len() as u64);
-            }
+        let mut copy = ViewCopy {
+            old_root: &self.root,
+            old_look: Look { ids: &self.ids, unknown: &self.unknown, holder: ROOT },
+            ids: &ids,
+            root: T::default(),
+            unknown: Unknown::default(),
+            run: Vec::new(),
         };
-        self.index.give_out(&mut slots, T::is_same_slot);
+        self.index.give_out(
+            &mut |first, count, slot, report| copy.add_slot(first, moved(first), count, slot, report),
+            T::is_same_slot,
+        );
+        let ViewCopy { mut root, mut unknown, .. } = copy;
+
         self.unread.move_dots(&moved);
         for (dot, kept) in self.unread.iter() {
             let mut at = At::new(&ids, &mut unknown, ROOT);
@@ -58,5 +43,57 @@ impl<T: Crdt> Doc<T> {
         self.root = root;
         self.unknown = unknown;
         self.ids = ids;
+    }
+}
+
+/// A new view that takes the entries of an old one.
+struct ViewCopy<'a, T: Crdt> {
+    old_root: &'a T,
+    old_look: Look<'a>,
+    ids: &'a Ids,
+    root: T,
+    unknown: Unknown,
+    /// A buffer for the entries of one old slot.
+    run: Vec<T::Entry>,
+}
+
+impl<T: Crdt> ViewCopy<'_, T> {
+    /// Copies the entries of `count` consecutive dots that share an old slot. `old_first` and `new_first` are the first
+    /// of these dots in the two id tables. `report` gets each new slot with the number of its dots, in their order.
+    fn add_slot(
+        &mut self,
+        old_first: LocalDot,
+        new_first: LocalDot,
+        count: u64,
+        old_slot: T::Slot,
+        report: &mut dyn FnMut(u64, T::Slot),
+    ) {
+        let mut at = At::new(self.ids, &mut self.unknown, ROOT);
+        if !T::HAS_RUNS || count == 1 {
+            for seq in old_first.seq()..old_first.seq() + count {
+                let old_dot = LocalDot::new(old_first.replica(), seq);
+                let new_dot = LocalDot::new(new_first.replica(), seq);
+                let entry = self.old_root.entry_at(self.old_look, old_dot, old_slot);
+                report(1, self.root.take_in(&mut at, new_dot, entry));
+            }
+            return;
+        }
+        if let Some(entry) = self.old_root.run_entry(self.old_look, old_first, count, old_slot) {
+            report(count, self.root.take_in(&mut at, new_first, entry));
+            return;
+        }
+
+        self.run.clear();
+        self.old_root.run_at(self.old_look, old_first, count, old_slot, &mut |entry| self.run.push(entry));
+        // Entries that shared a slot can get different ones.
+        let mut dot = new_first;
+        for part in self.run.chunk_by(T::joins) {
+            let slot = match part {
+                [entry] => self.root.take_in_copy(&mut at, dot, entry),
+                _ => self.root.take_in_run(&mut at, dot, &mut part.iter()),
+            };
+            report(part.len() as u64, slot);
+            dot = LocalDot::new(dot.replica(), dot.seq() + part.len() as u64);
+        }
     }
 }

@@ -79,16 +79,7 @@ impl Verifier {
         now: UnixTime,
     ) -> bool {
         for depth in 0..=between.len() {
-            let has_signed = |issuer: &X509Certificate<'_>| {
-                let key = &issuer.public_key().subject_public_key.data;
-                let content = last.tbs_certificate.as_ref();
-                let signature = &last.signature_value.data;
-                let mut algorithms = self.algorithms.all.iter();
-                issuer.subject().as_raw() == last.issuer().as_raw()
-                    && check_dates(issuer, now).is_ok()
-                    && allows(issuer, Some(depth))
-                    && algorithms.any(|algorithm| algorithm.verify_signature(key, content, signature).is_ok())
-            };
+            let has_signed = |issuer: &X509Certificate<'_>| self.has_signed(issuer, last, depth, now);
             if own.iter().any(|issuer| (issuer.is_ca() || issuer.version().0 == 0) && has_signed(issuer)) {
                 return true;
             }
@@ -98,6 +89,24 @@ impl Verifier {
             last = issuer;
         }
         false
+    }
+
+    /// Returns whether `issuer` has signed a certificate, is valid now, and allows `depth` authorities below itself.
+    fn has_signed(
+        &self,
+        issuer: &X509Certificate<'_>,
+        certificate: &X509Certificate<'_>,
+        depth: usize,
+        now: UnixTime,
+    ) -> bool {
+        let key = &issuer.public_key().subject_public_key.data;
+        let content = certificate.tbs_certificate.as_ref();
+        let signature = &certificate.signature_value.data;
+        let mut algorithms = self.algorithms.all.iter();
+        issuer.subject().as_raw() == certificate.issuer().as_raw()
+            && check_dates(issuer, now).is_ok()
+            && allows(issuer, Some(depth))
+            && algorithms.any(|algorithm| algorithm.verify_signature(key, content, signature).is_ok())
     }
 }
 
