@@ -125,11 +125,14 @@ impl<T: Crdt> Delta<T> {
         live
     }
 
-    /// Returns whether a readable entry belongs to a counter, or to an unknown field, which may be a counter
-    /// in a newer build.
+    /// Returns whether an entry belongs to a counter, or may belong to one in a newer build.
     #[doc(hidden)]
     #[must_use]
     pub fn has_counts(&self) -> bool {
+        // An unreadable key can lead to a counter. Only a stamp rules that out, because counts have none.
+        if self.unread().iter().any(|(_, kept)| kept.stamp.is_none()) {
+            return true;
+        }
         let mut standings = self.entries.iter().map(|(dot, entry)| T::standing(None, entry, *dot));
         standings.any(|standing| standing.is_count || standing.is_unknown)
     }

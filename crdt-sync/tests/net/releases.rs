@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
-use crdt_core::codec::InitialError;
-use crdt_core::{BoundedCounter, Crdt, Doc, Fork, OrMap, OrSet, PnCounter, Replica, Text, UndoLog};
+use crdt_core::codec::{InitialError, Limits};
+use crdt_core::{
+    BoundedCounter, Crdt, Delta, Doc, Fork, LwwMap, OrMap, OrSet, PnCounter, Replica, Text, UndoLog,
+};
 use crdt_sync::certs::Ca;
 use crdt_sync::store::{FaultyStore, RedbStore};
 use crdt_sync::{Blocker, Builder, Config, Node, NodeError, Notice, Replicated, UpdateError};
@@ -170,6 +172,42 @@ async fn a_removed_count_stays_removed_when_its_outside_writer_adds_more() {
     sleep(LIMIT).await;
     node.import(phone.update(&mut me, |shop| shop.cart.entry(&1).add(1))).unwrap();
     assert_eq!(count(&node, 1), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_removed_count_stays_removed_if_the_importing_node_cannot_read_its_key() {
+    #[derive(Crdt)]
+    struct Narrow {
+        cart: OrMap<u8, PnCounter>,
+        prices: LwwMap<u8, u8>,
+    }
+    #[derive(Crdt)]
+    struct Wide {
+        cart: OrMap<u16, PnCounter>,
+        prices: LwwMap<u8, u16>,
+    }
+
+    pace();
+    let ca = Ca::generate("test").unwrap();
+    let old = builder::<Narrow>(&ca, "old").start().await.unwrap();
+    let new = builder::<Wide>(&ca, "new").peers([old.local_addr()]).start().await.unwrap();
+    let import = async |delta: Delta<Wide>| {
+        let delta = Delta::<Narrow>::decode(&delta.encode().unwrap(), &Limits::default()).unwrap();
+        assert_eq!(delta.unreadable_len(), 1);
+        new.wait_for(&old.import(delta).unwrap().token, LIMIT).await.unwrap();
+    };
+    let mut me = Replica::random();
+    let mut phone = Doc::<Wide>::new();
+
+    // An unreadable register does not stop the clean-up.
+    import(phone.update(&mut me, |shop| shop.prices.insert(1, 300))).await;
+    assert!(!old.status().unwrap().engine.blockers.contains(&Blocker::Guests));
+
+    import(phone.update(&mut me, |shop| shop.cart.entry(&300).add(5))).await;
+    new.update(|shop| shop.cart.clear()).unwrap();
+    sleep(LIMIT).await;
+    import(phone.update(&mut me, |shop| shop.cart.entry(&300).add(1))).await;
+    assert_eq!(new.read(|shop| shop.cart[&300].value()), Ok(1));
 }
 
 #[tokio::test(start_paused = true)]

@@ -20,7 +20,8 @@ impl<T: Replicated> Node<T> {
     /// back a key of an [`LwwMap`](crdt_core::LwwMap) whose tombstone is gone.
     ///
     /// A new entry of a counter makes its writer a guest of the document. Removed keys then keep their memory, unless you set
-    /// [`free_beside_guests`](crate::Config::free_beside_guests).
+    /// [`free_beside_guests`](crate::Config::free_beside_guests). The same holds for an entry that may be a counter in a newer
+    /// build: one of an unknown field, or an [unreadable](crdt_core::Doc::unreadable_len) one without a timestamp.
     ///
     /// # Errors
     /// As [`update`](Node::update), but the delta may exceed [`max_update_bytes`](crate::Config::max_update_bytes).
