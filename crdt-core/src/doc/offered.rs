@@ -37,6 +37,9 @@ pub struct Offered<'a, T: Crdt> {
 /// # Previewing a change
 impl<T: Crdt> Doc<T> {
     /// Returns the entries that a delta would add and remove. The added entries must be new to this document.
+    ///
+    /// The lists have only entries that this build can read. So if a rule must see each new entry, refuse a delta with
+    /// [unreadable ones](Delta::unreadable_len) first. A node does that for its checked guests.
     #[must_use]
     pub fn offered<'a>(&self, delta: &'a Delta<T>) -> Offered<'a, T> {
         Offered { added: delta, removed: self.entries_of(delta.dead()) }
@@ -56,10 +59,10 @@ impl<T: Crdt> Offered<'_, T> {
         self.removed.entries()
     }
 
-    /// Returns whether the change adds no entry.
+    /// Returns whether the change adds no entry, not even an unreadable one.
     #[must_use]
     pub fn only_removes(&self) -> bool {
-        self.added.entries.is_empty()
+        self.added.entries.is_empty() && self.added.unreadable_len() == 0
     }
 
     /// Returns the added entries and then the removed ones. Of neighbouring characters in a text, it may return only one entry.

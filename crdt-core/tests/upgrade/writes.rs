@@ -56,6 +56,20 @@ fn a_multi_value_register_shows_both_values_to_builds_that_can_read_them() {
     assert_eq!(new.values(), [&refunded(), &New::Paid]);
 }
 
+#[test]
+fn a_change_that_adds_an_unreadable_value_is_no_mere_removal() {
+    let mut me = replica(1);
+    let mut new = Doc::<OrSet<New>>::default();
+    let mut old = Doc::<OrSet<Old>>::default();
+
+    let insertion = pass(&new.update(&mut me, |set| set.insert(refunded())));
+    assert!(!old.offered(&insertion).only_removes());
+    old.merge(insertion);
+
+    let removal = pass(&new.update(&mut me, |set| set.clear()));
+    assert!(old.offered(&removal).only_removes());
+}
+
 struct Fixed(u64);
 
 impl Clock for Fixed {
