@@ -1,4 +1,4 @@
-//! The question *sure*, and the other conclusions that a host draws from the state of its links.
+//! Decides whether this host has all its data, and draws the other conclusions from the state of its links.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

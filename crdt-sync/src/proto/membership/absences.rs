@@ -19,8 +19,8 @@ use std::time::Duration;
 /// The pause between two looks.
 const LOOK: Duration = Duration::from_secs(1);
 
-/// A look that is later by this much shows a freeze.
-const FREEZE: Duration = Duration::from_secs(5);
+/// A look that is later by this much shows that the process was paused.
+const PROCESS_PAUSE: Duration = Duration::from_secs(5);
 
 /// The present state of a member on the roster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -84,7 +84,7 @@ impl Absences {
         let due = self.next.replace(now.saturating_add(LOOK));
         self.record(others, now);
         let has_majority = self.quorum(|member| member.present == Some(now)).is_majority();
-        if !has_majority || due.is_none_or(|due| now > due.saturating_add(FREEZE)) {
+        if !has_majority || due.is_none_or(|due| now > due.saturating_add(PROCESS_PAUSE)) {
             self.majority_since = now;
         }
         let mut verdict = Verdict::default();

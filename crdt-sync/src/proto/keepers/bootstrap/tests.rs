@@ -152,7 +152,7 @@ fn a_name_does_not_wait_for_a_host_that_does_not_keep_it() {
 }
 
 #[test]
-fn a_thawed_host_also_waits_for_a_peer_that_was_new_before_the_freeze() {
+fn a_resumed_host_also_waits_for_a_peer_that_was_new_before_the_pause() {
     let comparison = Comparison {
         link: 1,
         begun: Some(Duration::ZERO),
