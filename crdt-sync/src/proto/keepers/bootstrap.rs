@@ -360,7 +360,7 @@ impl Bootstrap {
         self.join.is_some_and(|join| join.started_empty)
     }
 
-    /// Returns whether the host takes itself for the first of a new cluster, and so needs the data of nobody.
+    /// Returns whether the host takes itself for the first of a new cluster. It then waits only for names that have moved.
     pub(super) fn is_first(&self) -> bool {
         self.state.is_ready() && self.certainty == Certainty::Unsure && self.evidence == Evidence::None
     }

@@ -11,6 +11,7 @@ use super::view::{ClusterView, Linked, Member, Silent};
 use crate::proto::error::PeerError;
 use crate::proto::machine::{Donor, Machine};
 use crate::proto::multidoc::mux::notes::{Standing, line_hash};
+use crate::proto::placement::Placement;
 use crate::proto::time::Now;
 use crate::proto::tombstones::{Horizon, HostRecord, MemberFlags, Times};
 
@@ -21,7 +22,8 @@ pub(crate) struct Review {
     pub(crate) state: HostState,
     /// The highest number of documents that a linked host has more of.
     pub(crate) missing: usize,
-    /// The prefixes of the lines that the host is not sure of. There are none while it takes itself for the first host.
+    /// The prefixes of the lines that the host is not sure of. While it takes itself for the first host, these are only
+    /// the [moved ones](moved_lines).
     pub(crate) unsure: BTreeSet<String>,
     /// The members whose data would end this.
     pub(crate) silent: Silent,
@@ -56,7 +58,7 @@ pub(crate) fn review(host: &mut impl HostContext) -> Review {
         ours.differing = view.last_differing();
         let (proof, silent) = resolve(ours, &view, &donors, links, has_retired);
         ours.bootstrap.advance(Event::Reviewed { now: now.mono, links, proof, hosts });
-        let unsure = if ours.bootstrap.is_first() { BTreeSet::new() } else { ours.unsure.clone() };
+        let unsure = if ours.bootstrap.is_first() { moved_lines(ours, &view) } else { ours.unsure.clone() };
         let review = Review { view, state: ours.bootstrap.state(), missing: links.missing, unsure, silent };
         (review, ours.is_sure() && !was_sure)
     });
@@ -140,6 +142,24 @@ pub(crate) fn standing(host: &mut impl HostContext, view: &ClusterView, times: T
         takes_early_data: true,
         takes_shares: true,
     }
+}
+
+/// Returns the unsure lines that this host lacks in a former placement, or in that of a linked host.
+///
+/// Other members withhold such documents, so an empty comparison does not show that there are none. Their agreements have
+/// also left out this host. They may have dropped the receipt of a request, and a repeat here would count twice.
+fn moved_lines(ours: &Completeness, view: &ClusterView) -> BTreeSet<String> {
+    if !view.keeps_all || view.members.is_empty() {
+        return BTreeSet::new();
+    }
+    let mut others = ours.former();
+    for (_, link) in view.links() {
+        if link.keeps_all == Some(true) && !link.has_same_placement {
+            others.push(Placement::clone(&link.placement));
+        }
+    }
+    let is_held_in_all = |name: &str| others.iter().all(|other| other.holds(&view.own, name));
+    &view.placement.gains(&view.own, &others, is_held_in_all) & &ours.unsure
 }
 
 fn note_contacts(ours: &mut Completeness, view: &ClusterView, at: Duration) {

@@ -182,6 +182,11 @@ fn a_repeat_counts_once_while_a_link_is_being_set_up() {
 }
 
 #[test]
+fn a_repeat_counts_once_at_a_new_holder_without_documents() {
+    assert_eq!(report(&Plan::of_any_size(15816)), None);
+}
+
+#[test]
 fn histories_with_rare_races_keep_all_promises() {
     for (seed, race) in [
         (3166, "a deadline is set where the tombstone is purged already"),

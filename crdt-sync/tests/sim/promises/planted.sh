@@ -70,7 +70,8 @@ switch keepers-agree $MACHINE/stability.rs 'Keepers::Named(names) => {' 'Keepers
 switch own-doubt $PROTO/keepers/view.rs '!self.is_in_doubt && !self.differed' '(OFF || !self.is_in_doubt) && !self.differed'
 fails doubt-of-peers $PROTO/keepers/view.rs 'linked.trust().is_some_and(|theirs| theirs.is_in_doubt)'
 holds former-holders $PROTO/keepers/view.rs 'link.progress == Progress::Clear'
-holds sure $PROTO/keepers/review.rs 'ours.bootstrap.is_first()'
+switch sure $PROTO/keepers/review.rs 'let unsure = ' 'let unsure = if OFF { BTreeSet::new() } else '
+holds moved-lines $PROTO/keepers/review.rs 'other.holds(&view.own, name)'
 holds stored-roster $BOOTSTRAP '!origin.was_sure'
 # P1
 switch parsed-request $CORE/idempotency.rs 'let hashes = if ' 'let hashes = if !OFF && '

@@ -51,6 +51,37 @@ fn a_host_that_has_missed_two_moves_asks_the_holder_in_between() {
     check(4, first, &[&[Write(1, SESSION, None), Wait(2_000)], &there[..], &back].concat());
 }
 
+/// The holders have dropped the receipt of the first run, so they could not discount a second one.
+#[test]
+fn a_host_without_documents_repeats_no_request_of_a_line_that_it_has_gained() {
+    let before = [Send(0, PAYMENT), Wait(30_000), Move(Some([0b111; 2])), Crash(2)];
+    let repeat = [Wait(12_000), Send(2, PAYMENT)];
+    for start in [&[Start(2)][..], &[Isolate(2), Start(2)]] {
+        check(3, Some([0b011; 2]), &[&before, start, &repeat].concat());
+    }
+}
+
+#[test]
+fn a_new_host_waits_only_for_the_line_that_its_peer_withholds() {
+    let mut config = HostsConfig::new(2);
+    config.placement = "p/ = host-0 host-1".parse().unwrap();
+    let mut hosts = Hosts::<Json>::cluster(&config, 0).unwrap();
+    hosts.place(0, "p/ = host-0".parse().unwrap());
+    hosts.write(0, ACCOUNT, |doc| doc.set(1)).unwrap().value.unwrap();
+    hosts.link(0, 1);
+    hosts.run_for(Duration::from_secs(20));
+    assert!(!hosts.is_sure(1, ACCOUNT));
+    // A rolling change of the placement continues only if this host is ready.
+    assert!(hosts.is_ready(1) && hosts.is_sure(1, "other"));
+
+    hosts.place(0, config.placement);
+    hosts.run_for(Duration::from_secs(1));
+    hosts.link(0, 1);
+    hosts.run_for(Duration::from_secs(5));
+    assert!(hosts.is_sure(1, ACCOUNT));
+    assert_eq!(hosts.names(1), [ACCOUNT]);
+}
+
 #[test]
 fn a_sliding_deadline_does_not_replace_a_longer_one_that_its_host_has_missed() {
     let write = |host, lifetime| Write(host, SESSION, Some(lifetime));
