@@ -131,6 +131,18 @@ async fn a_deletion_of_a_single_host_counts_as_only_here_if_its_disk_has_it() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_deletion_that_the_disk_of_a_single_host_lacks_is_unsaved() {
+    pace();
+    let disk = FaultyStore::default();
+    let host = server(&Ca::generate("test").unwrap(), "a", &[], &disk).start().await.unwrap();
+    let document = host.open::<Set>("erased").await.unwrap();
+    document.durable(&add(&document, "x"), LIMIT).await.unwrap();
+    disk.fail(Some(DiskFault::Full));
+    assert!(host.delete("erased").await.unwrap());
+    assert_eq!(stop(&host).await, (false, 1, 1));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_peer_that_may_not_see_a_name_is_no_copy_of_its_deletion() {
     pace();
     let ca = Ca::generate("test").unwrap();

@@ -71,7 +71,7 @@ pub struct DrainReport {
     /// [`Host::shutdown`](crate::Host::shutdown) returns this.
     pub is_complete: bool,
     /// Documents with data, a deletion or a deadline that no peer has reported as stored since the start of this host.
-    /// Changes that arrive during the stop do not count. Without other members, a deletion counts only if it is in the store.
+    /// Changes that arrive during the stop do not count. Without other members, a deletion counts only if the host has a lasting store.
     pub only_here: usize,
     /// Those of them that are not in a lasting store either. Their data ends with the process.
     pub unsaved: usize,

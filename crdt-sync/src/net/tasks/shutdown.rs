@@ -17,7 +17,7 @@ use crate::net::link::connection::PROBE;
 use crate::net::status::report::DrainReport;
 use crate::net::status::store_health::BLOCKED;
 use crate::proto::digest::Key;
-use crate::proto::duties::drain::{CopyStatus, Drain, is_elsewhere, is_received, is_stored};
+use crate::proto::duties::drain::{CopyStatus, Drain, TombstoneStatus, is_elsewhere, is_received, is_stored};
 use crate::proto::duties::effects::HostEffects;
 use crate::proto::duties::links::record_end_of_join;
 use crate::proto::machine::Machine;
@@ -169,11 +169,14 @@ fn standing(hub: &Hub, key: &Key, has_tombstones: bool) -> Option<CopyStatus> {
     let is_waiting = hub.tombstones.unsaved().tombstones.contains_key(key)
         || hub.tombstones.saving.load(Ordering::SeqCst) > 0;
     let is_present = !hub.store_health.has_lost_data();
-    Some(CopyStatus {
-        is_elsewhere,
-        is_stored: is_stored && is_present,
-        is_tombstone_stored: is_lasting && is_present && (has_tombstones || !is_waiting),
-    })
+    let tombstone = if !is_lasting {
+        TombstoneStatus::Volatile
+    } else if is_present && (has_tombstones || !is_waiting) {
+        TombstoneStatus::Stored
+    } else {
+        TombstoneStatus::Unstored
+    };
+    Some(CopyStatus { is_elsewhere, is_stored: is_stored && is_present, tombstone })
 }
 
 impl Loaded {

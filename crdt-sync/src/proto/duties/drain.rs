@@ -43,8 +43,17 @@ pub(crate) struct CopyStatus {
     pub(crate) is_elsewhere: bool,
     /// Whether a lasting store of this host has the document.
     pub(crate) is_stored: bool,
-    /// The same for the tombstone.
-    pub(crate) is_tombstone_stored: bool,
+    pub(crate) tombstone: TombstoneStatus,
+}
+
+/// Whether the store of a host has a tombstone.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum TombstoneStatus {
+    Stored,
+    /// The store has not committed it, or has lost it.
+    Unstored,
+    /// The host has no lasting store.
+    Volatile,
 }
 
 /// The number of names that depend on a host.
@@ -194,12 +203,11 @@ impl<H: HostEffects> Drain<H> {
         for key in self.documents.union(&self.tombstones) {
             let Some(standing) = standing(host, key) else { continue };
             let has_document = self.documents.contains(key) && !standing.is_elsewhere;
-            // A stored deletion always makes the disk worth keeping, because a backup can still have the document. An
-            // unstored one fails the stop only if another member can bring the document back.
-            let has_tombstone =
-                self.tombstones.contains(key) && (standing.is_tombstone_stored || self.has_other_members);
-            let is_unsaved =
-                has_document && !standing.is_stored || has_tombstone && !standing.is_tombstone_stored;
+            // Without its tombstone, a document can return from a member, from the store or from a backup of that store.
+            let can_return = self.has_other_members || standing.tombstone != TombstoneStatus::Volatile;
+            let has_tombstone = can_return && self.tombstones.contains(key);
+            let is_unsaved = has_document && !standing.is_stored
+                || has_tombstone && standing.tombstone != TombstoneStatus::Stored;
             left.only_here += usize::from(has_document || has_tombstone);
             left.unsaved += usize::from(is_unsaved);
         }

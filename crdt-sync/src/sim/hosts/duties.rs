@@ -12,7 +12,7 @@ use super::context::HANDSHAKE;
 use super::disk::{FAULTLESS, HostDisk};
 use super::effects::run;
 use super::host::Host;
-use crate::proto::duties::drain::{self, CopyStatus, Drain};
+use crate::proto::duties::drain::{self, CopyStatus, Drain, TombstoneStatus};
 use crate::proto::duties::effects::HostEffects;
 use crate::proto::duties::expiry::{self, ANSWERS, ExpiredNameWait, ExpiryTask};
 use crate::proto::duties::idle::name_keepers;
@@ -262,7 +262,7 @@ impl<T: Wire> Host<T> {
         let left = drain.report(self, |host, key| {
             let name = host.keys.get(key);
             let is_elsewhere = name.is_none_or(|name| host.engine(name).is_some_and(drain::is_elsewhere));
-            Some(CopyStatus { is_elsewhere, is_stored: true, is_tombstone_stored: true })
+            Some(CopyStatus { is_elsewhere, is_stored: true, tombstone: TombstoneStatus::Stored })
         });
         self.events.push(HostEvent::Stopped { host: self.settings.at, only_here: left.only_here });
         self.duties.has_ended = true;
