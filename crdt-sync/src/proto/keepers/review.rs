@@ -146,7 +146,7 @@ pub(crate) fn standing(host: &mut impl HostContext, view: &ClusterView, times: T
 
 /// Returns the unsure lines that this host lacks in a former placement, or in that of a linked host.
 ///
-/// Other members withhold such documents, so an empty comparison does not show that there are none. Their agreements have
+/// Other members withhold such documents, so they can exist although the comparison was empty. Agreements have
 /// also left out this host. They may have dropped the receipt of a request, and a repeat here would count twice.
 fn moved_lines(ours: &Completeness, view: &ClusterView) -> BTreeSet<String> {
     if !view.keeps_all || view.members.is_empty() {
