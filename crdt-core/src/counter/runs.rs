@@ -144,14 +144,28 @@ impl RunsEditor<'_> {
         let open = self.open_run(&own);
         self.supersede_obsolete(&own, open);
 
+        let Some(newest) = open else {
+            return Some(self.begin_run(&own, amounts));
+        };
         // The entry under a dot never changes (I2), so the new tally needs a new dot.
         let dot = self.tx.mint();
-        let (run, previous) = match open {
-            Some(newest) => (newest.run, newest.tally),
-            None => (Dot::new(writer, dot.seq()), Tally::default()),
-        };
-        self.write_run(Record { run, tally: previous.with_step(amounts), dot });
-        Some(run)
+        self.write_run(Record { run: newest.run, tally: newest.tally.with_step(amounts), dot });
+        Some(newest.run)
+    }
+
+    /// Writes the first step of a new run, and returns its name. None of the `known` records has that name.
+    fn begin_run(self, known: &Lists, amounts: Amounts) -> Dot {
+        loop {
+            let dot = self.tx.mint();
+            let run = Dot::new(self.tx.replica(), dot.seq());
+            if last_of_run(&known.runs, run).is_none() && last_of_run(&known.taken, run).is_none() {
+                self.write_run(Record { run, tally: Tally::default().with_step(amounts), dot });
+                return run;
+            }
+            // Only a forged record names a dot before its creation. Its tally would hide the step, so the dot
+            // stays without an entry. Each record can cost one dot, which bounds the loop.
+            self.supersede(dot);
+        }
     }
 
     /// Returns the newest record of the run that the next step continues, or `None` if it must begin a new
@@ -307,9 +321,7 @@ impl RunsEditor<'_> {
     /// `removals` are the prefixes that took those runs away.
     pub(super) fn restore(self, seen: &Lists, amounts: Amounts, removals: &[Record]) -> Dot {
         // A prefix never shrinks, so the amounts come back as one step of a new run.
-        let dot = self.tx.mint();
-        let run = Dot::new(self.tx.replica(), dot.seq());
-        self.write_run(Record { run, tally: Tally::default().with_step(amounts), dot });
+        let run = self.begin_run(seen, amounts);
 
         // The prefixes are written again, under the dots directly after the start of the run. By that
         // pattern, `marks_return` tells the undos of other users that the steps are back already.

@@ -13,6 +13,7 @@ mod ranges;
 mod replicas;
 #[cfg(feature = "exhaustive")]
 mod room;
+mod run_names;
 mod samples;
 mod short_lists;
 mod starts;
