@@ -6,6 +6,7 @@ use crdt_core::Json;
 use crdt_sync::sim::{Hosts, HostsConfig};
 
 use super::client::{Answer, Client};
+use super::oracle::number;
 use super::plan::Step::{self, *};
 use super::plan::{ACCOUNTS, Body, Holders, KEEP, NEVER, Name, Plan, Request, SESSIONS, STOCKS};
 use super::report;
@@ -271,6 +272,36 @@ fn a_backup_of_a_single_host_brings_no_deleted_document_into_its_later_cluster()
 #[test]
 fn the_stop_of_a_single_host_reports_its_deletion() {
     check(1, None, &[Write(0, SESSION, None), Delete(0, SESSION), Stop(0)]);
+}
+
+/// The frozen host keeps its links. So only the reporters in the writer's confirmation show that it lacks the write.
+#[test]
+fn a_host_in_a_mesh_counts_no_copy_on_a_frozen_peer() {
+    const WRITER: usize = 0;
+    const FROZEN: usize = 6;
+    for seed in 0..6 {
+        let mut hosts = Hosts::<Json>::cluster(&HostsConfig::new(7), seed).unwrap();
+        let mut client = Client::new(&mut hosts, (0..7).collect(), seed);
+        client.wait(2_000);
+        // Only a document with several updates enters a mesh.
+        for host in 0..7 {
+            client.edit(host, ACCOUNT, |json| json.entry("paid")?.add(1));
+            client.wait(300);
+        }
+        client.hosts.freeze(FROZEN);
+        let earlier: Vec<u64> = (0..7).map(|host| client.hosts.confirmations(host)).collect();
+        client.edit(WRITER, ACCOUNT, |json| json.entry("paid")?.add(100));
+        // The round of the stores waits about three seconds for the frozen host.
+        client.wait(4_500);
+
+        let paid = (0..7).map(|host| hosts.disk(host).read(ACCOUNT, |json| number(json, "/paid")));
+        assert_eq!(paid.flatten().collect::<Vec<_>>(), [107, 107, 107, 107, 107, 107, 7]);
+        for host in [1, 2, 3, 4, 5] {
+            assert!(hosts.confirmations(host) > earlier[host], "host {host} is in no mesh");
+            let copies = hosts.copies(host, ACCOUNT);
+            assert_eq!(copies, 5, "\nbroken: a host counts wrong copies: host {host}, seed {seed}");
+        }
+    }
 }
 
 #[test]
