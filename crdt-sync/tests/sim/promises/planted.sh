@@ -159,6 +159,11 @@ program="$(RUSTFLAGS='--cap-lints allow' cargo test --no-run --manifest-path "$P
 finds() {
     local output
     output="$(RULE_OFF="$1" PROMISE_SEEDS="$4" "$program" "$3" 2>&1)" && return 1
+    # Otherwise a fault of the product would count as a find for each rule.
+    if ! PROMISE_SEEDS="$4" "$program" "$3" >/dev/null 2>&1; then
+        echo "error: cannot check the rule $1, because a promise breaks with all rules on ($2)" >&2
+        exit 1
+    fi
     printf '%-22s %-18s %s\n' "$1" "$2" "$(grep -m 1 '^broken: ' <<<"$output" | cut -d : -f 2,3)"
 }
 
