@@ -84,7 +84,7 @@ fn a_digest_says_no_more_is_live_than_the_limits_allow() {
 
 /// Builds version 2 of the data of one replica. Its live dots are numbered from 1, and the entries have these
 /// bytes.
-fn compact(live: u8, entries: &[&[u8]]) -> Vec<u8> {
+fn version_2(live: u8, entries: &[&[u8]]) -> Vec<u8> {
     [&[2, 1][..], &[7; 16], &[1, 0, live - 1, 0], &entries.concat()].concat()
 }
 
@@ -96,12 +96,13 @@ fn entries_that_begin_alike_to_the_byte() {
     let delta = set.update(&mut me, |set| {
         elements.iter().take(2).for_each(|element| set.insert((*element).to_owned()));
     });
-    let expected = compact(2, &[&[0, 8, 0xa7], b"user:12", &[7 * 2 + 1], b"3"]);
+    let expected = version_2(2, &[&[0, 8, 0xa7], b"user:12", &[7 * 2 + 1], b"3"]);
     assert_eq!(delta.encode_compact().unwrap(), expected);
 
     // Equal entries, one that begins differently because its length differs, and an empty one.
     let alike: &[&[u8]] = &[&[8 * 2 + 1], &[0, 5, 0xa4], b"user", &[0, 1, 0xa0], &[0, 2, 0xa1], b"x"];
-    let bytes = [&compact(6, &[&[0, 8, 0xa7], b"user:12", &[7 * 2 + 1], b"3"])[..], &alike.concat()].concat();
+    let bytes =
+        [&version_2(6, &[&[0, 8, 0xa7], b"user:12", &[7 * 2 + 1], b"3"])[..], &alike.concat()].concat();
     let delta = decode(&bytes).unwrap();
     let back: Vec<&str> = delta.entries().iter().map(|(_, element)| element.as_str()).collect();
     assert_eq!(back, elements);
@@ -110,7 +111,7 @@ fn entries_that_begin_alike_to_the_byte() {
 
 #[test]
 fn an_entry_that_shares_wrong_bytes_is_refused() {
-    let refused = |second: &[u8]| decode(&compact(2, &[&[0, 3, 0xa2], b"ab", second]));
+    let refused = |second: &[u8]| decode(&version_2(2, &[&[0, 3, 0xa2], b"ab", second]));
     let malformed = |rule| Err(DecodeError::Malformed { rule });
     let shares = malformed("an entry shares no more bytes than the previous one has");
     assert_eq!(refused(&[4 * 2]), shares, "more than there is");
@@ -132,7 +133,7 @@ fn an_entry_that_shares_wrong_bytes_is_refused() {
 fn an_entry_shares_at_most_63_bytes() {
     // A long entry, then a thousand that repeat it with one byte each. They can repeat at most 63 bytes.
     let long = [&[0, 102, 0xd9, 100][..], &[b'x'; 100]].concat();
-    let bomb = [&compact(2, &[])[..20], &[0x86, 8, 0], &long, &[102 * 2 + 1; 1_000][..]].concat();
+    let bomb = [&version_2(2, &[])[..20], &[0x86, 8, 0], &long, &[102 * 2 + 1; 1_000][..]].concat();
     assert!(matches!(decode(&bomb), Err(DecodeError::Malformed { .. })));
     let mut me = Replica::new(ReplicaId::from_u128(1));
     let mut set = Doc::<OrSet<String>>::default();
@@ -145,7 +146,7 @@ fn an_entry_shares_at_most_63_bytes() {
 
 #[test]
 fn every_truncation_is_refused() {
-    let two = compact(2, &[&[0, 3, 0xa2], b"ab", &[2 * 2 + 1, b'c']]);
+    let two = version_2(2, &[&[0, 3, 0xa2], b"ab", &[2 * 2 + 1, b'c']]);
     for bytes in [one_add(), two] {
         for len in 0..bytes.len() {
             assert_eq!(decode(&bytes[..len]), Err(DecodeError::Truncated), "cut to {len}");
@@ -335,7 +336,7 @@ proptest! {
         count in 1u8..5,
         entries in prop::collection::vec(prop_oneof![0u8..12, 0xa0u8..0xa4, Just(b'a')], 0..16),
     ) {
-        let bytes = compact(count, &[&entries]);
+        let bytes = version_2(count, &[&entries]);
         if let Ok(delta) = decode(&bytes) {
             prop_assert_eq!(delta.encode_compact().unwrap(), bytes);
         }

@@ -16,7 +16,7 @@ impl Document for Nothing {
         Shape::default()
     }
 
-    fn is_compact(&self) -> bool {
+    fn uses_v6(&self) -> bool {
         false
     }
 

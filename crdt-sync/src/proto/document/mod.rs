@@ -48,7 +48,7 @@ pub(crate) trait Document: Any {
     }
 
     /// Returns whether the document writes version 6 of the format, and accepts it from peers.
-    fn is_compact(&self) -> bool;
+    fn uses_v6(&self) -> bool;
 
     fn fingerprint(&self) -> u128;
 
@@ -244,7 +244,7 @@ pub(crate) struct MaxChunk {
     pub(crate) bytes: usize,
     pub(crate) entries: usize,
     /// Whether they are in version 6 of the format.
-    pub(crate) is_compact: bool,
+    pub(crate) uses_v6: bool,
     /// Whether the receiver is a guest. Many guests need the same chunks.
     pub(crate) is_for_guest: bool,
 }

@@ -23,7 +23,7 @@ use crate::proto::rights::CounterPath;
 const WITH_LENGTHS: u8 = 2;
 
 /// A chunk in version 6 has this many times as many entries as another one.
-const COMPACT_CHUNK: usize = 256;
+const V6_CHUNK: usize = 256;
 
 const HAS_BEGUN: &str = "the pending chunks stay while their transfer runs";
 
@@ -32,7 +32,7 @@ pub(crate) struct Typed<T: Wire>(ManuallyDrop<Option<Parts<T>>>);
 
 pub(crate) struct Parts<T: Wire> {
     form: Form,
-    is_compact: bool,
+    uses_v6: bool,
     pub(in crate::proto) doc: Doc<T>,
     pub(super) staged: Delta<T>,
     pending: Option<Box<Pending<T>>>,
@@ -72,10 +72,10 @@ impl<T: Wire> Typed<T> {
     pub(crate) fn new(key: [u8; 16], format: StoreFormat) -> Self {
         let doc = Doc::with_key(key);
         let staged = Delta::default();
-        let is_compact = T::SHARES_PATHS && format == StoreFormat::Compact;
+        let uses_v6 = T::SHARES_PATHS && format == StoreFormat::Compact;
         Self(ManuallyDrop::new(Some(Parts {
             form: Form::Short,
-            is_compact,
+            uses_v6,
             doc,
             staged,
             pending: None,
@@ -120,11 +120,11 @@ impl<T: Wire> Parts<T> {
     fn encode(
         &self,
         delta: &Delta<T>,
-        is_compact: bool,
+        uses_v6: bool,
         max_bytes: usize,
     ) -> Result<Option<Vec<u8>>, EncodeError> {
         let is_measured = self.form != Form::Short;
-        if T::SHARES_PATHS && is_compact {
+        if T::SHARES_PATHS && uses_v6 {
             return if is_measured { delta.encode_compact() } else { delta.encode() }.map(Some);
         }
         delta.encode_old_within(is_measured, max_bytes)
@@ -251,8 +251,8 @@ impl<T: Wire> Document for Typed<T> {
         if CAN_BE_MEMBER { HiddenRecords::protect(&mut self.doc, stored_shape) } else { None }
     }
 
-    fn is_compact(&self) -> bool {
-        self.is_compact
+    fn uses_v6(&self) -> bool {
+        self.uses_v6
     }
 
     fn fingerprint(&self) -> u128 {
@@ -302,7 +302,7 @@ impl<T: Wire> Document for Typed<T> {
     }
 
     fn encode_staged(&self, max_bytes: usize) -> Result<Option<Vec<u8>>, EncodeError> {
-        self.encode(&self.staged, self.is_compact, max_bytes)
+        self.encode(&self.staged, self.uses_v6, max_bytes)
     }
 
     #[cfg(not(crdt_guest))]
@@ -411,7 +411,7 @@ impl<T: Wire> Document for Typed<T> {
             all.push(self.decode(bytes, limits).ok()?);
         }
         let joined = join_all(all);
-        self.encode(&joined, self.is_compact, limits.max_bytes).ok()?
+        self.encode(&joined, self.uses_v6, limits.max_bytes).ok()?
     }
 
     fn begin_transfer(
@@ -425,7 +425,7 @@ impl<T: Wire> Document for Typed<T> {
         let Parts { doc, cache, .. } = &mut **self;
         let transfer = if Self::HAS_CACHE
             && most.is_for_guest
-            && most.is_compact
+            && most.uses_v6
             && receiver.is_empty()
             && let Some((cache, json)) = cache.first_mut().zip((doc as &dyn Any).downcast_ref())
         {
@@ -433,7 +433,7 @@ impl<T: Wire> Document for Typed<T> {
         } else {
             doc.walk(receiver, keep_at_most)
         };
-        let transfer = if most.is_compact { transfer.in_runs() } else { transfer };
+        let transfer = if most.uses_v6 { transfer.in_runs() } else { transfer };
         self.transfers.push(Passage { id, transfer, is_overflown: false, most, names: 0 });
         id
     }
@@ -471,7 +471,7 @@ impl<T: Wire> Document for Typed<T> {
     ) -> Option<Result<Chunk, EncodeError>> {
         let at = self.transfers.iter().position(|passage| passage.id == transfer)?;
         let id = transfer;
-        let mut compact_entries = max_entries.saturating_mul(COMPACT_CHUNK);
+        let mut v6_entries = max_entries.saturating_mul(V6_CHUNK);
         let has_short_names = self.transfers[at].names < max_bytes / 2;
         if Self::HAS_CACHE
             && let Some(cache) = self.cache()
@@ -480,13 +480,13 @@ impl<T: Wire> Document for Typed<T> {
                 return Some(Ok(chunk));
             }
             if has_short_names {
-                compact_entries = compact_entries.min(cache.max_entries(id));
+                v6_entries = v6_entries.min(cache.max_entries(id));
             }
         }
         let Parts { transfers, doc, .. } = &mut **self;
         let Passage { transfer, most, names, .. } = &mut transfers[at];
-        let is_compact = T::SHARES_PATHS && most.is_compact;
-        let mut scale = is_compact.then(Scale::default);
+        let uses_v6 = T::SHARES_PATHS && most.uses_v6;
+        let mut scale = uses_v6.then(Scale::default);
         let mut bytes = Writer::default();
         let room = most.bytes / 4;
         let weigh = |entry: &T::Entry| {
@@ -502,10 +502,10 @@ impl<T: Wire> Document for Typed<T> {
             bytes.len() - before
         };
         // With as much content as names, repeated paths cost a constant factor for any pattern of edits.
-        let max_bytes = if is_compact { max_bytes.max(*names).min(room) } else { max_bytes };
-        let max_entries = if is_compact { compact_entries.min(room / 8) } else { max_entries };
+        let max_bytes = if uses_v6 { max_bytes.max(*names).min(room) } else { max_bytes };
+        let max_entries = if uses_v6 { v6_entries.min(room / 8) } else { max_entries };
         let delta = transfer.next_chunk(doc, max_entries, max_bytes, weigh)?;
-        let bytes = match self.encode(&delta, is_compact, usize::MAX) {
+        let bytes = match self.encode(&delta, uses_v6, usize::MAX) {
             Ok(bytes) => bytes.unwrap_or_default(),
             Err(error) => return Some(Err(error)),
         };

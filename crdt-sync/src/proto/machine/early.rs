@@ -76,6 +76,6 @@ impl Machine {
     /// Returns the features of a hello that name the format of updates.
     pub(super) fn format_features(&self) -> u64 {
         let doc = self.state.doc();
-        if doc.is_compact() { v6_features(&doc.shape()) } else { 0 }
+        if doc.uses_v6() { v6_features(&doc.shape()) } else { 0 }
     }
 }

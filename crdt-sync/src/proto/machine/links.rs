@@ -186,8 +186,8 @@ impl Machine {
         if hello.features & OFFERS_CHANGES == 0 {
             peer.checked = None;
         }
-        let compact = self.state.doc().is_compact().then(|| self.state.doc().shape());
-        peer.capabilities = Capabilities::of(hello, peer, compact.as_ref(), self.offering.is_some());
+        let v6_shape = self.state.doc().uses_v6().then(|| self.state.doc().shape());
+        peer.capabilities = Capabilities::of(hello, peer, v6_shape.as_ref(), self.offering.is_some());
         let vector_follows = hello.features & VECTOR_FOLLOWS != 0;
         peer.queue.set(Message::Buckets, peer.capabilities.takes_buckets && vector_follows);
         if peer.capabilities.limits_each_link {

@@ -148,7 +148,7 @@ impl Machine {
 
     /// Returns whether the store is to have the old format, and does not have it yet. Nothing counts as stored until then.
     pub(crate) fn is_converting(&self) -> bool {
-        self.config.store_format == StoreFormat::Old && self.disk.as_ref().is_some_and(Disk::is_compact)
+        self.config.store_format == StoreFormat::Old && self.disk.as_ref().is_some_and(Disk::uses_v6)
     }
 
     /// Returns the log position from which own updates wait until the store has them.
@@ -216,7 +216,7 @@ impl Machine {
         }
         let state = &mut self.state;
         let disk = self.disk.as_mut()?;
-        if state.doc().is_compact() && disk.cursor() < state.log().end() {
+        if state.doc().uses_v6() && disk.cursor() < state.log().end() {
             disk.require_format(true);
             if !state.is_saving() {
                 disk.note_live(state.doc().live_len(), &self.config);

@@ -536,7 +536,7 @@ fn max_chunk(peer: &Peer) -> MaxChunk {
     MaxChunk {
         bytes: to_usize(peer.accepts.chunk_bytes),
         entries,
-        is_compact: peer.capabilities.takes_v6,
+        uses_v6: peer.capabilities.takes_v6,
         is_for_guest: !peer.is_member(),
     }
 }

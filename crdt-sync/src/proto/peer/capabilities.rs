@@ -54,11 +54,11 @@ impl Capabilities {
         Self { takes_updates: true, ..Self::default() }
     }
 
-    /// Parses a hello. `compact` is the type of this node's document, if that uses version 6 of the format.
+    /// Parses a hello. `v6_shape` is the type of this node's document, if that uses version 6 of the format.
     pub(in crate::proto) fn of(
         hello: &Hello,
         peer: &Peer,
-        compact: Option<&Shape>,
+        v6_shape: Option<&Shape>,
         offers_changes: bool,
     ) -> Self {
         debug_assert!(!peer.is_greeted(), "a connection has one hello");
@@ -72,7 +72,7 @@ impl Capabilities {
             // A checked guest waits for each answer, and an answer waits for the store.
             asks_to_save: has(ASKS_TO_SAVE) && peer.checked.is_none(),
             takes_groups: has(TAKES_GROUPS),
-            takes_v6: compact.is_some_and(|shape| hello.takes_v6(shape)),
+            takes_v6: v6_shape.is_some_and(|shape| hello.takes_v6(shape)),
             is_untyped: has(IS_UNTYPED),
             has_no_document: has(HAS_NO_DOCUMENT),
             limits_each_link: has(LIMITS_EACH_LINK),

@@ -23,7 +23,7 @@ use crate::proto::wire::{Reader, Writer};
 
 const WITH_IDS: u8 = 2;
 const WITH_COUNTS: u8 = 3;
-const COMPACT: u8 = 4;
+const WITH_V6: u8 = 4;
 /// The default limit of replica ids in the first release.
 const OLD_LIMIT: usize = 16_384;
 
@@ -36,7 +36,7 @@ pub(in crate::proto) struct Head {
     /// Updates of which the document may have only parts.
     pub(in crate::proto) parts: CausalContext,
     /// Whether the pieces and the records can be in version 6 of the document format.
-    pub(in crate::proto) is_compact: bool,
+    pub(in crate::proto) uses_v6: bool,
 }
 
 /// A head whose version is right. Its vectors can be read after the document.
@@ -50,7 +50,7 @@ impl Head {
     pub(in crate::proto) fn encode(&self, seen: &CausalContext, config: &Config) -> Vec<u8> {
         let has_many = self.updates.replicas() > config.max_replicas.max(OLD_LIMIT);
         let old = if has_many { WITH_COUNTS } else { WITH_IDS };
-        self.encode_as(if self.is_compact { COMPACT } else { old }, seen, config)
+        self.encode_as(if self.uses_v6 { WITH_V6 } else { old }, seen, config)
     }
 
     fn encode_as(&self, version: u8, seen: &CausalContext, config: &Config) -> Vec<u8> {
@@ -85,7 +85,7 @@ impl Head {
     pub(super) fn begin(bytes: &[u8]) -> Result<(&str, Opened<'_>), RecoverError> {
         let mut rest = Reader::new(bytes);
         let version = rest.u8().map_err(corrupt)?;
-        if !(WITH_IDS..=COMPACT).contains(&version) {
+        if !(WITH_IDS..=WITH_V6).contains(&version) {
             return Err(RecoverError::Version { found: version });
         }
         let cluster = rest.str().map_err(corrupt)?;
@@ -118,7 +118,7 @@ impl Opened<'_> {
             }
         }
         updates.union_with(&vector::read(from)?);
-        Ok(Head { end, updates, parts: vector::read(from)?, is_compact: self.version == COMPACT })
+        Ok(Head { end, updates, parts: vector::read(from)?, uses_v6: self.version == WITH_V6 })
     }
 }
 
@@ -141,7 +141,7 @@ mod tests {
     fn a_head_comes_back_in_both_versions() {
         let updates = dots(&[(1, 1), (1, 2), (2, 1), (2, 3), (3, 1), (5, 2)]);
         let seen = dots(&[(1, 9), (2, 1), (4, 1), (5, 1)]);
-        let head = Head { end: 7, updates, parts: dots(&[(4, 1)]), is_compact: false };
+        let head = Head { end: 7, updates, parts: dots(&[(4, 1)]), uses_v6: false };
         let config = Config { max_replicas: 1, ..Config::new("c") };
         assert_eq!(head.encode(&seen, &config)[0], WITH_IDS, "the first release can read it");
         for version in [WITH_IDS, WITH_COUNTS] {

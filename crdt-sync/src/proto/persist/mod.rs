@@ -78,7 +78,7 @@ pub(super) struct Disk {
     /// The largest number of live entries since the last large removal.
     peak_live_entries: usize,
     /// Whether the stored snapshot permits the compact format, which is version 6 of the document format.
-    is_compact: bool,
+    uses_v6: bool,
     next_snapshot: NextSnapshot,
     in_flight: Option<BatchInFlight>,
 }
@@ -117,7 +117,7 @@ struct BatchInFlight {
 struct CompletedSnapshot {
     generation: u64,
     bytes: usize,
-    is_compact: bool,
+    uses_v6: bool,
 }
 
 /// A snapshot whose pieces have all been produced.
@@ -137,7 +137,7 @@ pub(super) struct Content {
     pub(super) state_bytes: usize,
     /// The size of the records that are newer than the snapshot.
     pub(super) later_bytes: usize,
-    pub(super) is_compact: bool,
+    pub(super) uses_v6: bool,
 }
 
 /// The course of a batch.
@@ -159,7 +159,7 @@ impl Disk {
             record_bytes: content.later_bytes,
             record_bytes_before_snapshot: 0,
             peak_live_entries: 0,
-            is_compact: content.is_compact,
+            uses_v6: content.uses_v6,
             next_snapshot: NextSnapshot::InPieces,
             in_flight: None,
         }
@@ -227,13 +227,12 @@ impl Disk {
         batch.snapshot = Some(CompletedSnapshot {
             generation: snapshot.generation,
             bytes: snapshot.bytes,
-            is_compact: head.is_compact,
+            uses_v6: head.uses_v6,
         });
 
         // After a return to the old format, no earlier record may stay, because it can be in the compact one.
-        let leaves_compact_format = self.is_compact && !head.is_compact;
-        let keep_from =
-            if leaves_compact_format { head.end } else { first_kept_record(log, head.end, config) };
+        let leaves_v6 = self.uses_v6 && !head.uses_v6;
+        let keep_from = if leaves_v6 { head.end } else { first_kept_record(log, head.end, config) };
         debug_assert!(keep_from <= head.end, "each record that is newer than the snapshot stays");
         // The store never gets the records between its cursor and `keep_from`. That matters if this batch fails.
         batch.skips_records = keep_from > self.cursor;
@@ -263,7 +262,7 @@ impl Disk {
             self.record_bytes -= self.record_bytes_before_snapshot;
             self.snapshot_bytes = snapshot.bytes;
             self.snapshot_generation = Some(snapshot.generation);
-            self.is_compact = snapshot.is_compact;
+            self.uses_v6 = snapshot.uses_v6;
             self.next_snapshot = NextSnapshot::InPieces;
         }
         true
@@ -303,8 +302,8 @@ impl Disk {
     }
 
     /// Lets a snapshot in this format come before any further record, unless the store has the format.
-    pub(super) fn require_format(&mut self, is_compact: bool) {
-        if self.is_compact != is_compact {
+    pub(super) fn require_format(&mut self, uses_v6: bool) {
+        if self.uses_v6 != uses_v6 {
             self.snapshot_generation = None;
         }
     }
@@ -355,8 +354,8 @@ impl Disk {
         self.snapshot_generation.unwrap_or(0) != generation
     }
 
-    pub(super) fn is_compact(&self) -> bool {
-        self.is_compact
+    pub(super) fn uses_v6(&self) -> bool {
+        self.uses_v6
     }
 }
 

@@ -40,12 +40,8 @@ impl Saving {
         generation: u64,
         config: &Config,
     ) -> Self {
-        let most = MaxChunk {
-            bytes: usize::MAX,
-            entries: usize::MAX,
-            is_compact: head.is_compact,
-            is_for_guest: false,
-        };
+        let most =
+            MaxChunk { bytes: usize::MAX, entries: usize::MAX, uses_v6: head.uses_v6, is_for_guest: false };
         let transfer = doc.begin_transfer(&CausalContext::default(), config.walk_stash, most);
         Self {
             transfer,

@@ -190,7 +190,7 @@ impl State {
     pub(super) fn stage(&mut self, bytes: &[u8], limits: &Limits) -> Result<(), DecodeError> {
         // An update goes to the log and the store as it came. So a node that keeps the old format must refuse the
         // compact one, or an earlier release could no longer read its store.
-        if is_v6(bytes) && !self.doc.is_compact() {
+        if is_v6(bytes) && !self.doc.uses_v6() {
             return Err(DecodeError::Version { found: bytes[0] });
         }
         self.doc.stage(bytes, limits)

@@ -100,7 +100,7 @@ impl State {
 
         self.find_lost();
         self.vector_changed();
-        Ok(Some(Content { state_bytes, later_bytes, is_compact: head.is_compact }))
+        Ok(Some(Content { state_bytes, later_bytes, uses_v6: head.uses_v6 }))
     }
 
     /// Replays the records in their order, and keeps all except the first `early` ones in the log. Returns the size

@@ -103,7 +103,7 @@ impl State {
     pub(in crate::proto) fn save(&mut self, config: &Config) {
         let updates = CausalContext::clone(&self.applied);
         let parts = self.parts.clone();
-        let head = Head { end: self.applied_end(), updates, parts, is_compact: self.doc.is_compact() };
+        let head = Head { end: self.applied_end(), updates, parts, uses_v6: self.doc.uses_v6() };
         self.stop_saving();
         let encoded = self.take_only_update();
         self.saving = Some(Saving::begin(&mut self.doc, (head, encoded), self.generation, config));
@@ -122,7 +122,7 @@ impl State {
             end: 0,
             updates: CausalContext::default(),
             parts: CausalContext::default(),
-            is_compact: self.doc.is_compact(),
+            uses_v6: self.doc.uses_v6(),
         };
         self.stop_saving();
         self.take_only_update();
@@ -158,7 +158,7 @@ mod tests {
         let (config, peer, nothing) = (Config::new("c"), PeerId(1), CausalContext::default());
         let mut typed = State::new(Typed::<OrSet<u64>>::new([0; 16], config.store_format));
         let state: &mut State = &mut typed;
-        let most = MaxChunk { bytes: 1024, entries: 1024, is_compact: false, is_for_guest: false };
+        let most = MaxChunk { bytes: 1024, entries: 1024, uses_v6: false, is_for_guest: false };
         for id in [1, 2] {
             state.give(peer, id, (&nothing, most), Now::default(), &config);
             state.save(&config);

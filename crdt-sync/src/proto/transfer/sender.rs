@@ -283,7 +283,7 @@ impl OutgoingTransfer {
 
         // The dot of a removed entry takes one or two bytes, and frames with only a few of them would be slow. For
         // the compact format, the document raises the number itself.
-        let max_entries = if self.had_no_entries && !self.limits.is_compact {
+        let max_entries = if self.had_no_entries && !self.limits.uses_v6 {
             config.walk_entries.saturating_mul(DOTS_PER_ENTRY)
         } else {
             config.walk_entries
