@@ -13,7 +13,7 @@ use crdt_sync::{
 };
 
 use crate::net::documents::builder;
-use crate::net::support::{LIMIT, Set, add, eager, has, refused, until};
+use crate::net::support::{LIMIT, Set, add, eager, has, refused, share, until};
 
 /// A host that keeps all documents. They rest soon, and their tombstones go after this many seconds.
 fn server(ca: &Ca, name: &str, peers: &[&Host], keep: u64) -> HostBuilder {
@@ -29,12 +29,6 @@ async fn pair(keep: u64) -> (Host, Host) {
     a.deletions_replicated(1, LIMIT).await.unwrap();
     b.deletions_replicated(1, LIMIT).await.unwrap();
     (a, b)
-}
-
-/// Writes an element, and waits until a peer has stored it.
-async fn share(host: &Host, name: &str, element: &str) {
-    let node = host.open::<Set>(name).await.unwrap();
-    node.replicated(&add(&node, element), 1, LIMIT).await.unwrap();
 }
 
 async fn elements(host: &Host, name: &str) -> Vec<String> {

@@ -8,7 +8,7 @@ use crdt_sync::store::FaultyStore;
 use crdt_sync::{Host, HostBuilder, OpenError};
 
 use crate::net::documents::builder;
-use crate::net::support::{LIMIT, Set, add, eager, has, pace, reserved, until};
+use crate::net::support::{LIMIT, Set, add, eager, has, pace, reserved, share, until};
 
 /// The time for a wait that must fail.
 const MOMENT: Duration = Duration::from_millis(200);
@@ -22,11 +22,6 @@ async fn join(server: HostBuilder, first: &Host) -> Host {
     host.deletions_replicated(1, LIMIT).await.unwrap();
     first.deletions_replicated(1, LIMIT).await.unwrap();
     host
-}
-
-async fn share(host: &Host, name: &str, element: &str) {
-    let node = host.open::<Set>(name).await.unwrap();
-    node.replicated(&add(&node, element), 1, LIMIT).await.unwrap();
 }
 
 async fn cut(host: &Host) {

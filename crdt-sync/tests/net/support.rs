@@ -9,7 +9,7 @@ use std::time::Duration;
 use crdt_core::OrSet;
 use crdt_sync::certs::Ca;
 use crdt_sync::{
-    Builder, Identity, KnownPeer, LinkError, NetConfig, Node, Notice, Readiness, Reason, StartError,
+    Builder, Host, Identity, KnownPeer, LinkError, NetConfig, Node, Notice, Readiness, Reason, StartError,
     Subscription,
 };
 use rand::rngs::ChaCha8Rng;
@@ -176,6 +176,12 @@ pub(crate) fn add(node: &Node<Set>, element: &str) -> crdt_sync::proto::Token {
 
 pub(crate) fn has(node: &Node<Set>, element: &str) -> bool {
     node.read(|set| set.contains(element)).expect("not from within")
+}
+
+/// Writes an element, and waits until a peer has stored it.
+pub(crate) async fn share(host: &Host, name: &str, element: &str) {
+    let node = host.open::<Set>(name).await.expect("a document that opens");
+    node.replicated(&add(&node, element), 1, LIMIT).await.expect("a peer with a store");
 }
 
 /// Waits until the condition holds.

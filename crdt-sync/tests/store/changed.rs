@@ -2,25 +2,20 @@
 
 use crdt_core::LwwMap;
 use crdt_sync::proto::{Config, Engine, Now, Stored};
-use crdt_sync::store::{RedbStore, Store, StoreError, StoreFault};
+use crdt_sync::store::{Store, StoreError, StoreFault};
 
-use crate::store::disk::Disk;
+use crate::store::disk::{Disk, try_open};
 
 type Prices = Engine<LwwMap<String, String>>;
 
-fn open(disk: &Disk) -> Result<RedbStore, StoreError> {
-    let disk = disk.clone();
-    RedbStore::with_backend("disk", move || disk.clone())
-}
-
 fn load(disk: &Disk) -> Result<Stored, StoreError> {
-    open(disk)?.load()
+    try_open(disk)?.load()
 }
 
 /// Returns a closed file with a state, later records, and remains of earlier commits.
 fn closed_file() -> (Vec<u8>, Stored) {
     let (disk, now) = (Disk::default(), Now::default());
-    let mut store = open(&disk).expect("a new one");
+    let mut store = try_open(&disk).expect("a new one");
     let mut engine =
         Prices::recover(Config::new("shop"), [1; 32], now, &Stored::default()).expect("it is new");
     for price in ["pay 1000", "pay 2000", "pay 3000"] {

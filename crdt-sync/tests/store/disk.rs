@@ -4,6 +4,7 @@ use std::io;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use crdt_sync::sim::SimRng;
+use crdt_sync::store::{RedbStore, StoreError};
 use rand::RngExt;
 use redb::StorageBackend;
 
@@ -153,4 +154,9 @@ impl StorageBackend for Disk {
         state.pending.push(Change::Write(offset, data.to_vec()));
         Ok(())
     }
+}
+
+pub(crate) fn try_open(disk: &Disk) -> Result<RedbStore, StoreError> {
+    let disk = disk.clone();
+    RedbStore::with_backend("disk", move || disk.clone())
 }

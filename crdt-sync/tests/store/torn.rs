@@ -3,21 +3,16 @@
 use crdt_core::OrSet;
 use crdt_sync::proto::{Config, Engine, Now, Stored, Token, Written};
 use crdt_sync::sim::SimRng;
-use crdt_sync::store::{RedbStore, Store, StoreError, StoreFault};
+use crdt_sync::store::{RedbStore, Store, StoreFault};
 use rand::{RngExt, SeedableRng};
 
-use crate::store::disk::{Disk, Fault};
+use crate::store::disk::{Disk, Fault, try_open};
 use crate::store::size;
 
 type Set = Engine<OrSet<u64>>;
 
 fn open(disk: &Disk) -> RedbStore {
     try_open(disk).expect("a store")
-}
-
-fn try_open(disk: &Disk) -> Result<RedbStore, StoreError> {
-    let disk = disk.clone();
-    RedbStore::with_backend("disk", move || disk.clone())
 }
 
 /// Opens the disk after some attempts that a power failure interrupts. In the first life there is no store
