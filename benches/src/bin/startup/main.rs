@@ -1,6 +1,6 @@
 //! Measures the start of a `crdt-host` with many documents, on Linux.
 //!
-//! `cargo run -p crdt-benches --bin startup -- target/release/crdt-host 1000000`
+//! `cargo run --release -p crdt-benches --bin startup -- target/release/crdt-host 1000000`
 //!
 //! The program creates the documents over HTTP, and restarts the host twice: after SIGTERM and after SIGKILL. It reads a
 //! thousand documents after each start, and fails if one differs.
