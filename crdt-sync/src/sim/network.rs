@@ -55,6 +55,8 @@ pub(super) struct Link {
 #[derive(Debug, Default)]
 struct Direction {
     in_flight: usize,
+    /// Replaces the bandwidth of the configuration.
+    bits_per_second: Option<u64>,
     /// The time at which the last byte leaves.
     empty_at: Duration,
     /// The arrival time of the last frame in order.
@@ -96,6 +98,16 @@ impl Link {
         direction.in_flight = direction.in_flight.saturating_sub(len);
     }
 
+    pub(super) fn throttle(&mut self, side: usize, bits_per_second: Option<u64>) {
+        self.directions[side].bits_per_second = bits_per_second;
+    }
+
+    /// Lets no further frame from this side leave before this time.
+    pub(super) fn stall(&mut self, side: usize, until: Duration) {
+        let direction = &mut self.directions[side];
+        direction.empty_at = direction.empty_at.max(until);
+    }
+
     /// Accepts a frame from one side. Returns whether and when it arrives.
     pub(super) fn send_frame(
         &mut self,
@@ -110,8 +122,9 @@ impl Link {
         direction.in_flight += len;
         traffic.frames += 1;
         traffic.frame_bytes += len as u64;
-        direction.empty_at = direction.empty_at.max(now)
-            + config.bits_per_second.map_or(Duration::ZERO, |rate| time_for(len, rate));
+        let bits_per_second = direction.bits_per_second.or(config.bits_per_second);
+        direction.empty_at =
+            direction.empty_at.max(now) + bits_per_second.map_or(Duration::ZERO, |rate| time_for(len, rate));
         let ordered = (direction.empty_at + between(config.latency, rng)).max(direction.last);
         if !std::mem::replace(&mut direction.greeted, true) {
             direction.last = ordered;

@@ -1,4 +1,4 @@
-//! The slow line of a node, which all its links share.
+//! Slow networks: a single connection, or the downlink of a node, which all its connections share.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -34,6 +34,22 @@ impl<T: Wire> Cluster<T> {
             state.line.bits_per_second = bits_per_second;
             self.carry_next(node);
         }
+    }
+
+    /// Limits the bandwidth of the present connection between two nodes, in one direction. `None` ends the limit. Returns whether
+    /// there is such a connection.
+    pub fn throttle(&mut self, from: usize, to: usize, bits_per_second: Option<u64>) -> bool {
+        let Some(link) = self.links.get_mut(&(from.min(to), from.max(to))) else { return false };
+        link.throttle(usize::from(from > to), bits_per_second);
+        true
+    }
+
+    /// Holds back the next frames of the present connection for this time, in one direction. Packet loss has that effect on a
+    /// QUIC stream. Returns whether there is such a connection.
+    pub fn stall(&mut self, from: usize, to: usize, time: Duration) -> bool {
+        let Some(link) = self.links.get_mut(&(from.min(to), from.max(to))) else { return false };
+        link.stall(usize::from(from > to), self.now.saturating_add(time));
+        true
     }
 
     /// Lets a frame wait for the line of its receiver. Returns the happening if it need not wait.
