@@ -29,7 +29,11 @@ impl Activity {
 
     /// Returns the time that a wait for an answer on this link adds to its limit: three round trips.
     pub(crate) fn allowance(&self) -> Duration {
-        3 * Duration::from_millis(self.round_trip_ms.load(Relaxed))
+        3 * self.round_trip()
+    }
+
+    pub(crate) fn round_trip(&self) -> Duration {
+        Duration::from_millis(self.round_trip_ms.load(Relaxed))
     }
 }
 

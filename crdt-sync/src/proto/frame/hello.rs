@@ -30,6 +30,7 @@
 //! - 4194304: accepts the frames *mesh* and *confirm*
 //! - 8388608: sends and accepts the frame *after*
 //! - 16777216: sends and accepts the frames *rewind* and *rewound*
+//! - 33554432: sends and accepts the frames *pull* and *pulled*
 //!
 //! Unknown bits are not an error. The nodes use a feature only if both have announced it.
 
@@ -84,6 +85,8 @@ pub(crate) const CONFIRMS: u64 = 4_194_304;
 pub(crate) const PARKS: u64 = 8_388_608;
 /// The node sends its updates again on request.
 pub(crate) const REWINDS: u64 = 16_777_216;
+/// The node sends waiting updates on request.
+pub(crate) const PULLS: u64 = 33_554_432;
 
 /// The node accepts version 6 of the document format from peers with the same [`TYPE_HASH`].
 const TAKES_V6: u64 = 32768;
@@ -112,6 +115,7 @@ const KNOWN: u64 = MOVES_RIGHTS
     | CONFIRMS
     | PARKS
     | REWINDS
+    | PULLS
     | TAKES_V6
     | CHECKS_SHAPE
     | TYPE_HASH;

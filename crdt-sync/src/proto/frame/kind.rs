@@ -43,6 +43,8 @@ pub(in crate::proto) enum Kind {
     After = 35,
     Rewind = 36,
     Rewound = 37,
+    Pull = 38,
+    Pulled = 39,
 }
 
 impl Kind {
@@ -85,6 +87,8 @@ impl Kind {
             Self::After => "after",
             Self::Rewind => "rewind",
             Self::Rewound => "rewound",
+            Self::Pull => "pull",
+            Self::Pulled => "pulled",
         }
     }
 
@@ -126,6 +130,8 @@ impl Kind {
             35 => Self::After,
             36 => Self::Rewind,
             37 => Self::Rewound,
+            38 => Self::Pull,
+            39 => Self::Pulled,
             other => return Err(FrameError::Kind(other)),
         })
     }

@@ -52,6 +52,8 @@
 //! | 35 | after | updates, and those that the receiver must have first, see [`after`] |
 //! | 36 | rewind | id, version vector of all updates of the sender, which has dropped data of this link |
 //! | 37 | rewound | id of the request |
+//! | 38 | pull | span in milliseconds, version vector as in *applied* |
+//! | 39 | pulled | none |
 //!
 //! Nodes send *writer* and *want* only if both have announced in their hellos that they move rights. They
 //! send *group* only to peers that accept groups, and *members* and *roster* only to peers that keep these. *Save*
@@ -85,8 +87,8 @@ pub(super) use self::fragments::Parts;
 pub(super) use self::hello::{
     ASKS_TO_SAVE, CHECKS_CHANGES, CHECKS_GROUPS, CONFIRMS, FEW_LINKS, HAS_NO_DOCUMENT, Hello, IS_FROZEN,
     IS_UNSURE, IS_UNTYPED, KEEPS_MEMBERS, KEEPS_ROSTER, LIMITS_EACH_LINK, MOVES_RIGHTS, OFFERS_CHANGES,
-    PARKS, READ_ONLY, REWINDS, TAKES_BUCKETS, TAKES_GROUPS, VECTOR_FOLLOWS, compares_types, needs_shapes,
-    reads_format, shape_features, v6_features,
+    PARKS, PULLS, READ_ONLY, REWINDS, TAKES_BUCKETS, TAKES_GROUPS, VECTOR_FOLLOWS, compares_types,
+    needs_shapes, reads_format, shape_features, v6_features,
 };
 pub(super) use self::kind::Kind;
 pub(super) use self::packed::Packed;
@@ -146,6 +148,10 @@ pub(super) enum Frame<'a> {
     Rewind { id: u64, updates: CausalContext },
     /// The answer to `Rewind`. Later frames build on nothing that was sent before, unless the receiver has reported it.
     Rewound { id: u64 },
+    /// The sender has applied these updates, and wants the oldest missing ones at once: those of this much time in the log.
+    Pull { span_ms: u64, updates: CausalContext },
+    /// The response to `Pull`. It follows the requested updates.
+    Pulled,
 
     // A state transfer, in the order of its frames. All after `Request` have its `id`.
     /// The receiver seems to lack these updates and can get them only by a state transfer. It should request
@@ -285,6 +291,11 @@ impl<'a> Frame<'a> {
                 to.flag(*needs_reporters);
             }
             Self::Confirm(confirmation) => confirmation.encode(&mut to),
+            Self::Pull { span_ms, updates } => {
+                to.number(*span_ms);
+                vector::encode(updates, &mut to);
+            }
+            Self::Pulled => {}
 
             Self::Request { id, context } => {
                 to.number(*id);
@@ -356,6 +367,8 @@ impl<'a> Frame<'a> {
             Kind::Confirm => Self::Confirm(Confirmation::decode(&mut from)?),
             Kind::Rewind => Self::Rewind { id: from.number()?, updates: vector::read(&mut from)? },
             Kind::Rewound => Self::Rewound { id: from.number()? },
+            Kind::Pull => Self::Pull { span_ms: from.number()?, updates: vector::read(&mut from)? },
+            Kind::Pulled => Self::Pulled,
 
             Kind::Offer => Self::Offer(vector::read(&mut from)?),
             Kind::Request => Self::Request { id: from.number()?, context: vector::read(&mut from)? },
@@ -426,6 +439,8 @@ impl<'a> Frame<'a> {
             Self::Confirm(_) => Kind::Confirm,
             Self::Rewind { .. } => Kind::Rewind,
             Self::Rewound { .. } => Kind::Rewound,
+            Self::Pull { .. } => Kind::Pull,
+            Self::Pulled => Kind::Pulled,
             Self::Offer(_) => Kind::Offer,
             Self::Request { .. } => Kind::Request,
             Self::Begin { .. } => Kind::Begin,

@@ -270,6 +270,11 @@ impl Log {
         self.entries_start + self.entries.len() as u64
     }
 
+    /// Returns the position after the updates up to this time. All groups count as older.
+    pub(super) fn end_at(&self, time: Duration) -> Position {
+        self.entries_start + self.entries.partition_point(|entry| entry.at <= time) as u64
+    }
+
     /// Returns the number of updates in the log. Each member of a group counts.
     pub(super) fn len(&self) -> u64 {
         self.update_count

@@ -260,6 +260,9 @@ impl Machine {
             return Ok(false);
         }
         packed.unpack(bytes);
+        if missing.is_empty() {
+            self.pulls.source = Some(from);
+        }
         self.accept(Update { number, group: None, bytes, at: now.mono, own: false }, missing, from, now)
     }
 
@@ -381,6 +384,7 @@ impl Machine {
     pub(super) fn note_duplicate(&mut self, from: PeerId, update: Dot) {
         self.counters.duplicates += 1;
         self.prune(from, update);
+        self.watch_arrivals(from);
     }
 
     /// Tells the sender of a duplicate to stop forwarding this writer's updates. If it does not stop, it is
@@ -405,7 +409,7 @@ impl Machine {
     }
 
     /// Returns how many updates of others were applied or deferred.
-    fn accepted_count(&self) -> u64 {
+    pub(super) fn accepted_count(&self) -> u64 {
         self.counters.applied + self.counters.held
     }
 }
@@ -433,6 +437,11 @@ impl Machine {
             }
             Frame::Rewind { id: request, updates } => self.handle_rewind(id, request, &updates),
             Frame::Rewound { id: request } => self.handle_rewound(id, request),
+            Frame::Pull { .. } | Frame::Pulled if !CAN_BE_MEMBER || !peer.capabilities.pulls => {
+                return Err(PeerError::Unexpected { frame: Kind::Pull.name() });
+            }
+            Frame::Pull { span_ms, updates } => self.handle_pull(id, span_ms, &updates),
+            Frame::Pulled => self.handle_pulled(id),
             // A caller at the peer waits until the store of this node has these updates. So neither the commit nor its report
             // may wait for further ones, and the document goes first on a shared link.
             Frame::Save(updates) => {
@@ -531,6 +540,7 @@ impl Machine {
             Frame::Want(_) | Frame::Applied(_) | Frame::Durable(_) | Frame::Buckets(_) | Frame::Rest(_) => {}
             Frame::Prune(_) | Frame::Ask { .. } | Frame::All { .. } | Frame::Vector { .. } => {}
             Frame::News { .. } | Frame::Limits(_) | Frame::Offer(_) => {}
+            Frame::Pull { .. } | Frame::Pulled => {}
         }
         Ok(false)
     }

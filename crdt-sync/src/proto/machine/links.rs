@@ -11,7 +11,7 @@ use crate::proto::error::PeerError;
 use crate::proto::event::Event;
 use crate::proto::frame::{
     ASKS_TO_SAVE, CHECKS_CHANGES, CHECKS_GROUPS, Frame, Hello, IS_FROZEN, IS_UNSURE, LIMITS_EACH_LINK,
-    OFFERS_CHANGES, PARKS, READ_ONLY, REWINDS, TAKES_BUCKETS, TAKES_GROUPS, VECTOR_FOLLOWS,
+    OFFERS_CHANGES, PARKS, PULLS, READ_ONLY, REWINDS, TAKES_BUCKETS, TAKES_GROUPS, VECTOR_FOLLOWS,
 };
 use crate::proto::peer::capabilities::Capabilities;
 use crate::proto::peer::handshake::{Handshake, Phase};
@@ -142,7 +142,7 @@ impl Machine {
         let of_link = peer.handshake.shape_features()
             | self.member_features(id)
             | flag_if(peer.is_member(), self.mesh_features())
-            | flag_if(CAN_BE_MEMBER && peer.is_member(), PARKS)
+            | flag_if(CAN_BE_MEMBER && peer.is_member(), PARKS | PULLS)
             | flag_if(peer.checked.is_some(), CHECKS_CHANGES | CHECKS_GROUPS)
             | flag_if(peer.role == Role::Reader, READ_ONLY);
         Some(of_release | of_document | of_node | of_link)

@@ -6,7 +6,8 @@ use super::Peer;
 use crate::proto::config::CAN_BE_MEMBER;
 use crate::proto::frame::{
     ASKS_TO_SAVE, CHECKS_CHANGES, CHECKS_GROUPS, CONFIRMS, HAS_NO_DOCUMENT, Hello, IS_FROZEN, IS_UNSURE,
-    IS_UNTYPED, KEEPS_ROSTER, LIMITS_EACH_LINK, PARKS, READ_ONLY, REWINDS, TAKES_BUCKETS, TAKES_GROUPS, Tag,
+    IS_UNTYPED, KEEPS_ROSTER, LIMITS_EACH_LINK, PARKS, PULLS, READ_ONLY, REWINDS, TAKES_BUCKETS,
+    TAKES_GROUPS, Tag,
 };
 
 /// The features of a peer, as far as this node can use them.
@@ -39,6 +40,8 @@ pub(in crate::proto) struct Capabilities {
     pub(in crate::proto) takes_buckets: bool,
     /// Whether it is a member that parks updates. Nodes up to version 0.1.5 do not.
     pub(in crate::proto) parks: bool,
+    /// Whether it is a member that sends and serves pulls. Nodes up to version 0.1.6 do not.
+    pub(in crate::proto) pulls: bool,
     /// Whether it is a member that takes a state as well as the log. A frozen node takes none. Nodes up to version 0.1.5 do
     /// not always say that they are frozen, and those up to 0.1.4 show fragments during a transfer.
     pub(in crate::proto) takes_states: bool,
@@ -78,6 +81,7 @@ impl Capabilities {
             limits_each_link: has(LIMITS_EACH_LINK),
             takes_buckets: has(TAKES_BUCKETS),
             parks: CAN_BE_MEMBER && peer.is_member() && has(PARKS),
+            pulls: CAN_BE_MEMBER && peer.is_member() && has(PULLS),
             takes_states: CAN_BE_MEMBER && peer.is_member() && has(PARKS) && !has(IS_FROZEN),
             rewinds: has(REWINDS),
             tag: (CAN_BE_MEMBER && peer.is_member() && has(CONFIRMS)).then(|| Tag::of(hello.nonce)),
