@@ -46,6 +46,15 @@ const SHORT_DUPLICATE: usize = 8 << 10;
 /// The same for a named document, which shares the link with thousands of others.
 const SHORT_NAMED_DUPLICATE: usize = 512;
 
+/// A linked peer lags if it has not been sent an update of this age.
+const LONG_LAG: Duration = Duration::from_secs(5);
+/// The interval between two comparisons of its backlog with the state.
+const COMPARE_EVERY: Duration = Duration::from_secs(2);
+/// It gets the state if its backlog is this many times as large.
+const BACKLOG_RATIO: usize = 4;
+/// The state is measured under the lock, up to this many bytes. A larger one follows only when the log overflows.
+const MAX_MEASURED: usize = 4 << 20;
+
 /// A receiver keeps only whole chunks, and the link of a page can end after a few kilobytes.
 const FIRST_CHUNK_OF_PAGE: usize = 4 << 10;
 
@@ -459,6 +468,47 @@ impl Machine {
         if is_state_better(peer, &self.state, self.kind) {
             // Push finds a gap at the first skipped update, and offers the transfer.
             peer.skipped = self.state.applied().difference(peer.holdings.known());
+        }
+    }
+
+    /// Lets a linked peer that lags get the state in place of a much larger backlog, as with values that are often overwritten.
+    ///
+    /// The whole state counts, and not only the difference, because the receiver writes all of it to its store.
+    pub(super) fn skip_backlog(&mut self, id: PeerId) {
+        let log = self.state.log();
+        let Some(peer) = self.peers.get_mut(&id) else { return };
+        let Some((oldest, _)) = log.get(peer.cursor) else { return };
+        let due = (oldest.at.max(peer.relay.since) + LONG_LAG).max(peer.transfers.compare_at);
+        if self.now < due || peer.gap || !peer.capabilities.takes_states {
+            return;
+        }
+        peer.transfers.compare_at = self.now + COMPARE_EVERY;
+        if !peer.is_backlogged(log, self.now - LONG_LAG) {
+            return;
+        }
+        let unsent = self.state.applied().difference(peer.holdings.known());
+        let backlog = log.lacking(peer.holdings.known(), peer.cursor, unsent.len()).bytes as usize;
+        let chunks = max_chunk(peer);
+        if backlog >= SHORT_BACKLOG
+            && self.are_others_current(id)
+            && self.state.is_smaller((backlog / BACKLOG_RATIO).min(MAX_MEASURED), chunks, &self.config)
+            && let Some(peer) = self.peers.get_mut(&id)
+        {
+            peer.skipped = unsent;
+        }
+    }
+
+    /// Returns whether most members besides this peer keep up with this node. Otherwise this node is the slow one. Its state would
+    /// then spread by a transfer on each link, and the writes between healthy nodes would wait behind those (I15).
+    fn are_others_current(&self, id: PeerId) -> bool {
+        let log = self.state.log();
+        let others = self.peers.iter().filter(|(other, peer)| **other != id && peer.is_member());
+        let is_current = |peer: &Peer| {
+            log.get(peer.reported).is_none_or(|(oldest, _)| self.now < oldest.at + LONG_LAG / 5)
+        };
+        match others.clone().count() {
+            0 => self.roster.others().count() <= 1,
+            count => 2 * others.filter(|(_, peer)| is_current(peer)).count() > count,
         }
     }
 

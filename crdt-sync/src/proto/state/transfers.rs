@@ -14,6 +14,9 @@ use crate::proto::persist::snapshot::{Saved, Saving};
 use crate::proto::time::Now;
 use crate::proto::transfer::sender::{OutgoingTransfer, Start};
 
+/// The scan of a live entry counts as at least this many bytes of a state.
+const ENTRY_COST: usize = 32;
+
 /// Transfers to peers.
 impl State {
     /// Starts a state transfer to a peer. An earlier one to the same peer is dropped.
@@ -37,6 +40,22 @@ impl State {
         };
         let outgoing = OutgoingTransfer::begin(&mut self.doc, receiver, start, config);
         self.outgoing_transfers.push((peer, outgoing));
+    }
+
+    /// Returns whether the chunks of the whole state have less than `limit` bytes. The work is linear in that limit.
+    pub(in crate::proto) fn is_smaller(&mut self, limit: usize, chunks: MaxChunk, config: &Config) -> bool {
+        if self.doc.live_len() > limit / ENTRY_COST {
+            return false;
+        }
+        let transfer = self.doc.begin_transfer(&CausalContext::default(), 0, chunks);
+        let mut room = limit;
+        while room > 0
+            && let Some(chunk) = self.doc.next_chunk(transfer, config.walk_entries, config.batch_bytes)
+        {
+            room = chunk.map_or(0, |chunk| room.saturating_sub(chunk.bytes.len()));
+        }
+        self.doc.end_transfer(transfer);
+        room > 0
     }
 
     pub(in crate::proto) fn stop_giving(&mut self, peer: PeerId) -> Option<OutgoingTransfer> {
