@@ -50,7 +50,7 @@ impl<V> ByPeer<V> {
         self.values.get(self.ids.binary_search(id).ok()?)
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = (&PeerId, &V)> + Clone {
+    pub(super) fn iter(&self) -> impl DoubleEndedIterator<Item = (&PeerId, &V)> + Clone {
         self.ids.iter().zip(&self.values)
     }
 
