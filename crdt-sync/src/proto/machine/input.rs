@@ -398,13 +398,14 @@ impl Machine {
         // The build for guests has one link, so it has no other source to stop.
         let sender_insists =
             CAN_BE_MEMBER && self.peers.get_mut(&from).is_some_and(|peer| peer.relay.insists(update, now));
-        for (id, peer) in self.peers.iter_mut() {
-            let is_sender = *id == from;
-            let must_stop =
-                if sender_insists { !is_sender && peer.holdings.known().contains(update) } else { is_sender };
-            if must_stop {
-                peer.queue.prune.insert(update.replica);
+        if sender_insists {
+            for (id, peer) in self.peers.iter_mut() {
+                if *id != from && peer.holdings.known().contains(update) {
+                    peer.queue.prune.insert(update.replica);
+                }
             }
+        } else if let Some(sender) = self.peers.get_mut(&from) {
+            sender.queue.prune.insert(update.replica);
         }
     }
 

@@ -118,6 +118,9 @@ impl Machine {
         if self.members.due().is_some_and(|due| due <= now.mono) {
             self.members.check(now.mono, &self.config);
             self.members.relay(now.mono, &mut self.rng);
+        } else if self.mesh.is_some() {
+            // Each received update causes a timeout. Updates can start a mesh, but do not end one, so the links need no review.
+            return self.publish_members();
         }
         self.tell_members();
     }
@@ -129,6 +132,11 @@ impl Machine {
         for peer in self.peers.values_mut() {
             peer.relay.in_mesh = in_mesh && peer.is_member();
         }
+        self.publish_members();
+    }
+
+    /// Passes the changes of the table to the application and the roster.
+    fn publish_members(&mut self) {
         for member in self.members.take_news() {
             self.roster.note_addresses(&member.name, &member.addresses);
             self.tell(Event::Member(member));

@@ -75,7 +75,7 @@ impl Machine {
     pub(super) fn pull_if_due(&mut self) {
         self.pull_if_starved();
         let due =
-            self.peers.iter().filter(|(_, peer)| self.pull_due(peer).is_some_and(|due| due <= self.now));
+            self.peers.active().filter(|(_, peer)| self.pull_due(peer).is_some_and(|due| due <= self.now));
         if let Some((id, _)) = due.min_by_key(|(_, peer)| (lateness(peer), peer.intake.parked_since())) {
             self.pull(
                 *id,

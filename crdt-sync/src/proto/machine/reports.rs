@@ -20,7 +20,10 @@ impl Machine {
         }
         let has_store = self.durable().is_some();
         let is_for_all = self.take_report_to_all();
-        for peer in self.peers.values_mut().filter(|peer| !(has_store && peer.is_patient_guest())) {
+        if is_for_all {
+            self.peers.wake_all();
+        }
+        for (_, peer) in self.peers.active_mut().filter(|(_, peer)| !(has_store && peer.is_patient_guest())) {
             peer.report_applied(is_for_all);
         }
     }

@@ -83,7 +83,7 @@ impl Machine {
     fn choose_donor(&mut self) -> Option<PeerId> {
         let applied = self.state.applied();
         let mut donors: Vec<PeerId> =
-            self.peers.iter().filter(|(_, peer)| peer.wants_transfer(applied)).map(|(id, _)| *id).collect();
+            self.peers.active().filter(|(_, peer)| peer.wants_transfer(applied)).map(|(id, _)| *id).collect();
         // The last transfer of this donor was cut. It gets another try only if there is no other donor.
         if donors.len() > 1 {
             donors.retain(|id| Some(*id) != self.receiver.stalled_donor);

@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use siphasher::sip::SipHasher24;
 
-use super::{MAX_ADDRESSES, MAX_VERSION, Mark, Members, Row};
+use super::{Link, MAX_ADDRESSES, MAX_VERSION, Mark, Members, Row};
 use crate::proto::config::Config;
 use crate::proto::error::FrameError;
 use crate::proto::names::{is_address, is_text};
@@ -28,7 +28,15 @@ use crate::proto::wire::{Reader, Writer};
 impl Members {
     /// Returns whether there is something to send to the peer.
     pub(in crate::proto) fn waits(&self, peer: PeerId) -> bool {
-        self.is_kept() && self.links.get(&peer).is_some_and(|link| link.greet || !link.rows.is_empty())
+        self.is_kept() && self.links.get(&peer).is_some_and(Link::waits)
+    }
+
+    /// Adds the peers for which a frame [waits](Self::waits).
+    pub(in crate::proto) fn list_waiting(&mut self, peers: &mut Vec<PeerId>) {
+        if self.is_kept() {
+            self.links.settle(|_, link| !link.waits());
+            peers.extend(self.links.active().map(|(id, _)| *id));
+        }
     }
 
     /// Returns the next frame body for the peer, of about `limit` bytes.

@@ -29,7 +29,7 @@ use super::rings::Rings;
 use super::table_sync::Comparison;
 use crate::proto::config::{CAN_BE_MEMBER, Config};
 use crate::proto::names::is_address;
-use crate::proto::peer_id::PeerId;
+use crate::proto::peer_id::{ByPeer, PeerId};
 
 /// The largest number of addresses for one member.
 const MAX_ADDRESSES: usize = 4;
@@ -133,7 +133,7 @@ pub(in crate::proto) struct Members {
     rings: Rings,
     /// Retired members. They have no line.
     retired: BTreeSet<String>,
-    links: BTreeMap<PeerId, Link>,
+    links: ByPeer<Link>,
     /// Members to which this node needs a link for another reason, and the time until when.
     sought: BTreeMap<String, Duration>,
     /// The last peer that got the hash of the table in turn.
@@ -170,7 +170,7 @@ impl Members {
             rings: Rings::default(),
             rows,
             retired: BTreeSet::new(),
-            links: BTreeMap::new(),
+            links: ByPeer::default(),
             sought: BTreeMap::new(),
             compared: PeerId(0),
             claimed: 0,
@@ -249,7 +249,7 @@ impl Members {
         if !self.is_kept() {
             return;
         }
-        let link = self.links.entry(peer).or_default();
+        let link = self.links.get_or_default(peer);
         link.name = Some(name.to_owned());
         link.is_supported = is_supported;
         link.greet = is_supported;
@@ -267,7 +267,7 @@ impl Members {
     /// Notes the address at which this node sees a peer. Other nodes may reach the peer there, too.
     pub(in crate::proto) fn saw(&mut self, peer: PeerId, address: String, now: Duration, config: &Config) {
         if self.is_kept() && is_address(&address) {
-            let link = self.links.entry(peer).or_default();
+            let link = self.links.get_or_default(peer);
             link.greet |= link.is_supported;
             link.address = Some(address);
             self.write_for(peer, now, config);
@@ -575,6 +575,12 @@ impl Row {
     /// Returns whether the [retirement](super::absences) of the member needs this line. Later members then get it too.
     fn awaits_retirement(&self, config: &Config) -> bool {
         self.mark == Mark::Stopped && config.retire_after.is_some()
+    }
+}
+
+impl Link {
+    fn waits(&self) -> bool {
+        self.greet || !self.rows.is_empty()
     }
 }
 

@@ -1,7 +1,7 @@
 //! The members to which a node keeps links if it has [few](Config::few_links).
 
 use std::collections::BTreeSet;
-use std::ops::Bound;
+use std::ops::{Bound, RangeBounds};
 use std::time::Duration;
 
 use super::{Known, Link, Member, Members};
@@ -36,7 +36,7 @@ impl Members {
         if self.links.len() <= config.max_peers / 2 && near.iter().any(is_awaited) {
             return spare;
         }
-        for (peer, link) in &self.links {
+        for (peer, link) in self.links.iter() {
             if link.has_few && link.name.as_ref().is_some_and(|name| !near.contains(name.as_str())) {
                 spare.push(*peer);
             }
@@ -111,7 +111,12 @@ impl Members {
     fn compare_next(&mut self) {
         let speaking = |(_, link): &(&PeerId, &mut Link)| link.is_supported;
         let after = (Bound::Excluded(self.compared), Bound::Unbounded);
-        let next = self.links.range_mut(after).find(speaking).map(|(peer, _)| *peer);
+        let next = self
+            .links
+            .iter_mut()
+            .filter(|(peer, _)| after.contains(*peer))
+            .find(speaking)
+            .map(|(peer, _)| *peer);
         let next = next.or_else(|| self.links.iter_mut().find(speaking).map(|(peer, _)| *peer));
         if let Some(link) = next.and_then(|peer| self.links.get_mut(&peer)) {
             link.greet = true;

@@ -27,8 +27,7 @@ use super::table_sync::Comparison;
 use crate::proto::config::{CAN_BE_MEMBER, Config};
 use crate::proto::error::{FrameError, PeerError};
 use crate::proto::names::is_text;
-use crate::proto::peer_id::ByPeer;
-use crate::proto::peer_id::PeerId;
+use crate::proto::peer_id::{ByPeer, PeerId};
 use crate::proto::wire::rows::{self, Rows};
 use crate::proto::wire::{Reader, Writer};
 
@@ -468,6 +467,14 @@ impl Roster {
     /// Returns whether there is something to send to the peer.
     pub(in crate::proto) fn waits(&self, peer: PeerId) -> bool {
         self.is_kept() && self.links.get(&peer).is_some_and(Link::waits)
+    }
+
+    /// Adds the peers for which a frame [waits](Self::waits).
+    pub(in crate::proto) fn list_waiting(&mut self, peers: &mut Vec<PeerId>) {
+        if self.is_kept() {
+            self.links.settle(|_, link| !link.waits());
+            peers.extend(self.links.active().map(|(id, _)| *id));
+        }
     }
 
     /// Returns the next frame body for the peer, of about `limit` bytes.
