@@ -30,7 +30,7 @@ spec:
         seccompProfile: { type: RuntimeDefault }
       containers:
         - name: restore
-          image: registry.example.org/crdt-host:0.1.6
+          image: registry.example.org/crdt-host:0.1.7
           command:
             - sh
             - -ec
