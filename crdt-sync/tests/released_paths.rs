@@ -1,4 +1,4 @@
-//! Each public path of release 0.1.5 still exists, even if rustdoc hides it. If one is lost, this file does not compile.
+//! Each public path of release 0.1.6 still exists, even if rustdoc hides it. If one is lost, this file does not compile.
 #![expect(unused_imports, reason = "the imports are the check")]
 
 mod root {
@@ -20,7 +20,7 @@ mod certs {
 
 mod proto {
     use crdt_sync::proto::{
-        AbsenceCheck, AbsentPeer, Answer, Batch, Blocker, Checks, Config, ConfigError, Counters,
+        AbsenceCheck, AbsentPeer, Answer, Batch, Blocker, Checks, Config, ConfigError, Counters, Coverage,
         DeletionMark, Engine, Event, Fault, FrameError, GoneForGood, GroupRoom, GuestKey, HostState,
         LimitUse, MAX_UNANSWERED, Member, MemberState, Need, Now, Obstacle, PeerError, PeerId, PeerState,
         PeerStatus, Placement, PlacementError, Record, RecoverError, RetireError, Silent, Snapshot, Status,

@@ -1,4 +1,4 @@
-//! Each public path of release 0.1.5 still exists, even if rustdoc hides it. If one is lost, this file does not compile.
+//! Each public path of release 0.1.6 still exists, even if rustdoc hides it. If one is lost, this file does not compile.
 #![expect(unused_imports, reason = "the imports are the check")]
 #![expect(deprecated, reason = "deprecated paths must stay too")]
 
@@ -32,16 +32,20 @@ mod codec {
     };
 }
 
+mod named {
+    use crdt_core::codec::named::{deserialize, serialize};
+}
+
 mod guest {
     use crdt_core::guest::{LEDGER_TAG, Ledger, Screened};
 }
 
 mod json {
     use crdt_core::json::{
-        Conflict, Content, Error, Growth, Json, JsonEditor, JsonEntry, JsonScratch, JsonSlot, Kind, Kinds,
-        Layout, Length, MAX_DEPTH, MAX_KEY_BYTES, MAX_STRING_BYTES, Number, Patch, Path, PathPattern, Reason,
-        Request, SetFrom, SizeMeter, Step, Taker, Touched, TreeError, TreeId, Value, Write, escape_key,
-        pointer_steps, step_index, to_serde, unescape_step,
+        Conflict, Content, Conversion, Error, Growth, Json, JsonEditor, JsonEntry, JsonScratch, JsonSlot,
+        Kind, Kinds, Layout, Length, MAX_DEPTH, MAX_KEY_BYTES, MAX_STRING_BYTES, Number, Patch, Path,
+        PathPattern, Reason, Request, SetFrom, SizeMeter, Step, Taker, Touched, TreeError, TreeId, Value,
+        Write, escape_key, pointer_steps, step_index, to_serde, unescape_step,
     };
 }
 

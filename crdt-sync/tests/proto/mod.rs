@@ -20,6 +20,7 @@ mod order;
 mod outages;
 mod push;
 mod reconcile;
+mod released;
 mod reports;
 mod requests;
 mod retire;
