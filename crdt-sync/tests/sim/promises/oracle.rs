@@ -47,18 +47,27 @@ struct Deletion {
     name: Name,
     runs: Runs,
     stamp: u64,
-    /// The true time, if it was an expiry.
-    expired: Option<u64>,
+    /// The time, if it was an expiry.
+    expired: Option<ExpiryTime>,
     /// The hosts whose present disk has had it.
     witnesses: BTreeSet<usize>,
     /// Whether all hosts have had it.
     is_settled: bool,
 }
 
+/// The moment of an expiry. The two times differ only in a history with a single host.
+#[derive(Clone, Copy)]
+pub(super) struct ExpiryTime {
+    /// Orders the expiry and the loss of a deadline, because the true time never steps back.
+    pub(super) true_ms: u64,
+    /// The time that must have reached the deadline.
+    pub(super) clock_ms: u64,
+}
+
 /// A deadline that a host has confirmed.
 struct Deadline {
     run: usize,
-    /// The end that the client asked for, by the true time, and the one that the host has stored.
+    /// The end that the client asked for, by the clock of [`ExpiryTime::clock_ms`], and the one that the host has stored.
     asked: u64,
     stored: u64,
     /// The true time at which its last copy was lost.
@@ -188,7 +197,13 @@ impl Oracle {
         self.check_expiries()
     }
 
-    pub(super) fn deleted(&mut self, name: Name, runs: Runs, stamp: u64, expired: Option<u64>) -> Verdict {
+    pub(super) fn deleted(
+        &mut self,
+        name: Name,
+        runs: Runs,
+        stamp: u64,
+        expired: Option<ExpiryTime>,
+    ) -> Verdict {
         self.count(if expired.is_some() { "expiries" } else { "deletions" });
         self.deletions.push(Deletion {
             name,
@@ -322,7 +337,8 @@ impl Oracle {
             for set in &self.deadlines {
                 let run = &self.runs[set.run];
                 let is_of_copy = expiry.runs.contains(&set.run) || !expiry.runs.is_disjoint(&run.basis);
-                if !is_of_copy || set.asked <= at + TOLERANCE || set.lost.is_some_and(|lost| lost <= at) {
+                let was_lost = set.lost.is_some_and(|lost| lost <= at.true_ms);
+                if !is_of_copy || set.asked <= at.clock_ms + TOLERANCE || was_lost {
                     continue;
                 }
                 // The deadline belongs to a document that another deletion has ended.
@@ -330,7 +346,7 @@ impl Oracle {
                 let mut earlier =
                     self.deletions_of(run.name).take_while(|other| !std::ptr::eq(*other, expiry));
                 let is_excused = earlier.any(is_void) || self.shortened.get(run.name) >= Some(&set.stored);
-                let early = set.asked - at;
+                let early = set.asked - at.clock_ms;
                 require!(
                     is_excused,
                     "P3: a document expired before a confirmed deadline",

@@ -9,7 +9,8 @@ use crdt_sync::proto::{AbsenceCheck, Need, Placement};
 use crdt_sync::sim::{HostDisk, HostEvent, Hosts, HostsConfig};
 
 use super::oracle::{
-    Broken, Oracle, Run, Runs, Share, Verdict, has_stock, read, require, runs_at, runs_in, runs_on,
+    Broken, ExpiryTime, Oracle, Run, Runs, Share, Verdict, has_stock, read, require, runs_at, runs_in,
+    runs_on,
 };
 use super::plan::{Body, DELIVERY, Holders, KEEP, NEVER, Name, Plan, Request, Step};
 use super::regions::Visitor;
@@ -33,6 +34,8 @@ pub(super) struct World {
     /// The host whose clock is behind, and the hosts that have had no link since their start.
     behind: Option<usize>,
     alone: BTreeSet<usize>,
+    /// The error of the one clock that can be wrong.
+    clock_error_ms: i64,
     /// The hosts whose store a peer has refused.
     pub(super) refused: BTreeSet<usize>,
     /// By their number: the waits for the keepers, with the runs that must arrive and those that must go.
@@ -101,6 +104,7 @@ impl World {
             backups: vec![Vec::new(); plan.hosts],
             behind: None,
             alone: BTreeSet::new(),
+            clock_error_ms: 0,
             refused: BTreeSet::new(),
             waits: BTreeMap::new(),
             stopping: BTreeMap::new(),
@@ -144,6 +148,7 @@ impl World {
             Step::RestoreAsNew(host) => self.restore(host, 0, true),
             Step::Clock(host, error) => {
                 self.behind = (error < 0).then_some(host);
+                self.clock_error_ms = error;
                 self.hosts.set_clock(host, error);
             }
             Step::Move(holders) => self.placement = placement(holders),
@@ -192,7 +197,8 @@ impl World {
             HostEvent::Expired { host, name, doc, stamp } => {
                 let (name, runs) = (named(&name), runs_in(&doc));
                 self.tell(format!("  host {host} removes the runs {runs:?} of the expired {name}"));
-                return self.oracle.deleted(name, runs, stamp, Some(self.hosts.wall_ms()));
+                let time = ExpiryTime { true_ms: self.hosts.wall_ms(), clock_ms: self.deadline_clock_ms() };
+                return self.oracle.deleted(name, runs, stamp, Some(time));
             }
             HostEvent::HandedOver { host, name } => {
                 self.tell(format!("  host {host} has handed over {name}"));
@@ -219,6 +225,15 @@ impl World {
             _ => {}
         }
         Ok(())
+    }
+
+    /// Returns the time by which the oracle judges deadlines and expiries.
+    ///
+    /// A single host has no second clock that could reveal an error, so its own clock counts. Two or more hosts must keep the
+    /// true time, even during a network partition.
+    fn deadline_clock_ms(&self) -> u64 {
+        let error_ms = if self.all == 1 { self.clock_error_ms } else { 0 };
+        self.hosts.wall_ms().saturating_add_signed(error_ms)
     }
 
     pub(super) fn holds(&self, host: usize, name: Name) -> bool {
@@ -321,7 +336,8 @@ impl World {
         }
         self.run(host, (name, None), |_| Ok(true))?.expect("the root is an object");
         let deadline = |hosts: &Hosts<Json>| hosts.record(host, name).deadline_ms.unwrap_or(0);
-        let (before, now) = (deadline(&self.hosts), self.hosts.wall_ms());
+        let before = deadline(&self.hosts);
+        let now = self.deadline_clock_ms();
         let Some(lifetime) = lifetime.filter(|time| may_shorten || now.saturating_add(*time) >= before)
         else {
             return Ok(());
@@ -329,8 +345,9 @@ impl World {
         if !self.hosts.expire(host, name, (lifetime != NEVER).then(|| Duration::from_millis(lifetime))) {
             return Ok(());
         }
-        let (stored, is_blind) =
-            (deadline(&self.hosts), self.behind == Some(host) && self.alone.contains(&host));
+        let stored = deadline(&self.hosts);
+        // A single host needs no excuse, because `now` is already the time of its clock.
+        let is_blind = self.all > 1 && self.behind == Some(host) && self.alone.contains(&host);
         self.tell(format!("  its deadline is in {} ms", i128::from(stored) - i128::from(now)));
         self.oracle.confirmed(now.saturating_add(lifetime), (before, stored), is_blind)
     }
@@ -538,6 +555,7 @@ impl World {
     /// Ends all faults. A refused store makes way for an empty one.
     pub(super) fn mend(&mut self) {
         (self.cuts, self.behind) = Default::default();
+        self.clock_error_ms = 0;
         if self.has_small_chunks {
             self.set_speed(whole::FAST);
         }
