@@ -15,8 +15,8 @@ struct History {
     hosts: Hosts<Ledger>,
     count: usize,
     oracle: Oracle,
-    /// The last version vector that has passed the check, for each host and name.
-    checked: BTreeMap<(usize, &'static str), CausalContext>,
+    /// The last version vector and fingerprint that have passed the check, for each host and name.
+    checked: BTreeMap<(usize, &'static str), (CausalContext, u128)>,
     rng: SimRng,
 }
 
@@ -79,14 +79,19 @@ impl History {
     fn check(&mut self) -> Result<(), String> {
         for (host, name) in documents(self.count) {
             let Some(vector) = self.hosts.vector(host, name) else { continue };
-            if self.checked.get(&(host, name)) == Some(vector) {
+            let ledger = self.hosts.doc(host, name).expect("it is in memory");
+            // A bug can change the document and leave the version vector as it is.
+            let fingerprint = ledger.fingerprint();
+            if let Some((last_vector, last_fingerprint)) = self.checked.get(&(host, name))
+                && last_vector == vector
+                && *last_fingerprint == fingerprint
+            {
                 continue;
             }
-            let ledger = self.hosts.doc(host, name).expect("it is in memory");
             self.oracle
                 .check(vector, ledger)
                 .map_err(|reason| format!("{reason} in {name} on host {host}"))?;
-            self.checked.insert((host, name), vector.clone());
+            self.checked.insert((host, name), (vector.clone(), fingerprint));
         }
         Ok(())
     }

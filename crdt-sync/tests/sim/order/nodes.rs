@@ -1,6 +1,6 @@
 //! Nodes with cuts, crashes, old backups, freezes, failing disks and short logs.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use crdt_core::{BoundedCounter, Crdt, Text};
@@ -75,6 +75,8 @@ struct Reached {
 struct History<'a> {
     cluster: Cluster<Shop>,
     oracle: Oracle,
+    /// The fingerprint of each node after the last step.
+    fingerprints: BTreeMap<usize, u128>,
     /// The coming acts, sorted by their times.
     acts: VecDeque<(Duration, Act)>,
     rng: SimRng,
@@ -155,6 +157,13 @@ impl History<'_> {
                 _ => {}
             }
         }
+        // A bug can change a document without an event.
+        for (node, engine) in self.cluster.engines() {
+            let fingerprint = engine.fingerprint();
+            if self.fingerprints.insert(node, fingerprint) != Some(fingerprint) {
+                changed.insert(node);
+            }
+        }
         for node in changed {
             self.check(node)?;
         }
@@ -197,7 +206,8 @@ fn play(seed: u64, reached: &mut Reached) -> Result<(), String> {
     let mut rng = SimRng::seed_from_u64(seed);
     let cluster = Cluster::new(config(&mut rng), seed).expect("a valid configuration");
     let acts = PLAN.draw(cluster.len(), &mut rng).into_iter().map(|(at, act)| (START + at, act)).collect();
-    let mut history = History { cluster, oracle: Oracle::default(), acts, rng, reached };
+    let mut history =
+        History { cluster, oracle: Oracle::default(), fingerprints: BTreeMap::new(), acts, rng, reached };
     while !history.acts.is_empty() || !history.cluster.is_converged() && history.cluster.now() < PATIENCE {
         history.advance()?;
     }
