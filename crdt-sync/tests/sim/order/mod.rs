@@ -1,8 +1,9 @@
-//! Causal order (I15) in random histories of nodes and of hosts, and its cost.
+//! Causal order (I15) in random histories of nodes, of hosts and of engines with guests, and its cost.
 //!
-//! `ORDER_SEEDS=0..20000` selects the seeds of the nodes. The hosts take each tenth one.
+//! `ORDER_SEEDS=0..20000` selects the seeds of the nodes. The hosts and the engines take each tenth one.
 
 mod cost;
+mod engines;
 mod hosts;
 mod nodes;
 mod oracle;
