@@ -29,6 +29,14 @@ in_release() {
     (cd target/releases/sources && CARGO_TARGET_DIR="$ROOT/target/releases/build" "${@:2}")
 }
 
+# released_sources VERSION: puts the sources of a release into $BUILT/VERSION/sources.
+released_sources() {
+    if [[ ! -d "$BUILT/$1/sources" ]]; then
+        unpack "$1" "$BUILT/$1/unpacking"
+        mv "$BUILT/$1"/{unpacking,sources}
+    fi
+}
+
 # released_programs VERSION: puts gossip-node and crdt-host of a release into $BUILT/VERSION. Optimisation would take longer than
 # the programs run.
 released_programs() {
@@ -112,6 +120,38 @@ step_nodes() {
     done
 }
 
+# Engines of the last release and of this commit in one simulated cluster, with slow and stalled links. The package is generated,
+# because the workspace must build in a clone without history.
+step_protocol() {
+    local version="${VERSIONS[-1]}" folder=target/releases/protocol
+    released_sources "$version"
+    mkdir -p "$folder"
+    cp Cargo.lock "$folder"
+    cat >"$folder/Cargo.toml" <<END
+[workspace]
+
+[package]
+name = "mixed-engines"
+edition = "2024"
+
+[[test]]
+name = "mixed"
+path = "$ROOT/crdt-sync/tests/sim/order/engines/mixed.rs"
+
+[dependencies]
+crdt-core = { path = "$ROOT/crdt-core", default-features = false }
+crdt-sync = { path = "$ROOT/crdt-sync", default-features = false }
+released-core = { package = "crdt-core", path = "$BUILT/$version/sources/crdt-core", default-features = false }
+released-sync = { package = "crdt-sync", path = "$BUILT/$version/sources/crdt-sync", default-features = false }
+rand = { version = "0.10", default-features = false, features = ["chacha"] }
+
+[profile.dev]
+debug = false
+incremental = false
+END
+    cargo test --manifest-path "$folder/Cargo.toml" --test mixed -- --nocapture
+}
+
 # Hosts and pages of each release in one cluster with those of this commit.
 step_hosts() {
     local version
@@ -164,10 +204,7 @@ step_api() {
     # The tool would compile all dependencies again for each package of each version.
     export CARGO_BUILD_BUILD_DIR="$ROOT/target/releases/api" CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=false
     for version in "${VERSIONS[@]}"; do
-        if [[ ! -d "$BUILT/$version/sources" ]]; then
-            unpack "$version" "$BUILT/$version/unpacking"
-            mv "$BUILT/$version"/{unpacking,sources}
-        fi
+        released_sources "$version"
         cargo semver-checks --baseline-root "$BUILT/$version/sources" --release-type minor "${packages[@]}" || status=$?
         packages=(-p crdt-core -p crdt-sync -p crdt-web -p crdt-host)
     done
