@@ -110,7 +110,6 @@ impl Machine {
         let arrivals = Some(self.accepted_count() + self.counters.duplicates);
         if watch.arrivals == arrivals {
             self.pull(id, Duration::MAX);
-            self.pulls.next_at = self.now + MAX_BACKOFF;
         } else {
             let at = self.now.saturating_add(self.config.relay_delay).saturating_add(allowance);
             self.pulls.watch = Some(Watch { at, arrivals });
