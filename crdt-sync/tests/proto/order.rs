@@ -11,6 +11,7 @@ use crate::proto::lab::{Lab, SetLab, config, short_log};
 /// The first bytes of frames: the version and the kind.
 const AFTER: [u8; 2] = [1, 35];
 const REWIND: [u8; 2] = [1, 36];
+const PULL: [u8; 2] = [1, 38];
 const SECOND: Duration = Duration::from_secs(1);
 
 fn named(name: &str) -> Config {
@@ -67,6 +68,48 @@ fn a_lost_writer_stalls_nobody() {
     lab.stop("a");
     lab.run_for(named("b").relay_delay);
     assert_eq!(lab.shown("c"), [1, 2]);
+}
+
+#[test]
+fn a_receiver_pulls_the_update_that_a_parked_one_waits_for() {
+    let mut lab = triangle();
+    lab.insert("b", 2);
+    flush(&mut lab, "b", "c");
+    for shown in [&[][..], &[1, 2]] {
+        lab.wait(named("c").relay_delay / 8);
+        flush(&mut lab, "c", "b");
+        flush(&mut lab, "b", "c");
+        assert_eq!(lab.shown("c"), shown);
+    }
+}
+
+#[test]
+fn a_pull_without_a_response_is_repeated_only_every_ten_seconds() {
+    let mut lab = triangle();
+    lab.insert("b", 2);
+    flush(&mut lab, "b", "c");
+    let mut pulls = 0;
+    for _ in 0..250 {
+        lab.wait(SECOND / 10);
+        while lab.take("c", "b", 1) == 1 {
+            pulls += usize::from(lab.unwire("c", "b").starts_with(&PULL));
+        }
+    }
+    assert_eq!(pulls, 3);
+    assert!(lab.shown("c").is_empty(), "no timeout ends causal order");
+}
+
+#[test]
+fn only_a_member_may_pull_and_any_span_is_valid() {
+    let mut lab = triangle();
+    let longest = [&PULL[..], &[0xff; 9], &[1, 0]].concat();
+    assert_eq!(lab.forge("c", "b", &longest), Ok(()));
+    flush(&mut lab, "b", "c");
+    assert_eq!(lab.shown("c"), [1]);
+    lab.start("guest", &config());
+    lab.attach("guest", "b");
+    lab.settle();
+    assert_eq!(lab.forge("guest", "b", &longest), Err(PeerError::Unexpected { frame: "pull" }));
 }
 
 #[test]

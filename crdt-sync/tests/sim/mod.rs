@@ -10,6 +10,7 @@ mod duties;
 mod few;
 mod fleet;
 mod history;
+mod liveness;
 mod mesh;
 mod month;
 mod oracle;

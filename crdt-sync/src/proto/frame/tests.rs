@@ -50,6 +50,8 @@ fn golden() -> Vec<(Frame<'static>, String)> {
         ),
         (Frame::Rewind { id: 7, updates: some() }, format!("012407{some_hex}")),
         (Frame::Rewound { id: 7 }, "012507".into()),
+        (Frame::Pull { span_ms: 200, updates: some() }, format!("0126c801{some_hex}")),
+        (Frame::Pulled, "0127".into()),
         (Frame::Ask { id: 300 }, "0104ac02".into()),
         (Frame::Mesh { is_inside: true, needs_reporters: false }, "01210100".into()),
         (
