@@ -174,7 +174,8 @@ pub struct Config {
     /// that writer at once, until the peer reports duplicates. In a full mesh, a
     /// longer delay avoids duplicates. In other networks, a shorter delay finds the needed routes sooner.
     /// With 0, the node holds nothing back. A `Node` adds three round trips of the link. In a mesh of six or more
-    /// nodes, the wait is at least 0.6 s, because the reports come through the writer.
+    /// nodes, the wait is at least 0.6 s, because the reports come through the writer. If a received update waits for
+    /// an earlier one, the node requests that one after a quarter of this time.
     /// Default 200 ms, enough for the reports of a busy machine.
     #[doc(alias = "forwarding")]
     pub relay_delay: Duration,
