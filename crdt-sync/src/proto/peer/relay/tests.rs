@@ -168,6 +168,15 @@ fn a_duplicate_pauses_the_copies_while_another_source_works_off_the_lag() {
 }
 
 #[test]
+fn a_copy_that_leaves_during_a_pause_does_not_prolong_it() {
+    let mut relay = pruned(1);
+    relay.adapt(Feedback::Duplicate, Some(DELAY), 21 * DELAY);
+    relay.sent(&update(1, DELAY));
+    relay.adapt(Feedback::Delivered, None, 22 * DELAY);
+    assert_eq!(waits(&relay, &update(1, 23 * DELAY)), None);
+}
+
+#[test]
 fn updates_from_before_the_connection_teach_nothing() {
     let mut relay = Relay::new(2 * DELAY, &config());
     relay.prune(&[origin(1)].into(), Duration::MAX, &config());
