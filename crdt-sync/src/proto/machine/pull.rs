@@ -14,17 +14,22 @@
 //! If the receiver itself is slow, the copies are duplicates that add to its lag. The response is then slow too, on each link. So
 //! a link with a slow response backs off, and each such link lengthens the interval between the pulls of the node.
 
+use std::cmp::Reverse;
 use std::time::Duration;
 
 use crdt_core::clock::CausalContext;
 
 use super::Machine;
-use crate::proto::config::CAN_BE_MEMBER;
+use crate::proto::config::{CAN_BE_MEMBER, Config};
 use crate::proto::frame::Frame;
 use crate::proto::peer::Peer;
 use crate::proto::peer::intake::PullState;
 use crate::proto::peer_id::PeerId;
 
+/// The peers can hold copies back even if the `relay_delay` of this node is zero.
+const MIN_UNIT: Duration = Duration::from_millis(50);
+/// If a source sends nothing for this long after a pull of everything, the node tries another one.
+const SOURCE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The longest backoff, and the time after which a pull without a response counts as lost.
 const MAX_BACKOFF: Duration = Duration::from_secs(10);
 /// A link backs off for this many times the lateness of its response.
@@ -67,7 +72,7 @@ impl Machine {
             return None;
         }
         // Usually the update of the writer is only a little later, and would arrive before the response.
-        let patience = (self.config.relay_delay / 4).max(peer.round_trip());
+        let patience = (unit(&self.config) / 4).max(peer.round_trip());
         let overdue_at = peer.intake.parked_since()?.saturating_add(patience);
         Some(overdue_at.max(self.pulls.next_at).max(free_at(peer)))
     }
@@ -77,20 +82,17 @@ impl Machine {
         let due =
             self.peers.active().filter(|(_, peer)| self.pull_due(peer).is_some_and(|due| due <= self.now));
         if let Some((id, _)) = due.min_by_key(|(_, peer)| (lateness(peer), peer.intake.parked_since())) {
-            self.pull(
-                *id,
-                self.config.relay_delay.saturating_mul(GROWTH.saturating_pow(self.pulls.too_short)),
-            );
+            self.pull(*id, unit(&self.config).saturating_mul(GROWTH.saturating_pow(self.pulls.too_short)));
         }
     }
 
     /// Starts to check that some peer still sends, because a prune can pause the last source.
     pub(super) fn watch_arrivals(&mut self, pruned: PeerId) {
-        let at = self.now.saturating_add(self.config.relay_delay);
-        // Without a relay delay, no source pauses. In a mesh, each writer is a source that never pauses.
+        let at = self.now.saturating_add(unit(&self.config));
+        // In a mesh, each writer is a source that never pauses.
         let is_sparse =
             self.peers.get(&pruned).is_some_and(|peer| !peer.relay.in_mesh && peer.mesh.is_none());
-        if CAN_BE_MEMBER && is_sparse && at > self.now {
+        if CAN_BE_MEMBER && is_sparse && !self.config.relay_delay.is_zero() {
             self.pulls.watch.get_or_insert(Watch { at, arrivals: None });
         }
     }
@@ -105,15 +107,25 @@ impl Machine {
         let sources = self.peers.iter().filter(|(_, peer)| peer.capabilities.pulls && peer.is_live());
         let ahead = sources.filter(|(_, peer)| !self.state.held().is_superset(peer.holdings.applied()));
         // The last source may only be slow. A second one would then double the traffic.
-        let Some((&id, peer)) = ahead.max_by_key(|(id, _)| self.pulls.source == Some(**id)) else { return };
+        let Some((&id, peer)) =
+            ahead.max_by_key(|(id, peer)| (self.pulls.source == Some(**id), Reverse(free_at(peer))))
+        else {
+            return;
+        };
         let allowance = peer.allowance();
-        let arrivals = Some(self.accepted_count() + self.counters.duplicates);
+        let arrivals = Some(self.arrivals());
         if watch.arrivals == arrivals {
             self.pull(id, Duration::MAX);
+            self.pulls.source = None;
+            self.pulls.watch = Some(Watch { at: self.now + SOURCE_TIMEOUT, arrivals });
         } else {
-            let at = self.now.saturating_add(self.config.relay_delay).saturating_add(allowance);
+            let at = self.now.saturating_add(unit(&self.config)).saturating_add(allowance);
             self.pulls.watch = Some(Watch { at, arrivals });
         }
+    }
+
+    fn arrivals(&self) -> u64 {
+        self.accepted_count() + self.counters.duplicates
     }
 
     fn pull(&mut self, id: PeerId, span: Duration) {
@@ -122,7 +134,7 @@ impl Machine {
         peer.queue.pull = Some(span);
         peer.pull = PullState::Open { since: self.now };
         // This peer can be the bad member, so another one gets its turn even without a response.
-        let interval = (self.config.relay_delay / 2).saturating_add(peer.round_trip());
+        let interval = (unit(&self.config) / 2) + peer.round_trip().min(unit(&self.config));
         let factor = GROWTH.saturating_pow(self.pulls.unanswered.min(slow_links as u32));
         self.pulls.unanswered = self.pulls.unanswered.saturating_add(1);
         self.pulls.next_at = self.now + interval.saturating_mul(factor).min(MAX_BACKOFF);
@@ -132,17 +144,24 @@ impl Machine {
         let Some(peer) = self.peers.get_mut(&id) else { return };
         let PullState::Open { since } = peer.pull else { return };
         // A pull covers the writes of this much time, so a faster one gains on the writers.
-        let expected_at = since.saturating_add(self.config.relay_delay).saturating_add(peer.round_trip());
+        let expected_at = since.saturating_add(unit(&self.config)).saturating_add(peer.round_trip());
         let lateness = self.now.saturating_sub(expected_at);
         // This pause prevents a busy loop with a peer whose responses release nothing.
-        let soonest = since.saturating_add(self.config.relay_delay / 4);
-        peer.pull = PullState::Closed { at: self.now, lateness };
+        let soonest = since.saturating_add(unit(&self.config) / 4);
+        // One late response can be due to one large update, so only the next one causes a backoff.
+        let counted = if self.pulls.unanswered > 1 { lateness } else { Duration::ZERO };
+        peer.pull = PullState::Closed { at: self.now, lateness: counted };
         let is_too_short =
             lateness.is_zero() && peer.intake.parked_since().is_some_and(|parked| parked < since);
         self.pulls.too_short = if is_too_short { self.pulls.too_short.saturating_add(1) } else { 0 };
         if lateness.is_zero() {
             self.pulls.next_at = soonest;
             self.pulls.unanswered = 0;
+        }
+        // The source has delivered, and may pause again, so the next check must not wait for its timeout.
+        let arrivals = Some(self.arrivals());
+        if let Some(watch) = self.pulls.watch.as_mut().filter(|watch| watch.arrivals != arrivals) {
+            watch.at = watch.at.min(self.now + unit(&self.config));
         }
     }
 }
@@ -171,6 +190,11 @@ impl Machine {
     pub(super) fn pulled_frame(&mut self, id: PeerId) -> Option<Vec<u8>> {
         self.peers.get_mut(&id)?.end_pull().then(|| Frame::Pulled.encode())
     }
+}
+
+/// Returns the time of which the spans and the waits are multiples.
+fn unit(config: &Config) -> Duration {
+    config.relay_delay.max(MIN_UNIT)
 }
 
 /// Returns the time from which a link may carry another pull.
