@@ -210,3 +210,15 @@ fn a_lagging_member_gets_the_state_only_if_that_is_much_smaller_than_its_backlog
     assert_eq!(outrun(3, usize::MAX, 0).0, 0, "no write is overwritten");
     assert_eq!(outrun(3, 2, 900_000).0, 0, "the receiver would store a large state again");
 }
+
+#[test]
+fn a_lagging_member_that_is_frozen_still_gets_its_backlog() {
+    let mut load = Load::new(config(2), 1, 5_000, 1);
+    load.set_line(1, 100);
+    load.cluster.freeze(1);
+    for _ in 0..15 * RATE {
+        load.cluster.write(0, |map| (0..2 * RATE).for_each(|key| map.insert(key, "x".repeat(150)))).unwrap();
+    }
+    load.cluster.run_for(30 * SECOND);
+    assert_eq!(load.cluster.engine(1).unwrap().held().len() as usize, 17 * RATE);
+}

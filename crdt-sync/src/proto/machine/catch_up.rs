@@ -27,6 +27,8 @@ const SHORT_LAG: Duration = Duration::from_secs(1);
 const COMPARE_EVERY: Duration = Duration::from_secs(2);
 /// A peer that lags gets the state if its backlog is this many times as large.
 const BACKLOG_RATIO: usize = 4;
+/// The time in which it must request the state. Otherwise it gets the log for at least as long.
+const OFFER_TIME: Duration = Duration::from_secs(10);
 /// The state is measured under the lock, up to this many bytes. A larger one follows only when the log overflows.
 const MAX_MEASURED: usize = 4 << 20;
 
@@ -63,11 +65,23 @@ impl Machine {
         let backlog = log.lacking(peer.holdings.known(), peer.cursor, unsent.len()).bytes as usize;
         let chunks = max_chunk(peer);
         if backlog >= SHORT_BACKLOG
+            && !self.is_stopping()
             && self.are_others_current(id)
             && self.state.is_smaller((backlog / BACKLOG_RATIO).min(MAX_MEASURED), chunks, &self.config)
             && let Some(peer) = self.peers.get_mut(&id)
         {
             peer.skipped = unsent;
+            peer.transfers.skip_ends = Some(self.now + OFFER_TIME);
+        }
+    }
+
+    /// Returns to the log if the peer takes no state, for example because it has frozen since its hello. Call it between transfers.
+    pub(super) fn resume_backlog(&mut self, id: PeerId) {
+        if let Some(peer) = self.peers.get_mut(&id)
+            && peer.transfers.skip_ends.take_if(|end| *end <= self.now).is_some()
+        {
+            peer.skipped = CausalContext::default();
+            peer.transfers.compare_at = self.now + OFFER_TIME;
         }
     }
 
@@ -76,8 +90,9 @@ impl Machine {
     fn are_others_current(&self, id: PeerId) -> bool {
         let log = self.state.log();
         let others = self.peers.iter().filter(|(other, peer)| **other != id && peer.is_member());
-        let is_current =
-            |peer: &Peer| log.get(peer.reported).is_none_or(|(oldest, _)| self.now < oldest.at + SHORT_LAG);
+        let is_current = |peer: &Peer| {
+            !peer.gap && log.get(peer.reported).is_none_or(|(oldest, _)| self.now < oldest.at + SHORT_LAG)
+        };
         match others.clone().count() {
             0 => self.roster.others().count() <= 1,
             count => 2 * others.filter(|(_, peer)| is_current(peer)).count() > count,

@@ -42,7 +42,7 @@ impl State {
         self.outgoing_transfers.push((peer, outgoing));
     }
 
-    /// Returns whether the chunks of the whole state have less than `limit` bytes. The work is linear in that limit.
+    /// Returns whether the chunks of the whole state fit the peer, and have less than `limit` bytes. The work is linear in that limit.
     pub(in crate::proto) fn is_smaller(&mut self, limit: usize, chunks: MaxChunk, config: &Config) -> bool {
         if self.doc.live_len() > limit / ENTRY_COST {
             return false;
@@ -52,7 +52,10 @@ impl State {
         while room > 0
             && let Some(chunk) = self.doc.next_chunk(transfer, config.walk_entries, config.batch_bytes)
         {
-            room = chunk.map_or(0, |chunk| room.saturating_sub(chunk.bytes.len()));
+            room = match chunk {
+                Ok(chunk) if chunks.fits(&chunk) => room.saturating_sub(chunk.bytes.len()),
+                _ => 0,
+            };
         }
         self.doc.end_transfer(transfer);
         room > 0
