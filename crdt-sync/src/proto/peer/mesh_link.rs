@@ -41,10 +41,11 @@ impl Peer {
         if CAN_BE_MEMBER && self.is_live() { self.mesh.as_deref() } else { None }
     }
 
-    /// Returns whether this is a member of the mesh without a timer, a parked update, an awaited report or a state to offer. Other
-    /// peers are never idle, because each update starts a timer and a report for them.
+    /// Returns whether this is a member of the mesh without a route, a timer, a parked update, an awaited report or a state to
+    /// offer. Other peers are never idle, because each update starts a timer and a report for them.
     pub(in crate::proto) fn is_idle(&self, applied: &CausalContext) -> bool {
         self.mesh_link().is_some_and(|link| link.awaited.is_empty())
+            && self.relay.holds_all_copies()
             && !self.gap
             && self.gathers_until.is_none()
             && self.reports.late_report_due().is_none()
