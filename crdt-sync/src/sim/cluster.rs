@@ -2,6 +2,7 @@
 
 mod connections;
 mod disks;
+mod joins;
 mod lines;
 mod members;
 mod nodes;
@@ -13,6 +14,7 @@ use crdt_core::codec::Wire;
 use rand::Rng;
 
 use self::disks::recover;
+use self::joins::Joiner;
 use self::lines::Line;
 use super::SimRng;
 use super::chance::{Chance, draws};
@@ -76,6 +78,7 @@ pub struct Cluster<T: Wire> {
 struct Node<T: Wire> {
     engine: Option<Engine<T>>,
     disk: Option<FaultyStore>,
+    joiner: Joiner,
     /// How far its wall clock is ahead of the slowest possible clock.
     ahead: Duration,
     starts: usize,
@@ -172,6 +175,7 @@ impl<T: Wire> Cluster<T> {
             cluster.nodes.push(Node {
                 engine: None,
                 disk,
+                joiner: Joiner::default(),
                 ahead,
                 starts: 0,
                 wake: None,
@@ -445,6 +449,7 @@ impl<T: Wire> Cluster<T> {
             None => Engine::new(config, seed, now)?,
         });
         self.look_soon(node);
+        self.begin_join(node);
         Ok(())
     }
 
@@ -532,6 +537,7 @@ impl<T: Wire> Cluster<T> {
                 self.cut(pair.0, pair.1);
             }
         }
+        self.advance_join(node, &mut engine);
         // The driver also polls only the peers that the engine names.
         let ready = engine.ready(now);
         for neighbour in 0..self.graph.neighbours(node).len() {

@@ -28,6 +28,9 @@ pub struct SimConfig {
     /// Whether nodes have names: `node-0`, `node-1` and so on. They then keep lists of members, free the memory of
     /// removed keys, and can retire members. Default: off, which saves messages.
     pub names: bool,
+    /// Whether a new node waits for the data of its cluster, as a real node with configured peers does: see
+    /// [`Cluster::probe_readiness`](super::Cluster::probe_readiness). It needs [`names`](Self::names). Default: off.
+    pub joins: bool,
     /// The shortest and the longest time that a message takes from one node to another.
     pub latency: (Duration, Duration),
     /// The bandwidth of a stream in each direction. Frames queue up to the `window`, and then take the `latency`. Default:
@@ -74,6 +77,7 @@ impl SimConfig {
             links: Links::All,
             engine: Config::new("simulated"),
             names: false,
+            joins: false,
             latency: (Duration::from_millis(10), Duration::from_millis(60)),
             bits_per_second: None,
             frame_loss: 0.0,

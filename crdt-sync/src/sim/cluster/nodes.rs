@@ -32,6 +32,15 @@ impl<T: Wire> Cluster<T> {
         is_retired
     }
 
+    /// Announces that a node keeps no data, as a real node without a store does in a graceful shutdown. Let some time pass,
+    /// then call [`stop`](Self::stop). The others then do not wait for this member until it restarts.
+    pub fn depart(&mut self, node: usize) {
+        if let Some(engine) = self.nodes.get_mut(node).and_then(|state| state.engine.as_mut()) {
+            engine.machine().depart();
+            self.pump(node);
+        }
+    }
+
     /// Stops a node like [`crash`](Self::crash), but tells its linked peers that the stop is orderly. Call
     /// [`leave`](Self::leave) earlier if the node must deliver its data.
     pub fn stop(&mut self, node: usize) {
