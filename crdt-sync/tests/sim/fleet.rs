@@ -168,13 +168,74 @@ fn rolling_deployments_retire_all_former_pods_even_if_one_is_killed() {
 }
 
 #[test]
+fn random_rolling_deployments_retire_all_former_pods() {
+    for seed in 0..size(20, 200) {
+        let mut rng = SimRng::seed_from_u64(seed);
+        let pods = rng.random_range(2..7);
+        let former = pods * rng.random_range(1..4);
+        // Whether a new pod starts before the old one stops.
+        let has_surge = rng.random_bool(0.5);
+        let killed = (pods > 2 && rng.random_bool(0.6)).then(|| rng.random_range(0..former));
+        let mut config = config(former + pods, Some(rng.random_range(10..90) * SECOND));
+        config.disk = Some((Duration::from_millis(1), Duration::from_millis(50)));
+        let mut fleet = start_some(config, pods, seed);
+        let mut found = BTreeSet::new();
+        for old in 0..former {
+            for starts in [has_surge, !has_surge] {
+                match starts {
+                    true => fleet.restart(old + pods).unwrap(),
+                    false if killed == Some(old) => fleet.crash(old),
+                    false => fleet.stop(old),
+                }
+                found.extend(retired(&mut fleet, rng.random_range(3..6) * SECOND));
+            }
+        }
+        found.extend(retired(&mut fleet, 4 * MINUTE));
+        assert_eq!(found, (0..former).collect(), "seed {seed}: {pods} pods, {has_surge}, {killed:?}");
+    }
+}
+
+#[test]
+fn a_rolling_deployment_with_few_links_retires_all_former_pods() {
+    let pods = 14;
+    let mut config = config(1 + 3 * pods, Some(2 * MINUTE));
+    config.engine.few_links = true;
+    config.links = Links::Members { seeds: 1 };
+    let mut fleet = start_some(config, 1 + pods, 1);
+    for old in 1..=2 * pods {
+        fleet.restart(old + pods).unwrap();
+        fleet.run_for(3 * SECOND);
+        fleet.stop(old);
+    }
+    assert_eq!(retired(&mut fleet, 4 * MINUTE), (1..=2 * pods).collect());
+}
+
+#[test]
 fn the_rest_of_a_scale_in_retires_the_stopped_members_and_later_losses() {
     let mut fleet = start(config(9, Some(MINUTE)), 1);
-    (3..9).for_each(|node| fleet.stop(node));
-    assert_eq!(retired(&mut fleet, MINUTE - 2 * SECOND), [].into());
-    assert_eq!(retired(&mut fleet, 10 * SECOND), (3..9).collect());
+    for stopped in [5..9, 3..5] {
+        stopped.clone().for_each(|node| fleet.stop(node));
+        assert_eq!(retired(&mut fleet, MINUTE - 2 * SECOND), [].into());
+        assert_eq!(retired(&mut fleet, 10 * SECOND), stopped.collect());
+    }
     fleet.crash(2);
     assert_eq!(retired(&mut fleet, 2 * MINUTE), [2].into());
+}
+
+#[test]
+fn a_scale_in_to_half_or_less_retires_nobody_although_nodes_start_later() {
+    for (members, left, later) in [(9, 3, 0), (4, 2, 0), (5, 2, 1), (5, 2, 4), (7, 2, 2)] {
+        let mut fleet = start_some(config(members + later, Some(MINUTE)), members, 1);
+        for node in left..members + later {
+            if node < members {
+                fleet.stop(node)
+            } else {
+                fleet.restart(node).unwrap()
+            }
+            fleet.run_for(3 * SECOND);
+        }
+        assert_eq!(retired(&mut fleet, 3 * MINUTE), [].into(), "{left} of {members}, and {later}");
+    }
 }
 
 #[test]
@@ -183,8 +244,7 @@ fn members_that_stop_and_start_behind_a_cut_give_the_smaller_side_no_majority() 
         let mut rng = SimRng::seed_from_u64(seed);
         let nodes = rng.random_range(3..9);
         let few: Vec<usize> = (0..rng.random_range(1..=(nodes - 1) / 2)).collect();
-        // If all others stop, two or more nodes see a scale-in.
-        let stopped = rng.random_range(few.len() + usize::from(few.len() > 1)..nodes)..nodes;
+        let stopped = rng.random_range(few.len()..nodes)..nodes;
         let mut config = config(nodes, Some(20 * SECOND));
         config.disk = Some((Duration::from_millis(1), Duration::from_millis(50)));
         let mut fleet = start(config, seed);

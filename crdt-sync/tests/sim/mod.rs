@@ -19,6 +19,7 @@ mod overload;
 mod own;
 mod promises;
 mod retire;
+mod splits;
 mod spread;
 
 use std::collections::BTreeSet;

@@ -239,9 +239,9 @@ pub struct Config {
     /// to 1 h. Default 10 s.
     pub missed_after: Duration,
     /// How long a member may be missed before this node [retires](super::Engine::retire) it, at least 1 s. The time runs only
-    /// while most members are present, and the node must reach them. So the smaller side of a cut retires nobody,
+    /// while most members are present, and the node must reach them. So the smaller side of a partition retires nobody,
     /// unless new members make it more than twice as large as the other side. Devices count like any member. A member that
-    /// has stopped in order is no sign of a cut, so a side whose members all stop and start again behind one can be retired.
+    /// has shut down gracefully counts until a new member replaces it, so a scale-in to half or less retires nobody.
     /// Without a majority, the readiness of a node has the warning `retirement_blocked`.
     ///
     /// A retirement is final, also for a member that still runs behind a cut: see [`GoneForGood`](super::GoneForGood). Choose

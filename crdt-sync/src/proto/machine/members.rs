@@ -56,6 +56,11 @@ impl Machine {
     #[cfg(any(feature = "quic", feature = "sim"))]
     pub(crate) fn peer_stopped(&mut self, peer: PeerId, now: Now) {
         self.now = now.mono;
+        // The close is the last frame of the peer. Only members that join after it can replace the peer.
+        if let Some(peer) = self.peers.get_mut(&peer) {
+            peer.is_heard = true;
+        }
+        self.observe_members(now);
         let Some(name) = self.peers.get(&peer).map(|peer| &peer.name) else { return };
         let has_departed = self.roster.departed().any(|departed| departed == name);
         self.members.stopped(peer, has_departed, now.mono, &self.config);

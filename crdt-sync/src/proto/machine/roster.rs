@@ -6,7 +6,7 @@ use super::{Content, Machine};
 use crate::proto::error::{PeerError, RecoverError, RetireError};
 use crate::proto::event::Event;
 use crate::proto::frame::{Frame, KEEPS_ROSTER, READ_ONLY};
-use crate::proto::membership::absences::Contact;
+use crate::proto::membership::absences::{Contact, Observation};
 use crate::proto::membership::list::{Member, MemberState};
 use crate::proto::membership::roster::Roster;
 use crate::proto::membership::roster::lags::StoredLag;
@@ -42,21 +42,12 @@ impl Machine {
 
     /// Retires the members that are absent for longer than [`retire_after`](crate::proto::Config::retire_after).
     pub(super) fn retire_absent(&mut self, now: Now) {
-        let Some(absences) = self.absences.as_mut().filter(|absences| absences.due() <= now.mono) else {
+        if self.absences.as_ref().is_none_or(|absences| absences.due() > now.mono) {
             return;
-        };
-        let Some(limit) = self.config.retire_after else { return };
-        let mut linked = BTreeMap::<&str, bool>::new();
-        for peer in self.peers.values_mut().filter(|peer| peer.is_live() && peer.is_member()) {
-            let is_heard = std::mem::take(&mut peer.is_heard);
-            *linked.entry(peer.name.as_str()).or_default() |= is_heard;
         }
-        let contact = |name: &str| match linked.get(name) {
-            Some(&is_heard) => Contact::Linked { is_heard },
-            None => self.members.contact(name),
-        };
-        let mut verdict =
-            absences.look(self.roster.others().map(|name| (name, contact(name))), limit, now.mono);
+        self.observe_members(now);
+        let Some((absences, limit)) = self.absences.as_mut().zip(self.config.retire_after) else { return };
+        let mut verdict = absences.judge(limit, self.roster.has_returned(self.roster.own()), now.mono);
         // With few links, one node visits the others, some at a time.
         if self.config.few_links && self.members.here().next() == Some(self.roster.own()) {
             for name in verdict.unproven.iter().take(self.config.most_dialled().div_ceil(2)) {
@@ -68,6 +59,35 @@ impl Machine {
             .retired
             .retain(|name| self.content == Content::Readable || self.roster.ids_of(name).next().is_none());
         self.retire_all(&verdict.retired, now);
+    }
+
+    /// Notes the state of each member for [`retire_absent`](Self::retire_absent), and marks the replaced ones.
+    pub(super) fn observe_members(&mut self, now: Now) {
+        let Some(absences) = &mut self.absences else { return };
+        let mut linked = BTreeMap::<&str, (PeerId, bool)>::new();
+        for (id, peer) in self.peers.iter_mut().filter(|(_, peer)| peer.is_live() && peer.is_member()) {
+            let is_heard = std::mem::take(&mut peer.is_heard);
+            linked.entry(peer.name.as_str()).or_insert((*id, false)).1 |= is_heard;
+        }
+        let observe = |name: &str| Observation {
+            contact: match linked.get(name) {
+                Some(&(id, is_heard)) => {
+                    Contact::Linked { is_heard, has_roster: self.roster.is_shared_with(id) }
+                }
+                None => self.members.contact(name),
+            },
+            incarnation: self.members.incarnation(name),
+            has_returned: self.roster.has_returned(name),
+        };
+        absences.look(self.roster.others().map(|name| (name, observe(name))), now.mono);
+        while let Some(name) = absences.replace_next(self.config.few_links) {
+            self.members.mark_replaced(&name, now.mono);
+        }
+        if absences.awaits_acks() {
+            for (id, _) in linked.values() {
+                self.roster.agrees(*id);
+            }
+        }
     }
 
     /// Returns the absent members that [`retire_after`](crate::proto::Config::retire_after) cannot retire, for lack of a majority.
@@ -212,6 +232,10 @@ impl Machine {
         let brought = self.roster.handle(peer, body, &self.config);
         self.escrow_after_roster(peer, now);
         self.refuse_retired(now);
+        // A deployment can stop the next pod before the next regular look.
+        if self.absences.as_ref().is_some_and(|absences| absences.others() < self.roster.others().count()) {
+            self.observe_members(now);
+        }
         brought
     }
 

@@ -1,17 +1,22 @@
 //! Decides when a node retires a member by itself, with [`retire_after`](crate::proto::Config::retire_after).
 //!
-//! A node cannot tell a dead member from one behind a cut, and a retirement is final. So at most one side of a cut may act:
+//! A node cannot tell a dead member from a partitioned one, and a retirement is final. So at most one side of a partition may
+//! act (I55):
 //!
 //! | history | prevented by |
 //! |---|---|
-//! | the smaller side retires the larger one | a node needs links to most members on its roster |
-//! | the smaller side gets some new members | it needs most of the *witnesses*, which were members at the last frame of the absent one, because a link outlives a cut by seconds; without them, more than two thirds of all, or all but that one |
+//! | the smaller side retires the larger one | a node needs links to most *voters*: the members on its roster that are not replaced |
+//! | members shut down, and restart behind a partition | they stay voters |
+//! | the smaller side gets some new or restarted members | it needs most of the *witnesses*, whose incarnations ran at the last frame of the absent member; without them, more than two thirds of all |
+//! | members without stores depart, and restart on both sides | a member that has ever departed counts only as a witness |
 //! | the member list still shows the other side as present | only a link counts, and only one after the deadline |
-//! | all links return after an outage, one after the other | the time runs only while most members are present |
+//! | all links return after an outage, one after the other | the time runs only while most voters are present |
 //! | the node itself was frozen, and its links only look alive | the time starts again after a gap between two looks |
-//! | members stop in order, and start again behind a cut | while any other member is absent, each of them keeps its *seat* in the count, until a new member takes it |
 //!
-//! If all absent members have stopped in order, nothing shows a cut. Two present members are then enough, as after a scale-in.
+//! A rolling deployment would leave the former pods as the majority. So a graceful shutdown becomes final when a new member
+//! *replaces* the stopped one: it joins after the shutdown, and half of the earlier voters acknowledge a roster with its name.
+//! The stopped member is one of these voters, so no two sides can have such a half. Only a node that saw the member run can
+//! decide this. It marks the member in the member list, so a later node without that mark errs towards more voters.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -28,22 +33,34 @@ pub(in crate::proto) enum Contact {
     Linked {
         /// Whether it has sent a frame since the last look.
         is_heard: bool,
+        /// Whether it has acknowledged the present roster.
+        has_roster: bool,
     },
     /// It has no link to this node, and nobody misses it.
     Listed,
-    /// It has stopped in order.
+    /// It has shut down gracefully, and may restart.
     Stopped,
+    /// It has shut down gracefully, and a new member has its vote.
+    Replaced,
     Absent,
+}
+
+/// The facts about a member at one look.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::proto) struct Observation {
+    pub(in crate::proto) contact: Contact,
+    /// A value that changes with each restart, if the member list has one.
+    pub(in crate::proto) incarnation: Option<[u8; 4]>,
+    /// Whether it has ever returned from a departure. Other nodes may then not count it.
+    pub(in crate::proto) has_returned: bool,
 }
 
 #[derive(Debug, Default)]
 pub(in crate::proto) struct Absences {
     members: BTreeMap<String, Record>,
-    /// The most members that may have run at the same time, with this node. It never exceeds the roster.
-    seats: usize,
     /// The absent members that this node cannot retire, because too few members are present.
     pub(in crate::proto) blocked: Vec<String>,
-    /// The time since which most members are present.
+    /// The time since which most voters are present.
     majority_since: Duration,
     /// The time of the next look, after the first one.
     next: Option<Duration>,
@@ -51,15 +68,16 @@ pub(in crate::proto) struct Absences {
 
 #[derive(Clone, Copy, Debug)]
 struct Record {
-    /// The first look that found the member on the roster.
+    last: Observation,
+    /// The first looks that found the member on the roster, and in its present incarnation.
     joined: Duration,
+    started: Duration,
     /// The last looks at which it was present, linked, and heard.
     present: Option<Duration>,
     linked: Option<Duration>,
     heard: Option<Duration>,
-    has_stopped: bool,
-    /// The seats at its last link.
-    seats: usize,
+    /// The number of voters when it was last present. A further voter can replace it.
+    voters: Option<usize>,
 }
 
 #[derive(Debug, Default)]
@@ -77,115 +95,149 @@ impl Absences {
     /// Takes the other members of the roster, without the retired and departed ones.
     pub(in crate::proto) fn look<'a>(
         &mut self,
-        others: impl Iterator<Item = (&'a str, Contact)>,
-        limit: Duration,
+        others: impl Iterator<Item = (&'a str, Observation)>,
         now: Duration,
-    ) -> Verdict {
+    ) {
+        let earlier = std::mem::take(&mut self.members);
+        let mut revived = 0;
+        for (name, observation) in others {
+            let mut record = earlier.get(name).copied().unwrap_or_else(|| Record::new(observation, now));
+            revived += usize::from(!record.is_voter() && observation.contact != Contact::Replaced);
+            record.observe(observation, now);
+            self.members.insert(name.to_owned(), record);
+        }
+        let voters = self.count(|_| true);
+        let lost = self.count(|member| member.present.is_some() && !member.is_present()) - 1;
+        for member in self.members.values_mut() {
+            if member.is_present() {
+                member.voters = Some(voters);
+            } else if member.voters.is_some_and(|voters| 2 * lost > voters) {
+                // The loss of most members is an outage and no deployment, so this one will probably restart.
+                member.voters = None;
+            } else if let Some(voters) = &mut member.voters {
+                // A replaced member that restarts is no successor, because it adds no name for the others to acknowledge.
+                *voters += revived;
+            }
+        }
+    }
+
+    /// Takes the vote from one stopped member whose successor is acknowledged, and returns its name.
+    ///
+    /// A node with few links cannot ask most voters, so it relies on the member list.
+    pub(in crate::proto) fn replace_next(&mut self, few_links: bool) -> Option<String> {
+        let acknowledged = self.count(|member| match member.last.contact {
+            Contact::Linked { has_roster, .. } => has_roster,
+            contact => few_links && contact == Contact::Listed,
+        });
+        let missing = self.count(|_| true) - acknowledged;
+        let name = self.with_successor().find(|(_, voters)| 2 * missing <= *voters)?.0.clone();
+        self.members.get_mut(&name)?.last.contact = Contact::Replaced;
+        // The successor has taken a vote, so the number for the present members is one too high.
+        let voters = self.count(|_| true);
+        for member in self.members.values_mut().filter(|member| member.is_present()) {
+            member.voters = Some(voters);
+        }
+        Some(name)
+    }
+
+    /// Returns the retirements that the look at `now` allows. `has_returned` is that fact of an [`Observation`] for this node.
+    pub(in crate::proto) fn judge(&mut self, limit: Duration, has_returned: bool, now: Duration) -> Verdict {
+        let has_majority = self.is_majority(Record::is_present);
         let due = self.next.replace(now.saturating_add(LOOK));
-        self.record(others, now);
-        let has_majority = self.quorum(|member| member.present == Some(now)).is_majority();
         if !has_majority || due.is_none_or(|due| now > due.saturating_add(PROCESS_PAUSE)) {
             self.majority_since = now;
         }
         let mut verdict = Verdict::default();
         self.blocked.clear();
-        for (name, absent) in self.members.iter().filter(|(_, member)| member.present != Some(now)) {
+        for (name, absent) in self.members.iter().filter(|(_, member)| !member.is_present()) {
             let since = absent.present.unwrap_or(absent.joined).max(self.majority_since);
             let deadline = since.saturating_add(limit);
-            if has_majority && (deadline > now || self.is_needed_as_witness(absent, now)) {
+            if has_majority && deadline > now {
                 continue;
             }
-            let is_proven = |member: &Record| member.linked >= Some(deadline);
-            if has_majority && self.may_retire(absent, is_proven) {
-                verdict.retired.push(name.clone());
-            } else if !has_majority || !self.may_retire(absent, |member| member.present == Some(now)) {
+            let is_proven = |member: &Record| member.is_present() && member.linked >= Some(deadline);
+            if !has_majority || !self.may_retire(absent, has_returned, Record::is_present) {
                 self.blocked.push(name.clone());
+            } else if self.may_retire(absent, has_returned, is_proven) {
+                verdict.retired.push(name.clone());
             } else if verdict.unproven.is_empty() {
-                let open = self
-                    .members
-                    .iter()
-                    .filter(|(_, member)| member.present == Some(now) && !is_proven(member));
+                let open =
+                    self.members.iter().filter(|(_, member)| member.is_present() && !is_proven(member));
                 verdict.unproven.extend(open.map(|(name, _)| name.clone()));
             }
         }
+        let retired_voters = verdict.retired.iter().filter(|name| self.members[*name].is_voter());
+        debug_assert!(2 * retired_voters.count() < self.count(|_| true), "a majority is never retired");
         verdict
     }
 
-    fn record<'a>(&mut self, others: impl Iterator<Item = (&'a str, Contact)>, now: Duration) {
-        let earlier = std::mem::take(&mut self.members);
-        for (name, contact) in others {
-            let new = Record {
-                joined: now,
-                present: None,
-                linked: None,
-                heard: None,
-                has_stopped: false,
-                seats: 0,
-            };
-            let mut record = earlier.get(name).copied().unwrap_or(new);
-            if matches!(contact, Contact::Linked { .. } | Contact::Listed) {
-                record.present = Some(now);
-            }
-            if let Contact::Linked { is_heard } = contact {
-                record.linked = Some(now);
-                if is_heard {
-                    record.heard = Some(now);
-                }
-            }
-            record.has_stopped = contact == Contact::Stopped;
-            self.members.insert(name.to_owned(), record);
-        }
-        self.seats = self.seats.clamp(self.count(|member| !member.has_stopped), self.count(|_| true));
-        for member in self.members.values_mut().filter(|member| member.linked == Some(now)) {
-            member.seats = self.seats;
-        }
+    /// Returns whether a replacement waits for acknowledgements of the roster.
+    pub(in crate::proto) fn awaits_acks(&self) -> bool {
+        self.with_successor().next().is_some()
     }
 
-    /// Returns whether a member has stopped after a loss that is still open. Its retirement follows that of the lost member.
-    fn is_needed_as_witness(&self, member: &Record, now: Duration) -> bool {
-        if !member.has_stopped {
-            return false;
-        }
-        let mut lost = self.members.values().filter(|other| other.present != Some(now) && !other.has_stopped);
-        lost.any(|other| other.linked < member.linked)
+    /// Returns the number of other members at the last look.
+    pub(in crate::proto) fn others(&self) -> usize {
+        self.members.len()
+    }
+
+    /// Returns the stopped members after whose shutdown the voters have grown, each with their earlier number.
+    fn with_successor(&self) -> impl Iterator<Item = (&String, usize)> {
+        let all = self.count(|_| true);
+        let stopped = self.members.iter().filter(|(_, member)| member.last.contact == Contact::Stopped);
+        stopped
+            .filter_map(|(name, member)| Some((name, member.voters?)))
+            .filter(move |(_, voters)| *voters < all)
     }
 
     /// Returns whether this node and its supporters are enough to retire a member.
-    fn may_retire(&self, absent: &Record, supports: impl Fn(&Record) -> bool) -> bool {
-        let quorum = self.quorum(&supports);
-        let is_witness = |member: &Record| Some(member.joined) <= absent.heard;
-        // A witness that has stopped after the loss was on this side.
-        let has_stayed =
-            |member: &Record| supports(member) || member.has_stopped && member.linked > absent.linked;
-        let witnesses = self.count(|member| is_witness(member) && has_stayed(member));
-        let has_witnesses =
-            absent.heard.is_some() && 2 * witnesses > self.count(is_witness).min(absent.seats);
-        let is_alone = quorum.supporters + 1 == quorum.all;
-        quorum.is_majority() && (has_witnesses || is_alone || 3 * quorum.supporters > 2 * quorum.all)
+    fn may_retire(&self, absent: &Record, has_returned: bool, supports: impl Fn(&Record) -> bool) -> bool {
+        let witnesses = self.count(|member| supports(member) && Some(member.started) <= absent.heard);
+        let earlier = self.count(|member| Some(member.joined) <= absent.heard);
+        let has_witnesses = absent.heard.is_some() && 2 * witnesses > earlier;
+        let missing = self.count(|_| true) - self.count(&supports);
+        let known =
+            self.count(|member| supports(member) && !member.last.has_returned) - usize::from(has_returned);
+        self.is_majority(&supports) && (has_witnesses || known > 2 * missing)
     }
 
-    fn quorum(&self, supports: impl Fn(&Record) -> bool) -> Quorum {
-        let supporters = self.count(&supports);
-        let may_be_cut = self.members.values().any(|member| !supports(member) && !member.has_stopped);
-        Quorum { supporters, all: if may_be_cut { self.seats } else { supporters } }
+    fn is_majority(&self, supports: impl Fn(&Record) -> bool) -> bool {
+        2 * self.count(supports) > self.count(|_| true)
     }
 
-    /// Counts some members, and this node.
+    /// Counts some voters, and this node.
     fn count(&self, counts: impl Fn(&Record) -> bool) -> usize {
-        1 + self.members.values().filter(|member| counts(member)).count()
+        1 + self.members.values().filter(|member| member.is_voter() && counts(member)).count()
     }
 }
 
-/// Both counts include this node.
-struct Quorum {
-    supporters: usize,
-    all: usize,
-}
+impl Record {
+    fn new(last: Observation, now: Duration) -> Self {
+        Self { last, joined: now, started: now, present: None, linked: None, heard: None, voters: None }
+    }
 
-impl Quorum {
-    /// A node without any peer must assume that it is cut off itself.
-    fn is_majority(&self) -> bool {
-        self.supporters > 1 && 2 * self.supporters > self.all
+    fn observe(&mut self, observation: Observation, now: Duration) {
+        if self.last.incarnation.is_some() && self.last.incarnation != observation.incarnation {
+            self.started = now;
+        }
+        self.last = observation;
+        if self.is_present() {
+            self.present = Some(now);
+        }
+        if let Contact::Linked { is_heard, .. } = observation.contact {
+            self.linked = Some(now);
+            if is_heard {
+                self.heard = Some(now);
+            }
+        }
+    }
+
+    fn is_present(&self) -> bool {
+        matches!(self.last.contact, Contact::Linked { .. } | Contact::Listed)
+    }
+
+    fn is_voter(&self) -> bool {
+        self.last.contact != Contact::Replaced
     }
 }
 
@@ -198,13 +250,18 @@ mod tests {
         let mut absences = Absences::default();
         let mut retired = Vec::new();
         for second in 0..100 {
-            let across =
-                if second < 20 { Contact::Linked { is_heard: second < 10 } } else { Contact::Absent };
+            let across = if second < 20 {
+                Contact::Linked { is_heard: second < 10, has_roster: false }
+            } else {
+                Contact::Absent
+            };
             let joined = near.iter().chain(new.iter().filter(|_| second > 11));
             let others = joined
-                .map(|name| (*name, Contact::Linked { is_heard: true }))
+                .map(|name| (*name, Contact::Linked { is_heard: true, has_roster: true }))
                 .chain(far.iter().map(|name| (*name, across)));
-            retired = absences.look(others, 30 * LOOK, second * LOOK).retired;
+            let observe = |contact| Observation { contact, incarnation: None, has_returned: false };
+            absences.look(others.map(|(name, contact)| (name, observe(contact))), second * LOOK);
+            retired = absences.judge(30 * LOOK, false, second * LOOK).retired;
         }
         retired
     }

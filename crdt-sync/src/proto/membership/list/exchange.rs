@@ -7,10 +7,11 @@
 //! address   at which the sender sees the receiver, a string, or nothing
 //! hash      8 bytes behind a 1, or a 0
 //! lines     as in the module `lines`, each with: name, turn, mark (0 here, 1 missed), start (4 bytes),
-//!           count of addresses, addresses, and after an orderly stop its kind (1 stopped, 2 departed)
+//!           count of addresses, addresses, and after an orderly stop its kind (1 stopped, 2 departed),
+//!           and a further 1 if a stopped member is replaced
 //! ```
-//! Version 0.1.6 and earlier ones ignore the kind of a stop. Later versions may add further bytes, or lines with another mark.
-//! This version ignores them.
+//! Version 0.1.5 and earlier ones ignore the kind of a stop, and 0.1.6 ignores the replacement. Later versions may add further
+//! bytes, or lines with another mark. This version ignores them.
 
 use std::hash::Hasher;
 use std::time::Duration;
@@ -119,6 +120,7 @@ impl Row {
         match self.mark {
             Mark::Here | Mark::Missed => {}
             Mark::Stopped => to.u8(1),
+            Mark::Replaced => to.raw(&[1, 1]),
             Mark::Departed => to.u8(2),
         }
         to.finish()
@@ -138,10 +140,11 @@ impl Row {
                 addresses.push(address.to_owned());
             }
         }
-        let mark = match (mark, from.rest().first()) {
+        let mark = match (mark, from.rest()) {
             (0, _) => Mark::Here,
-            (1, Some(1)) => Mark::Stopped,
-            (1, Some(2)) => Mark::Departed,
+            (1, [1, 1, ..]) => Mark::Replaced,
+            (1, [1, ..]) => Mark::Stopped,
+            (1, [2, ..]) => Mark::Departed,
             (1, _) => Mark::Missed,
             _ => return Ok(None),
         };
@@ -160,7 +163,8 @@ mod tests {
     #[test]
     fn the_kind_of_a_stop_follows_the_line_that_earlier_releases_read() {
         let row = |mark| Row { version: 3, mark, start: [2; 4], addresses: vec!["a:1".to_owned()] };
-        for mark in [Mark::Missed, Mark::Stopped, Mark::Departed] {
+        assert!(row(Mark::Replaced).encode("a").starts_with(&row(Mark::Stopped).encode("a")));
+        for mark in [Mark::Missed, Mark::Stopped, Mark::Replaced, Mark::Departed] {
             let bytes = row(mark).encode("a");
             assert!(bytes.starts_with(&row(Mark::Missed).encode("a")) && row(mark).hash("a") == 0);
             assert_eq!(Row::decode(&bytes).expect("a sound line"), Some(("a".to_owned(), row(mark))));

@@ -66,6 +66,8 @@ enum Mark {
     Missed,
     /// It has closed a link with a shutdown.
     Stopped,
+    /// It has stopped, and a new member has [replaced](super::absences) it.
+    Replaced,
     /// It has also [departed](super::roster) from the roster, so no node waits for it.
     Departed,
 }
@@ -201,8 +203,22 @@ impl Members {
     pub(in crate::proto) fn contact(&self, name: &str) -> Contact {
         match self.rows.get(name).map(|known| known.row.mark) {
             Some(Mark::Here) => Contact::Listed,
-            Some(Mark::Stopped | Mark::Departed) => Contact::Stopped,
-            Some(Mark::Missed) | None => Contact::Absent,
+            Some(Mark::Stopped) => Contact::Stopped,
+            Some(Mark::Replaced) => Contact::Replaced,
+            Some(Mark::Missed | Mark::Departed) | None => Contact::Absent,
+        }
+    }
+
+    /// Returns the random value of the last known start of a member.
+    pub(in crate::proto) fn incarnation(&self, name: &str) -> Option<[u8; 4]> {
+        self.rows.get(name).map(|known| known.row.start)
+    }
+
+    /// Marks a stopped member as replaced. A restart of the member refutes this mark like any other.
+    pub(in crate::proto) fn mark_replaced(&mut self, name: &str, now: Duration) {
+        if let Some(known) = self.rows.get_mut(name) {
+            known.row.mark = Mark::Replaced;
+            self.spread(name, None, now);
         }
     }
 
@@ -574,7 +590,7 @@ impl Row {
 
     /// Returns whether the [retirement](super::absences) of the member needs this line. Later members then get it too.
     fn awaits_retirement(&self, config: &Config) -> bool {
-        self.mark == Mark::Stopped && config.retire_after.is_some()
+        matches!(self.mark, Mark::Stopped | Mark::Replaced) && config.retire_after.is_some()
     }
 }
 
