@@ -10,6 +10,7 @@ mod duties;
 mod few;
 mod fleet;
 mod history;
+mod joins;
 mod liveness;
 mod mesh;
 mod month;

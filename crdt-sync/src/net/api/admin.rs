@@ -85,6 +85,9 @@ impl<T: Replicated> Node<T> {
     /// # }
     /// ```
     ///
+    /// A node that started without peers stays [ready](Node::readiness) while it receives the data of this one. To make a new node
+    /// wait for the data, use [`Builder::peers`](crate::Builder::peers).
+    ///
     /// # Errors
     /// If the node was shut down, or the address has no port.
     #[doc(alias("connect", "dial"))]

@@ -393,7 +393,7 @@ fn start_tasks(hub: &Arc<Hub>, peers: Vec<DialTarget>, history: Vec<u8>) {
     spawn(hub, monitor::expire(hub.clone()));
     if hub.has_root {
         let join = hub.read(|engine| Join::new(engine, !peers.is_empty()));
-        hub.input(|engine, _| engine.set_joining(join.is_waiting()));
+        hub.input(|engine, _| join.publish(engine));
         *hub.placed.join.lock() = join;
     }
     for peer in peers {

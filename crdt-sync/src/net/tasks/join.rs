@@ -11,6 +11,11 @@ pub(super) fn advance(hub: &Hub) -> bool {
     hub.read(|engine| hub.placed.join.lock().advance(engine, dials, hub.started.elapsed()))
 }
 
+/// Passes the state of the join to the engine.
+pub(super) fn publish(hub: &Hub) {
+    hub.input(|engine, _| hub.placed.join.lock().publish(engine));
+}
+
 /// Returns the facts for the join, unless it has ended.
 pub(super) fn dials(hub: &Hub) -> Option<Dials> {
     if hub.placed.join.lock().has_ended() {

@@ -22,13 +22,17 @@ pub(in crate::net) async fn run(hub: Arc<Hub>) {
     let mut pause = POLL;
     let mut was_in_doubt = true;
     let mut was_joining = hub.has_root;
+    let mut had_joined = !hub.has_root;
     loop {
         task.poll(&mut host).await;
         let is_joining = join::advance(&hub);
-        if is_joining != was_joining {
-            hub.input(|engine, _| engine.set_joining(is_joining));
-            was_joining = is_joining;
+        let has_joined = hub.placed.join.lock().has_ended();
+        // An empty document never ends its join, and an idle node should not take the write lock each second.
+        if is_joining || was_joining || has_joined != had_joined {
+            join::publish(&hub);
         }
+        was_joining = is_joining;
+        had_joined = has_joined;
         let (is_sure, is_in_doubt) = {
             let ours = hub.placed.completeness.read();
             (ours.is_sure() && !ours.awaits_admission(), ours.is_in_doubt())

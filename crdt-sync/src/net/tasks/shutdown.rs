@@ -7,8 +7,8 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use super::effects::{Driver, POLL};
-use super::persist;
 use super::wait::within;
+use super::{join, persist};
 use crate::net::document::loaded::Loaded;
 use crate::net::document::store::is_volatile;
 use crate::net::env::{self, Boxed};
@@ -74,6 +74,8 @@ pub(in crate::net) fn drain(hub: &Arc<Hub>) -> Boxed<'_, DrainReport> {
         }
         // The regular review can come too late for a join that has just ended.
         hub.review();
+        join::advance(hub);
+        join::publish(hub);
         within(MIN_SHUTDOWN_TIME, record_end_of_join(host)).await;
         hub.store_lags();
         within(MIN_SHUTDOWN_TIME, roster_stored(hub)).await;

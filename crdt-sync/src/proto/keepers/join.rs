@@ -7,8 +7,9 @@
 //!                   │   └────────────┴──▶ Ended
 //! ```
 //!
-//! A node with data or without peers starts in `Ended`. The rules follow those of a [host](super::bootstrap). They are a
-//! machine of their own, because version vectors prove here what a comparison of documents proves there.
+//! A node without peers starts in `Ended`. So does a node with data, unless its store records an unfinished join. The rules
+//! follow those of a [host](super::bootstrap). They are a machine of their own, because version vectors prove here what a
+//! comparison of documents proves there.
 //!
 //! | | the node waits | history that the rule prevents |
 //! |---|---|---|
@@ -21,6 +22,8 @@
 //! |---|---|---|
 //! | N5 | N2 ends [`PATIENCE`] after a sure peer has delivered its data, and at once for a lost link; beside a link, N1 has the same limit | one hung member keeps all new nodes out of service |
 //! | N6 | the join ends only with a link and with data; until then, a peer with data resumes it | a node starts during a cut, and stays ready when it finds its cluster |
+//! | N7 | N2 ends for a lost link when each member is linked, retired or departed | the only donor is gone, and the node is never ready |
+//! | N8 | the store keeps the updates of N2 until the join has ended, and a restart treats them as those of a lost link | a node restarts with a part of the data, and is ready |
 //!
 //! After the end, the node never waits again. Otherwise a network fault could stop a whole cluster.
 
@@ -53,7 +56,7 @@ pub(crate) enum Join {
 pub(crate) struct Wait {
     /// For each linked member with data, its updates that this node lacked when it first saw them.
     awaited: BTreeMap<PeerId, CausalContext>,
-    /// The same for a member whose link has ended first.
+    /// The same for the members whose links have ended first.
     lost: CausalContext,
     /// When a sure peer had delivered its data.
     served: Option<Duration>,
@@ -87,7 +90,27 @@ impl Join {
     /// Returns the state of a node at its start.
     pub(crate) fn new(engine: &Machine, has_peers: bool) -> Self {
         let has_data = !engine.vector().is_empty() && !engine.has_old_fragment();
-        if has_data || !has_peers { Self::Ended } else { Self::Waiting(Wait::default()) }
+        let unfinished = engine.unfinished_join();
+        if !has_peers || has_data && unfinished.is_none() {
+            return Self::Ended;
+        }
+        Self::Waiting(Wait { lost: unfinished.cloned().unwrap_or_default(), ..Wait::default() }) // N8
+    }
+
+    /// Passes the state to the engine, for its hellos and its store.
+    pub(crate) fn publish(&self, engine: &mut Machine) {
+        engine.set_joining(self.is_waiting());
+        match self {
+            Self::Waiting(wait) => {
+                let mut awaited = wait.lost.clone();
+                for updates in wait.awaited.values() {
+                    awaited.union_with(updates);
+                }
+                engine.record_join(awaited);
+            }
+            Self::Alone | Self::Empty(_) => engine.record_join(CausalContext::default()),
+            Self::Ended => engine.end_join(),
+        }
     }
 
     pub(crate) fn has_ended(&self) -> bool {
@@ -132,7 +155,7 @@ impl Join {
 }
 
 impl Wait {
-    /// Applies the rules N2 and N5.
+    /// Applies the rules N2, N5 and N7.
     fn lacks_data(&mut self, engine: &Machine, now: Duration) -> bool {
         let held = engine.held();
         let mut earlier = std::mem::take(&mut self.awaited);
@@ -153,10 +176,10 @@ impl Wait {
             }
             self.awaited.insert(source.id, awaited);
         }
-        if let Some(lost) = earlier.into_values().find(|awaited| !held.is_superset(awaited)) {
-            self.lost = lost;
+        for lost in earlier.values() {
+            self.lost.union_with(lost);
         }
-        lacks |= self.served.is_none() && !held.is_superset(&self.lost);
+        lacks |= self.served.is_none() && !held.is_superset(&self.lost) && !engine.is_linked_to_all();
         if lacks {
             self.lacked = now;
         }

@@ -298,6 +298,7 @@ impl Machine {
         if !CAN_BE_MEMBER {
             return;
         }
+        self.clear_durable_join();
         for peer in self.peers.values_mut() {
             if peer.checked.as_ref().is_some_and(|link| !link.answers.is_empty()) {
                 peer.queue.add(Message::Answers);

@@ -55,6 +55,6 @@ impl<T: Wire> Cluster<T> {
         let machine = engine.machine();
         machine.check_sure();
         joiner.join.advance(machine, Dials { untried, links, is_starting, is_rejected: false }, age);
-        machine.set_joining(joiner.join.is_waiting());
+        joiner.join.publish(machine);
     }
 }

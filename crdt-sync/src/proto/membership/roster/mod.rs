@@ -16,6 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::hash::Hasher;
 
 use crdt_core::ReplicaId;
+use crdt_core::clock::CausalContext;
 use siphasher::sip::SipHasher24;
 
 use self::addresses::Addresses;
@@ -117,6 +118,8 @@ pub(in crate::proto) struct Roster {
     shape: Box<[u8]>,
     /// Whether the store lacks that shape. This does not make a batch urgent.
     is_shape_unsaved: bool,
+    /// The awaited updates of a join that has not ended. They are stored with the roster, so that no update is durable earlier.
+    unfinished_join: Option<Box<CausalContext>>,
     /// Members that were retired since the last call of [`take_retired`](Self::take_retired).
     retired: Vec<String>,
 }

@@ -2,6 +2,10 @@
 //!
 //! A stored line has the form of a line in a frame, followed by the addresses of the member and its lag, if known.
 //! Version 0.1.1 ignores these bytes.
+//!
+//! During a join, one more line has an empty name, and ends with the awaited updates. Version 0.1.6 and earlier ones skip it.
+
+use crdt_core::clock::CausalContext;
 
 use super::clones::Clones;
 use super::lags::StoredLag;
@@ -9,7 +13,7 @@ use super::sets::{read_ids, read_names, write_ids, write_names};
 use super::{IS_OLD, Roster, Row};
 use crate::proto::config::Config;
 use crate::proto::error::{FrameError, RecoverError};
-use crate::proto::wire::{Reader, Writer};
+use crate::proto::wire::{Reader, Writer, vector};
 
 /// The format of the stored roster. Version 1 has no shape.
 const VERSION: u8 = 2;
@@ -61,7 +65,13 @@ impl Roster {
         to.bytes(self.own.as_bytes());
         to.u8(self.facts);
         write_names(self.former.iter(), &mut to);
-        to.count(self.rows.len());
+        to.count(self.rows.len() + usize::from(self.unfinished_join.is_some()));
+        if let Some(awaited) = &self.unfinished_join {
+            let mut line = Writer::default();
+            line.raw(&join_prefix());
+            vector::encode(awaited, &mut line);
+            to.bytes(&line.finish());
+        }
         for (name, row) in &self.rows {
             let mut line = Writer::default();
             line.raw(&row.encode(name));
@@ -101,6 +111,15 @@ impl Roster {
         }
     }
 
+    pub(in crate::proto) fn unfinished_join(&self) -> Option<&CausalContext> {
+        self.unfinished_join.as_deref()
+    }
+
+    pub(in crate::proto) fn set_unfinished_join(&mut self, awaited: Option<CausalContext>) {
+        self.is_unsaved |= self.unfinished_join() != awaited.as_ref();
+        self.unfinished_join = awaited.map(Box::new);
+    }
+
     /// Notes that the store has data and no roster. Members of that time may be missing here.
     pub(in crate::proto) fn assume_old(&mut self) {
         self.learn(IS_OLD);
@@ -123,9 +142,16 @@ impl Roster {
         let name = from.str()?.to_owned();
         self.facts = from.u8()?;
         self.former = read_names(&mut from)?.into_iter().collect();
-        let rows = from.number()?;
-        for _ in 0..rows {
-            let mut line = Reader::new(from.bytes()?);
+        let mut rows = 0;
+        let join_prefix = join_prefix();
+        for _ in 0..from.number()? {
+            let bytes = from.bytes()?;
+            if let Some(awaited) = bytes.strip_prefix(join_prefix.as_slice()) {
+                self.unfinished_join = Some(Box::new(vector::read(&mut Reader::new(awaited))?));
+                continue;
+            }
+            rows += 1;
+            let mut line = Reader::new(bytes);
             let Some((name, row)) = Row::decode(&mut line)? else { continue };
             self.join(&name, row, None, config);
             let addresses = if line.is_empty() { Vec::new() } else { read_names(&mut line)? };
@@ -143,12 +169,27 @@ impl Roster {
         self.is_unsaved = name != self.own;
         if name != self.own && !name.is_empty() {
             self.former.insert(name);
-            if rows == 1 + self.retired().len() as u64 {
+            if rows == 1 + self.retired().len() {
                 self.drop_former_rows();
             }
         }
         // The machine asks whether a member is retired.
         self.retired.clear();
         Ok(())
+    }
+}
+
+/// Returns the first bytes of the line for an unfinished join.
+fn join_prefix() -> Vec<u8> {
+    Row::default().encode("")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_reader_of_earlier_releases_skips_the_line_of_a_join() {
+        assert_eq!(Row::decode(&mut Reader::new(&join_prefix())), Ok(None));
     }
 }
