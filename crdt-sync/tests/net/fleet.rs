@@ -8,11 +8,13 @@ use std::time::Duration;
 use crdt_sync::certs::Ca;
 use crdt_sync::proto::{Config, MemberState};
 use crdt_sync::store::{DiskFault, FaultyStore};
-use crdt_sync::{Builder, NetConfig, Node, Reason};
+use crdt_sync::{Builder, GoneForGood, NetConfig, Node, Reason};
 use tokio::time::{Instant, sleep};
 
 use crate::net::proxy::{FAIR, Proxy, Weather};
-use crate::net::support::{LIMIT, Set, add, builder, has, loopback, names_of, pace, peers, until};
+use crate::net::support::{
+    LIMIT, Set, add, builder, has, impatient, loopback, names_of, noise, pace, peers, until,
+};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -222,6 +224,64 @@ async fn a_node_that_must_join_is_ready_only_with_the_data_of_its_seed() {
         until("it is ready", || new.readiness().is_ready()).await;
         assert!(has(new, "data"));
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_join_outlasts_a_restart_and_ends_with_the_data_or_the_retirement_of_the_donor() {
+    pace();
+    for is_lost in [false, true] {
+        let ca = Ca::generate("test").unwrap();
+        let donor = builder(&ca, "donor").start().await.unwrap();
+        (0..200).for_each(|seed| _ = add(&donor, &noise(seed, 1000)));
+        let proxy = Proxy::before(donor.local_addr(), 1).await;
+        proxy.weather(Weather { bytes_back: 60_000, ..FAIR });
+        let disk = FaultyStore::default();
+        let start = async || {
+            builder(&ca, "new")
+                .net(impatient())
+                .store(disk.clone())
+                .peers([proxy.address])
+                .start()
+                .await
+                .unwrap()
+        };
+        let new = start().await;
+        new.durable(&add(&new, "local"), LIMIT).await.unwrap();
+        until("the transfer has begun", || peers(&new) == 1).await;
+        until("the link has ended", || peers(&new) == 0).await;
+        new.shutdown().await;
+
+        let new = start().await;
+        sleep(7 * SECOND).await;
+        assert_eq!(names_of(&new.readiness()), ["joining", "isolated"]);
+        if is_lost {
+            new.retire("donor", GoneForGood).unwrap()
+        } else {
+            proxy.weather(FAIR)
+        }
+        until("it is ready", || new.readiness().is_ready()).await;
+        assert_eq!(has(&new, &noise(199, 1000)), !is_lost);
+        new.shutdown().await;
+        proxy.weather(Weather { lost: 1.0, ..FAIR });
+        assert!(is_lost || start().await.readiness().is_ready(), "a finished join needs no peer");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn pods_that_replace_each_other_without_a_pause_retire_all_former_ones() {
+    pace();
+    let ca = Ca::generate("test").unwrap();
+    let mut pods = Vec::new();
+    for at in 0..9 {
+        let new = pod(&ca, &format!("app-{at}"), pods.last()).store(FaultyStore::default());
+        pods.push(new.retire_after(5 * SECOND).start().await.unwrap());
+        until("all are linked", || pods.iter().all(|pod| peers(pod) == pods.len() - 1)).await;
+        until("it is ready", || pods[pods.len() - 1].readiness().is_ready()).await;
+        if pods.len() > 3 {
+            pods.remove(0).shutdown().await;
+        }
+    }
+    until("all former pods are retired", || pods[0].status().unwrap().engine.blockers.is_empty()).await;
 }
 
 #[tokio::test(start_paused = true)]
