@@ -35,6 +35,7 @@ mod raw;
 mod refused;
 mod releases;
 mod sizes;
+mod splits;
 mod status;
 mod streams;
 pub(crate) mod support;

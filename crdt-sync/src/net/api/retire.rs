@@ -17,7 +17,8 @@ use crate::proto::machine::Machine;
 /// # Retirement
 impl<T: Replicated> Node<T> {
     /// Retires a member that has stopped for good. All members refuse this name from now on, also after a restart of
-    /// the whole cluster, and they tell the refused node why. That node then refuses writes. The name never returns: give the machine a new name and
+    /// the whole cluster, and they tell the refused node why. That node then rejects writes, or reports
+    /// [`Reason::Split`](crate::Reason::Split) if it keeps enough links. The name never returns: give the machine a new name and
     /// an empty store.
     ///
     /// The member's rights of a [`BoundedCounter`](crdt_core::BoundedCounter) move to this node, as soon as all other

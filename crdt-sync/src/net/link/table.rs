@@ -32,6 +32,8 @@ pub(in crate::net) struct Links {
     pub(in crate::net) resolving: BTreeSet<String>,
     /// The members that have refused this node as retired.
     pub(in crate::net) retired_by: BTreeSet<String>,
+    /// For each peer, the last time at which a link failed because one side has retired the other.
+    pub(in crate::net) split_from: BTreeMap<String, Instant>,
     /// The known state of each peer.
     pub(in crate::net) peers: PeerTable,
     /// Counts of connections. The number of open ones is not kept here.
@@ -72,6 +74,9 @@ impl Links {
     }
 
     pub(in crate::net) fn fail(&mut self, name: &str, address: SocketAddr, error: LinkError) {
+        if error.is_retirement() {
+            self.split_from.insert(name.to_owned(), env::instant());
+        }
         let Self { peers, live, counts, .. } = self;
         counts.refused += u64::from(error.is_refusal());
         counts.duplicate_names += u64::from(matches!(error, LinkError::DuplicateName { .. }));

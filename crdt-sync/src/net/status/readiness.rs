@@ -214,6 +214,14 @@ pub enum Reason {
         /// The names of the absent members, sorted.
         members: Vec<String>,
     },
+    /// Running nodes cannot link to this one, because one side has retired the other. Both sides may accept writes, which the other
+    /// side never gets. Restart the retired nodes under new names, with stores from `Backup::restore_as_new`.
+    ///
+    /// The warning ends four times [`NetConfig::dial_backoff_max`](crate::NetConfig::dial_backoff_max) after the last rejected link.
+    Split {
+        /// The names of the nodes on the other side, sorted.
+        members: Vec<String>,
+    },
 }
 
 impl Reason {
@@ -271,6 +279,7 @@ impl Reason {
             Self::Partial { .. } => "partial",
             Self::NotReceived { .. } => "not_received",
             Self::RetirementBlocked { .. } => "retirement_blocked",
+            Self::Split { .. } => "split",
         }
     }
 
@@ -358,6 +367,9 @@ const NOT_RECEIVED: &str = "the exchange of these documents has failed; the log 
 const RETIREMENT_BLOCKED: &str = "too few members are present to retire the absent ones automatically; start them, or \
                                   retire those that are gone for good";
 
+const SPLIT: &str = "the cluster is split, because retired nodes still run; restore their stores as new, and give them new \
+                     names; this node exchanges no writes with";
+
 const GUESTS_WAIT: &str =
     "the store was empty or a copy, so the changes of checked pages wait for the data of the other members";
 
@@ -429,6 +441,7 @@ impl fmt::Display for Reason {
             Self::Partial { documents } => with_names(f, PARTIAL, documents),
             Self::NotReceived { documents } => with_names(f, NOT_RECEIVED, documents),
             Self::RetirementBlocked { members } => with_names(f, RETIREMENT_BLOCKED, members),
+            Self::Split { members } => with_names(f, SPLIT, members),
             Self::LimitNear { limit, used, allowed } => {
                 write!(f, "the limit {limit} is almost reached: {used} of {allowed}")
             }

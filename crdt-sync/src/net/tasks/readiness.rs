@@ -32,6 +32,9 @@ const ENDS_SOON: Duration = Duration::from_secs(30 * 24 * 3600);
 /// The time for which a wrong clock is reported.
 const REMEMBERED: Duration = Duration::from_secs(3600);
 
+/// A split is reported for this many of the longest pauses between dials. A retired node that still runs dials again by then.
+const SPLIT_PAUSES: u32 = 4;
+
 /// Returns all problems of the node.
 pub(in crate::net) fn readiness(hub: &Hub) -> Readiness {
     if hub.is_stopped() {
@@ -46,6 +49,8 @@ pub(in crate::net) fn readiness(hub: &Hub) -> Readiness {
     }
     if hub.is_retired() {
         reasons.push(Reason::Retired);
+    } else {
+        reasons.extend(split(hub));
     }
     reasons.extend(certificate(hub));
     reasons.extend(store(hub));
@@ -121,6 +126,14 @@ fn connectivity(hub: &Hub) -> Vec<Reason> {
         reasons.push(Reason::Isolated { since, error: error.map(|failure| failure.error.clone()) });
     }
     reasons
+}
+
+fn split(hub: &Hub) -> Option<Reason> {
+    let remembered = hub.net.dial_backoff_max.saturating_mul(SPLIT_PAUSES);
+    let mut links = hub.links();
+    links.split_from.retain(|_, rejected| rejected.elapsed() < remembered);
+    let members: Vec<String> = links.split_from.keys().cloned().collect();
+    (!members.is_empty()).then_some(Reason::Split { members })
 }
 
 /// Returns whether the transport has stopped. The check sends nothing, because no packet can go to port

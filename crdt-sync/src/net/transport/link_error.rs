@@ -142,6 +142,11 @@ impl LinkError {
         }
     }
 
+    /// Returns whether one side has retired the other.
+    pub(in crate::net) fn is_retirement(&self) -> bool {
+        matches!(self, Self::Retired { .. }) || matches!(Close::refusal(self), Close::Retired)
+    }
+
     /// Returns whether a node answered, and one side did not accept the other.
     pub(in crate::net) fn is_rejection(&self) -> bool {
         // The transport tells a rejected certificate from silence only in its error text.
