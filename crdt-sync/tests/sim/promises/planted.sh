@@ -130,7 +130,7 @@ switch mark-of-lost-links $PROTO/keepers/coverage.rs 'if !has_arrived(' 'if !OFF
 fails patience $BOOTSTRAP 'self.now >= progressed + PATIENCE'
 holds end-of-thaw $BOOTSTRAP 'self.now < at + AWAY_AFTER'
 fails comparison-after-freeze $PROTO/multidoc/policy.rs 'backlog.begun() < resumed'
-fails former-name $PROTO/membership/roster/stored.rs 'rows == 1 + self.retired().len() as u64'
+fails former-name $PROTO/membership/roster/stored.rs 'rows == 1 + self.retired().len()'
 switch unstarted-peer $PROTO/keepers/view.rs 'self.unreached.is_empty() || ' 'self.unreached.is_empty() || !OFF && '
 switch newcomer $PROTO/keepers/view.rs 'member.is_newcomer = ' 'member.is_newcomer = !OFF && '
 switch weak-creation $CORE/edit/mod.rs 'Some((weak, _)) => weak,' 'Some((weak, _)) => if OFF { self.value.inner.stamp() } else { weak },'

@@ -190,7 +190,8 @@ mod tests {
                 members.handle(liar, &body.finish(), now, &config).expect("a sound frame");
             }
         }
-        assert!(members.links[&silent].rows.len() <= 20, "{} names", members.links[&silent].rows.len());
+        let names = members.links.get(&silent).expect("the link stays").rows.len();
+        assert!(names <= 20, "{names} names");
         let body = members.next_body(silent, usize::MAX).expect("something is left");
         let (mut names, mut from) = (Vec::new(), Reader::new(&body[10..]));
         let read = rows::read(&mut from, |row| Row::decode(row).map(|row| names.extend(row.map(|it| it.0))));
