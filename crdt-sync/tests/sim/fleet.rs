@@ -196,6 +196,23 @@ fn random_rolling_deployments_retire_all_former_pods() {
 }
 
 #[test]
+fn a_deployment_of_two_pods_without_pauses_retires_both() {
+    for seed in 0..20 {
+        let mut config = config(4, Some(10 * SECOND));
+        config.latency = (SECOND / 1_000, SECOND / 500);
+        config.reconnect = config.latency;
+        let mut fleet = start_some(config, 2, seed);
+        fleet.run_for(seed as u32 * SECOND / 20);
+        for old in 0..2 {
+            fleet.stop(old);
+            fleet.restart(old + 2).unwrap();
+            fleet.run_for(SECOND / 20);
+        }
+        assert_eq!(retired(&mut fleet, MINUTE), [0, 1].into(), "seed {seed}");
+    }
+}
+
+#[test]
 fn a_rolling_deployment_with_few_links_retires_all_former_pods() {
     let pods = 14;
     let mut config = config(1 + 3 * pods, Some(2 * MINUTE));

@@ -229,11 +229,15 @@ impl Machine {
     }
 
     pub(super) fn handle_roster(&mut self, peer: PeerId, body: &[u8], now: Now) -> Result<bool, PeerError> {
+        let was_shared = self.roster.is_shared_with(peer);
         let brought = self.roster.handle(peer, body, &self.config);
+        let is_ack = !was_shared && self.roster.is_shared_with(peer);
         self.escrow_after_roster(peer, now);
         self.refuse_retired(now);
         // A deployment can stop the next pod before the next regular look.
-        if self.absences.as_ref().is_some_and(|absences| absences.others() < self.roster.others().count()) {
+        if self.absences.as_ref().is_some_and(|absences| {
+            absences.others() < self.roster.others().count() || is_ack && absences.awaits_acks()
+        }) {
             self.observe_members(now);
         }
         brought
