@@ -146,7 +146,7 @@ fn features_that_are_not_known_here_are_no_obstacle() {
     bytes[3] = 0x04;
     assert_eq!(Hello::decode(&bytes, "tokyo", &config().accepts(), &config()), Ok(hello()));
     bytes.splice(3..4, [0xff; 9].into_iter().chain([0x01]));
-    let both = Hello { features: 0xffff_ffff_01ff_fcfb, ..hello() };
+    let both = Hello { features: 0xffff_ffff_03ff_fcfb, ..hello() };
     assert_eq!(
         Hello::decode(&bytes, "tokyo", &config().accepts(), &config()),
         Ok(both.clone()),
