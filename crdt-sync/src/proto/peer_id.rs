@@ -12,41 +12,38 @@ pub struct PeerId(pub u64);
 /// the active ones, so a frame of one peer does not cost a scan of all. No change can forget to mark its peer.
 #[derive(Debug)]
 pub(super) struct ByPeer<V> {
-    ids: Vec<PeerId>,
-    values: Vec<V>,
-    /// Whether each value is idle. Those beyond the end are active.
-    idle: Vec<bool>,
+    slots: Vec<Slot<V>>,
+}
+
+/// The value is boxed, so that a search for an id or for active values reads little memory.
+#[derive(Debug)]
+struct Slot<V> {
+    id: PeerId,
+    is_active: bool,
+    value: Box<V>,
 }
 
 impl<V> ByPeer<V> {
     pub(super) fn insert(&mut self, id: PeerId, value: V) {
         self.remove(&id);
-        self.wake_all();
-        if self.values.len() == self.values.capacity() {
-            self.values.reserve_exact(self.values.len() / 4 + 1);
+        if self.slots.len() == self.slots.capacity() {
+            self.slots.reserve_exact(self.slots.len() / 4 + 1);
         }
-        let at = self.ids.partition_point(|other| *other < id);
-        self.ids.insert(at, id);
-        self.values.insert(at, value);
+        let at = self.slots.partition_point(|other| other.id < id);
+        self.slots.insert(at, Slot { id, is_active: true, value: Box::new(value) });
     }
 
     pub(super) fn remove(&mut self, id: &PeerId) -> Option<V> {
-        let at = self.ids.binary_search(id).ok()?;
-        self.wake_all();
-        self.ids.remove(at);
-        let value = self.values.remove(at);
-        if self.values.len() <= self.values.capacity() / 4 {
-            self.values.shrink_to_fit();
+        let slot = self.slots.remove(self.index_of(id)?);
+        if self.slots.len() <= self.slots.capacity() / 4 {
+            self.slots.shrink_to_fit();
         }
-        Some(value)
+        Some(*slot.value)
     }
 
     pub(super) fn get_mut(&mut self, id: &PeerId) -> Option<&mut V> {
-        let at = self.ids.binary_search(id).ok()?;
-        if let Some(is_idle) = self.idle.get_mut(at) {
-            *is_idle = false;
-        }
-        self.values.get_mut(at)
+        let at = self.index_of(id)?;
+        Some(self.slots[at].wake().1)
     }
 
     pub(super) fn get_or_default(&mut self, id: PeerId) -> &mut V
@@ -60,64 +57,68 @@ impl<V> ByPeer<V> {
     }
 
     pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = (&PeerId, &mut V)> {
-        self.wake_all();
-        self.ids.iter().zip(&mut self.values)
+        self.slots.iter_mut().map(Slot::wake)
     }
 
-    pub(super) fn values_mut(&mut self) -> std::slice::IterMut<'_, V> {
-        self.wake_all();
-        self.values.iter_mut()
+    pub(super) fn values_mut(&mut self) -> impl Iterator<Item = &mut V> {
+        self.slots.iter_mut().map(|slot| slot.wake().1)
     }
 
     pub(super) fn wake_all(&mut self) {
-        self.idle.clear();
+        for slot in &mut self.slots {
+            slot.is_active = true;
+        }
     }
 
     /// Visits the active values. Each one becomes idle if `is_idle` says so.
     pub(super) fn settle(&mut self, mut is_idle: impl FnMut(PeerId, &mut V) -> bool) {
-        for (at, (id, value)) in self.ids.iter().zip(&mut self.values).enumerate() {
-            if self.idle.get(at) != Some(&true) && is_idle(*id, value) {
-                self.idle.resize(self.ids.len(), false);
-                self.idle[at] = true;
-            }
+        for slot in self.slots.iter_mut().filter(|slot| slot.is_active) {
+            slot.is_active = !is_idle(slot.id, &mut slot.value);
         }
     }
 
     pub(super) fn active_mut(&mut self) -> impl Iterator<Item = (&PeerId, &mut V)> {
-        without_idle(self.ids.iter().zip(&mut self.values), &self.idle)
+        self.slots.iter_mut().filter(|slot| slot.is_active).map(Slot::wake)
     }
 
     pub(super) fn active(&self) -> impl Iterator<Item = (&PeerId, &V)> {
-        without_idle(self.iter(), &self.idle)
+        self.slots.iter().filter(|slot| slot.is_active).map(|slot| (&slot.id, &*slot.value))
     }
 
     pub(super) fn get(&self, id: &PeerId) -> Option<&V> {
-        self.values.get(self.ids.binary_search(id).ok()?)
+        Some(&self.slots[self.index_of(id)?].value)
     }
 
     pub(super) fn iter(&self) -> impl DoubleEndedIterator<Item = (&PeerId, &V)> + Clone {
-        self.ids.iter().zip(&self.values)
+        self.slots.iter().map(|slot| (&slot.id, &*slot.value))
     }
 
-    pub(super) fn values(&self) -> std::slice::Iter<'_, V> {
-        self.values.iter()
+    pub(super) fn values(&self) -> impl Iterator<Item = &V> + Clone {
+        self.slots.iter().map(|slot| &*slot.value)
     }
 
     pub(super) fn len(&self) -> usize {
-        self.ids.len()
+        self.slots.len()
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.ids.is_empty()
+        self.slots.is_empty()
+    }
+
+    fn index_of(&self, id: &PeerId) -> Option<usize> {
+        self.slots.binary_search_by_key(id, |slot| slot.id).ok()
     }
 }
 
 impl<V> Default for ByPeer<V> {
     fn default() -> Self {
-        Self { ids: Vec::new(), values: Vec::new(), idle: Vec::new() }
+        Self { slots: Vec::new() }
     }
 }
 
-fn without_idle<T>(all: impl Iterator<Item = T>, idle: &[bool]) -> impl Iterator<Item = T> {
-    all.enumerate().filter(|(at, _)| idle.get(*at) != Some(&true)).map(|(_, item)| item)
+impl<V> Slot<V> {
+    fn wake(&mut self) -> (&PeerId, &mut V) {
+        self.is_active = true;
+        (&self.id, &mut self.value)
+    }
 }

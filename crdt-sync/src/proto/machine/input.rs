@@ -260,8 +260,10 @@ impl Machine {
             return Ok(false);
         }
         packed.unpack(bytes);
-        if missing.is_empty() {
-            self.pulls.source = Some(from);
+        if missing.is_empty()
+            && let Some(pulls) = &mut self.pulls
+        {
+            pulls.source = Some(from);
         }
         self.accept(Update { number, group: None, bytes, at: now.mono, own: false }, missing, from, now)
     }

@@ -63,7 +63,7 @@ struct Watch {
 /// The receiver's side.
 impl Machine {
     pub(super) fn watch_due(&self) -> Option<Duration> {
-        self.pulls.watch.as_ref().map(|watch| watch.at)
+        self.pulls.as_ref()?.watch.as_ref().map(|watch| watch.at)
     }
 
     /// Returns when to pull the updates that the parked ones of this link wait for.
@@ -74,7 +74,8 @@ impl Machine {
         // Usually the update of the writer is only a little later, and would arrive before the response.
         let patience = (unit(&self.config) / 4).max(peer.round_trip());
         let overdue_at = peer.intake.parked_since()?.saturating_add(patience);
-        Some(overdue_at.max(self.pulls.next_at).max(free_at(peer)))
+        let next_at = self.pulls.as_ref().map_or(Duration::ZERO, |pulls| pulls.next_at);
+        Some(overdue_at.max(next_at).max(free_at(peer)))
     }
 
     pub(super) fn pull_if_due(&mut self) {
@@ -82,7 +83,8 @@ impl Machine {
         let due =
             self.peers.active().filter(|(_, peer)| self.pull_due(peer).is_some_and(|due| due <= self.now));
         if let Some((id, _)) = due.min_by_key(|(_, peer)| (lateness(peer), peer.intake.parked_since())) {
-            self.pull(*id, unit(&self.config).saturating_mul(GROWTH.saturating_pow(self.pulls.too_short)));
+            let too_short = self.pulls.as_ref().map_or(0, |pulls| pulls.too_short);
+            self.pull(*id, unit(&self.config).saturating_mul(GROWTH.saturating_pow(too_short)));
         }
     }
 
@@ -93,13 +95,15 @@ impl Machine {
         let is_sparse =
             self.peers.get(&pruned).is_some_and(|peer| !peer.relay.in_mesh && peer.mesh.is_none());
         if CAN_BE_MEMBER && is_sparse && !self.config.relay_delay.is_zero() {
-            self.pulls.watch.get_or_insert(Watch { at, arrivals: None });
+            self.pulls.get_or_insert_default().watch.get_or_insert(Watch { at, arrivals: None });
         }
     }
 
     /// Pulls all missing updates from one peer, if nothing has arrived between two checks.
     fn pull_if_starved(&mut self) {
-        let Some(watch) = self.pulls.watch.take_if(|watch| watch.at <= self.now) else { return };
+        let arrivals = Some(self.arrivals());
+        let Some(pulls) = &mut self.pulls else { return };
+        let Some(watch) = pulls.watch.take_if(|watch| watch.at <= self.now) else { return };
         // A state transfer brings the missing updates, and a frozen node without room would drop them.
         if self.receiver.donor().is_some() || self.state.is_full() {
             return;
@@ -108,19 +112,18 @@ impl Machine {
         let ahead = sources.filter(|(_, peer)| !self.state.held().is_superset(peer.holdings.applied()));
         // The last source may only be slow. A second one would then double the traffic.
         let Some((&id, peer)) =
-            ahead.max_by_key(|(id, peer)| (self.pulls.source == Some(**id), Reverse(free_at(peer))))
+            ahead.max_by_key(|(id, peer)| (pulls.source == Some(**id), Reverse(free_at(peer))))
         else {
             return;
         };
         let allowance = peer.allowance();
-        let arrivals = Some(self.arrivals());
         if watch.arrivals == arrivals {
+            pulls.source = None;
+            pulls.watch = Some(Watch { at: self.now + SOURCE_TIMEOUT, arrivals });
             self.pull(id, Duration::MAX);
-            self.pulls.source = None;
-            self.pulls.watch = Some(Watch { at: self.now + SOURCE_TIMEOUT, arrivals });
         } else {
             let at = self.now.saturating_add(unit(&self.config)).saturating_add(allowance);
-            self.pulls.watch = Some(Watch { at, arrivals });
+            pulls.watch = Some(Watch { at, arrivals });
         }
     }
 
@@ -135,12 +138,15 @@ impl Machine {
         peer.pull = PullState::Open { since: self.now };
         // This peer can be the bad member, so another one gets its turn even without a response.
         let interval = (unit(&self.config) / 2) + peer.round_trip().min(unit(&self.config));
-        let factor = GROWTH.saturating_pow(self.pulls.unanswered.min(slow_links as u32));
-        self.pulls.unanswered = self.pulls.unanswered.saturating_add(1);
-        self.pulls.next_at = self.now + interval.saturating_mul(factor).min(MAX_BACKOFF);
+        let pulls = self.pulls.get_or_insert_default();
+        let factor = GROWTH.saturating_pow(pulls.unanswered.min(slow_links as u32));
+        pulls.unanswered = pulls.unanswered.saturating_add(1);
+        pulls.next_at = self.now + interval.saturating_mul(factor).min(MAX_BACKOFF);
     }
 
     pub(super) fn handle_pulled(&mut self, id: PeerId) {
+        let arrivals = Some(self.arrivals());
+        let Some(pulls) = &mut self.pulls else { return };
         let Some(peer) = self.peers.get_mut(&id) else { return };
         let PullState::Open { since } = peer.pull else { return };
         // A pull covers the writes of this much time, so a faster one gains on the writers.
@@ -149,18 +155,17 @@ impl Machine {
         // This pause prevents a busy loop with a peer whose responses release nothing.
         let soonest = since.saturating_add(unit(&self.config) / 4);
         // One late response can be due to one large update, so only the next one causes a backoff.
-        let counted = if self.pulls.unanswered > 1 { lateness } else { Duration::ZERO };
+        let counted = if pulls.unanswered > 1 { lateness } else { Duration::ZERO };
         peer.pull = PullState::Closed { at: self.now, lateness: counted };
         let is_too_short =
             lateness.is_zero() && peer.intake.parked_since().is_some_and(|parked| parked < since);
-        self.pulls.too_short = if is_too_short { self.pulls.too_short.saturating_add(1) } else { 0 };
+        pulls.too_short = if is_too_short { pulls.too_short.saturating_add(1) } else { 0 };
         if lateness.is_zero() {
-            self.pulls.next_at = soonest;
-            self.pulls.unanswered = 0;
+            pulls.next_at = soonest;
+            pulls.unanswered = 0;
         }
         // The source has delivered, and may pause again, so the next check must not wait for its timeout.
-        let arrivals = Some(self.arrivals());
-        if let Some(watch) = self.pulls.watch.as_mut().filter(|watch| watch.arrivals != arrivals) {
+        if let Some(watch) = pulls.watch.as_mut().filter(|watch| watch.arrivals != arrivals) {
             watch.at = watch.at.min(self.now + unit(&self.config));
         }
     }
