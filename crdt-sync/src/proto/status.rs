@@ -11,7 +11,8 @@ use super::peer_id::PeerId;
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Status {
-    /// The replica id of this start. `None` until the node writes or may receive rights.
+    /// The replica id of this start. `None` until the node writes or may receive rights. With
+    /// [`reuse_replica_ids`](super::Config::reuse_replica_ids), it can change once, and other nodes use it before and after this one.
     pub replica: Option<ReplicaId>,
     /// The number of applied updates.
     pub updates: u64,

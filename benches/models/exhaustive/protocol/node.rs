@@ -63,7 +63,7 @@ impl Packet {
     pub(super) fn kind(&self) -> &'static str {
         const KINDS: &str = "- hello - applied ask vector offer request begin chunk end abort durable prune compare \
             compared digest writer want group part news all limits members roster save buckets rest stem \
-            changes answers shape mesh confirm after rewind rewound pull pulled";
+            changes answers shape mesh confirm after rewind rewound pull pulled handoff";
         match self.bytes[..] {
             [..0x80, kind, ..] => KINDS.split(' ').nth(kind.into()).unwrap_or("unknown"),
             _ => "updates",

@@ -33,7 +33,7 @@ use crate::net::tasks::monitor;
 use crate::net::tasks::persist::root;
 use crate::net::tasks::presence;
 use crate::net::tasks::{accept, evict, handover, stock, timers};
-use crate::net::tasks::{expiry, keepers};
+use crate::net::tasks::{expiry, join, keepers};
 use crate::net::tls::certs::{Identity, check_name};
 use crate::net::transport::allowlist::Network;
 use crate::net::transport::socket;
@@ -74,6 +74,7 @@ pub(in crate::net) struct Settings {
     store: Option<Box<dyn Store>>,
     frozen: bool,
     few_links: bool,
+    reuse_replica_ids: bool,
     retire_after: Option<Duration>,
     #[cfg(feature = "mdns")]
     finds_peers: bool,
@@ -231,6 +232,20 @@ impl<T> Builder<T> {
         self
     }
 
+    /// Keeps counters small across restarts. Use it on all nodes of a service with counters.
+    ///
+    /// A counter has one entry for each replica id that has changed it, and by default each restart draws a new id. With this
+    /// call, [`Node::shutdown`] hands the id to a peer, and a later node continues it, under any name. [`start`](Self::start) waits up
+    /// to two seconds for such an id. A crash still costs an id, and so does a write before the node is [ready](Node::readiness).
+    ///
+    /// An id then no longer identifies one node or one author. The start fails for a type with `Json` or `BoundedCounter`. The call
+    /// applies to the document of this node, and not to the named documents of [`Node::host`].
+    #[doc(alias("pruning", "handoff", "actor id"))]
+    pub fn reuse_replica_ids(mut self) -> Self {
+        self.settings.reuse_replica_ids = true;
+        self
+    }
+
     /// Retires each member that has been missed for this long, if most members are present. Read [`Config::retire_after`] first,
     /// because a retirement is final.
     pub fn retire_after(mut self, absence: Duration) -> Self {
@@ -258,7 +273,9 @@ impl<T: Replicated> Builder<T> {
     pub async fn start(self) -> Result<Node<T>, StartError> {
         let engine = self.engine()?;
         let hub = self.settings.start(engine.clone(), true).await?;
-        Ok(Self::node(hub, engine))
+        let node = Self::node(hub, engine);
+        join::await_id(node.hub()).await;
+        Ok(node)
     }
 
     // The compiler copies the body of an `async fn` into each caller, so these two stay outside.
@@ -301,6 +318,7 @@ impl Settings {
             identity.name().clone_into(&mut config.name);
         }
         config.few_links |= self.few_links;
+        config.reuse_replica_ids |= self.reuse_replica_ids;
         config.retire_after = self.retire_after.or(config.retire_after);
         if config.few_links && !self.placement.is_empty() {
             return Err(PlacementError::Unsupported.into());

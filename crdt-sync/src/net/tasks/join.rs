@@ -1,9 +1,36 @@
 //! Gives the facts about dials to the [join](crate::proto::keepers::join) of the document without a name.
 
+use std::time::Duration;
+
+use tokio::time::sleep;
+
+use super::effects::POLL;
+use crate::net::env::Boxed;
 use crate::net::hub::Hub;
 use crate::net::link::peer_table::{DialTarget, Phase};
 use crate::net::link::table::Links;
 use crate::proto::keepers::join::{Dials, Untried};
+
+/// The longest time for which a start waits for a replica id. The node still takes one that arrives later.
+const MAX_ID_WAIT: Duration = Duration::from_secs(2);
+
+/// Waits until the first write can continue a spare replica id, if the cluster has one.
+pub(in crate::net) fn await_id(hub: &Hub) -> Boxed<'_, ()> {
+    Box::pin(async {
+        let connections = || {
+            let links = hub.links();
+            let is_dialling = links.live.is_empty() && links.untried() != Untried::None;
+            links.live.len() + usize::from(is_dialling)
+        };
+        while hub.started.elapsed() < MAX_ID_WAIT {
+            let links = connections();
+            if !hub.read(|engine| engine.awaits_id(links)) {
+                return;
+            }
+            sleep(POLL).await;
+        }
+    })
+}
 
 /// Advances the join. Returns whether the node waits.
 pub(super) fn advance(hub: &Hub) -> bool {

@@ -41,7 +41,7 @@ pub(super) mod expiry;
 pub(super) mod feed;
 pub(super) mod handover;
 pub(super) mod handshake;
-mod join;
+pub(super) mod join;
 pub(super) mod keepers;
 #[cfg(feature = "metrics")]
 pub(super) mod metrics;

@@ -25,7 +25,7 @@ use crate::proto::machine::Machine;
 /// The minimum time for a shutdown if peers or the store do not answer.
 const MIN_SHUTDOWN_TIME: Duration = Duration::from_millis(250);
 
-/// The longest wait for the peers to confirm a departure.
+/// The longest wait for the peers to confirm a departure, or the handoff of replica ids.
 const MAX_DEPARTURE_TIME: Duration = Duration::from_secs(1);
 
 /// Stops the host and all its documents.
@@ -67,6 +67,8 @@ pub(in crate::net) fn drain(hub: &Arc<Hub>) -> Boxed<'_, DrainReport> {
         if report.only_here > 0 || !flushed {
             name_silent(hub).await;
         }
+        let left = limit.saturating_sub(begun.elapsed());
+        within(left.clamp(MIN_SHUTDOWN_TIME, MAX_DEPARTURE_TIME), ids_handed_off(hub)).await;
         // A peer that has just crashed keeps the flush from ending. One copy of the data is enough for a departure.
         if !hub.store_handle.is_given && report.only_here + report.stock_documents == 0 {
             let left = limit.saturating_sub(begun.elapsed());
@@ -85,6 +87,12 @@ pub(in crate::net) fn drain(hub: &Arc<Hub>) -> Boxed<'_, DrainReport> {
         tokio::join!(notified, within(limit.saturating_add(BLOCKED), hub.store_health.closed()));
         report
     })
+}
+
+async fn ids_handed_off(hub: &Hub) {
+    while !hub.read(Machine::has_handed_off_ids) {
+        sleep(POLL).await;
+    }
 }
 
 /// Tells the peers that they need not wait for this host, which has no store and has delivered all data.

@@ -338,7 +338,7 @@ impl<T: Wire> Engine<T> {
     }
 
     /// Prepares the node for an orderly stop. Hands over all its rights of bounded counters to a peer that
-    /// stays, and also rights that arrive later.
+    /// stays, and also rights that arrive later. With [`Config::reuse_replica_ids`], it hands over its replica id.
     ///
     /// Rights belong to the replica id of one start. After the program ends, no other node can use them. Call
     /// this before an orderly stop, and drive the engine until peers have its updates. The transfer takes one
@@ -570,6 +570,19 @@ impl<T: Wire> Engine<T> {
     #[must_use]
     pub fn has_left(&self) -> bool {
         self.machine.any().has_left()
+    }
+
+    /// Returns whether peers have taken the replica ids of this node after [`leave`](Self::leave), or none can. See
+    /// [`Config::reuse_replica_ids`]. Limit the wait, because an earlier stop only costs a new id.
+    #[must_use]
+    pub fn has_handed_off_ids(&self) -> bool {
+        self.machine.any().has_handed_off_ids()
+    }
+
+    /// Tells the members that this node stops and keeps no data. Returns whether the linked ones know it.
+    #[doc(hidden)]
+    pub fn depart(&mut self) -> bool {
+        self.machine.any_mut().depart()
     }
 }
 

@@ -31,6 +31,7 @@
 //! - 8388608: sends and accepts the frame *after*
 //! - 16777216: sends and accepts the frames *rewind* and *rewound*
 //! - 33554432: sends and accepts the frames *pull* and *pulled*
+//! - 67108864: reuses replica ids, and sends and accepts the frame *handoff*
 //!
 //! Unknown bits are not an error. The nodes use a feature only if both have announced it.
 
@@ -87,6 +88,8 @@ pub(crate) const PARKS: u64 = 8_388_608;
 pub(crate) const REWINDS: u64 = 16_777_216;
 /// The node sends waiting updates on request.
 pub(crate) const PULLS: u64 = 33_554_432;
+/// The node gives and takes replica ids.
+pub(crate) const REUSES_IDS: u64 = 67_108_864;
 
 /// The node accepts version 6 of the document format from peers with the same [`TYPE_HASH`].
 const TAKES_V6: u64 = 32768;
@@ -116,6 +119,7 @@ const KNOWN: u64 = MOVES_RIGHTS
     | PARKS
     | REWINDS
     | PULLS
+    | REUSES_IDS
     | TAKES_V6
     | CHECKS_SHAPE
     | TYPE_HASH;

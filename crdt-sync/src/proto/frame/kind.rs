@@ -45,6 +45,7 @@ pub(in crate::proto) enum Kind {
     Rewound = 37,
     Pull = 38,
     Pulled = 39,
+    Handoff = 40,
 }
 
 impl Kind {
@@ -89,6 +90,7 @@ impl Kind {
             Self::Rewound => "rewound",
             Self::Pull => "pull",
             Self::Pulled => "pulled",
+            Self::Handoff => "handoff",
         }
     }
 
@@ -132,6 +134,7 @@ impl Kind {
             37 => Self::Rewound,
             38 => Self::Pull,
             39 => Self::Pulled,
+            40 => Self::Handoff,
             other => return Err(FrameError::Kind(other)),
         })
     }

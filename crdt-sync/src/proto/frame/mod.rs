@@ -54,6 +54,7 @@
 //! | 37 | rewound | id of the request |
 //! | 38 | pull | span in milliseconds, version vector as in *applied* |
 //! | 39 | pulled | none |
+//! | 40 | handoff | a message about spare replica ids, see [`handoff`] |
 //!
 //! Nodes send *writer* and *want* only if both have announced in their hellos that they move rights. They
 //! send *group* only to peers that accept groups, and *members* and *roster* only to peers that keep these. *Save*
@@ -67,6 +68,7 @@ mod confirmation;
 mod digest;
 mod fragments;
 pub(super) mod group;
+mod handoff;
 mod hello;
 mod kind;
 mod packed;
@@ -84,11 +86,12 @@ use crdt_core::{ReplicaId, Span};
 pub(super) use self::confirmation::{Confirmation, Level, Reporters, Tag, checksum};
 pub(super) use self::digest::Digest;
 pub(super) use self::fragments::Parts;
+pub(super) use self::handoff::{Handoff, IdOffer, MAX_SPARE_IDS, SpareId};
 pub(super) use self::hello::{
     ASKS_TO_SAVE, CHECKS_CHANGES, CHECKS_GROUPS, CONFIRMS, FEW_LINKS, HAS_NO_DOCUMENT, Hello, IS_FROZEN,
     IS_UNSURE, IS_UNTYPED, KEEPS_MEMBERS, KEEPS_ROSTER, LIMITS_EACH_LINK, MOVES_RIGHTS, OFFERS_CHANGES,
-    PARKS, PULLS, READ_ONLY, REWINDS, TAKES_BUCKETS, TAKES_GROUPS, VECTOR_FOLLOWS, compares_types,
-    needs_shapes, reads_format, shape_features, v6_features,
+    PARKS, PULLS, READ_ONLY, REUSES_IDS, REWINDS, TAKES_BUCKETS, TAKES_GROUPS, VECTOR_FOLLOWS,
+    compares_types, needs_shapes, reads_format, shape_features, v6_features,
 };
 pub(super) use self::kind::Kind;
 pub(super) use self::packed::Packed;
@@ -196,6 +199,8 @@ pub(super) enum Frame<'a> {
     Members(&'a [u8]),
     /// Lines of the sender's roster, which lists all members that were ever linked.
     Roster(&'a [u8]),
+    /// A message about spare replica ids.
+    Handoff(Handoff),
 }
 
 /// The reason why a donor refuses or stops a state transfer. The discriminant is its byte in the frame.
@@ -340,6 +345,7 @@ impl<'a> Frame<'a> {
             }
             Self::Limits(limits) => encode_limits(limits, &mut to),
             Self::Members(body) | Self::Roster(body) => to.raw(body),
+            Self::Handoff(message) => message.encode(&mut to),
         }
         to.finish()
     }
@@ -401,6 +407,7 @@ impl<'a> Frame<'a> {
             // The member list and the roster decode these bytes themselves.
             Kind::Members => Self::Members(from.rest()),
             Kind::Roster => Self::Roster(from.rest()),
+            Kind::Handoff => Self::Handoff(Handoff::decode(&mut from)?),
 
             // The engine passes these kinds to their own decoders wherever it expects them. So this one is out of
             // place, such as a second hello.
@@ -455,6 +462,7 @@ impl<'a> Frame<'a> {
             Self::Limits(_) => Kind::Limits,
             Self::Members(_) => Kind::Members,
             Self::Roster(_) => Kind::Roster,
+            Self::Handoff(_) => Kind::Handoff,
         }
     }
 }

@@ -52,6 +52,17 @@ fn golden() -> Vec<(Frame<'static>, String)> {
         (Frame::Rewound { id: 7 }, "012507".into()),
         (Frame::Pull { span_ms: 200, updates: some() }, format!("0126c801{some_hex}")),
         (Frame::Pulled, "0127".into()),
+        (Frame::Handoff(Handoff::Offer(IdOffer { rank: 9, is_stopping: true })), "0128000901".into()),
+        (Frame::Handoff(Handoff::Request { nonce: 7 }), "01280107".into()),
+        (
+            Frame::Handoff(Handoff::Grant {
+                nonce: 7,
+                after: some(),
+                ids: vec![SpareId { id: ReplicaId::from_bytes([0xab; 16]), last_update: 2, last_dot: 5 }],
+            }),
+            format!("01280207{some_hex}01{}0205", "ab".repeat(16)),
+        ),
+        (Frame::Handoff(Handoff::Ack), "012803".into()),
         (Frame::Ask { id: 300 }, "0104ac02".into()),
         (Frame::Mesh { is_inside: true, needs_reporters: false }, "01210100".into()),
         (
@@ -146,7 +157,7 @@ fn features_that_are_not_known_here_are_no_obstacle() {
     bytes[3] = 0x04;
     assert_eq!(Hello::decode(&bytes, "tokyo", &config().accepts(), &config()), Ok(hello()));
     bytes.splice(3..4, [0xff; 9].into_iter().chain([0x01]));
-    let both = Hello { features: 0xffff_ffff_03ff_fcfb, ..hello() };
+    let both = Hello { features: 0xffff_ffff_07ff_fcfb, ..hello() };
     assert_eq!(
         Hello::decode(&bytes, "tokyo", &config().accepts(), &config()),
         Ok(both.clone()),

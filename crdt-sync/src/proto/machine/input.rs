@@ -445,6 +445,11 @@ impl Machine {
             }
             Frame::Pull { span_ms, updates } => self.handle_pull(id, span_ms, &updates),
             Frame::Pulled => self.handle_pulled(id),
+            Frame::Handoff(message) => {
+                if !CAN_BE_MEMBER || !self.handle_handoff(id, message) {
+                    return Err(PeerError::Unexpected { frame: Kind::Handoff.name() });
+                }
+            }
             // A caller at the peer waits until the store of this node has these updates. So neither the commit nor its report
             // may wait for further ones, and the document goes first on a shared link.
             Frame::Save(updates) => {
@@ -543,7 +548,7 @@ impl Machine {
             Frame::Want(_) | Frame::Applied(_) | Frame::Durable(_) | Frame::Buckets(_) | Frame::Rest(_) => {}
             Frame::Prune(_) | Frame::Ask { .. } | Frame::All { .. } | Frame::Vector { .. } => {}
             Frame::News { .. } | Frame::Limits(_) | Frame::Offer(_) => {}
-            Frame::Pull { .. } | Frame::Pulled => {}
+            Frame::Pull { .. } | Frame::Pulled | Frame::Handoff(_) => {}
         }
         Ok(false)
     }

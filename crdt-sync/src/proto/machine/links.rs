@@ -11,7 +11,8 @@ use crate::proto::error::PeerError;
 use crate::proto::event::Event;
 use crate::proto::frame::{
     ASKS_TO_SAVE, CHECKS_CHANGES, CHECKS_GROUPS, Frame, Hello, IS_FROZEN, IS_UNSURE, LIMITS_EACH_LINK,
-    OFFERS_CHANGES, PARKS, PULLS, READ_ONLY, REWINDS, TAKES_BUCKETS, TAKES_GROUPS, VECTOR_FOLLOWS,
+    OFFERS_CHANGES, PARKS, PULLS, READ_ONLY, REUSES_IDS, REWINDS, TAKES_BUCKETS, TAKES_GROUPS,
+    VECTOR_FOLLOWS,
 };
 use crate::proto::peer::capabilities::Capabilities;
 use crate::proto::peer::handshake::{Handshake, Phase};
@@ -70,6 +71,7 @@ impl Machine {
             self.escrow.forget(peer);
             self.members.disconnected(peer, now.mono, &self.config);
             self.roster.disconnected(peer);
+            self.handoff_after_link(peer);
         }
         if let Some(gone) = self.peers.remove(&peer)
             && gone.is_greeted()
@@ -93,6 +95,7 @@ impl Machine {
         self.cut_transfers(peer, now);
         if CAN_BE_MEMBER {
             self.escrow.forget(peer);
+            self.handoff_after_link(peer);
         }
         if let Some(peer) = self.peers.get_mut(&peer) {
             peer.fail();
@@ -143,6 +146,7 @@ impl Machine {
             | self.member_features(id)
             | flag_if(peer.is_member(), self.mesh_features())
             | flag_if(CAN_BE_MEMBER && peer.is_member(), PARKS | PULLS)
+            | flag_if(self.id_pool.is_some() && peer.is_member(), REUSES_IDS)
             | flag_if(peer.checked.is_some(), CHECKS_CHANGES | CHECKS_GROUPS)
             | flag_if(peer.role == Role::Reader, READ_ONLY);
         Some(of_release | of_document | of_node | of_link)
@@ -214,6 +218,12 @@ impl Machine {
         peer.advance_reported(self.state.log());
         let name = peer.name.clone();
         let is_member = peer.is_member();
+        if CAN_BE_MEMBER
+            && peer.capabilities.reuses_ids
+            && let Some(pool) = &mut self.id_pool
+        {
+            pool.connected(id);
+        }
         if !vector_follows {
             self.prefer_state(id);
         }

@@ -171,7 +171,6 @@ impl Machine {
     }
 
     /// Tells the members that this node stops, and keeps no data and no rights. Returns whether the linked ones know it.
-    #[cfg(any(feature = "quic", feature = "sim"))]
     pub(crate) fn depart(&mut self) -> bool {
         self.roster.set_departed(&self.config.name, true, &self.config);
         let mut is_known = true;

@@ -12,7 +12,10 @@ use crate::proto::wire::vector;
 impl Machine {
     pub(crate) fn leave(&mut self, now: Now) {
         self.now = now.mono;
-        self.left_with.get_or_insert_with(|| self.state.held().clone());
+        if self.left_with.is_none() {
+            self.left_with = Some(self.state.held().clone());
+            self.handoff_leave();
+        }
         self.escrow_leave(now);
     }
 

@@ -196,6 +196,8 @@ pub(crate) fn named_config(config: &Config) -> Config {
         name: String::new(),
         // The links belong to the host.
         few_links: false,
+        // Deletions of named documents refer to replica ids.
+        reuse_replica_ids: false,
         // Substreams lose no frames, and their ends compare the documents too. Thousands of them are open at once.
         exchange_every: config.exchange_every.saturating_mul(4).min(config.exchange_every_idle),
         hello_timeout: HELLO_TIMEOUT,

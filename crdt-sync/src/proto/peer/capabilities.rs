@@ -6,7 +6,7 @@ use super::Peer;
 use crate::proto::config::CAN_BE_MEMBER;
 use crate::proto::frame::{
     ASKS_TO_SAVE, CHECKS_CHANGES, CHECKS_GROUPS, CONFIRMS, HAS_NO_DOCUMENT, Hello, IS_FROZEN, IS_UNSURE,
-    IS_UNTYPED, KEEPS_ROSTER, LIMITS_EACH_LINK, PARKS, PULLS, READ_ONLY, REWINDS, TAKES_BUCKETS,
+    IS_UNTYPED, KEEPS_ROSTER, LIMITS_EACH_LINK, PARKS, PULLS, READ_ONLY, REUSES_IDS, REWINDS, TAKES_BUCKETS,
     TAKES_GROUPS, Tag,
 };
 
@@ -47,6 +47,10 @@ pub(in crate::proto) struct Capabilities {
     pub(in crate::proto) takes_states: bool,
     /// Whether it rewinds on request. Nodes and pages up to version 0.1.5 do not.
     pub(in crate::proto) rewinds: bool,
+    /// Whether it is a member that gives and takes replica ids.
+    pub(in crate::proto) reuses_ids: bool,
+    /// The random value of its start, as in the member list.
+    pub(in crate::proto) incarnation: [u8; 4],
     /// Its name in confirmations, if it is a member that takes part in them.
     pub(in crate::proto) tag: Option<Tag>,
 }
@@ -84,6 +88,8 @@ impl Capabilities {
             pulls: CAN_BE_MEMBER && peer.is_member() && has(PULLS),
             takes_states: CAN_BE_MEMBER && peer.is_member() && has(PARKS) && !has(IS_FROZEN),
             rewinds: has(REWINDS),
+            reuses_ids: peer.is_member() && has(REUSES_IDS),
+            incarnation: std::array::from_fn(|at| hello.nonce[at]),
             tag: (CAN_BE_MEMBER && peer.is_member() && has(CONFIRMS)).then(|| Tag::of(hello.nonce)),
         }
     }

@@ -10,6 +10,7 @@ use crdt_core::{Replica, ReplicaId};
 use super::State;
 use crate::proto::config::Config;
 use crate::proto::document::Document;
+use crate::proto::frame::SpareId;
 use crate::proto::time::Now;
 
 /// Passes timestamps of a document to a function.
@@ -53,6 +54,34 @@ impl State {
     /// Takes the right to write out of a state that leaves memory.
     pub(in crate::proto) fn take_writer(&mut self) -> Option<Writer> {
         self.writer.take()
+    }
+
+    /// Gives up the right to write, for a handoff.
+    pub(in crate::proto) fn release_id(&mut self) -> Option<SpareId> {
+        self.writer.take().map(|writer| writer.progress())
+    }
+
+    /// Returns the [rank](SpareId::rank) of the id under which this node writes, or 0.
+    pub(in crate::proto) fn id_rank(&self) -> u8 {
+        self.writer.as_ref().map_or(0, |writer| writer.progress().rank())
+    }
+
+    /// Returns those ids of which this node has exactly the updates and dots that their last owner has named. A rejected edit can
+    /// leave a gap in the dots, and a new writer would then continue no counter entry.
+    pub(in crate::proto) fn continuable(&self, mut ids: Vec<SpareId>) -> Vec<SpareId> {
+        if ids.is_empty() {
+            return ids;
+        }
+        let dots = self.doc.context();
+        let ends_at = |seen: Option<&Intervals>, last| {
+            seen.map_or(last == 0, |seen| seen.prefix() == last && seen.max() == last)
+        };
+        ids.retain(|spare| {
+            Some(spare.id) != self.replica()
+                && ends_at(self.applied.get(spare.id), spare.last_update)
+                && ends_at(dots.get(spare.id), spare.last_dot)
+        });
+        ids
     }
 
     /// Continues to write under an earlier id, if the document has everything that was written under it. A
@@ -118,7 +147,21 @@ impl State {
     }
 }
 
+impl From<SpareId> for Writer {
+    fn from(spare: SpareId) -> Self {
+        Self { replica: Replica::new(spare.id), next_seq: spare.last_update + 1, given: spare.last_dot }
+    }
+}
+
 impl Writer {
+    fn progress(&self) -> SpareId {
+        SpareId {
+            id: self.replica.id(),
+            last_update: self.next_seq - 1,
+            last_dot: self.replica.last().max(self.given),
+        }
+    }
+
     fn new(id: ReplicaId, wall: Wall, highest: Stamp) -> Self {
         let mut replica = Replica::with_clock(id, wall);
         replica.observe(highest);

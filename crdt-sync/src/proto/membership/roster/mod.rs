@@ -210,6 +210,14 @@ impl Roster {
         }
     }
 
+    /// Changes the line of this node, so that each running stability round begins again.
+    pub(in crate::proto) fn touch(&mut self, config: &Config) {
+        let own = self.own.clone();
+        if let Some(row) = self.rows.get(&own) {
+            self.join(&own, Row { version: row.version + 1, ..row.clone() }, None, config);
+        }
+    }
+
     /// Notes that no member is missing on the roster.
     pub(in crate::proto) fn complete(&mut self) {
         self.learn(IS_COMPLETE);

@@ -1,0 +1,265 @@
+//! The handoff of replica ids: a node that shuts down leaves its id with a peer, and a later incarnation continues it.
+//!
+//! Counters and version vectors then grow with the crashes, and not with the restarts. Each node *offers* its spare ids. A peer
+//! *requests* one if it has no better id, or if the node shuts down. So ids move only to members that respond.
+//!
+//! The right to write is moved, and never copied or stored (I7). A lost frame or a crash only ends the id.
+//!
+//! | history | prevented by |
+//! |---|---|
+//! | two nodes write under one id | the sender forgets the id before it sends the grant |
+//! | a duplicated grant brings an id back | a grant counts only for the open request with its nonce |
+//! | the receiver continues an old total, or a run whose tombstone is collected | it first applies all updates that the sender had |
+//! | a member acknowledges that tombstone, restarts empty, and gets the id from a member without it | rule 5 of the [stability round](crate::proto::membership::stability) |
+//! | the same, but the collector runs 0.1.6 or earlier | the sender changes the roster, which restarts the round |
+
+use std::collections::BTreeSet;
+
+use crdt_core::clock::CausalContext;
+use rand::Rng;
+
+use super::Machine;
+use crate::proto::config::CAN_BE_MEMBER;
+use crate::proto::frame::{Frame, Handoff, IdOffer, MAX_SPARE_IDS, SpareId};
+use crate::proto::peer_id::{ByPeer, PeerId};
+
+/// The most grants that wait for updates (I16). A wait never ends if the sender has crashed with the only copy.
+const MAX_WAITING: usize = 16;
+
+/// The replica ids that this node owns, except the one under which it writes.
+#[derive(Debug, Default)]
+pub(super) struct IdPool {
+    /// Sorted by rank.
+    spare: Vec<SpareId>,
+    /// Granted ids, with the updates that this node must apply first.
+    waiting: Vec<(Vec<SpareId>, CausalContext)>,
+    /// An incarnation takes only one id for itself. Otherwise running nodes would trade ids that new ones need.
+    has_inherited: bool,
+    links: ByPeer<Link>,
+}
+
+#[derive(Debug, Default)]
+struct Link {
+    received_offer: Option<IdOffer>,
+    sent_offer: Option<IdOffer>,
+    taking: Taking,
+    giving: Giving,
+}
+
+/// The request of this node on one link.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Taking {
+    #[default]
+    Idle,
+    OwesRequest,
+    AwaitsGrant(u64),
+    OwesAck,
+}
+
+/// The request of the peer.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Giving {
+    #[default]
+    Idle,
+    OwesGrant(u64),
+    AwaitsAck,
+}
+
+impl IdPool {
+    pub(super) fn connected(&mut self, peer: PeerId) {
+        self.links.insert(peer, Link::default());
+    }
+
+    /// Adds the peers for which [`Machine::handoff_frame`] has a frame.
+    pub(super) fn list_waiting(&mut self, is_stopping: bool, peers: &mut Vec<PeerId>) {
+        let offer = Some(self.offer(is_stopping));
+        self.links.settle(|_, link| {
+            let owes_message = matches!(link.taking, Taking::OwesRequest | Taking::OwesAck)
+                || matches!(link.giving, Giving::OwesGrant(_));
+            !owes_message && link.sent_offer == offer
+        });
+        peers.extend(self.links.active().map(|(id, _)| *id));
+    }
+
+    fn offer(&self, is_stopping: bool) -> IdOffer {
+        IdOffer { rank: self.spare.last().map_or(0, SpareId::rank), is_stopping }
+    }
+
+    fn expects_ids(&self) -> bool {
+        !self.waiting.is_empty() || self.links.values().any(|link| link.taking != Taking::Idle)
+    }
+
+    fn add(&mut self, ids: impl IntoIterator<Item = SpareId>) {
+        for new in ids {
+            if new.rank() > 0 && self.spare.iter().all(|spare| spare.id != new.id) {
+                self.spare.push(new);
+            }
+        }
+        self.spare.sort_by_key(SpareId::rank);
+        self.spare.drain(..self.spare.len().saturating_sub(MAX_SPARE_IDS));
+    }
+
+    /// Requests the ids of each peer that shuts down, and else the best id above the rank of this node.
+    fn request(&mut self, own_rank: u8) {
+        for link in self.links.values_mut().filter(|link| link.taking == Taking::Idle) {
+            if link.received_offer.is_some_and(|offer| offer.is_stopping && offer.rank > 0) {
+                link.taking = Taking::OwesRequest;
+            }
+        }
+        if self.has_inherited || self.expects_ids() {
+            return;
+        }
+        let offers = self.links.values_mut().filter_map(|link| Some((link.received_offer?.rank, link)));
+        if let Some((_, link)) = offers.filter(|(rank, _)| *rank > own_rank).max_by_key(|(rank, _)| *rank) {
+            link.taking = Taking::OwesRequest;
+        }
+    }
+}
+
+impl Machine {
+    /// Processes a message of a peer. Returns `false` if one of the two nodes has not announced the feature.
+    pub(super) fn handle_handoff(&mut self, peer: PeerId, message: Handoff) -> bool {
+        let Some(pool) = &mut self.id_pool else { return false };
+        let Some(link) = pool.links.get_mut(&peer) else { return false };
+        match message {
+            Handoff::Offer(offer) => link.received_offer = Some(offer),
+            Handoff::Request { nonce } if link.giving == Giving::Idle => {
+                link.giving = Giving::OwesGrant(nonce)
+            }
+            Handoff::Grant { nonce, after, ids } if link.taking == Taking::AwaitsGrant(nonce) => {
+                link.taking = Taking::OwesAck;
+                // A new offer follows each grant.
+                link.received_offer = None;
+                if pool.waiting.len() == MAX_WAITING {
+                    pool.waiting.remove(0);
+                }
+                pool.waiting.push((ids, after.difference(self.state.applied())));
+            }
+            Handoff::Ack if link.giving == Giving::AwaitsAck => link.giving = Giving::Idle,
+            // These are duplicates.
+            Handoff::Request { .. } | Handoff::Grant { .. } | Handoff::Ack => {}
+        }
+        self.review_ids();
+        true
+    }
+
+    pub(super) fn handoff_after_link(&mut self, peer: PeerId) {
+        if self.id_pool.as_mut().and_then(|pool| pool.links.remove(&peer)).is_some() {
+            self.review_ids();
+        }
+    }
+
+    pub(super) fn handoff_after_change(&mut self) {
+        let has_arrived = |(_, after): &(_, CausalContext)| self.state.applied().is_superset(after);
+        if CAN_BE_MEMBER && self.id_pool.as_ref().is_some_and(|pool| pool.waiting.iter().any(has_arrived)) {
+            self.review_ids();
+        }
+    }
+
+    /// Gives up the id of this node. A later write draws a new one.
+    pub(super) fn handoff_leave(&mut self) {
+        if CAN_BE_MEMBER && let Some(pool) = &mut self.id_pool {
+            pool.add(self.state.release_id());
+            pool.has_inherited = false;
+            self.review_ids();
+        }
+    }
+
+    /// Accepts the ids whose updates have arrived, takes the best one for this node, and plans requests.
+    fn review_ids(&mut self) {
+        let Some(pool) = &mut self.id_pool else { return };
+        let arrived = pool.waiting.extract_if(.., |(_, after)| self.state.applied().is_superset(after));
+        let ids = self.state.continuable(arrived.flat_map(|(ids, _)| ids).collect());
+        pool.add(ids);
+        pool.links.wake_all();
+        if self.left_with.is_some() {
+            return;
+        }
+        if !pool.has_inherited
+            && let Some(best) = pool.spare.pop_if(|best| best.rank() > self.state.id_rank())
+        {
+            pool.add(self.state.release_id());
+            pool.has_inherited = self.state.resume(best.into());
+        }
+        debug_assert!(
+            pool.spare.iter().all(|spare| Some(spare.id) != self.state.replica()),
+            "a node never offers the id under which it writes"
+        );
+        pool.request(self.state.id_rank());
+    }
+
+    pub(super) fn handoff_frame(&mut self, peer: PeerId) -> Option<Vec<u8>> {
+        let pool = self.id_pool.as_mut()?;
+        let offer = pool.offer(self.left_with.is_some());
+        let link = pool.links.get_mut(&peer)?;
+        let message = match (link.taking, link.giving) {
+            (Taking::OwesAck, _) => {
+                link.taking = Taking::Idle;
+                Handoff::Ack
+            }
+            (Taking::OwesRequest, _) => {
+                let nonce = self.rng.next_u64();
+                link.taking = Taking::AwaitsGrant(nonce);
+                Handoff::Request { nonce }
+            }
+            (_, Giving::OwesGrant(nonce)) => {
+                link.giving = Giving::AwaitsAck;
+                link.sent_offer = None;
+                // Halves spread the ids over the peers, so that one crash ends few of them.
+                let kept =
+                    if offer.is_stopping { pool.spare.len() / 2 } else { pool.spare.len().saturating_sub(1) };
+                let ids = pool.spare.split_off(kept);
+                self.grant(nonce, ids)
+            }
+            _ if link.sent_offer != Some(offer) => {
+                link.sent_offer = Some(offer);
+                return Some(Frame::Handoff(Handoff::Offer(offer)).encode());
+            }
+            _ => return None,
+        };
+        self.review_ids();
+        Some(Frame::Handoff(message).encode())
+    }
+
+    fn grant(&mut self, nonce: u64, ids: Vec<SpareId>) -> Handoff {
+        if ids.is_empty() {
+            return Handoff::Grant { nonce, after: CausalContext::default(), ids };
+        }
+        if self.may_have_old_collector() {
+            self.roster.touch(&self.config);
+        }
+        // A frozen node has acknowledged its deferred updates too.
+        Handoff::Grant { nonce, after: CausalContext::clone(self.state.held()), ids }
+    }
+
+    /// Returns whether a member may run 0.1.6 or earlier. Only later releases announce pulls.
+    fn may_have_old_collector(&self) -> bool {
+        let newer = self.peers.values().filter(|peer| peer.capabilities.pulls);
+        let names: BTreeSet<&str> = newer.map(|peer| peer.name.as_str()).collect();
+        !self.roster.others().all(|name| names.contains(name))
+    }
+
+    /// Returns whether the end of this node would lose no id that a peer can take.
+    pub(crate) fn has_handed_off_ids(&self) -> bool {
+        let Some(pool) = &self.id_pool else { return true };
+        let has_taker =
+            pool.links.values().any(|link| link.received_offer.is_none_or(|offer| !offer.is_stopping));
+        let is_acknowledged = pool.links.values().all(|link| link.giving == Giving::Idle);
+        !has_taker || pool.spare.is_empty() && is_acknowledged && !pool.expects_ids()
+    }
+
+    /// Returns whether this node has no id yet, and a member may still grant one. `links` counts the connections of the driver,
+    /// and those that it is dialling.
+    #[cfg(feature = "quic")]
+    pub(crate) fn awaits_id(&self, links: usize) -> bool {
+        let Some(pool) = &self.id_pool else { return false };
+        let members = || self.peers.values().filter(|peer| peer.is_member() && peer.is_live());
+        // A linked member is on the list once its own list has arrived.
+        let lacks_list = members().filter(|peer| self.members.has(&peer.name)).count() < links;
+        let lacks_link = self.wanted_members(0).iter().any(|member| {
+            self.members.is_here(&member.name) && members().all(|peer| peer.name != member.name)
+        });
+        let lacks_offer = pool.links.values().any(|link| link.received_offer.is_none());
+        !pool.has_inherited && (lacks_list || lacks_link || lacks_offer || pool.expects_ids())
+    }
+}
