@@ -24,6 +24,7 @@ mod support;
 mod text;
 mod timing;
 mod types;
+mod undecodable;
 mod undo;
 #[cfg(feature = "exhaustive")]
 mod upgrade;

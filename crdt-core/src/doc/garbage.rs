@@ -32,7 +32,7 @@ impl<T: Crdt> Doc<T> {
         takes: impl Fn(Dot) -> bool,
     ) -> Delta<T> {
         let mut dots = Vec::new();
-        if !self.unread.is_empty() {
+        if self.is_collection_blocked() {
             return Delta::default();
         }
         self.root.tombstones(&mut |group| {

@@ -19,6 +19,8 @@ pub(super) struct Unread {
     entries: BTreeMap<LocalDot, Kept>,
     /// The largest stamp of any entry since the map was last empty.
     latest: Option<Stamp>,
+    /// The number of entries that the view does not [track](At::is_tracked).
+    untracked: usize,
     pub(super) source: Option<Box<Source>>,
 }
 
@@ -142,6 +144,11 @@ impl<T: Crdt> Doc<T> {
         self.unread.len()
     }
 
+    /// Returns whether any tombstone could hide an unreadable entry, because the view does not know its key.
+    pub(super) fn is_collection_blocked(&self) -> bool {
+        self.unread.untracked > 0
+    }
+
     /// Adds an unreadable entry, unless its dot has been seen.
     #[inline(never)]
     pub(crate) fn join_unread(&mut self, dot: Dot, kept: Kept) -> bool {
@@ -174,6 +181,7 @@ impl<T: Crdt> Doc<T> {
     pub(super) fn keep_unread(&mut self, dot: LocalDot, kept: Kept) {
         let mut at = At::new(&self.ids, &mut self.unknown, ROOT);
         (kept.mark)(&mut self.root, &mut at, dot, &kept.bytes, true);
+        self.unread.untracked += usize::from(!at.is_tracked);
         self.unread.insert(dot, kept);
     }
 
@@ -185,6 +193,7 @@ impl<T: Crdt> Doc<T> {
         self.index.remove_unread(dot.replica(), dot.seq());
         let mut at = At::new(&self.ids, &mut self.unknown, ROOT);
         (kept.mark)(&mut self.root, &mut at, dot, &kept.bytes, false);
+        self.unread.untracked = self.unread.untracked.saturating_sub(usize::from(!at.is_tracked));
         true
     }
 

@@ -110,7 +110,10 @@ impl<V: Wire> Wire for List<V> {
     fn mark(&mut self, at: &mut At<'_>, dot: LocalDot, entry: &mut Reader<'_>, is_in: bool) {
         let Ok(Head::Content(item)) = decode_head(entry) else { return at.mark(dot, is_in) };
         let slot = self.items.all.head_or_default(item.of(at.ids().id(dot.replica())));
-        self.change(slot, at, |value, at| value.mark(at, dot, entry, is_in));
+        at.is_tracked = self.change(slot, at, |value, at| {
+            value.mark(at, dot, entry, is_in);
+            at.is_tracked
+        });
         self.items.settle(slot);
     }
 

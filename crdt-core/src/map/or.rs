@@ -173,10 +173,10 @@ impl<K: Hash + Eq, V: Crdt> OrMap<K, V> {
         self.values.heads().map(|(_, key, value)| (key, value))
     }
 
-    /// Lets the value of a key add or remove the marker of an unreadable entry.
+    /// Adds or removes the dot of an entry whose key is unreadable.
     #[cfg(feature = "codec")]
-    pub(crate) fn mark_under(&mut self, key: K, at: &At<'_>, mark: impl FnOnce(&mut V, &mut At<'_>)) {
-        self.change_under(key, at, |_, value, at| mark(value, at));
+    pub(crate) fn mark_unreadable(&mut self, dot: LocalDot, is_in: bool) {
+        self.values.mark(dot, is_in);
     }
 
     /// Changes the value of a key, which may be new. `change` also gets the slot of the key.

@@ -27,7 +27,7 @@ use crate::view::{Change, view_through};
 /// ```
 #[derive(Clone)]
 pub struct Max<V> {
-    inner: MvRegister<V>,
+    pub(crate) inner: MvRegister<V>,
 }
 
 /// The smallest of all values that any replica gave.
@@ -53,7 +53,7 @@ pub struct Max<V> {
 /// ```
 #[derive(Clone)]
 pub struct Min<V> {
-    inner: MvRegister<V>,
+    pub(crate) inner: MvRegister<V>,
 }
 
 /// Implements both types. They differ only in the direction.
@@ -121,7 +121,7 @@ macro_rules! extreme {
         }
 
         impl<V> $editor<'_, V> {
-            /// Removes the values that this replica has seen. A concurrent value stays.
+            /// Removes the values that this replica has seen, even undecodable ones. A concurrent value stays.
             pub fn reset(&self) {
                 self.inner.clear();
             }

@@ -44,7 +44,7 @@ use crate::view::{Ids, LocalDot, Order, Place, PlaceEditor, view_through};
 #[derive(Clone)]
 pub struct LwwRegister<V> {
     /// The value that shows, then the concurrent values that lost.
-    inner: Place<Stamped<V>, Latest>,
+    pub(crate) inner: Place<Stamped<V>, Latest>,
 }
 
 // The reads, the editor and `Crdt` are those of every register with timestamps. `get` returns the first value

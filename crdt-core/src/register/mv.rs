@@ -133,7 +133,7 @@ impl<V> MvRegisterEditor<'_, V> {
         true
     }
 
-    /// Removes the values that this replica has seen. A concurrent write stays.
+    /// Removes the values that this replica has seen, even undecodable ones. A concurrent write stays.
     pub fn clear(&self) {
         self.inner.clear();
     }

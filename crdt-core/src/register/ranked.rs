@@ -56,7 +56,7 @@ impl<R: Ord + Clone, V> Ranked for (R, V) {
 /// ```
 #[derive(Clone)]
 pub struct RankedRegister<V> {
-    inner: Place<Stamped<V>, Highest>,
+    pub(crate) inner: Place<Stamped<V>, Highest>,
 }
 
 /// Sorts the larger rank first, then the larger timestamp, then the larger dot.

@@ -49,7 +49,7 @@ pub trait Resolve<V>: 'static {
 /// ```
 #[doc(alias("conflict resolver", "custom merge"))]
 pub struct ResolvedRegister<V, R> {
-    inner: MvRegister<V>,
+    pub(crate) inner: MvRegister<V>,
     resolver: PhantomData<fn() -> R>,
 }
 
@@ -114,7 +114,7 @@ impl<V> ResolvedRegisterEditor<'_, V> {
         self.inner.set(value);
     }
 
-    /// Removes the values that this replica has seen. A concurrent write stays.
+    /// Removes the values that this replica has seen, even undecodable ones. A concurrent write stays.
     pub fn clear(&self) {
         self.inner.clear();
     }

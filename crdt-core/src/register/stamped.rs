@@ -56,7 +56,7 @@ macro_rules! stamped_register {
         }
 
         impl<V> $editor<'_, V> {
-            /// Removes the values that this replica has seen. A concurrent write stays.
+            /// Removes the values that this replica has seen, even undecodable ones. A concurrent write stays.
             pub fn clear(&self) {
                 self.inner.clear();
             }

@@ -33,7 +33,7 @@ use crate::view::{Change, view_through};
 #[doc(alias = "grow-only set")]
 #[derive(Clone)]
 pub struct GSet<K> {
-    inner: OrSet<K>,
+    pub(crate) inner: OrSet<K>,
 }
 
 impl<K> Default for GSet<K> {

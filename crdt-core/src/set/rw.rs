@@ -37,7 +37,7 @@ use crate::view::view_through;
 #[derive(Clone)]
 pub struct RwSet<K> {
     /// The state of each element. This set is a map of flags in which disabling wins.
-    inner: OrMap<K, DwFlag>,
+    pub(crate) inner: OrMap<K, DwFlag>,
 }
 
 impl<K> Default for RwSet<K> {
@@ -146,11 +146,14 @@ impl<K: Hash + Eq + Clone + 'static> RwSetEditor<'_, K> {
     }
 
     /// Removes every present element and wins over concurrent insertions of them.
+    /// It also removes the elements that this build cannot decode, but a concurrent insertion of those wins.
     pub fn clear(&self) {
         self.retain(|_| false);
+        self.inner.remove_unreadable_keys();
     }
 
     /// Removes the elements for which `keep` returns false, as [`remove`](RwSetEditor::remove) does.
+    /// An element that this build cannot decode stays.
     pub fn retain(&self, mut keep: impl FnMut(&K) -> bool) {
         for element in self.to_vec() {
             if !keep(&element) {

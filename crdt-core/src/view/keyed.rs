@@ -7,6 +7,7 @@ use core::fmt;
 use core::hash::Hash;
 use core::iter::successors;
 
+use super::Markers;
 use super::overflow_trees::OverflowTrees;
 use super::pages::NONE;
 use super::slab::{FEW, Slab};
@@ -163,6 +164,11 @@ impl<K, P> Keyed<K, P> {
         self.table = None;
     }
 
+    /// Returns the unreadable entries, if there are any.
+    pub(crate) fn markers(&self) -> Option<&Markers> {
+        self.table.as_ref()?.markers.as_deref()
+    }
+
     /// Returns the slot after `slot` in its chain, or `NONE`.
     fn next(&self, slot: u32) -> u32 {
         self.slab.get(slot).link & !FOLLOWER
@@ -301,6 +307,18 @@ impl<K: Hash + Eq, P> Keyed<K, P> {
         }
     }
 
+    /// Adds or removes the dot of an unreadable entry. It counts as no key.
+    #[cfg(feature = "codec")]
+    pub(crate) fn mark(&mut self, dot: super::LocalDot, is_in: bool) {
+        if self.table.is_none() {
+            self.build_table();
+        }
+        let markers = &mut self.table.as_mut().expect("the table is built").markers;
+        if !markers.get_or_insert_default().mark(dot, is_in) {
+            *markers = None;
+        }
+    }
+
     /// Looks up a key before an insertion. One probe finds the key or its free position.
     #[inline]
     fn look_for(&mut self, key: &K) -> Found<'_, K, P> {
@@ -384,7 +402,7 @@ impl<K: Hash + Eq, P> Keyed<K, P> {
         // The limits are far from full and from empty, so a few changes do not rebuild the table again and
         // again. A new table visits every cell. The condition therefore counts cells and not keys.
         let cells = self.slab.len();
-        if self.is_empty() {
+        if self.is_empty() && self.markers().is_none() {
             self.table = None;
         } else if let Some(table) = &self.table
             && table.capacity() > 2 * FEW.max(cells * 4 / 3)
@@ -458,7 +476,10 @@ impl<K: Hash + Eq, P> Keyed<K, P> {
         let mut table = Table::new(self.table.as_deref(), self.len(), self.slab.next_end());
         // A `for` loop would check the page again for every cell.
         self.heads().for_each(|(slot, key, _)| table.insert(table.hash(key), slot));
-        table.trees = self.table.take().and_then(|before| before.trees);
+        if let Some(before) = self.table.take() {
+            table.trees = before.trees;
+            table.markers = before.markers;
+        }
         self.table = Some(Box::new(table));
     }
 

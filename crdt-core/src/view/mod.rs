@@ -50,7 +50,7 @@ pub(crate) use change::{Lineage, Names, Renewal, Renewed, Room};
 pub use container::Container;
 pub use frozen::Frozen;
 pub use ids::{Ids, LocalDot};
-pub(crate) use kept::Kept;
+pub(crate) use kept::{Kept, Markers};
 pub use keyed::Keyed;
 pub use place::{Order, Place, PlaceEditor, PlaceScratch};
 pub use rights::Rights;

@@ -77,6 +77,12 @@ impl<E: fmt::Debug, O> fmt::Debug for Place<E, O> {
 }
 
 impl<E, O> Place<E, O> {
+    /// Adds or removes the dot of an unreadable entry.
+    #[cfg(feature = "codec")]
+    pub(crate) fn mark_unreadable(&mut self, dot: LocalDot, is_in: bool) {
+        self.siblings.mark(dot, is_in);
+    }
+
     /// Returns the first entry.
     #[must_use]
     pub fn first(&self) -> Option<&E> {
@@ -218,8 +224,8 @@ impl<E, O> PlaceEditor<'_, E, O> {
     /// Writes an entry. It replaces all entries that this replica has seen.
     pub fn write(&self, entry: E) {
         // The seen entries go whatever their rank. Otherwise one that sorts before the new entry would hide
-        // this write from its own writer.
-        self.clear();
+        // this write from its own writer. An unreadable entry stays as a sibling, because no user has seen it.
+        self.clear_readable();
 
         let mut written = self.scratch.entries.borrow_mut();
         debug_assert!(written.is_empty(), "a write replaces the earlier writes of its edit");
@@ -227,8 +233,15 @@ impl<E, O> PlaceEditor<'_, E, O> {
         written.push((self.tx.mint(), entry));
     }
 
-    /// Removes the entries that this replica has seen. A concurrent write stays.
+    /// Removes the entries that this replica has seen, even if this build cannot decode them. A concurrent write stays.
     pub fn clear(&self) {
+        self.clear_readable();
+        if let Some(markers) = self.base.and_then(|base| base.siblings.markers()) {
+            markers.supersede(self.tx);
+        }
+    }
+
+    fn clear_readable(&self) {
         // The losers go with the winner. Otherwise the next sibling would show in its place.
         self.for_each_seen(|dot, _| self.tx.supersede(dot));
         // An earlier write of this edit must not reach the delta. Its dot is already used, so the delta lists

@@ -5,10 +5,11 @@ use alloc::vec::{self, Vec};
 use core::iter::Rev;
 use core::{mem, slice};
 
-use super::{Keyed, LocalDot};
+use super::{Keyed, LocalDot, Markers};
 use crate::few::{ColdBox, Few, MANY};
 
 /// Entries in an order that the caller defines: a list, or a tree if untrusted bytes contain many.
+/// Only the tree has room for the dots of unreadable entries.
 #[derive(Clone)]
 pub(super) enum Siblings<E> {
     /// In reverse order. The latest write usually comes first, and it is appended at the end.
@@ -47,19 +48,37 @@ impl<E> Siblings<E> {
         }
     }
 
-    /// Inserts an entry into the tree. Creates the tree from the list if necessary.
+    /// Inserts an entry into the tree.
     #[cold]
     fn insert_many(&mut self, new: (LocalDot, E), precedes: impl Fn(&(LocalDot, E), &(LocalDot, E)) -> bool) {
+        self.tree().insert(new, &precedes);
+    }
+
+    /// Returns the tree, and creates it from the list if necessary.
+    fn tree(&mut self) -> &mut OverflowTree<E> {
         if let Self::Few(list) = self {
             let mut tree = ColdBox::new(OverflowTree { entries: Keyed::default(), slots: BTreeMap::new() });
             for entry in mem::take(list) {
-                tree.insert(entry, &precedes);
+                // The list is in reverse order, so each entry precedes all earlier ones.
+                tree.insert(entry, &|_, _| true);
             }
             *self = Self::Many(tree);
         }
-        if let Self::Many(tree) = self {
-            tree.insert(new, precedes);
-        }
+        let Self::Many(tree) = self else { unreachable!("the list has become a tree") };
+        tree
+    }
+
+    /// Adds or removes the dot of an unreadable entry.
+    #[cfg(feature = "codec")]
+    pub(super) fn mark(&mut self, dot: LocalDot, is_in: bool) {
+        self.tree().entries.mark(dot, is_in);
+        // The dot has no entry here. The call restores the list after the last marker.
+        self.remove_one_of_many(dot);
+    }
+
+    /// Returns the unreadable entries, if there are any.
+    pub(super) fn markers(&self) -> Option<&Markers> {
+        if let Self::Many(tree) = self { tree.entries.markers() } else { None }
     }
 
     /// Removes the entry of a dot, if there is one.
@@ -81,7 +100,7 @@ impl<E> Siblings<E> {
             tree.entries.take(slot);
         }
         // This limit is well below `MANY`, so a few changes do not convert the entries back and forth.
-        if tree.slots.len() <= MANY / 2 {
+        if tree.slots.len() <= MANY / 2 && tree.entries.markers().is_none() {
             *self = Self::Few(tree.take_list());
         }
     }
@@ -138,8 +157,10 @@ impl<E> Siblings<E> {
     }
 }
 
+type Precedes<'a, T> = &'a dyn Fn(&T, &T) -> bool;
+
 impl<E> OverflowTree<E> {
-    fn insert(&mut self, new: (LocalDot, E), precedes: impl Fn(&(LocalDot, E), &(LocalDot, E)) -> bool) {
+    fn insert(&mut self, new: (LocalDot, E), precedes: Precedes<'_, (LocalDot, E)>) {
         self.slots.insert(new.0, self.entries.add_by((), new, precedes));
     }
 

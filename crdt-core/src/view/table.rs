@@ -7,6 +7,7 @@ use foldhash::fast::RandomState;
 use hashbrown::HashTable;
 use hashbrown::hash_table::{Entry, VacantEntry};
 
+use super::Markers;
 use super::overflow_trees::OverflowTrees;
 
 /// Slots by the hash of their key. The keys are stored elsewhere.
@@ -23,6 +24,8 @@ pub(super) struct Table {
     slots: u32,
     /// The search trees of long chains.
     pub(super) trees: Option<Box<OverflowTrees>>,
+    /// The unreadable entries of the table's owner. They are rare, so a value without a table pays nothing for them.
+    pub(super) markers: Option<Box<Markers>>,
 }
 
 /// A free position in the table.
@@ -38,7 +41,7 @@ impl Table {
         let hasher = before.map_or_else(RandomState::default, |before| before.hasher.clone());
         let cells = HashTable::with_capacity(keys + keys / 8 + 1);
         let end = end.max(u32::try_from(cells.capacity()).unwrap_or(end));
-        Self { cells, hasher, slots: end.next_power_of_two() - 1, trees: None }
+        Self { cells, hasher, slots: end.next_power_of_two() - 1, trees: None, markers: None }
     }
 
     /// Returns whether there is no room for another key, or for a slot below `end`.
@@ -60,7 +63,7 @@ impl Table {
     pub(super) fn heap_bytes(&self) -> usize {
         let trees = self.trees.as_ref();
         let trees = trees.map_or(0, |trees| size_of::<OverflowTrees>() + trees.heap_bytes());
-        self.cells.allocation_size() + trees
+        self.cells.allocation_size() + trees + self.markers.as_deref().map_or(0, Markers::heap_bytes)
     }
 
     pub(super) fn hash<Q: Hash + ?Sized>(&self, key: &Q) -> u64 {

@@ -193,11 +193,14 @@ pub struct At<'a> {
     /// Whether a `Json` above has the rule that removed values stay removed.
     #[cfg_attr(not(feature = "derive"), expect(dead_code, reason = "only `Json` reads it"))]
     pub(crate) hides_fragments: bool,
+    /// Whether the view has recorded the unreadable entry that it was told to mark. If so, it reports no tombstone that
+    /// could hide the entry. A handwritten type leaves this false, unless it forwards `Wire::mark`.
+    pub(crate) is_tracked: bool,
 }
 
 impl<'a> At<'a> {
     pub(crate) fn new(ids: &'a Ids, unknown: &'a mut Unknown, holder: u32) -> Self {
-        Self { ids, unknown, holder, hides_fragments: false }
+        Self { ids, unknown, holder, hides_fragments: false, is_tracked: false }
     }
 
     /// Returns the document's replica ids.
@@ -221,6 +224,13 @@ impl<'a> At<'a> {
         } else {
             self.release(dot);
         }
+    }
+
+    /// Does the same for a view that [tracks](Self::is_tracked) the entry.
+    #[cfg(feature = "codec")]
+    pub(crate) fn mark_tracked(&mut self, dot: LocalDot, is_in: bool) {
+        self.mark(dot, is_in);
+        self.is_tracked = true;
     }
 
     /// Drops an entry of an unknown field.
