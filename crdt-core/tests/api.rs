@@ -8,6 +8,7 @@ mod conventional;
 mod copies;
 mod derive;
 mod editing;
+mod editor_costs;
 mod files;
 mod forks;
 mod golden;

@@ -142,7 +142,8 @@ impl<K: Hash + Eq> GSetEditor<'_, K> {
         self.inner.contains(element)
     }
 
-    /// Returns the number of elements, including the changes of this update. It looks at each element.
+    /// Returns the number of elements, including the changes of this update. After the first change, it can look
+    /// at each element.
     #[must_use]
     pub fn len(&self) -> usize {
         self.inner.len()

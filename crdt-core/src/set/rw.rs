@@ -147,6 +147,9 @@ impl<K: Hash + Eq + Clone + 'static> RwSetEditor<'_, K> {
 
     /// Removes every present element and wins over concurrent insertions of them.
     /// It also removes the elements that this build cannot decode, but a concurrent insertion of those wins.
+    ///
+    /// On a node, an update above `max_update_bytes` fails and removes nothing. For a large removal, find the
+    /// elements in `read`, and remove 1,000 per update.
     pub fn clear(&self) {
         self.retain(|_| false);
         self.inner.remove_unreadable_keys();
@@ -154,6 +157,9 @@ impl<K: Hash + Eq + Clone + 'static> RwSetEditor<'_, K> {
 
     /// Removes the elements for which `keep` returns false, as [`remove`](RwSetEditor::remove) does.
     /// An element that this build cannot decode stays.
+    ///
+    /// On a node, an update above `max_update_bytes` fails and removes nothing. For a large removal, find the
+    /// elements in `read`, and remove 1,000 per update.
     pub fn retain(&self, mut keep: impl FnMut(&K) -> bool) {
         for element in self.to_vec() {
             if !keep(&element) {
@@ -162,7 +168,8 @@ impl<K: Hash + Eq + Clone + 'static> RwSetEditor<'_, K> {
         }
     }
 
-    /// Returns the number of elements, including the changes of this update. It looks at each element.
+    /// Returns the number of elements, including the changes of this update. After the first change, it can look
+    /// at each element.
     #[must_use]
     pub fn len(&self) -> usize {
         self.inner.len()

@@ -140,6 +140,19 @@ impl<K, V: Default> Node<K, V> {
 }
 
 impl<K, V> Frozen<K, V> {
+    /// Returns the number of keys.
+    pub(crate) fn len(&self) -> usize {
+        usize::from(self.key.get().is_some()) + self.others.get().map_or(0, |others| others.len.get())
+    }
+
+    /// Returns whether `is_it` holds for a key. It tries them in no particular order, and stops at the first match.
+    pub(crate) fn any(&self, is_it: &mut dyn FnMut(&K) -> bool) -> bool {
+        fn below<K, V>(cell: &OnceCell<Box<Node<K, V>>>, is_it: &mut dyn FnMut(&K) -> bool) -> bool {
+            cell.get().is_some_and(|node| is_it(&node.key) || node.children.iter().any(|it| below(it, is_it)))
+        }
+        self.key.get().is_some_and(&mut *is_it) || self.others.get().is_some_and(|it| below(&it.root, is_it))
+    }
+
     /// Calls `each` for every key and value, in the order of insertion.
     pub fn for_each<'a>(&'a self, mut each: impl FnMut(&'a K, &'a V)) {
         if let Some(key) = self.key.get() {

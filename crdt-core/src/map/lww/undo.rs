@@ -17,7 +17,10 @@ impl<K: Hash + Eq, V> LwwMapEditor<'_, K, V> {
         for key in changed.keys() {
             // First supersede the writes that the change added. `room` tells whether others have written the key.
             let base = self.base.map(|base| &base.writes);
+            let had_value = self.contains_key(key);
             let room = changed.clear_key(self.tx, key, base, |write| write.dot);
+            let lost = i32::from(had_value) - i32::from(self.contains_key(key));
+            self.scratch.borrow_mut().lost += lost;
             let base_writes = base.into_iter().flat_map(|base| base.chain_of(key));
             let remaining = base_writes.filter(|(_, write)| !self.tx.is_superseded(write.dot));
             let latest_remaining = remaining.map(|(_, write)| write.stamped.stamp).max();
