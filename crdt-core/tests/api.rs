@@ -21,6 +21,7 @@ mod released;
 mod required;
 mod set_from;
 mod size;
+mod spellings;
 mod support;
 mod text;
 mod timing;

@@ -4,6 +4,7 @@ use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
+use core::mem;
 
 use crate::json::Value;
 use crate::sort;
@@ -11,19 +12,24 @@ use crate::sort;
 /// Fields of structs. Each is the numbers of the fields that lead to it, through all keys and items.
 pub(super) type Fields = BTreeSet<Vec<usize>>;
 
+/// Returns a key or value as its type writes it, for example a UUID in lower case. Returns `None` if it does not fit.
+type Respell<T> = fn(&T) -> Option<T>;
+
 /// The structure of the plain value of a type.
 #[doc(hidden)]
 #[derive(Debug)]
 pub enum Layout {
     /// Any value, or `null` without content.
     Whole,
+    /// The same, of one Rust type.
+    Register(Respell<Value>),
     /// A text, a flag or a counter.
     Scalar,
-    Set,
+    Set(Respell<Value>),
     /// One value, or a list of concurrent ones.
-    Siblings,
-    /// A map or a list.
-    Each(Box<Self>),
+    Siblings(Respell<Value>),
+    /// A map with its keys, or a list.
+    Each(Box<Self>, Respell<String>),
     Tuple(Vec<Self>),
     /// The names in Rust, those in serde, and the fields.
     Struct([Vec<&'static str>; 2], Vec<Self>),
@@ -67,7 +73,7 @@ impl Layout {
                 if let Value::Map(map) = value {
                     map.retain(|_, value| !value.is_skipped());
                 }
-                let each = if let Self::Each(each) = self { each } else { &Self::Whole };
+                let each = if let Self::Each(each, _) = self { each } else { &Self::Whole };
                 for part in parts(value) {
                     each.drop_stray_placeholders(part);
                 }
@@ -80,8 +86,17 @@ impl Layout {
         let below = |at: usize, fields: Fields| fields.into_iter().map(move |path| [&[at], &*path].concat());
         let mut missing = Fields::new();
         match (self, value) {
-            (Self::Set, Value::List(elements)) => sort_distinct(elements),
-            (Self::Siblings, value) => {
+            (Self::Set(respell), Value::List(elements)) => {
+                for element in elements.iter_mut() {
+                    if let Some(usual) = respell(element) {
+                        *element = usual;
+                    }
+                }
+                sort_distinct(elements);
+            }
+            (Self::Register(respell), value) => _ = respell_id(value, *respell),
+            (Self::Siblings(respell), value) => {
+                respell_id(value, *respell);
                 if let Value::List(values) = value {
                     sort_distinct(values);
                     if values.len() <= 1 {
@@ -90,7 +105,15 @@ impl Layout {
                     }
                 }
             }
-            (Self::Each(each), value) => missing.extend(parts(value).flat_map(|part| each.normalize(part))),
+            (Self::Each(each, respell), value) => {
+                if let Value::Map(map) = value {
+                    *map = mem::take(map)
+                        .into_iter()
+                        .map(|(key, part)| (respell(&key).unwrap_or(key), part))
+                        .collect();
+                }
+                missing.extend(parts(value).flat_map(|part| each.normalize(part)));
+            }
             (Self::Tuple(fields), Value::List(values)) => {
                 for (at, (field, value)) in fields.iter().zip(values).enumerate() {
                     missing.extend(below(at, field.normalize(value)));
@@ -123,7 +146,7 @@ impl Layout {
     /// Removes one field, and returns whether it had content.
     fn remove(&self, value: &mut Value, path: &[usize]) -> bool {
         match (self, value, path) {
-            (Self::Each(each), value, _) => {
+            (Self::Each(each, _), value, _) => {
                 parts(value).fold(false, |any, part| each.remove(part, path) | any)
             }
             (Self::Tuple(fields), Value::List(values), [at, rest @ ..]) => {
@@ -142,8 +165,8 @@ impl Layout {
     fn has_content(&self, value: &Value) -> bool {
         match (self, value) {
             (Self::Scalar, _) => ![false.into(), 0.into(), "".into()].contains(value),
-            (Self::Set | Self::Each(_), Value::List(items)) => !items.is_empty(),
-            (Self::Each(_), Value::Map(map)) => !map.is_empty(),
+            (Self::Set(_) | Self::Each(..), Value::List(items)) => !items.is_empty(),
+            (Self::Each(..), Value::Map(map)) => !map.is_empty(),
             (Self::Tuple(fields), Value::List(values)) => {
                 fields.iter().zip(values).any(|(field, value)| field.has_content(value))
             }
@@ -160,6 +183,18 @@ impl Layout {
 pub(super) fn uses_aliases(map: &BTreeMap<String, Value>, names: &[&str], aliases: &[&str]) -> bool {
     let uses = |names: &[&str]| map.keys().all(|key| names.contains(&key.as_str()));
     !uses(names) && uses(aliases)
+}
+
+/// Respells a string, or the field `id` of a record. Other parts stay, because a `HashSet` would change its order.
+fn respell_id(value: &mut Value, respell: Respell<Value>) -> Option<()> {
+    if value.get("id").unwrap_or(value).as_str().is_none() || value.is_skipped() {
+        return None;
+    }
+    match (respell(value)?, value) {
+        (usual, Value::Map(fields)) => _ = fields.insert("id".into(), usual.get("id")?.clone()),
+        (usual, value) => *value = usual,
+    }
+    Some(())
 }
 
 fn parts(value: &mut Value) -> impl Iterator<Item = &mut Value> {
