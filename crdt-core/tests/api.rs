@@ -11,6 +11,7 @@ mod editing;
 mod editor_costs;
 mod files;
 mod forks;
+mod formats;
 mod golden;
 mod json;
 mod layering;
