@@ -25,6 +25,9 @@ pub trait Resolve<V>: 'static {
 /// | `set(v)` and `set(w)` | `R::resolve(&[v, w])`; both stay in [`siblings`](ResolvedRegister::siblings) |
 /// | `set(v)` and `clear()` | `v`: the clearing takes only what it saw |
 ///
+/// It makes a custom CRDT of any value with a `merge` function: fold the siblings in `resolve`, and write by `get`,
+/// change and `set`. Each write sends the whole value. The example `custom_merge` of this repository shows this.
+///
 /// ```
 /// use crdt_core::{Doc, Replica, ReplicaId, Resolve, ResolvedRegister};
 ///

@@ -21,7 +21,8 @@
 //! cannot restore.
 //!
 //! Use this module to write a type by hand, as the example `leaderboard` of this repository does. For structs
-//! of CRDT fields, `#[derive(Crdt)]` writes the code.
+//! of CRDT fields, `#[derive(Crdt)]` writes the code. A value with a `merge` function needs only a
+//! [`ResolvedRegister`](crate::ResolvedRegister).
 
 mod change;
 mod container;
