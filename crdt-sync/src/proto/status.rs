@@ -81,9 +81,9 @@ pub enum Blocker {
         /// The member's name.
         name: String,
     },
-    /// Members may be missing on the list of members. The data is older than the list, or the list has
-    /// [`Config::max_members`](super::Config::max_members) names. In the first case, start all nodes once. Then call
-    /// [`retire_unlisted`](super::Engine::retire_unlisted) on one of them.
+    /// Members may be missing on the list of members. The data is older than the list, or the list is full.
+    /// In the first case, start all nodes once. Then call [`retire_unlisted`](super::Engine::retire_unlisted) on one of them.
+    /// In the second case, raise [`Config::max_members`](super::Config::max_members) on all nodes.
     Unlisted,
     /// A guest that may write was attached to some node. It could bring older writes of removed keys, so these keep
     /// their memory. See [`Config::free_beside_guests`](super::Config::free_beside_guests). Retired members do not

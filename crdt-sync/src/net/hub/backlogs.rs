@@ -159,7 +159,7 @@ impl Hub {
     /// Returns the lag of each peer in named documents, by name.
     pub(in crate::net) fn lags(&self) -> BTreeMap<String, TotalLag> {
         let now = self.started.elapsed();
-        let retired = self.retired().clone();
+        let retired = self.read(Machine::retired);
         let mut absent = self.absent.lock();
         absent.retain(|name, _| !retired.contains(name));
         let mut lags: BTreeMap<_, _> =

@@ -278,9 +278,7 @@ impl Loaded {
             Event::PeerUp { peer, name } => tracing::info!(peer = %name, link = peer.0, "peer up"),
             Event::PeerDown { peer, name } => tracing::info!(peer = %name, link = peer.0, "peer down"),
             Event::Member(member) => {
-                // Named documents have no member list, and learn of a retirement from the hub.
                 if self.is_root() && member.state == MemberState::Retired {
-                    hub.retired().push(member.name.clone());
                     tracing::info!(node = %hub.name, member = member.name, "member retired");
                 }
                 // The dialling tasks read the member list again, because they may have a new member to dial.

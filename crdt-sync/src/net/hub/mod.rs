@@ -108,8 +108,6 @@ pub(super) struct Hub {
     pub(super) few_links: bool,
     access: Option<Rule>,
     pub(super) placed: Placed,
-    /// The names of all retired members.
-    retired: Mutex<Vec<String>>,
     /// Whether a peer has refused this node as retired.
     pub(super) is_called_retired: AtomicBool,
     /// Whether an operator has confirmed that all earlier starts of this node have ended.
@@ -155,7 +153,6 @@ impl Hub {
         let Parts { store_handle, tombstones, keeps_all, access, .. } = parts;
         let root_engine = engine.read();
         let config = Machine::config(&*root_engine).clone();
-        let retired = Machine::retired(&*root_engine);
         drop(root_engine);
         let root = Arc::new(Loaded::new("", false, engine));
         root.blocks_in_place.store(net.block_in_place, Ordering::Relaxed);
@@ -192,7 +189,6 @@ impl Hub {
             few_links,
             access,
             placed: Placed::default(),
-            retired: Mutex::new(retired),
             is_called_retired: AtomicBool::new(false),
             reclaims_rights: AtomicBool::new(false),
             had_checked_guests: AtomicBool::new(false),
@@ -241,11 +237,6 @@ impl Hub {
 
     pub(super) fn links(&self) -> MutexGuard<'_, Links> {
         self.links.lock()
-    }
-
-    /// Returns the names of all retired members. Named documents learn of them from here.
-    pub(super) fn retired(&self) -> MutexGuard<'_, Vec<String>> {
-        self.retired.lock()
     }
 
     /// Returns whether this host has a link to each of these members.

@@ -24,6 +24,7 @@ use crate::proto::duties::effects::{HostEffects, Outcome};
 use crate::proto::duties::links::TICK;
 use crate::proto::keepers::completeness::HISTORY;
 use crate::proto::machine::Machine;
+use crate::proto::membership::name_set::NameSet;
 use crate::proto::multidoc::backlog::Backlog;
 use crate::proto::multidoc::eviction::named_config;
 use crate::proto::multidoc::mux::{CloseReason, Terms};
@@ -79,8 +80,8 @@ impl HostEffects for Driver {
         self.documents.loading.clone().lock_owned().await
     }
 
-    fn retired(&self) -> Vec<String> {
-        self.0.retired().clone()
+    fn retired(&self) -> Arc<NameSet> {
+        self.0.read(Machine::retired)
     }
 
     fn may_see(&self, peer: &str, name: &str) -> bool {

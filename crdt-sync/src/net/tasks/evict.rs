@@ -39,7 +39,7 @@ pub(in crate::net) async fn sweep(hub: Arc<Hub>) {
             sleep(SWEEP).await;
         }
         let view = hub.view();
-        let members = Some((view.basis(), hub.retired().len()));
+        let members = Some((view.basis(), hub.0.read(|engine| engine.retired().len())));
         if hub.is_full() {
             for document in victims(&hub).iter().filter_map(|key| hub.documents.find(key)) {
                 document.alarm.ring();

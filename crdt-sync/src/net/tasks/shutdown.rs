@@ -113,7 +113,7 @@ async fn depart(hub: &Hub) {
 async fn name_silent(hub: &Arc<Hub>) {
     let mut limit = MIN_SHUTDOWN_TIME;
     hub.each_link(|link| limit = limit.max(MIN_SHUTDOWN_TIME + link.activity.allowance().min(PROBE)));
-    let mut members = hub.read(Machine::others);
+    let mut members = hub.read(Machine::present);
     let silent = Driver(hub.clone()).silent_peers(limit).await;
     members.retain(|name| silent.contains(name) || !hub.links().live.contains_key(name));
     if !members.is_empty() {

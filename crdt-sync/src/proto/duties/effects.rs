@@ -6,6 +6,7 @@ use std::time::Duration;
 use crate::proto::digest::Key;
 use crate::proto::keepers::context::HostContext;
 use crate::proto::machine::Machine;
+use crate::proto::membership::name_set::NameSet;
 use crate::proto::multidoc::backlog::Backlog;
 use crate::proto::multidoc::mux::CloseReason;
 use crate::proto::multidoc::policy::LinkContext;
@@ -37,7 +38,7 @@ pub(crate) trait HostEffects: HostContext {
     fn report(&mut self, outcome: Outcome<'_, Self::Error>);
     /// Takes the lock for loading. No other task loads or creates a document, or changes a tombstone, meanwhile.
     async fn lock(&self) -> Self::Lock;
-    fn retired(&self) -> Vec<String>;
+    fn retired(&self) -> Arc<NameSet>;
     /// Returns whether the placement and the access rule let a peer read a document.
     fn may_see(&self, peer: &str, name: &str) -> bool;
     fn may_delete(&self, peer: &str, name: Option<&str>) -> bool;

@@ -27,7 +27,8 @@ pub(crate) fn sweep<H: HostEffects>(
 ) -> (Usage, Option<u64>) {
     let name = document.as_ref();
     let retired = host.retired();
-    if host.read(document, |engine| engine.lacks_retired(&retired)) {
+    let retired = host.read(document, |engine| engine.unretired_among(&retired));
+    if !retired.is_empty() {
         host.drive(document, |engine, now| engine.retire_all(&retired, now));
     }
     host.track(document);

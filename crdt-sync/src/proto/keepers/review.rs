@@ -207,7 +207,7 @@ fn resolve(
     let awaited_peers: &[String] = if ours.must_join || is_outside { &view.unreached } else { &[] };
     let silent = Silent::check(awaited_hosts.chain(awaited_peers)).err();
     // A departed node has no data, and a fleet has many of them.
-    let is_spared = |name: &String| !view.keeps_all && view.departed.binary_search(name).is_ok();
+    let is_spared = |name: &String| !view.keeps_all && view.departed.contains(name);
     let has_heard_all =
         !view.members.iter().any(|(name, member)| is_missed(name, member) && !is_spared(name));
     let knows_peers = !is_outside && !ours.bootstrap.is_discovering(links);

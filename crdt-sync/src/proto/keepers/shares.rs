@@ -7,8 +7,9 @@
 //! It has then seen all such shares, and the others list it.
 
 use super::context::HostContext;
-use super::view::{ClusterView, Linked, Member, hash};
+use super::view::{ClusterView, Linked, Member};
 use crate::proto::machine::{Donor, Machine};
+use crate::proto::membership::name_set::hash;
 use crate::proto::tombstones::MemberFlags;
 
 /// Ends or grants the admission, and notes the members that divide deliveries.
@@ -25,9 +26,12 @@ pub(super) fn review(host: &mut impl HostContext, view: &ClusterView, donors: &[
             }
         }
         // A peer names its members before the comparison. Its roster can take longer.
-        let knows_all = record
-            .member_names()
-            .all(|name| *name == view.own || view.members.contains_key(name) || former.contains(name));
+        let knows_all = record.member_names().all(|name| {
+            *name == view.own
+                || view.members.contains_key(name)
+                || view.departed.contains(name)
+                || former.contains(name)
+        });
         (record.admitted(), knows_all)
     });
     let has_delivered = |(name, member): (&String, &Member)| {
@@ -79,8 +83,10 @@ fn has_delivered_in_epoch(link: &Linked, retired: u32) -> bool {
 
 /// Returns a hash of the present epoch, and one of the retired hosts.
 fn epoch(host: &mut impl HostContext, view: &ClusterView) -> (u64, u32) {
-    let mut retired = host.root(Machine::retired);
-    host.record(|record| retired.retain(|name| !record.flags(name).is_device()));
-    let retired = retired.iter().map(|name| hash(name) as u32).fold(0, u32::wrapping_add);
+    let retired = host.root(Machine::retired);
+    let retired = host.record(|record| {
+        let devices = record.devices().filter(|name| retired.contains(*name));
+        devices.map(|name| hash(name)).fold(retired.sum(), u64::wrapping_sub) as u32
+    });
     (hash(&format!("{retired} {} {}", view.own, view.placement)), retired)
 }

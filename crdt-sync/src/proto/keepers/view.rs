@@ -15,16 +15,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::hash::Hasher;
 use std::sync::Arc;
-
-use siphasher::sip::SipHasher24;
 
 use super::bootstrap::{AWAY_AFTER, Comparison, Stage};
 use super::context::{Dialling, HostContext, LinkParts};
 use crate::proto::machine::Machine;
 use crate::proto::machine::escrow::handover::Needs;
 use crate::proto::membership::list::MemberState;
+use crate::proto::membership::name_set::{NameSet, hash};
 use crate::proto::multidoc::mux::notes::{Standing, Trust};
 use crate::proto::peer_id::PeerId;
 use crate::proto::placement::{Placement, Progress};
@@ -32,6 +30,8 @@ use crate::proto::tombstones::MemberFlags;
 
 /// The largest number of names in the text of [`Silent`].
 const SHOWN: usize = 8;
+/// A device lists at most this many departed members. They have no data, and a fleet leaves thousands of them.
+const LISTED_DEPARTED: usize = 128;
 
 /// The members whose answer is missing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -52,8 +52,8 @@ pub(crate) struct ClusterView {
     pub(crate) members: BTreeMap<String, Member>,
     /// The configured peers that count as members.
     pub(crate) unreached: Vec<String>,
-    /// The members without a store that have stopped in order, sorted. Agreements need no answer from them.
-    pub(crate) departed: Vec<String>,
+    /// The members without a store that have stopped in order. Agreements need no answer from them.
+    pub(crate) departed: Arc<NameSet>,
     pub(super) dialling: Dialling,
     /// A hash of the names on the roster.
     pub(super) roster: u64,
@@ -99,22 +99,31 @@ pub(crate) struct Linked {
 impl ClusterView {
     pub(crate) fn of(host: &mut impl HostContext) -> Self {
         let mut dialling = host.dialling();
-        let names = host.root(Machine::others);
+        let (mut names, departed) = host.root(|engine| (engine.present(), engine.departed()));
         if !dialling.unlinked.is_empty() {
             // A link can end before the roster has the peer.
             let retired = host.root(Machine::retired);
-            let unlisted =
-                dialling.unlinked.drain(..).filter(|name| !names.contains(name) && !retired.contains(name));
+            let unlisted = dialling
+                .unlinked
+                .drain(..)
+                .filter(|name| !names.contains(name) && !departed.contains(name) && !retired.contains(name));
             dialling.unreached.extend(unlisted);
         }
-        let departed = host.root(Machine::departed);
         let (mut view, doubts_peers) = host.completeness(|ours| {
+            let roster = names
+                .iter()
+                .chain([&ours.name])
+                .map(|name| hash(name))
+                .fold(departed.sum(), u64::wrapping_add);
+            names.extend(
+                departed.iter().take(if ours.keeps_all { usize::MAX } else { LISTED_DEPARTED }).cloned(),
+            );
             let view = Self {
                 own: ours.name.clone(),
                 keeps_all: ours.keeps_all,
                 few_links: ours.few_links,
                 placement: ours.placement().clone(),
-                roster: names.iter().chain([&ours.name]).map(|name| hash(name)).fold(0, u64::wrapping_add),
+                roster,
                 members: names.into_iter().map(|name| (name, Member::default())).collect(),
                 unreached: Vec::new(),
                 departed,
@@ -177,7 +186,7 @@ impl ClusterView {
         }
         (
             members,
-            self.departed.clone(),
+            self.departed.sum(),
             self.cleared(),
             self.unreached.clone(),
             self.is_in_doubt,
@@ -225,7 +234,7 @@ impl ClusterView {
             .keepers(host, name, (!with_devices).then_some(&[]))
             .filter(|(_, member)| member.link.is_none() || !member.is_device())
             .map(|(other, _)| other)
-            .filter(|other| self.departed.binary_search(other).is_err())
+            .filter(|other| !self.departed.contains(*other))
             .chain(&self.unreached)
             .cloned()
             .collect();
@@ -454,9 +463,3 @@ impl fmt::Display for Silent {
 }
 
 impl std::error::Error for Silent {}
-
-pub(super) fn hash(name: &str) -> u64 {
-    let mut hasher = SipHasher24::new();
-    hasher.write(name.as_bytes());
-    hasher.finish()
-}

@@ -62,7 +62,7 @@ impl Machine {
         }
         self.observe_members(now);
         let Some(name) = self.peers.get(&peer).map(|peer| &peer.name) else { return };
-        let has_departed = self.roster.departed().any(|departed| departed == name);
+        let has_departed = self.roster.departed().contains(name);
         self.members.stopped(peer, has_departed, now.mono, &self.config);
         self.tell_members();
     }

@@ -1,6 +1,7 @@
 //! The roster of members, and retirement.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use super::{Content, Machine};
 use crate::proto::error::{PeerError, RecoverError, RetireError};
@@ -8,6 +9,7 @@ use crate::proto::event::Event;
 use crate::proto::frame::{Frame, KEEPS_ROSTER, READ_ONLY};
 use crate::proto::membership::absences::{Contact, Observation};
 use crate::proto::membership::list::{Member, MemberState};
+use crate::proto::membership::name_set::NameSet;
 use crate::proto::membership::roster::Roster;
 use crate::proto::membership::roster::lags::StoredLag;
 use crate::proto::membership::stability::{Keepers, PAUSE};
@@ -18,6 +20,8 @@ use crate::proto::time::Now;
 
 /// The largest number of blockers in a status.
 const MAX_BLOCKERS: usize = 16;
+/// A new node learns of all earlier retirements at once. Above this number, their events would flood its queue and its log.
+const MANY_RETIRED: usize = 256;
 
 impl Machine {
     pub(crate) fn retire(&mut self, name: &str, now: Now) -> Result<(), RetireError> {
@@ -119,11 +123,10 @@ impl Machine {
         self.check_shape()
     }
 
-    /// Returns whether one of these members is retired, but not on the roster of this document.
-    pub(crate) fn lacks_retired(&self, retired: &[String]) -> bool {
+    /// Returns those of these retired members that the roster of this document still counts.
+    pub(crate) fn unretired_among(&self, retired: &NameSet) -> Vec<String> {
         // A host that cannot read the document cannot take over rights either, and leaves this to others.
-        self.content == Content::Readable
-            && retired.iter().any(|name| self.roster.has(name) && !self.roster.is_retired(name))
+        if self.content == Content::Readable { self.roster.members_among(retired) } else { Vec::new() }
     }
 
     /// Retires those of these members that are on the roster.
@@ -154,10 +157,15 @@ impl Machine {
 
     /// Returns the other members on the roster that are not retired, sorted. It includes the departed ones.
     pub(crate) fn others(&self) -> Vec<String> {
-        let mut names = self.departed();
-        names.extend(self.roster.others().map(str::to_owned));
-        names.sort_unstable();
+        let mut names = self.present();
+        names.extend(self.departed().iter().cloned());
+        names.sort();
         names
+    }
+
+    /// Returns the same without the departed ones.
+    pub(crate) fn present(&self) -> Vec<String> {
+        self.roster.others().map(str::to_owned).collect()
     }
 
     /// Returns the members that agreements need, and that are missed.
@@ -165,9 +173,9 @@ impl Machine {
         self.roster.others().filter(|name| !self.members.is_here(name)).map(str::to_owned).collect()
     }
 
-    /// Returns the members without a store that have stopped in order, sorted.
-    pub(crate) fn departed(&self) -> Vec<String> {
-        self.roster.departed().cloned().collect()
+    /// Returns the members without a store that have stopped in order.
+    pub(crate) fn departed(&self) -> Arc<NameSet> {
+        self.roster.departed()
     }
 
     /// Tells the members that this node stops, and keeps no data and no rights. Returns whether the linked ones know it.
@@ -181,7 +189,7 @@ impl Machine {
     }
 
     /// Returns all retired members.
-    pub(crate) fn retired(&self) -> Vec<String> {
+    pub(crate) fn retired(&self) -> Arc<NameSet> {
         self.roster.retired()
     }
 
@@ -206,7 +214,7 @@ impl Machine {
             return Ok(());
         }
         self.roster.recall(bytes, &self.config)?;
-        for name in &self.roster.retired() {
+        for name in self.roster.retired().iter() {
             self.members.retire(name);
         }
         for (name, addresses) in self.roster.addresses() {
@@ -264,7 +272,10 @@ impl Machine {
 
     /// Ends the links to newly retired members, and reports them.
     fn refuse_retired(&mut self, now: Now) {
-        for name in self.roster.take_retired() {
+        let names = self.roster.take_retired();
+        let is_history = names.len() > MANY_RETIRED;
+        for name in names {
+            let is_news = !is_history || self.members.has(&name);
             self.members.retire(&name);
             let of_member = self.peers.iter().filter(|(_, peer)| peer.is_member() && peer.name == name);
             let linked: Vec<PeerId> = of_member.map(|(id, _)| *id).collect();
@@ -272,9 +283,11 @@ impl Machine {
                 self.fail(id, now);
                 self.refused.push_back((id, PeerError::Retired { name: name.clone() }));
             }
-            let member =
-                Member { name, addresses: Vec::new(), state: MemberState::Retired, has_stopped: false };
-            self.tell(Event::Member(member));
+            if is_news {
+                let member =
+                    Member { name, addresses: Vec::new(), state: MemberState::Retired, has_stopped: false };
+                self.tell(Event::Member(member));
+            }
             self.check_stability_soon(now);
         }
     }

@@ -14,6 +14,7 @@ pub(super) mod absences;
 pub(crate) mod dial_plan;
 pub(super) mod list;
 mod member;
+pub(crate) mod name_set;
 pub(super) mod rings;
 pub(crate) mod roster;
 pub(super) mod stability;

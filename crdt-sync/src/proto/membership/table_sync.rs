@@ -11,6 +11,10 @@ pub(in crate::proto) struct Comparison {
 }
 
 impl Comparison {
+    pub(in crate::proto) fn has_begun(&self) -> bool {
+        self.last.is_some()
+    }
+
     /// Returns whether to send the whole table: the hashes differ at the first comparison, or twice in the same way.
     pub(in crate::proto) fn needs_all(&mut self, ours: u64, theirs: u64) -> bool {
         let last = self.last.replace((ours, theirs));

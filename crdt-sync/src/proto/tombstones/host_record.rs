@@ -135,6 +135,10 @@ impl HostRecord {
         self.members.get(name).copied().unwrap_or_default()
     }
 
+    pub(crate) fn devices(&self) -> impl Iterator<Item = &String> {
+        self.members.iter().filter(|(_, flags)| flags.is_device()).map(|(name, _)| name)
+    }
+
     /// Returns the entries for the store. The members come last, because a list that is too long loses its end.
     pub(super) fn stored_entries(&self) -> Vec<String> {
         let mut entries = Vec::new();

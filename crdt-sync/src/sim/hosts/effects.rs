@@ -15,6 +15,7 @@ use crate::proto::duties::effects::{HostEffects, Outcome};
 use crate::proto::keepers::completeness::HISTORY;
 use crate::proto::keepers::context::HostContext;
 use crate::proto::machine::Machine;
+use crate::proto::membership::name_set::NameSet;
 use crate::proto::multidoc::backlog::Backlog;
 use crate::proto::multidoc::eviction::{Capacity, admit};
 use crate::proto::multidoc::mux::CloseReason;
@@ -68,8 +69,8 @@ impl<T: Wire> HostEffects for Host<T> {
 
     async fn lock(&self) {}
 
-    fn retired(&self) -> Vec<String> {
-        self.settings.retired.clone()
+    fn retired(&self) -> Arc<NameSet> {
+        Arc::new(self.settings.retired.clone())
     }
 
     fn may_see(&self, peer: &str, name: &str) -> bool {

@@ -25,6 +25,7 @@ use crate::proto::duties::stock::Reclaim;
 use crate::proto::duties::{deletions, idle};
 use crate::proto::keepers::completeness::Completeness;
 use crate::proto::machine::{Machine, ParkedWriter};
+use crate::proto::membership::name_set::NameSet;
 use crate::proto::multidoc::backlog::Backlog;
 use crate::proto::multidoc::eviction::{Reach, SWEEP, Usage, named_config, needs_peers_at_once};
 use crate::proto::multidoc::policy;
@@ -56,7 +57,7 @@ pub(super) struct Settings {
     /// Whether the host has got another disk, and so knows that it has a cluster.
     pub(super) is_replaced: bool,
     /// The names of retired hosts.
-    pub(super) retired: Vec<String>,
+    pub(super) retired: NameSet,
     /// The number of documents that fit into memory.
     pub(super) memory: usize,
     /// The hosts that may only read.
@@ -176,7 +177,7 @@ impl Settings {
             store_log_bytes: config.store_log_bytes,
             ahead_ms: 0,
             is_replaced: false,
-            retired: Vec::new(),
+            retired: NameSet::default(),
             memory: usize::MAX,
             readers: Vec::new(),
         }
@@ -266,7 +267,7 @@ impl<T: Wire> Host<T> {
         let name = name_of_host(other);
         // The roster lacks the name if the two hosts have never met.
         let _ = self.input_root(|root, now| root.retire(&name, now));
-        self.settings.retired.push(name);
+        self.settings.retired.insert(&name);
         self.duties.has_news = true;
     }
 

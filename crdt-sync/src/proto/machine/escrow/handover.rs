@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use crdt_core::clock::CausalContext;
 
 use crate::proto::machine::Machine;
+use crate::proto::membership::name_set::NameSet;
 use crate::proto::peer_id::PeerId;
 use crate::proto::time::Now;
 use crate::proto::token::Token;
@@ -86,10 +87,10 @@ impl Machine {
     }
 
     /// Returns the facts from which the host decides whom the agreements of this document need.
-    pub(crate) fn needs(&self, departed: &[String]) -> Needs {
+    pub(crate) fn needs(&self, departed: &NameSet) -> Needs {
         let excused = self.roster.excused.clone();
         let restored = self.roster.restored().cloned().collect();
-        let departed = departed.iter().filter(|name| self.roster.has(name)).cloned().collect();
+        let departed = self.roster.members_among(departed);
         Needs { keepers: self.needs_keepers(), excused, restored, departed }
     }
 

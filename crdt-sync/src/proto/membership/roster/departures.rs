@@ -24,12 +24,6 @@ impl Roster {
     pub(in crate::proto) fn has_returned(&self, name: &str) -> bool {
         self.rows.get(name).is_some_and(|row| row.version >= 2 * DEPARTED)
     }
-
-    /// Returns the other members that have departed, and are not retired.
-    pub(in crate::proto) fn departed(&self) -> impl Iterator<Item = &String> {
-        let rows = self.rows.iter().filter(|(_, row)| row.has_departed() && row.retired_rights.is_none());
-        rows.map(|(name, _)| name).filter(|name| **name != self.own)
-    }
 }
 
 impl Row {

@@ -5,6 +5,7 @@
 //! rosters merge into one with the content of both, in any order. The store keeps the roster.
 
 mod addresses;
+mod archive;
 pub(in crate::proto) mod clones;
 mod departures;
 pub(crate) mod lags;
@@ -20,6 +21,7 @@ use crdt_core::clock::CausalContext;
 use siphasher::sip::SipHasher24;
 
 use self::addresses::Addresses;
+use self::archive::{Archive, ArchiveSync};
 use self::departures::DEPARTED;
 use self::lags::StoredLag;
 use self::sets::{read_ids, read_names, write_ids, write_names};
@@ -34,6 +36,8 @@ use crate::proto::wire::{Reader, Writer};
 
 /// The largest number of replica ids in one set of a line. A store lists fewer starts.
 const MAX_IDS: usize = 256;
+/// The roster has room for this many names besides `max_members`, because former members stay on it.
+const FORMER_MEMBERS: usize = 250_000;
 /// Greater turns are ignored. A member could not correct a line with the greatest possible turn.
 const MAX_VERSION: u64 = 1 << 48;
 /// The version of a line rises by this much when its ids move to another name. So no older line brings them back.
@@ -53,6 +57,10 @@ const IS_COMPLETE: u8 = 4;
 const HASH: u8 = 8;
 /// Guests may have written, see [`connected_guest`](crate::proto::Engine::connected_guest).
 const HAS_GUESTS: u8 = 16;
+/// The sender pulls the lines of former members. Version 0.1.6 and earlier ones ignore this flag.
+const PULLS_ARCHIVE: u8 = 32;
+/// A part about these lines ends the frame.
+const ARCHIVE_PART: u8 = 64;
 
 /// One member.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -90,6 +98,7 @@ struct Link {
     sent: Option<u64>,
     /// Whether the last hash of the peer is that of this node.
     agrees: bool,
+    archive: ArchiveSync,
 }
 
 /// The roster of one node.
@@ -98,6 +107,8 @@ pub(in crate::proto) struct Roster {
     /// The name of this node. A node without a name keeps no roster.
     own: String,
     rows: BTreeMap<String, Row>,
+    /// Set from the first former member on.
+    archive: Option<Box<Archive>>,
     /// Facts about the whole cluster: [`IS_OLD`], [`IS_COMPLETE`] and [`HAS_GUESTS`]. They stay forever.
     facts: u8,
     /// Other names under which this node's store ran, until a peer has accepted them.
@@ -153,9 +164,10 @@ impl Roster {
 
     /// Returns the same members, each with the ids under which it has rights.
     pub(in crate::proto) fn ids_of_others(&self) -> impl Iterator<Item = (&str, &BTreeSet<ReplicaId>)> {
-        let here = self.rows.iter().filter(|(name, row)| **name != self.own && row.retired_rights.is_none());
+        let here =
+            self.active().iter().filter(|(name, row)| **name != self.own && row.retired_rights.is_none());
         let here = here.filter(|(name, _)| *name != RESTORED && !self.excused.contains(name));
-        here.filter(|(_, row)| !row.has_departed()).map(|(name, row)| (name.as_str(), &row.ids))
+        here.map(|(name, row)| (name.as_str(), &row.ids))
     }
 
     /// Returns the names that may belong to the cluster of a backup, and not to this one.
@@ -164,9 +176,21 @@ impl Roster {
         names.filter(|name| **name != self.own && *name != RESTORED)
     }
 
-    /// Returns the number of names, with the retired ones.
+    /// Returns the number of names that count towards `max_members`.
     pub(in crate::proto) fn names(&self) -> usize {
-        self.rows.len()
+        self.active().len().max(self.rows.len().saturating_sub(FORMER_MEMBERS))
+    }
+
+    /// Returns those of these names that are members here, and have neither departed nor been retired.
+    pub(in crate::proto) fn members_among(&self, names: &BTreeSet<String>) -> Vec<String> {
+        let rows =
+            self.active().iter().filter(|(name, row)| names.contains(*name) && row.retired_rights.is_none());
+        rows.map(|(name, _)| name.clone()).collect()
+    }
+
+    /// A full roster ignores further names. It never shrinks, so no stability round can miss such a member.
+    fn is_full(&self, config: &Config) -> bool {
+        self.rows.len() >= config.max_members.saturating_add(FORMER_MEMBERS)
     }
 
     pub(in crate::proto) fn has(&self, name: &str) -> bool {
@@ -177,14 +201,9 @@ impl Roster {
         self.rows.get(name).is_some_and(|row| row.retired_rights.is_some())
     }
 
-    /// Returns the retired members.
-    pub(in crate::proto) fn retired(&self) -> Vec<String> {
-        self.rows.keys().filter(|name| self.is_retired(name)).cloned().collect()
-    }
-
     /// Returns whether there may be members that are not on the roster.
     pub(in crate::proto) fn is_open(&self, config: &Config) -> bool {
-        self.facts & (IS_OLD | IS_COMPLETE) == IS_OLD || self.rows.len() >= config.max_members
+        self.facts & (IS_OLD | IS_COMPLETE) == IS_OLD || self.is_full(config)
     }
 
     /// Returns whether this node runs from the store of a retired member.
@@ -292,7 +311,7 @@ impl Roster {
     /// Returns the retired members whose rights this node has to take over, with all their ids.
     pub(in crate::proto) fn retirements(&self) -> Vec<(String, Vec<ReplicaId>)> {
         let mut retirements = Vec::new();
-        for (name, row) in &self.rows {
+        for (name, row) in self.active() {
             if let Some(retired_rights) =
                 row.retired_rights.as_ref().filter(|retired_rights| !retired_rights.is_settled)
                 && self.heir(retired_rights) == Some(&self.own)
@@ -346,7 +365,7 @@ impl Roster {
     /// Merges a line into the roster.
     fn join(&mut self, name: &str, mut row: Row, mut from: Option<PeerId>, config: &Config) {
         let old = self.rows.get(name);
-        if old.is_none() && self.rows.len() >= config.max_members {
+        if old.is_none() && self.is_full(config) {
             return;
         }
         if let Some(old) = old {
@@ -389,12 +408,14 @@ impl Roster {
         if row.retired_rights.is_some() && !self.is_retired(name) {
             self.retired.push(name.to_owned());
         }
-        let before = self.rows.get(name).map_or(0, |old| old.hash(name));
-        self.sum = self.sum.wrapping_sub(before).wrapping_add(row.hash(name));
-        self.rows.insert(name.to_owned(), row);
+        let source = from.and_then(|peer| self.links.get(&peer));
+        let is_pulled = row.is_archived() && source.is_some_and(|link| link.archive.is_pulling());
+        self.put(name, row);
         self.changed();
-        for (_, link) in self.links.iter_mut().filter(|(peer, _)| Some(**peer) != from) {
-            link.rows.insert(name.to_owned());
+        for (peer, link) in self.links.iter_mut() {
+            if Some(*peer) != from && (!is_pulled || link.archive.is_legacy) {
+                link.rows.insert(name.to_owned());
+            }
         }
     }
 
@@ -421,11 +442,13 @@ impl Roster {
 ///
 /// ```text
 /// flags     1 asks for the hash, 2 a store is older than its roster, 4 nobody is missing, 8 a hash follows,
-///           16 guests may have written
+///           16 guests may have written, 32 the sender pulls archives, 64 a part about the archive follows
 /// hash      8 bytes, if there is one
 /// former    count, other names under which the sender's store ran
 /// lines     as in the module `lines`, each with: name, turn, ids, mark (0 here, 1 retired, 3 retired and
 ///           settled), and for a retired member its heir and the ids of its bridges
+/// archive   whether the response to a pull ends here; whether a summary follows, its count and its sum (8 bytes);
+///           count and sums (8 bytes each) of the buckets of a pull
 /// ```
 /// Ids are a count and 16 bytes each. Later versions may add bytes at the end of a line.
 impl Roster {
@@ -455,7 +478,9 @@ impl Roster {
     }
 
     pub(in crate::proto) fn disconnected(&mut self, peer: PeerId) {
+        self.end_pull(peer);
         self.links.remove(&peer);
+        self.plan_pull();
     }
 
     /// Returns whether this peer keeps a roster.
@@ -509,12 +534,17 @@ impl Roster {
         let asks = is_last && std::mem::take(&mut link.asks);
         link.greets &= !is_last;
         let mut body = Writer::default();
-        body.u8(self.facts | if asks { ASKS } else { 0 } | if greets { HASH } else { 0 });
+        let has_part = is_last && link.archive.waits();
+        let archive = PULLS_ARCHIVE | if has_part { ARCHIVE_PART } else { 0 };
+        body.u8(self.facts | archive | if asks { ASKS } else { 0 } | if greets { HASH } else { 0 });
         if greets {
             body.raw(&hash.to_le_bytes());
         }
         write_names(self.former.iter(), &mut body);
         rows.write(&mut body);
+        if has_part {
+            self.write_archive_part(peer, &mut body);
+        }
         Some(body.finish())
     }
 
@@ -536,12 +566,18 @@ impl Roster {
         }
         let before = self.hash();
         self.learn(flags);
+        if let Some(link) = self.links.get_mut(&peer) {
+            link.archive.is_legacy = flags & PULLS_ARCHIVE == 0;
+        }
         rows::read(&mut from, |row| {
             if let Some((name, row)) = Row::decode(&mut Reader::new(row))? {
                 self.join(&name, row, Some(peer), config);
             }
             Ok(())
         })?;
+        if flags & ARCHIVE_PART != 0 {
+            self.read_archive_part(peer, &mut from)?;
+        }
         from.finish()?;
         if let Some(hash) = hash {
             self.compare(peer, hash, flags & ASKS != 0);
@@ -557,13 +593,13 @@ impl Roster {
         link.agrees = theirs == own;
         let needs_all = link.comparison.needs_all(own, theirs);
         if !link.agrees && (asks || link.sent != Some(own)) {
-            if needs_all {
-                link.rows = self.rows.keys().cloned().collect();
-            }
             link.greets = true;
             link.sent = Some(own);
+            if needs_all {
+                self.send_all(peer);
+            }
         }
-        if link.agrees && !self.former.is_empty() {
+        if theirs == own && !self.former.is_empty() {
             self.former.clear();
             self.is_unsaved = true;
         }
@@ -572,7 +608,7 @@ impl Roster {
 
 impl Link {
     fn waits(&self) -> bool {
-        self.greets || self.asks || !self.rows.is_empty()
+        self.greets || self.asks || !self.rows.is_empty() || self.archive.waits()
     }
 }
 

@@ -16,6 +16,9 @@ impl Roster {
         for name in self.former.iter().filter(|name| **name != self.own) {
             if self.rows.get(name) == Some(&Row::default()) {
                 self.rows.remove(name);
+                if let Some(archive) = &mut self.archive {
+                    archive.active.remove(name);
+                }
                 self.sum = self.sum.wrapping_sub(Row::default().hash(name));
                 self.is_unsaved = true;
             }

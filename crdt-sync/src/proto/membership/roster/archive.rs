@@ -1,0 +1,245 @@
+//! The lines of former members, which have departed or are retired. They stay on the roster, but regular work skips them.
+//!
+//! If two rosters differ, each side sends its lines. In place of a large archive, it sends only a [`Summary`]. The side with the
+//! smaller archive then *pulls*: it sends a checksum for each bucket of lines, and gets the buckets that differ. A node pulls
+//! from one peer at a time, so a new node receives the archive once, and not on each link.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::{Roster, Row};
+use crate::proto::error::FrameError;
+use crate::proto::membership::name_set::NameSet;
+use crate::proto::peer_id::PeerId;
+use crate::proto::wire::{Reader, Writer};
+
+/// Up to this many lines cost less than the round trip of a pull.
+const SMALL_ARCHIVE: u64 = 128;
+const MAX_BUCKETS: usize = 1_024;
+
+/// An index of the lines of a roster. Most rosters of named documents never need one.
+#[derive(Debug, Default)]
+pub(super) struct Archive {
+    /// Copies of the lines that are not archived.
+    pub(super) active: BTreeMap<String, Row>,
+    summary: Summary,
+    /// The other members that have departed, and are not retired.
+    departed: Arc<NameSet>,
+    retired: Arc<NameSet>,
+}
+
+/// The number of archived lines, and the sum of their hashes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct Summary {
+    count: u64,
+    sum: u64,
+}
+
+/// The exchange of archives with one peer.
+#[derive(Debug, Default)]
+pub(super) struct ArchiveSync {
+    /// Whether a frame has shown that the peer runs 0.1.6 or earlier, and so needs each line.
+    pub(super) is_legacy: bool,
+    owes_summary: bool,
+    /// Whether the queued lines end the response to a pull.
+    owes_end: bool,
+    /// The last summary of the peer, until a pull has used it.
+    theirs: Option<Summary>,
+    pull: Pull,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Pull {
+    #[default]
+    Idle,
+    Due,
+    /// The archive had this sum at the request.
+    Open(u64),
+}
+
+impl ArchiveSync {
+    pub(super) fn waits(&self) -> bool {
+        self.owes_summary || self.owes_end || self.pull == Pull::Due
+    }
+
+    pub(super) fn is_pulling(&self) -> bool {
+        self.pull != Pull::Idle
+    }
+}
+
+impl Row {
+    /// The successor of a retired member still needs its line until the rights have moved.
+    pub(super) fn is_archived(&self) -> bool {
+        self.retired_rights.as_ref().map_or(self.has_departed(), |rights| rights.is_settled)
+    }
+}
+
+impl Roster {
+    /// Returns the lines that are not archived.
+    pub(super) fn active(&self) -> &BTreeMap<String, Row> {
+        self.archive.as_ref().map_or(&self.rows, |archive| &archive.active)
+    }
+
+    /// Returns the other members that have departed, and are not retired.
+    pub(in crate::proto) fn departed(&self) -> Arc<NameSet> {
+        self.archive.as_ref().map(|archive| archive.departed.clone()).unwrap_or_default()
+    }
+
+    pub(in crate::proto) fn retired(&self) -> Arc<NameSet> {
+        self.archive.as_ref().map(|archive| archive.retired.clone()).unwrap_or_default()
+    }
+
+    /// Replaces a line, and updates the hash and the index.
+    pub(super) fn put(&mut self, name: &str, row: Row) {
+        let old = self.rows.get(name);
+        let old_hash = old.map_or(0, |old| old.hash(name));
+        let hash = row.hash(name);
+        self.sum = self.sum.wrapping_sub(old_hash).wrapping_add(hash);
+        let is_retired = row.retired_rights.is_some();
+        if self.archive.is_none() && (is_retired || row.has_departed()) {
+            self.archive = Some(Box::new(Archive { active: self.rows.clone(), ..Archive::default() }));
+        }
+        if let Some(Archive { active, summary, departed, retired }) = self.archive.as_deref_mut() {
+            if old.is_some_and(Row::is_archived) {
+                *summary = Summary { count: summary.count - 1, sum: summary.sum.wrapping_sub(old_hash) };
+            }
+            if row.is_archived() {
+                *summary = Summary { count: summary.count + 1, sum: summary.sum.wrapping_add(hash) };
+                active.remove(name);
+            } else {
+                active.insert(name.to_owned(), row.clone());
+            }
+            set_contains(departed, name, row.has_departed() && !is_retired && name != self.own);
+            set_contains(retired, name, is_retired);
+        }
+        self.rows.insert(name.to_owned(), row);
+        debug_assert_eq!(self.active().len() + self.summary().count as usize, self.rows.len());
+    }
+
+    /// Queues all that a peer with another roster may lack.
+    pub(super) fn send_all(&mut self, peer: PeerId) {
+        let Some(link) = self.links.get(&peer) else { return };
+        let is_whole = link.archive.is_legacy || self.summary().count <= SMALL_ARCHIVE;
+        let names: Vec<String> = if is_whole { &self.rows } else { self.active() }.keys().cloned().collect();
+        let Some(link) = self.links.get_mut(&peer) else { return };
+        link.rows.extend(names);
+        link.archive.owes_summary |= !is_whole;
+    }
+
+    /// Writes the part of a frame that follows its last lines.
+    pub(super) fn write_archive_part(&mut self, peer: PeerId, to: &mut Writer) {
+        let summary = self.summary();
+        let is_due = self.links.get(&peer).is_some_and(|link| link.archive.pull == Pull::Due);
+        // The square root balances the size of the request against that of one differing bucket.
+        let buckets = if is_due {
+            self.buckets((summary.count as usize).isqrt().clamp(1, MAX_BUCKETS))
+        } else {
+            Vec::new()
+        };
+        let Some(link) = self.links.get_mut(&peer).map(|link| &mut link.archive) else { return };
+        if is_due {
+            link.pull = Pull::Open(summary.sum);
+        }
+        to.flag(std::mem::take(&mut link.owes_end));
+        to.flag(link.owes_summary);
+        if std::mem::take(&mut link.owes_summary) {
+            to.number(summary.count);
+            to.raw(&summary.sum.to_le_bytes());
+        }
+        to.count(buckets.len());
+        for sum in buckets {
+            to.raw(&sum.to_le_bytes());
+        }
+    }
+
+    pub(super) fn read_archive_part(
+        &mut self,
+        peer: PeerId,
+        from: &mut Reader<'_>,
+    ) -> Result<(), FrameError> {
+        if from.flag()? {
+            self.end_pull(peer);
+        }
+        if from.flag()? {
+            let summary = Summary { count: from.number()?, sum: u64::from_le_bytes(from.array()?) };
+            if let Some(link) = self.links.get_mut(&peer) {
+                link.archive.theirs = Some(summary);
+            }
+        }
+        let count = from.number()?;
+        if count > MAX_BUCKETS as u64 {
+            return Err(FrameError::Value);
+        }
+        let theirs =
+            (0..count).map(|_| from.array().map(u64::from_le_bytes)).collect::<Result<Vec<_>, _>>()?;
+        if !theirs.is_empty() {
+            self.serve_pull(peer, &theirs);
+        }
+        self.plan_pull();
+        Ok(())
+    }
+
+    /// Ends the pull on this link. Pulled lines are not forwarded, so the peers get a new summary.
+    pub(super) fn end_pull(&mut self, peer: PeerId) {
+        let pull = self.links.get_mut(&peer).map(|link| std::mem::take(&mut link.archive.pull));
+        if matches!(pull, Some(Pull::Open(sum)) if sum != self.summary().sum) {
+            // A peer that has sent no hash yet may be an old one. Its first comparison is still to come.
+            for link in self.links.values_mut().filter(|link| link.comparison.has_begun()) {
+                link.archive.owes_summary = !link.archive.is_legacy;
+                link.asks = true;
+            }
+        }
+    }
+
+    pub(super) fn plan_pull(&mut self) {
+        let own = self.summary();
+        let has_more = |theirs: Summary| theirs != own && theirs.count >= own.count;
+        let source = self.links.iter().find(|(_, link)| link.archive.theirs.is_some_and(has_more));
+        if let Some((&peer, _)) = source
+            && !self.links.values().any(|link| link.archive.is_pulling())
+            && let Some(link) = self.links.get_mut(&peer)
+        {
+            link.archive.theirs = None;
+            link.archive.pull = Pull::Due;
+        }
+    }
+
+    fn serve_pull(&mut self, peer: PeerId, theirs: &[u64]) {
+        let ours = self.buckets(theirs.len());
+        let differing = self.hashed(theirs.len()).filter(|(_, bucket, _)| ours[*bucket] != theirs[*bucket]);
+        let mut names = differing.map(|(name, _, _)| name.clone()).collect();
+        if let Some(link) = self.links.get_mut(&peer) {
+            link.rows.append(&mut names);
+            link.archive.owes_end = true;
+        }
+    }
+
+    fn buckets(&self, count: usize) -> Vec<u64> {
+        let mut sums = vec![0u64; count];
+        for (_, bucket, hash) in self.hashed(count) {
+            sums[bucket] = sums[bucket].wrapping_add(hash);
+        }
+        sums
+    }
+
+    /// Returns the name, the bucket and the hash of each archived line.
+    fn hashed(&self, buckets: usize) -> impl Iterator<Item = (&String, usize, u64)> {
+        self.rows.iter().filter(|(_, row)| row.is_archived()).map(move |(name, row)| {
+            let hash = row.hash(name);
+            (name, (hash % buckets as u64) as usize, hash)
+        })
+    }
+
+    fn summary(&self) -> Summary {
+        self.archive.as_ref().map(|archive| archive.summary).unwrap_or_default()
+    }
+}
+
+/// Copies a shared set only if it changes.
+fn set_contains(set: &mut Arc<NameSet>, name: &str, contains: bool) {
+    match (set.contains(name), contains) {
+        (false, true) => Arc::make_mut(set).insert(name),
+        (true, false) => Arc::make_mut(set).remove(name),
+        _ => {}
+    }
+}
