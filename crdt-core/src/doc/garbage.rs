@@ -1,12 +1,31 @@
-//! The search for tombstones that garbage collection can remove.
+//! The search for entries that only the history of a document explains: tombstones, and old entries of counters.
 
-use alloc::vec::Vec;
+use alloc::vec::{IntoIter, Vec};
 
 use super::{Delta, Doc};
-use crate::clock::CausalContext;
+use crate::clock::{BLOCK, CausalContext};
 use crate::dot::Dot;
+use crate::few::Few;
 use crate::sort;
-use crate::view::Crdt;
+use crate::view::{Crdt, LocalDot};
+
+/// An estimate reads this many entries, or one of this many tombstones, because each read copies a key.
+const SAMPLING: usize = 61;
+
+/// The progress of one garbage collection, for [`Doc::collect_next`].
+#[derive(Debug)]
+pub struct Garbage {
+    /// The dots that all replicas have seen.
+    pub stable: CausalContext,
+    /// The remaining tombstones, or `None` before the search.
+    found: Option<IntoIter<Few<Dot>>>,
+}
+
+impl From<CausalContext> for Garbage {
+    fn from(stable: CausalContext) -> Self {
+        Self { stable, found: None }
+    }
+}
 
 /// # Garbage collection in steps
 impl<T: Crdt> Doc<T> {
@@ -18,10 +37,90 @@ impl<T: Crdt> Doc<T> {
     /// removal. Such a write has a later timestamp than the removal, or is a new increment. So it shows with or without
     /// the tombstone. A ban of an `RwSet` would win against the write, and must stay.
     pub fn collect_removed_keys(&self, stable: &CausalContext, most: usize) -> Delta<T> {
-        self.collect(stable, most, |dot| {
-            let Some(entry) = self.entry(dot) else { return false };
-            T::stamp(&entry).is_some() || T::standing(None, &entry, dot).is_count
-        })
+        self.collect(stable, most, |dot| self.is_removed_key(dot))
+    }
+
+    /// Works like [`collect_removed_keys`](Doc::collect_removed_keys), but one search of the document serves all calls.
+    ///
+    /// A delta from an earlier search is as safe as one that another replica made at that time, and that arrives late.
+    #[doc(hidden)]
+    pub fn collect_next(&self, Garbage { stable, found }: &mut Garbage, most: usize) -> Delta<T> {
+        let found = found.get_or_insert_with(|| self.stable_tombstones(stable).into_iter());
+        let mut dots = Vec::new();
+        while dots.len() < most
+            && !self.is_collection_blocked()
+            && let Some(group) = found.next()
+        {
+            let is_unchanged = group.iter().all(|dot| self.is_live(*dot));
+            if is_unchanged && group.first().is_some_and(|dot| self.is_removed_key(*dot)) {
+                dots.extend(group);
+            }
+        }
+        sort::ascending(&mut dots);
+        Delta::new(Vec::new(), dots.into_iter().collect())
+    }
+
+    /// Returns about how many entries [`collect_removed_keys`](Doc::collect_removed_keys) would remove if all were stable.
+    #[doc(hidden)]
+    pub fn estimate_tombstones(&self) -> usize {
+        let mut seen = 0;
+        let mut sampled = 0;
+        self.root.tombstones(&mut |group| {
+            seen += 1;
+            if seen % SAMPLING == 0
+                && group.first().is_some_and(|dot| self.is_removed_key(self.ids.dot(*dot)))
+            {
+                sampled += group.len();
+            }
+        });
+        sampled * SAMPLING
+    }
+
+    /// Returns about how many entries belong to counters with more than `usual` entries.
+    #[doc(hidden)]
+    pub fn estimate_counter_entries(&self, usual: usize) -> usize {
+        let step = self.live_len().div_ceil(SAMPLING).max(1);
+        let mut skip = step / 2;
+        let mut sampled = 0;
+        for replica in self.index.replicas() {
+            for (number, bits) in replica.blocks() {
+                while skip < bits.len() {
+                    let dot = bits.iter().nth(skip).map(|bit| Dot::new(replica.id, number * BLOCK + bit));
+                    sampled += usize::from(dot.and_then(|dot| self.counter_len(dot)) > Some(usual));
+                    skip += step;
+                }
+                skip -= bits.len();
+            }
+        }
+        self.live_len().min(sampled * step)
+    }
+
+    /// Returns the number of entries of the counter that has this dot.
+    fn counter_len(&self, dot: Dot) -> Option<usize> {
+        if !T::standing(None, &self.entry(dot)?, dot).is_count {
+            return None;
+        }
+        let local = LocalDot::new(self.ids.place(dot.replica)?, dot.seq);
+        let mut len = 0;
+        self.root.siblings(local, self.slot(dot)?, &mut |_| len += 1);
+        Some(len)
+    }
+
+    fn stable_tombstones(&self, stable: &CausalContext) -> Vec<Few<Dot>> {
+        let mut found = Vec::new();
+        self.root.tombstones(&mut |local| {
+            let mut group = <Few<Dot>>::default();
+            group.extend(local.iter().map(|dot| self.ids.dot(*dot)));
+            if group.iter().all(|dot| stable.contains(*dot)) {
+                found.push(group);
+            }
+        });
+        found
+    }
+
+    fn is_removed_key(&self, dot: Dot) -> bool {
+        let Some(entry) = self.entry(dot) else { return false };
+        T::stamp(&entry).is_some() || T::standing(None, &entry, dot).is_count
     }
 
     /// Returns a delta that removes about `most` dots of stable tombstones. `takes` gets the first dot of each.

@@ -312,7 +312,10 @@ pub enum UpdateError {
         reason: String,
     },
     /// The encoded update is larger than `Config::max_update_bytes`. Raise that limit, or write less at once.
-    #[error("the update has {size} bytes, but `max_update_bytes` allows only {allowed}; nothing was written")]
+    #[error(
+        "the update has {size} bytes, but `max_update_bytes` allows only {allowed}; nothing was written; \
+         split the edit, for example a `retain` or `clear` into updates that each `remove` 1,000 keys"
+    )]
     TooLarge {
         /// Bytes of the encoded update.
         size: usize,

@@ -79,11 +79,11 @@ pub enum Event {
         /// The entry.
         dot: Dot,
     },
-    /// Peers sent keys or values that this build cannot read, for example a variant that a newer release added to
+    /// Peers sent, or the store has, keys or values that this build cannot read, for example a variant that a newer release added to
     /// an enum. The node keeps and forwards them, and reads skip them ([`codec`](crdt_core::codec)). There is at
     /// most one of these events per second.
     Unreadable {
-        /// The update that brought the first one, or nothing if a state transfer did.
+        /// The update that brought the first one, or nothing if a state transfer or the store did.
         update: Option<Dot>,
         /// The fields and keys that lead to it, as text.
         path: String,

@@ -91,6 +91,19 @@ pub enum Blocker {
     Guests,
 }
 
+impl Blocker {
+    pub(super) fn remedy(&self) -> &'static str {
+        match self {
+            Self::Away { .. } => "start it, retire it, or set `retire_after`",
+            Self::OldVersion { .. } => "upgrade it",
+            Self::Unlisted => {
+                "call `retire_unlisted` after an upgrade from 0.1.0, or else raise `max_members`"
+            }
+            Self::Guests => "consider `free_beside_guests`",
+        }
+    }
+}
+
 impl fmt::Display for Blocker {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

@@ -1,11 +1,13 @@
 //! Nodes of two releases, of which the newer one writes values that the older one cannot read.
 
+use std::time::Duration;
+
 use crdt_core::LwwMap;
 use crdt_core::codec::Wire;
-use crdt_sync::proto::{Config, Engine, Event, Now, PeerId};
+use crdt_sync::proto::{Config, Engine, Event, Now, PeerId, Stored};
 use serde::{Deserialize, Serialize};
 
-use crate::proto::lab::{BUDGET, config, short_log};
+use crate::proto::lab::{BUDGET, config, named, short_log};
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 enum Old {
@@ -96,4 +98,32 @@ fn many_unknown_values_give_one_event() {
     meet(&mut new, &mut old, 1);
     assert_eq!(old.status().unreadable, 1_000);
     assert_eq!(reports(&mut old).len(), 1);
+}
+
+#[test]
+fn a_start_reports_stored_unreadable_values_once_and_other_keys_are_collected() {
+    let now = Now::default();
+    let mut stored = Stored::default();
+    let mut new = Engine::<NewOrders>::recover(named("a"), [1; 32], now, &stored).expect("an empty store");
+    for (order, status) in [(1, New::Refunded(3)), (2, New::Refunded(4)), (3, New::Paid)] {
+        new.update(now, |orders| orders.insert(order, status)).expect("a small write");
+    }
+    let mut members = Vec::new();
+    while let Some(batch) = new.poll_persist() {
+        stored.apply(&batch);
+        members = batch.members.unwrap_or(members);
+        new.persisted(now);
+    }
+    let mut old = Engine::<OldOrders>::recover(named("a"), [2; 32], now, &stored).expect("a sound store");
+    old.recall(&members).expect("a sound roster");
+    old.update(now, |orders| orders.remove(&3)).expect("a small write");
+    for second in 0..30 {
+        let now = now.after(Duration::from_secs(second));
+        while old.poll_persist().is_some() {
+            old.persisted(now);
+        }
+        old.handle_timeout(now);
+    }
+    assert_eq!(reports(&mut old), [("1".to_owned(), 2)]);
+    assert_eq!((old.doc().live_len(), old.status().unreadable), (2, 2));
 }

@@ -1,10 +1,11 @@
 //! Warnings about limits that are nearly reached, data that a peer does not accept, and values that this build cannot read.
 
 use crdt_core::Dot;
+use crdt_core::codec::Unreadable;
 
 use std::time::Duration;
 
-use super::Machine;
+use super::{Kind, Machine};
 use crate::proto::event::Event;
 use crate::proto::peer_id::PeerId;
 use crate::proto::status::LimitUse;
@@ -87,6 +88,26 @@ pub(super) struct Unreported {
 }
 
 impl Machine {
+    /// Returns the first entry that this build cannot read.
+    pub(crate) fn first_unreadable(&self) -> Option<Unreadable> {
+        self.state.doc().first_unreadable()
+    }
+
+    /// Reports the unreadable entries of the store. A named document is loaded many times, so only readiness reports it.
+    pub(super) fn tell_stored_unreadable(&mut self) {
+        if self.kind == Kind::Unnamed
+            && let Some(first) = self.first_unreadable()
+        {
+            let entries = self.state.doc().unreadable_len() as u64;
+            self.tell(Event::Unreadable {
+                update: None,
+                path: first.path_text(),
+                reason: first.reason,
+                entries,
+            });
+        }
+    }
+
     /// Counts the unreadable entries that are about to be merged, and reports them now and then.
     pub(super) fn tell_unreadable(&mut self, update: Option<Dot>, now: Now) {
         let Some((count, first)) = self.state.doc().staged_unreadable() else { return };

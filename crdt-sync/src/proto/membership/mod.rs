@@ -1,6 +1,7 @@
 //! The members of a cluster. Nothing here reads a document.
 //!
 //! - `table_sync`: when a peer needs a whole table
+//! - `name_set`: a shared set of names
 //! - `rings`: the neighbours of a node with few links
 //! - `member`: a member as the application sees it
 //! - `dial_plan`: when to dial members, and when to end spare links

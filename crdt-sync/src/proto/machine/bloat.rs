@@ -1,0 +1,74 @@
+//! Detects a large document whose size follows its history instead of its live data.
+
+use std::time::Duration;
+
+use super::{Kind, Machine};
+use crate::proto::time::Now;
+
+/// A smaller document takes about a megabyte, whatever its entries are.
+const MIN_ENTRIES: usize = 10_000;
+/// A counter is bloated above this many entries for each member. Crashes and rolling deployments explain fewer.
+const ENTRIES_PER_MEMBER: usize = 4;
+/// A stability round that takes longer counts as blocked.
+const SLOW_ROUND: Duration = Duration::from_secs(60);
+
+/// The estimates of the last look. Each is 0 unless it exceeds half of the entries.
+#[derive(Debug, Default)]
+pub(super) struct Bloat {
+    counter_entries: usize,
+    blocked_tombstones: usize,
+    was_blocked: bool,
+    next_look: Duration,
+}
+
+impl Machine {
+    pub(super) fn measure_bloat(&mut self, now: Now) {
+        let doc = self.state.doc();
+        if doc.live_len() < MIN_ENTRIES {
+            self.bloat = None;
+            return;
+        }
+        if self.bloat.as_ref().is_some_and(|bloat| now.mono < bloat.next_look) {
+            return;
+        }
+        let if_dominant = |entries: usize| if entries > doc.live_len() / 2 { entries } else { 0 };
+        let members = self.roster.others().count() + 1;
+        let is_blocked = !self.obstacles().is_empty();
+        // A named document opens its substreams only after a look has found tombstones.
+        let is_lasting =
+            self.kind == Kind::Unnamed || self.bloat.as_ref().is_some_and(|bloat| bloat.was_blocked);
+        let tombstones = if is_blocked { if_dominant(doc.estimate_tombstones()) } else { 0 };
+        self.bloat = Some(Box::new(Bloat {
+            counter_entries: if_dominant(doc.estimate_counter_entries(members * ENTRIES_PER_MEMBER)),
+            blocked_tombstones: if is_lasting { tombstones } else { 0 },
+            was_blocked: tombstones > 0,
+            next_look: now.mono.saturating_add(self.stability_pause() / 2),
+        }));
+    }
+
+    /// Returns about how many entries belong to counters with far more writers than members, if these dominate.
+    pub(crate) fn bloated_counter_entries(&self) -> Option<usize> {
+        self.bloat.as_ref().map(|bloat| bloat.counter_entries).filter(|entries| *entries > 0)
+    }
+
+    /// Returns about how many tombstones wait for garbage collection, and why, if they dominate.
+    pub(crate) fn blocked_tombstones(&self) -> Option<(usize, Vec<String>)> {
+        let tombstones =
+            self.bloat.as_ref().map(|bloat| bloat.blocked_tombstones).filter(|count| *count > 0)?;
+        let obstacles = self.obstacles();
+        (!obstacles.is_empty()).then_some((tombstones, obstacles))
+    }
+
+    /// Describes each obstacle to garbage collection, with its remedy.
+    fn obstacles(&self) -> Vec<String> {
+        let mut obstacles: Vec<String> =
+            self.blockers().iter().map(|blocker| format!("{blocker}, so {}", blocker.remedy())).collect();
+        if let Some(round) = self.stability.round.as_ref().filter(|round| round.begun + SLOW_ROUND < self.now)
+            && let Some(name) = self.roster.others().find(|name| !self.done_in(round).contains(*name))
+        {
+            obstacles
+                .push(format!("{name:?} does not acknowledge updates, so check its readiness and its link"));
+        }
+        obstacles
+    }
+}
