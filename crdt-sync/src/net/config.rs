@@ -76,9 +76,9 @@ pub struct NetConfig {
     /// s.
     pub drain_timeout: Duration,
 
-    /// Whether a task that waits long for a busy document first hands the other tasks of its thread to a new one, with
-    /// tokio's `block_in_place`. One large change then does not stall other documents. Leave it off if you call the node
-    /// inside a `LocalSet`, where tokio panics at that call. It has no effect on a runtime with one thread. Default `false`.
+    /// Whether a task of the application that waits long for a busy document first hands the other tasks of its thread to a new
+    /// one, with tokio's `block_in_place`. The node's own tasks always do. Leave it off if you call the node inside a `LocalSet`,
+    /// where tokio panics at that call. It has no effect on a runtime with one thread. Default `false`.
     pub block_in_place: bool,
 
     /// How long a host keeps the tombstone of a [deleted](crate::Host::delete) document, from 1 s. It stays longer while a

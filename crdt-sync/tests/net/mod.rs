@@ -43,3 +43,4 @@ mod told;
 mod trust;
 mod watch;
 mod weather;
+mod years;

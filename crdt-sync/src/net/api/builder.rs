@@ -12,6 +12,7 @@ use tracing::Instrument;
 use super::node::Node;
 use crate::net::config::NetConfig;
 use crate::net::document::access::Rule;
+use crate::net::document::lock_waits::node_task;
 use crate::net::document::registry::DocumentGuard;
 use crate::net::document::store::StoreHandle;
 use crate::net::document::summary::Summaries;
@@ -402,7 +403,7 @@ impl Settings {
 
 /// Starts the work of a host. `history` is that of its placement.
 fn start_tasks(hub: &Arc<Hub>, peers: Vec<DialTarget>, history: Vec<u8>) {
-    tokio::spawn(root::run_store(hub.clone()).instrument(hub.span()));
+    tokio::spawn(node_task(root::run_store(hub.clone()).instrument(hub.span())));
     spawn(hub, evict::sweep(hub.clone()));
     if hub.store_handle.is_given {
         spawn(hub, stock::review(hub.clone()));

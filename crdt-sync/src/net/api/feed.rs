@@ -199,7 +199,10 @@ impl<'a> Feed<'a> {
         if untyped.has_old_fragment() || untyped.is_frozen() {
             return None;
         }
-        Some((read(engine.doc()), guard, untyped.token()))
+        let value = read(engine.doc());
+        let token = untyped.token();
+        drop(engine);
+        Some((value, guard, token))
     }
 
     /// Returns the first row, and the next ones with a resting document.

@@ -6,27 +6,24 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockUpgradableReadGuard, RwLockWriteGuard};
-use tokio::runtime::{Handle, RuntimeFlavor};
+use parking_lot::{Mutex, MutexGuard, RwLock, RwLockUpgradableReadGuard, RwLockWriteGuard};
 use tokio::sync::{broadcast, watch};
 use tokio::time::Instant;
 
 use super::activity::Alarm;
+use super::lock_waits::{LockWaits, MOMENT, ReadLock, STALL};
 use super::weight::Weight;
 use crate::net::env;
 use crate::net::error::NodeError;
 use crate::net::replicated::SharedMachine;
 use crate::net::status::conflicts::ConflictWatch;
 use crate::net::status::notice::Notice;
-use crate::net::status::totals::Totals;
+use crate::net::status::totals::{Totals, warnings_of};
 use crate::net::transport::link_error::LinkError;
 use crate::proto::Status;
 use crate::proto::document::Document;
 use crate::proto::machine::{Machine, ParkedWriter};
 use crate::proto::{PeerError, PeerId, Token, UpdateError};
-
-/// The time for which an ordinary change can lock an engine.
-const MOMENT: Duration = Duration::from_millis(2);
 
 /// An engine that is locked for a change.
 pub(in crate::net) type WriteLock<'a> = RwLockWriteGuard<'a, Machine<dyn Document + Send + Sync>>;
@@ -74,8 +71,7 @@ pub(in crate::net) struct Loaded {
     pub(in crate::net) is_dirty: AtomicBool,
     /// Whether the last commit has succeeded, if the engine was busy then and does not know it yet.
     pub(in crate::net) late_result: Mutex<Option<bool>>,
-    /// The value of [`NetConfig::block_in_place`](crate::NetConfig::block_in_place).
-    pub(in crate::net) blocks_in_place: AtomicBool,
+    pub(in crate::net) waits: LockWaits,
     /// The number of updates that the backlogs of the peers include.
     pub(in crate::net) tracked: Mutex<u64>,
     /// The updates that the host hands over. It is set during its stop.
@@ -144,7 +140,7 @@ impl Loaded {
             refusals: Mutex::default(),
             is_dirty: AtomicBool::new(false),
             late_result: Mutex::default(),
-            blocks_in_place: AtomicBool::new(false),
+            waits: LockWaits::default(),
             tracked: Mutex::default(),
             at_stop: OnceLock::new(),
             totals: Mutex::default(),
@@ -346,45 +342,47 @@ impl Loaded {
     }
 
     /// Locks the engine of this document for a read. The argument has the type that the caller needs.
-    pub(in crate::net) fn read_lock<'a, M: ?Sized>(&self, engine: &'a RwLock<M>) -> RwLockReadGuard<'a, M> {
-        self.lock(|| engine.try_read_for(MOMENT), || engine.read())
+    pub(in crate::net) fn read_lock<'a, M: ?Sized>(&'a self, engine: &'a RwLock<M>) -> ReadLock<'a, M> {
+        self.waits.read(engine)
     }
 
     /// Locks the engine of this document for a change.
     pub(in crate::net) fn write_lock<'a, M: ?Sized>(&self, engine: &'a RwLock<M>) -> RwLockWriteGuard<'a, M> {
-        self.lock(|| engine.try_write_for(MOMENT), || engine.write())
-    }
-
-    /// Takes a lock. If that takes more than a moment, the runtime moves its other tasks to another thread.
-    fn lock<G>(&self, for_a_moment: impl FnOnce() -> Option<G>, wait: impl FnOnce() -> G) -> G {
-        if !self.blocks_in_place.load(Ordering::Relaxed) {
-            return wait();
-        }
-        match for_a_moment() {
-            Some(guard) => guard,
-            None if is_on_multi_thread_runtime() => tokio::task::block_in_place(wait),
-            None => wait(),
-        }
+        self.waits.lock(|patience| engine.try_write_for(patience), || engine.write())
     }
 
     /// Locks the engine for a change, or returns `None` if another change does not end within a moment. It waits for
     /// readers, because they can overlap without an end.
     pub(in crate::net) fn write_lock_unless_busy(&self) -> Option<WriteLock<'_>> {
-        self.engine.try_upgradable_read_for(MOMENT).map(RwLockUpgradableReadGuard::upgrade)
+        let shared = || self.engine.try_upgradable_read_for(MOMENT);
+        let upgrade_within = |patience| match shared() {
+            Some(shared) => RwLockUpgradableReadGuard::try_upgrade_for(shared, patience).ok().map(Some),
+            None => Some(None),
+        };
+        self.waits.lock(upgrade_within, || shared().map(RwLockUpgradableReadGuard::upgrade))
     }
 
     /// Reads the engine, or returns `None` if its lock is not free within the limit.
     pub(in crate::net) fn try_read<R>(&self, limit: Duration, read: impl FnOnce(&Machine) -> R) -> Option<R> {
-        self.engine.try_read_for(limit).map(|engine| read(&*engine))
+        let wait = || self.engine.try_read_for(limit);
+        let engine = if limit < STALL {
+            wait()
+        } else {
+            self.waits.lock(|patience| self.engine.try_read_for(patience).map(Some), wait)
+        };
+        engine.map(|engine| read(&*engine))
     }
 
     /// Returns the figures of the document, and its status if the engine is free within the limit. Otherwise the figures
     /// are those of the last call. So one blocked document does not block the status of a host.
     pub(in crate::net) fn survey(&self, limit: Duration, now: Duration) -> (Totals, Option<Status>) {
-        let status = self.try_read(limit, |engine| engine.status_at(now));
+        let (status, warnings) =
+            self.try_read(limit, |engine| (engine.status_at(now), warnings_of(&self.name, engine))).unzip();
         let mut last = self.totals.lock();
-        match &status {
-            Some(status) => *last = (Totals::of(status, self.conflicts.counts()), None),
+        match status.as_ref().zip(warnings) {
+            Some((status, warnings)) => {
+                *last = (Totals { warnings, ..Totals::of(status, self.conflicts.counts()) }, None)
+            }
             None => _ = last.1.get_or_insert_with(env::instant),
         }
         (last.0.clone(), status)
@@ -446,8 +444,4 @@ impl Drop for Loaded {
     fn drop(&mut self) {
         self.conflicts.wake();
     }
-}
-
-fn is_on_multi_thread_runtime() -> bool {
-    Handle::try_current().is_ok_and(|runtime| runtime.runtime_flavor() == RuntimeFlavor::MultiThread)
 }

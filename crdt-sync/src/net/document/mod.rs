@@ -5,6 +5,7 @@
 //! - `store`: the open store of a host
 //! - `activity`: the loaded documents that periodic tasks can skip
 //! - `weight`: the memory and the last use of a loaded document
+//! - `lock_waits`: long waits for the lock of an engine
 //! - `loaded`: an engine with its peers and signals
 //! - `dirty`: the documents that wait for the store
 //! - `tombstones`: the deleted names, and the deletions that wait for the store
@@ -18,6 +19,7 @@ pub(super) mod access;
 pub(super) mod activity;
 pub(super) mod dirty;
 pub(super) mod loaded;
+pub(super) mod lock_waits;
 pub(super) mod placed;
 pub(super) mod presence;
 pub(super) mod reentrancy;

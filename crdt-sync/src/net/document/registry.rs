@@ -16,6 +16,7 @@ use super::loaded::Loaded;
 use super::summary::{Count, Summaries, Summary};
 use super::typed::{AnyDocument, Entry, Make, ValueCheck, make_untyped};
 use crate::net::env;
+use crate::net::status::readiness::Reason;
 use crate::net::status::totals::{Figures, Totals};
 use crate::proto::digest::{Digest, Key, key_of};
 use crate::proto::machine::{Machine, ParkedWriter};
@@ -160,6 +161,8 @@ impl Table {
             entry.typed.park_conflicts().filter(|(_, bytes)| self.conflict_bytes + bytes <= CONFLICT_BYTES);
         self.conflict_bytes += conflicts.as_ref().map_or(0, |(_, bytes)| *bytes);
         self.past.add(&totals);
+        // Only the count of unreadable entries shows when the warning about an evicted document ends.
+        self.past.warnings.retain(|warning| matches!(warning, Reason::Unreadable { .. }));
         Share {
             evicted_at: (entry.loaded.opened() > 0).then(env::instant),
             updates: totals.updates,

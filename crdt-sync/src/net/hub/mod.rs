@@ -55,6 +55,7 @@ use super::transport::admission::HandshakeLimits;
 use super::transport::allowlist::{HandshakeGate, Network};
 use super::transport::link_error::{Close, LinkError};
 use super::transport::trust::Trust;
+use crate::net::document::lock_waits::node_task;
 use crate::proto::PeerError;
 use crate::proto::activity::Flow;
 use crate::proto::machine::Machine;
@@ -155,7 +156,7 @@ impl Hub {
         let config = Machine::config(&*root_engine).clone();
         drop(root_engine);
         let root = Arc::new(Loaded::new("", false, engine));
-        root.blocks_in_place.store(net.block_in_place, Ordering::Relaxed);
+        root.waits.blocks_in_place.store(net.block_in_place, Ordering::Relaxed);
         let few_links = config.few_links;
         // Members that both use a document may have no link to each other.
         let keeps_all = keeps_all || few_links && store_handle.has_names;
@@ -555,7 +556,7 @@ pub(super) fn spawn(hub: &Arc<Hub>, task: impl Future<Output = ()> + Send + 'sta
             _ = ended.wait_for(|ended| *ended) => {}
         }
     };
-    hub.runtime.spawn(until_end.instrument(hub.span()));
+    hub.runtime.spawn(node_task(until_end.instrument(hub.span())));
 }
 
 /// Ends the host when its last handle is gone, and waits until the store has the last writes.

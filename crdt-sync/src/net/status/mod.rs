@@ -3,9 +3,9 @@
 //! - `clock`: steps of the clock, and timestamps from the future
 //! - `inbound`: frames that wait for a document
 //! - `conflicts`: counts and records of conflicts
-//! - `totals`: sums over documents
 //! - `store_health`: whether the store works
 //! - `readiness`: the problems of a node
+//! - `totals`: sums over documents
 //! - `notice`: the messages to subscribers
 //! - `report`: peers, connections and traffic
 

@@ -222,6 +222,35 @@ pub enum Reason {
         /// The names of the nodes on the other side, sorted.
         members: Vec<String>,
     },
+    /// This build cannot decode some keys or values, for example after a change of their type. Reads skip them, and the node keeps
+    /// them for other builds. A named document counts once it was loaded.
+    Unreadable {
+        /// The number of such entries in all documents.
+        entries: usize,
+        /// The name of one document with such an entry. It is empty for the document of a [`Node`](crate::Node).
+        document: String,
+        /// The fields and keys that lead to the first one, as text.
+        path: String,
+        /// The message of its deserialiser.
+        error: String,
+    },
+    /// Most entries of a loaded document with at least 10,000 belong to counters with over four entries for each member. Former
+    /// incarnations have left them. Use [`reuse_replica_ids`](crate::Builder::reuse_replica_ids), and compact the counters.
+    CountersBloated {
+        /// The name of one such document. It is empty for the document of a [`Node`](crate::Node).
+        document: String,
+        /// An estimate of the entries of these counters.
+        entries: usize,
+    },
+    /// Most entries of a loaded document with at least 10,000 are tombstones, and garbage collection cannot run.
+    GcBlocked {
+        /// The name of one such document. It is empty for the document of a [`Node`](crate::Node).
+        document: String,
+        /// An estimate of their number.
+        tombstones: usize,
+        /// Each cause with its remedy, for people. Programs can read [`blockers`](crate::proto::Status::blockers).
+        obstacles: Vec<String>,
+    },
 }
 
 impl Reason {
@@ -280,6 +309,9 @@ impl Reason {
             Self::NotReceived { .. } => "not_received",
             Self::RetirementBlocked { .. } => "retirement_blocked",
             Self::Split { .. } => "split",
+            Self::Unreadable { .. } => "unreadable",
+            Self::CountersBloated { .. } => "counters_bloated",
+            Self::GcBlocked { .. } => "gc_blocked",
         }
     }
 
@@ -351,6 +383,31 @@ fn awaits_keepers(f: &mut fmt::Formatter<'_>, prefixes: &[String], silent: &Sile
     write!(f, ", and {silent}; start them, or retire those that are gone for good")
 }
 
+/// Returns the words that name a document, unless it is that of a node.
+fn inside(document: &str) -> String {
+    if document.is_empty() { String::new() } else { format!(" in {document:?}") }
+}
+
+/// The texts come from peers, so `Debug` escapes them.
+fn unreadable(f: &mut fmt::Formatter<'_>, entries: usize, [document, path, error]: [&str; 3]) -> fmt::Result {
+    write!(
+        f,
+        "reads skip {entries} entries that this build cannot decode, such as {path:?}{}: ",
+        inside(document)
+    )?;
+    write!(f, "{error:?}; fix the type, finish the upgrade, or remove them")
+}
+
+fn gc_blocked(
+    f: &mut fmt::Formatter<'_>,
+    document: &str,
+    tombstones: usize,
+    obstacles: &[String],
+) -> fmt::Result {
+    let causes = obstacles.join("; ");
+    write!(f, "about {tombstones} tombstones{} wait for garbage collection: {causes}", inside(document))
+}
+
 /// Writes a text, and the first names.
 fn with_names(f: &mut fmt::Formatter<'_>, text: &str, documents: &[String]) -> fmt::Result {
     let (shown, others) = documents.split_at(documents.len().min(20));
@@ -370,6 +427,9 @@ const RETIREMENT_BLOCKED: &str = "too few members are present to retire the abse
 const SPLIT: &str = "the cluster is split, because retired nodes still run; restore their stores as new, and give them new \
                      names; this node exchanges no writes with";
 
+const BLOATED: &str = "most of them from former incarnations; compact these counters, or use a new key for each period, \
+                       and start each `Node` with `reuse_replica_ids`";
+
 const GUESTS_WAIT: &str =
     "the store was empty or a copy, so the changes of checked pages wait for the data of the other members";
 
@@ -380,6 +440,7 @@ const STRANDED: &str = "units of stock cannot be sold, because their store was l
                         --gone-for-good` on this host, or call `reclaim` or `reclaim_rights` in Rust";
 
 impl fmt::Display for Reason {
+    #[allow(clippy::too_many_lines, reason = "one arm for each reason")]
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Stopped => f.write_str("the node was shut down"),
@@ -442,6 +503,15 @@ impl fmt::Display for Reason {
             Self::NotReceived { documents } => with_names(f, NOT_RECEIVED, documents),
             Self::RetirementBlocked { members } => with_names(f, RETIREMENT_BLOCKED, members),
             Self::Split { members } => with_names(f, SPLIT, members),
+            Self::Unreadable { entries, document, path, error } => {
+                unreadable(f, *entries, [document, path, error])
+            }
+            Self::CountersBloated { document, entries } => {
+                write!(f, "counters{} have about {entries} entries, {BLOATED}", inside(document))
+            }
+            Self::GcBlocked { document, tombstones, obstacles } => {
+                gc_blocked(f, document, *tombstones, obstacles)
+            }
             Self::LimitNear { limit, used, allowed } => {
                 write!(f, "the limit {limit} is almost reached: {used} of {allowed}")
             }

@@ -1,6 +1,8 @@
 //! Sums over the documents of a host.
 
 use super::conflicts::ConflictCounts;
+use super::readiness::Reason;
+use crate::proto::machine::Machine;
 use crate::proto::{Counters, LimitUse, PeerState, PeerStatus, Status};
 
 /// The figures of documents that do not depend on a connection.
@@ -14,6 +16,29 @@ pub(in crate::net) struct Totals {
     pub(in crate::net) limits: Vec<LimitUse>,
     pub(in crate::net) store_cloned: bool,
     pub(in crate::net) stranded_rights: u128,
+    /// For each kind of warning about the content of a document, the last one.
+    pub(in crate::net) warnings: Vec<Reason>,
+}
+
+/// Returns the warnings about the content of a document.
+pub(in crate::net) fn warnings_of(name: &str, engine: &Machine) -> Vec<Reason> {
+    let document = || name.to_owned();
+    // Readiness fills in the number of entries, which is a sum over all documents.
+    let unreadable = engine.first_unreadable().map(|first| Reason::Unreadable {
+        entries: 0,
+        document: document(),
+        path: first.path_text(),
+        error: first.reason,
+    });
+    let counters = engine
+        .bloated_counter_entries()
+        .map(|entries| Reason::CountersBloated { document: document(), entries });
+    let tombstones = engine.blocked_tombstones().map(|(tombstones, obstacles)| Reason::GcBlocked {
+        document: document(),
+        tombstones,
+        obstacles,
+    });
+    [unreadable, counters, tombstones].into_iter().flatten().collect()
 }
 
 impl Totals {
@@ -27,6 +52,7 @@ impl Totals {
             limits: status.limits.clone(),
             store_cloned,
             stranded_rights: status.stranded_rights.into(),
+            warnings: Vec::new(),
         }
     }
 
@@ -37,6 +63,7 @@ impl Totals {
         self.unreadable += other.unreadable;
         self.store_cloned |= other.store_cloned;
         self.stranded_rights += other.stranded_rights;
+        self.add_warnings(&other.warnings);
         for theirs in &other.limits {
             match self.limits.iter_mut().find(|ours| ours.limit == theirs.limit) {
                 Some(ours) if ours.share() < theirs.share() => *ours = *theirs,
@@ -46,12 +73,17 @@ impl Totals {
         }
     }
 
+    pub(in crate::net) fn add_warnings(&mut self, warnings: &[Reason]) {
+        self.warnings.retain(|old| warnings.iter().all(|new| new.name() != old.name()));
+        self.warnings.extend_from_slice(warnings);
+    }
+
     /// Writes the sums into a status. `unstored` is the number of updates that the store lacks.
-    pub(in crate::net) fn fill(self, status: &mut Status, unstored: u64) {
+    pub(in crate::net) fn fill(&self, status: &mut Status, unstored: u64) {
         status.counters = self.counters;
         status.updates = self.updates;
         status.unreadable = self.unreadable;
-        status.limits = self.limits;
+        status.limits.clone_from(&self.limits);
         status.store_cloned = self.store_cloned;
         status.stranded_rights = u64::try_from(self.stranded_rights).unwrap_or(u64::MAX);
         status.durable = status.durable.map(|_| self.updates.saturating_sub(unstored));

@@ -190,7 +190,7 @@ pub(in crate::net) fn status(hub: &Hub) -> NodeStatus {
     let mut engine = hub.read(|engine| engine.status_at(hub.now().mono));
     // A host without this document keeps its engine frozen. Operators must not see this as a freeze.
     engine.frozen &= hub.has_root;
-    let conflicts = add_named(hub, &mut engine).0;
+    let conflicts = add_named(hub, &mut engine).0.conflicts;
     for (name, lag) in hub.lags() {
         if let Some(peer) = engine.peers.iter_mut().find(|peer| peer.name == name) {
             peer.lag_updates = peer.lag_updates.map(|updates| updates + lag.updates);
@@ -206,9 +206,9 @@ pub(in crate::net) fn status(hub: &Hub) -> NodeStatus {
     collect_status(hub, engine, conflicts)
 }
 
-/// Adds the named documents to the status of the document without a name. Returns the counts of all conflicts, and
+/// Adds the named documents to the status of the document without a name. Returns the sums over all documents, and
 /// for how long a document has been locked.
-pub(super) fn add_named(hub: &Hub, sum: &mut Status) -> (ConflictCounts, Duration) {
+pub(super) fn add_named(hub: &Hub, sum: &mut Status) -> (Totals, Duration) {
     let (loaded, others) = hub.documents.survey();
     others.add_to(sum);
     let mut totals = others.totals;
@@ -228,9 +228,8 @@ pub(super) fn add_named(hub: &Hub, sum: &mut Status) -> (ConflictCounts, Duratio
     if !hub.has_root && !hub.store_handle.is_volatile {
         sum.durable = Some(0);
     }
-    let conflicts = totals.conflicts;
     totals.fill(sum, unstored);
-    (conflicts, blocked)
+    (totals, blocked)
 }
 
 fn unstored_updates(status: &Status) -> u64 {

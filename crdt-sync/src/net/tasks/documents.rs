@@ -167,7 +167,7 @@ async fn load(
     };
     *entry.loaded.tracked.lock() = entry.loaded.read(|engine| engine.vector().len());
     timers::start(hub, &entry.loaded, Arc::downgrade(&entry.typed));
-    entry.loaded.blocks_in_place.store(hub.net.block_in_place, Ordering::Relaxed);
+    entry.loaded.waits.blocks_in_place.store(hub.net.block_in_place, Ordering::Relaxed);
     entry.loaded.is_type_assumed.store(is_assumed, Ordering::Relaxed);
     entry.loaded.is_draft.store(is_draft, Ordering::Release);
     let document = DocumentGuard::new(entry.loaded.clone());

@@ -17,6 +17,7 @@ use tokio::time::sleep;
 
 use super::collect_status;
 use super::readiness;
+use crate::net::document::lock_waits::node_task;
 use crate::net::env;
 use crate::net::hub::Hub;
 use crate::net::status::readiness::{Readiness, Reason};
@@ -37,7 +38,7 @@ static GIVEN: Mutex<BTreeMap<(usize, String), Sums>> = Mutex::new(BTreeMap::new(
 pub(in crate::net) fn spawn(hub: &Arc<Hub>) {
     let hub = hub.clone();
     let mut ended = hub.ended();
-    hub.runtime.clone().spawn(async move {
+    hub.runtime.clone().spawn(node_task(async move {
         let mut counters = Counters::default();
         loop {
             let status = collect_status::status(&hub);
@@ -51,7 +52,7 @@ pub(in crate::net) fn spawn(hub: &Arc<Hub>) {
                 _ = ended.changed() => {}
             }
         }
-    });
+    }));
 }
 
 /// The counters of one node.

@@ -9,6 +9,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use super::readiness;
+use crate::net::document::lock_waits::node_task;
 use crate::net::env;
 use crate::net::hub::Hub;
 use crate::net::status::readiness::{Readiness, Reason};
@@ -39,13 +40,13 @@ pub(in crate::net) fn spawn(hub: &Arc<Hub>) {
     let lifeline = Lifeline(Arc::downgrade(hub));
     let watched = hub.clone();
     let mut ended = hub.ended();
-    hub.runtime.spawn(async move {
+    hub.runtime.spawn(node_task(async move {
         let _lifeline = lifeline;
         tokio::select! {
             () = look_after(&watched) => {}
             _ = ended.wait_for(|ended| *ended) => {}
         }
-    });
+    }));
 }
 
 async fn look_after(hub: &Hub) {
@@ -86,6 +87,10 @@ impl Told {
         for reason in &readiness.reasons {
             // Events report each limit separately, and an orderly stop needs no attention.
             if matches!(reason, Reason::LimitNear { .. } | Reason::TooLargeForPeer { .. } | Reason::Stopped) {
+                continue;
+            }
+            // An event reports the unreadable entries of the document without a name.
+            if matches!(reason, Reason::Unreadable { document, .. } if document.is_empty()) {
                 continue;
             }
             let (since, told) = self.reasons.entry(reason.name()).or_insert((now, None));

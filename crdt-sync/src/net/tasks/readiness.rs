@@ -16,6 +16,7 @@ use crate::net::link::peer_table::Failure;
 use crate::net::link::table::Links;
 use crate::net::status::readiness::{Readiness, Reason};
 use crate::net::status::store_health::Health;
+use crate::net::status::totals::warnings_of;
 use crate::proto::Status;
 use crate::proto::keepers::bootstrap::HostState;
 use crate::proto::keepers::review::Review;
@@ -55,14 +56,15 @@ pub(in crate::net) fn readiness(hub: &Hub) -> Readiness {
     reasons.extend(certificate(hub));
     reasons.extend(store(hub));
     reasons.extend(clocks(hub));
-    let Some(Root { mut status, is_partial, is_joining, unretirable }) = read_root(hub) else {
+    let Some(Root { mut status, is_partial, is_joining, unretirable, warnings }) = read_root(hub) else {
         reasons.push(Reason::Busy);
         return Readiness::new(reasons);
     };
     if hub.has_root && status.frozen {
         reasons.push(Reason::Frozen { held: status.held });
     }
-    let (_, blocked) = add_named(hub, &mut status);
+    let (mut totals, blocked) = add_named(hub, &mut status);
+    totals.add_warnings(&warnings);
     if blocked >= NAMED_BUSY {
         reasons.push(Reason::Busy);
     }
@@ -84,7 +86,7 @@ pub(in crate::net) fn readiness(hub: &Hub) -> Readiness {
     } else if status.partial {
         reasons.push(Reason::CatchingUp);
     }
-    reasons.extend(document_problems(&status));
+    reasons.extend(document_problems(&status, totals.warnings));
     reasons.extend(fragments(hub, is_partial));
     reasons.extend(not_received(hub));
     if !unretirable.is_empty() {
@@ -99,6 +101,7 @@ struct Root {
     is_partial: bool,
     is_joining: bool,
     unretirable: Vec<String>,
+    warnings: Vec<Reason>,
 }
 
 /// Returns `None` if the engine stays locked, also by the caller.
@@ -111,6 +114,7 @@ fn read_root(hub: &Hub) -> Option<Root> {
         is_joining: dials
             .is_some_and(|dials| hub.placed.join.lock().advance(engine, dials, hub.started.elapsed())),
         unretirable: engine.unretirable(),
+        warnings: warnings_of("", engine),
     })
 }
 
@@ -226,8 +230,13 @@ fn not_received(hub: &Hub) -> Option<Reason> {
     (!documents.is_empty()).then_some(Reason::NotReceived { documents })
 }
 
-fn document_problems(status: &Status) -> Vec<Reason> {
-    let mut reasons = Vec::new();
+fn document_problems(status: &Status, mut reasons: Vec<Reason>) -> Vec<Reason> {
+    for reason in &mut reasons {
+        if let Reason::Unreadable { entries, .. } = reason {
+            *entries = status.unreadable;
+        }
+    }
+    reasons.retain(|reason| !matches!(reason, Reason::Unreadable { entries: 0, .. }));
     if status.store_cloned {
         reasons.push(Reason::StoreCloned);
     }

@@ -20,6 +20,7 @@ use tokio::time::{Instant, sleep};
 use tracing::Instrument;
 
 use super::{named_stream, presence};
+use crate::net::document::lock_waits::node_task;
 use crate::net::env;
 use crate::net::hub::Hub;
 use crate::net::link::connection::Link;
@@ -50,11 +51,11 @@ pub(in crate::net) async fn run(hub: &Arc<Hub>, link: &Arc<Link>, send: SendStre
     let span = tracing::info_span!("link", node = %hub.name, peer = %link.name);
     let mut tasks = JoinSet::new();
     // Sending and receiving are separate tasks, so a peer that sends without pause cannot keep this node from answering.
-    tasks.spawn(send_batches(hub.clone(), link.clone(), send).instrument(span.clone()));
-    tasks.spawn(receive_frames(hub.clone(), link.clone(), receive).instrument(span.clone()));
-    tasks.spawn(receive_datagrams(hub.clone(), link.clone()).instrument(span.clone()));
-    tasks.spawn(presence::exchange(hub.clone(), link.clone()).instrument(span.clone()));
-    tasks.spawn(named_stream::exchange(hub.clone(), link.clone()).instrument(span));
+    tasks.spawn(node_task(send_batches(hub.clone(), link.clone(), send).instrument(span.clone())));
+    tasks.spawn(node_task(receive_frames(hub.clone(), link.clone(), receive).instrument(span.clone())));
+    tasks.spawn(node_task(receive_datagrams(hub.clone(), link.clone()).instrument(span.clone())));
+    tasks.spawn(node_task(presence::exchange(hub.clone(), link.clone()).instrument(span.clone())));
+    tasks.spawn(node_task(named_stream::exchange(hub.clone(), link.clone()).instrument(span)));
     // This task ends if the peer is silent for too long.
     tasks.spawn(link.clone().listen(hub.started, hub.net.idle_timeout));
 

@@ -15,6 +15,7 @@ use tokio::time::sleep;
 
 use super::configured::{UnderWay, reach};
 use super::dns::usable;
+use crate::net::document::lock_waits::node_task;
 use crate::net::env;
 use crate::net::hub::{Hub, spawn};
 use crate::net::tasks::handshake::{ExpectedPeer, serve};
@@ -55,7 +56,7 @@ impl Lan {
             tokio::select! {
                 event = self.events.recv_async() => match event {
                     Ok(ServiceEvent::ServiceResolved(found)) if self.is_peer(&found) && hints.len() < MAX_HINTS => {
-                        hints.spawn(follow(hub.clone(), addresses(&found)));
+                        hints.spawn(node_task(follow(hub.clone(), addresses(&found))));
                     }
                     Ok(_) => {}
                     Err(_) => return,

@@ -15,6 +15,7 @@ use tracing::Instrument;
 use super::configured::{UnderWay, reach};
 use super::dns::{look_up, usable};
 use super::overlay::Upkeep;
+use crate::net::document::lock_waits::node_task;
 use crate::net::env::{self, spread_below};
 use crate::net::hub::Hub;
 use crate::net::link::table::GOOD_LINK;
@@ -46,7 +47,7 @@ pub(in crate::net) async fn link_members(hub: Arc<Hub>) {
         let next = if hub.net.dial_members { plan(&hub) } else { Plan::default() };
         for member in next.now {
             let call = call(hub.clone(), member, handshakes.clone());
-            under_way.spawn(call.instrument(hub.span()));
+            under_way.spawn(node_task(call.instrument(hub.span())));
         }
         let now = hub.now().mono;
         let waits = next.then.into_iter().chain(spare).map(|at| at.saturating_sub(now));
@@ -156,7 +157,7 @@ async fn dial_all(hub: &Arc<Hub>, member: &Member) -> Result<Greeted, HandshakeE
             sleep(NEXT_ADDRESS * place).await;
             reach(&hub, address, ExpectedPeer::Member(&name)).await
         };
-        attempts.spawn(attempt.in_current_span());
+        attempts.spawn(node_task(attempt.in_current_span()));
     }
     let mut failure = LinkError::Unresolved.into();
     while let Some(ended) = attempts.join_next().await {
