@@ -3,6 +3,7 @@
 mod bounded;
 mod grow;
 mod of_runs;
+mod order;
 mod overflow_tree;
 mod pn;
 mod records;

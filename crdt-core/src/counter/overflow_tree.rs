@@ -1,108 +1,199 @@
-//! The entries of a counter with many concurrent ones, as a tree.
+//! The entries of a counter with many concurrent ones, as a list with sorted indexes.
 
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::boxed::Box;
+use alloc::vec::Vec;
 use core::ops::RangeInclusive;
 
+use super::order::{Gap, Order};
 use super::records::{Kind, Lists, Record};
 use super::runs::Tally;
 use super::sums::Sums;
 use crate::dot::{Dot, ReplicaId};
+use crate::few::push_tight;
 use crate::view::LocalDot;
 
-/// Finds, adds and removes a record in logarithmic time, and knows the sums of the counter. It can list
+/// Finds, adds and removes a record by binary search, and knows the sums of the counter. It can list
 /// all records, or those of one replica, in order.
 #[derive(Clone, Debug, Default)]
 pub(super) struct OverflowTree {
-    by_dot: BTreeMap<LocalDot, (Kind, Record)>,
-    runs: BTreeSet<Record>,
-    taken: BTreeSet<Record>,
+    /// Each record once, in any order. Its index is its *slot*.
+    records: Vec<Stored>,
+    /// The heap memory of large tallies. It spares `heap_bytes` a scan of the records.
+    boxed_bytes: usize,
+    by_dot: Order,
+    /// The slots of each [`Kind`], in the order of [`Record`].
+    by_run: [Order; 2],
     /// Each start of a writer leaves a run, so a read must not add them up.
     sums: Sums,
 }
 
+/// A record and its kind in 64 bytes.
+#[derive(Clone, Debug)]
+struct Stored {
+    run: Dot,
+    tally: StoredTally,
+    dot: LocalDot,
+    kind: Kind,
+}
+
+#[derive(Clone, Debug)]
+enum StoredTally {
+    Small { count: u32, plus: u64, minus: u64 },
+    Large(Box<Tally>),
+}
+
 impl OverflowTree {
+    /// Adds a record, unless its dot has one already.
+    pub(super) fn add(&mut self, kind: Kind, record: Record) {
+        let (gap, None) = self.seek_dot(record.dot) else { return };
+        let slot = u32::try_from(self.len()).expect("four billion records do not fit into memory");
+        let (without, with) = self.shares(kind, &record);
+        self.sums.remove(without);
+        self.sums.add(with);
+        self.by_dot.insert(gap, slot);
+        let gap = self.seek_record(kind, &record);
+        self.by_run[kind as usize].insert(gap, slot);
+        push_tight(&mut self.records, Stored::new(kind, record));
+        self.boxed_bytes += self.at(slot).heap_bytes();
+    }
+
+    pub(super) fn remove(&mut self, dot: LocalDot) {
+        let (gap, Some(slot)) = self.seek_dot(dot) else { return };
+        let (kind, record) = self.at(slot).unpack();
+        self.by_dot.remove_before(gap);
+        let gap = self.seek_record(kind, &record);
+        self.by_run[kind as usize].remove_before(gap);
+        let (without, with) = self.shares(kind, &record);
+        self.sums.remove(with);
+        self.sums.add(without);
+
+        // The last record moves into the free slot, so that the list can shrink.
+        if let Some((kind, last)) = self.records[slot as usize + 1..].last().map(Stored::unpack) {
+            self.by_dot.replace_before(self.seek_dot(last.dot).0, slot);
+            let gap = self.seek_record(kind, &last);
+            self.by_run[kind as usize].replace_before(gap, slot);
+        }
+        self.boxed_bytes -= self.records.swap_remove(slot as usize).heap_bytes();
+        if self.records.capacity() > self.len() + self.len() / 4 {
+            self.records.shrink_to(self.len() + self.len() / 16);
+        }
+    }
+
     pub(super) fn len(&self) -> usize {
-        self.by_dot.len()
+        self.records.len()
     }
 
     pub(super) fn sums(&self) -> &Sums {
         &self.sums
     }
 
-    /// The estimate assumes that tree nodes are half full.
     pub(super) fn heap_bytes(&self) -> usize {
-        let nodes = size_of::<(LocalDot, (Kind, Record))>() + size_of::<Record>();
-        size_of::<Self>() + 2 * self.len() * nodes
+        let indexes: usize = self.by_run.iter().chain([&self.by_dot]).map(Order::heap_bytes).sum();
+        size_of::<Self>() + indexes + self.records.capacity() * size_of::<Stored>() + self.boxed_bytes
     }
 
-    #[cold]
-    pub(super) fn get(&self, dot: LocalDot) -> Option<&(Kind, Record)> {
-        self.by_dot.get(&dot)
+    pub(super) fn get(&self, dot: LocalDot) -> Option<(Kind, Record)> {
+        // If each writer of the document has one record here, its local number is usually the slot.
+        let guess = self.records.get(dot.replica() as usize).filter(|stored| stored.dot == dot);
+        guess.or_else(|| Some(self.at(self.seek_dot(dot).1?))).map(Stored::unpack)
     }
 
-    /// Returns the last record of a run, and that of its prefixes.
-    #[cold]
-    pub(super) fn last_of_run(&self, run: Dot) -> [Option<&Record>; 2] {
-        [&self.runs, &self.taken].map(|records| records.range(least(run)..=most(run)).next_back())
+    /// Returns the highest tally of a run, or that of its prefixes.
+    #[inline]
+    pub(super) fn longest(&self, kind: Kind, run: Dot) -> Option<Tally> {
+        let order = &self.by_run[kind as usize];
+        let last = self.at(order.before(order.seek(|slot| key(self.at(slot).run) <= key(run)))?);
+        (last.run == run).then(|| last.record().tally)
     }
 
     /// Returns the owners of the runs that the records with these dots are about.
     pub(super) fn owners(&self, dots: RangeInclusive<LocalDot>) -> impl Iterator<Item = ReplicaId> + '_ {
-        self.by_dot.range(dots).map(|(_, (_, record))| record.run.replica)
+        let start = self.by_dot.seek(|slot| self.at(slot).dot < *dots.start());
+        let records = self.by_dot.after(start).map(|slot| self.at(slot));
+        records.take_while(move |stored| stored.dot <= *dots.end()).map(|stored| stored.run.replica)
+    }
+
+    /// Returns the records of one kind in order: all of them, or those for the runs of one replica.
+    fn iter(&self, kind: Kind, replica: Option<ReplicaId>) -> impl Iterator<Item = Record> + '_ {
+        let order = &self.by_run[kind as usize];
+        let first = replica.map_or(0, ReplicaId::as_u128);
+        let start = order.seek(|slot| self.at(slot).run.replica.as_u128() < first);
+        let records = order.after(start).map(|slot| self.at(slot).record());
+        records.take_while(move |record| replica.is_none_or(|id| record.run.replica == id))
+    }
+
+    pub(super) fn each(&self, each: &mut dyn FnMut(Record)) {
+        for slot in self.by_run.iter().flat_map(|order| order.after((0, 0))) {
+            each(self.at(slot).record());
+        }
     }
 
     /// Copies all records, or those for the runs of one replica.
     #[cold]
     pub(super) fn lists(&self, replica: Option<ReplicaId>) -> Lists {
-        let copy = |records: &BTreeSet<Record>| match replica {
-            None => records.iter().copied().collect(),
-            Some(id) => {
-                records.range(least(Dot::new(id, 0))..=most(Dot::new(id, u64::MAX))).copied().collect()
-            }
-        };
-        Lists { runs: copy(&self.runs), taken: copy(&self.taken) }
+        let copy = |kind| self.iter(kind, replica).collect();
+        Lists { runs: copy(Kind::Run), taken: copy(Kind::Taken) }
     }
 
-    #[cold]
-    pub(super) fn add(&mut self, kind: Kind, record: Record) {
-        self.by_dot.insert(record.dot, (kind, record));
-        self.change(kind, record.run, |records| _ = records.insert(record));
+    fn at(&self, slot: u32) -> &Stored {
+        &self.records[slot as usize]
     }
 
-    #[cold]
-    pub(super) fn remove(&mut self, dot: LocalDot) {
-        if let Some((kind, record)) = self.by_dot.remove(&dot) {
-            self.change(kind, record.run, |records| _ = records.remove(&record));
+    /// Returns the gap after a dot, and the slot of its record.
+    fn seek_dot(&self, dot: LocalDot) -> (Gap, Option<u32>) {
+        let gap = self.by_dot.seek(|slot| self.at(slot).dot <= dot);
+        (gap, self.by_dot.before(gap).filter(|slot| self.at(*slot).dot == dot))
+    }
+
+    /// Returns the gap after a record.
+    fn seek_record(&self, kind: Kind, record: &Record) -> Gap {
+        self.by_run[kind as usize].seek(|slot| {
+            let other = self.at(slot);
+            if other.run == record.run { other.record() <= *record } else { key(other.run) < key(record.run) }
+        })
+    }
+
+    /// Returns the newest tally and the longest prefix of a run, without and with a record that is in no index.
+    #[inline]
+    fn shares(&self, kind: Kind, record: &Record) -> ((Tally, Tally), (Tally, Tally)) {
+        let newest = self.longest(Kind::Run, record.run).unwrap_or_default();
+        let taken = self.longest(Kind::Taken, record.run).unwrap_or_default();
+        match kind {
+            Kind::Run => ((newest, taken), (newest.max(record.tally), taken)),
+            Kind::Taken => ((newest, taken), (newest, taken.max(record.tally))),
         }
     }
+}
 
-    /// Changes the records of one run, and updates the sums.
-    fn change(&mut self, kind: Kind, run: Dot, change: impl FnOnce(&mut BTreeSet<Record>)) {
-        let before = (longest(&self.runs, run), longest(&self.taken, run));
-        let mut after = before;
-        let (records, tally) = match kind {
-            Kind::Run => (&mut self.runs, &mut after.0),
-            Kind::Taken => (&mut self.taken, &mut after.1),
+impl Stored {
+    fn new(kind: Kind, Record { run, tally, dot }: Record) -> Self {
+        let tally = match (tally.count.try_into(), tally.plus.try_into(), tally.minus.try_into()) {
+            (Ok(count), Ok(plus), Ok(minus)) => StoredTally::Small { count, plus, minus },
+            _ => StoredTally::Large(Box::new(tally)),
         };
-        change(records);
-        *tally = longest(records, run);
-        self.sums.remove(before);
-        self.sums.add(after);
+        Self { run, tally, dot, kind }
+    }
+
+    fn record(&self) -> Record {
+        let tally = match self.tally {
+            StoredTally::Small { count, plus, minus } => {
+                Tally { count: count.into(), plus: plus.into(), minus: minus.into() }
+            }
+            StoredTally::Large(ref tally) => **tally,
+        };
+        Record { run: self.run, tally, dot: self.dot }
+    }
+
+    fn heap_bytes(&self) -> usize {
+        if matches!(self.tally, StoredTally::Large(_)) { size_of::<Tally>() } else { 0 }
+    }
+
+    fn unpack(&self) -> (Kind, Record) {
+        (self.kind, self.record())
     }
 }
 
-/// Returns the tally of the last record of a run.
-fn longest(records: &BTreeSet<Record>, run: Dot) -> Tally {
-    records.range(least(run)..=most(run)).next_back().map_or_else(Tally::default, |record| record.tally)
-}
-
-/// Returns a bound below every record of a run.
-fn least(run: Dot) -> Record {
-    Record { run, tally: Tally::default(), dot: LocalDot::new(0, 0) }
-}
-
-/// Returns a bound above every record of a run.
-fn most(run: Dot) -> Record {
-    let tally = Tally { count: u64::MAX, plus: u128::MAX, minus: u128::MAX };
-    Record { run, tally, dot: LocalDot::new(u32::MAX, u64::MAX) }
+/// Returns a key with the order of dots. Numbers compare faster than the bytes of an id.
+fn key(run: Dot) -> (u128, u64) {
+    (run.replica.as_u128(), run.seq)
 }

@@ -362,11 +362,9 @@ impl RunsEditor<'_> {
     pub(super) fn is_stale(self) -> bool {
         let Some(observed) = self.tx.observed else { return false };
         let Some(base) = self.base else { return false };
-        base.read(None, |runs, taken| {
-            runs.iter()
-                .chain(taken)
-                .any(|record| observed.contains(record.run) && !self.tx.observes(record.dot))
-        })
+        let mut is_stale = false;
+        base.each(|record| is_stale |= observed.contains(record.run) && !self.tx.observes(record.dot));
+        is_stale
     }
 
     /// Returns the stored sums of a large base, corrected by the runs that the edit has changed.

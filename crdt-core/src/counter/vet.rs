@@ -1,6 +1,6 @@
 //! The entries that a guest may add to a counter.
 
-use super::records::{Runs, last_of_run};
+use super::records::{Kind, Runs, last_of_run};
 use super::runs::{RunEntry, Tally};
 use crate::dot::Dot;
 use crate::view::{Flaw, Vetting};
@@ -33,11 +33,10 @@ fn includes(known: Tally, prefix: Tally) -> bool {
 
 /// Returns the highest tally of a run, and that of its prefixes. It takes logarithmic time.
 fn longest(runs: &Runs, run: Dot) -> [Option<Tally>; 2] {
-    let records = match runs {
-        Runs::Few(lists) => [last_of_run(&lists.runs, run), last_of_run(&lists.taken, run)],
-        Runs::Many(tree) => tree.last_of_run(run),
-    };
-    records.map(|record| Some(record?.tally))
+    match runs {
+        Runs::Few(lists) => [&lists.runs, &lists.taken].map(|records| Some(last_of_run(records, run)?.tally)),
+        Runs::Many(tree) => [Kind::Run, Kind::Taken].map(|kind| tree.longest(kind, run)),
+    }
 }
 
 /// An undo can bring back many amounts of 64 bits in one step, so the limit counts all dots of the writer.
