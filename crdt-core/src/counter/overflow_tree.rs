@@ -5,11 +5,12 @@ use alloc::vec::Vec;
 use core::ops::RangeInclusive;
 
 use super::order::{Gap, Order};
-use super::records::{Kind, Lists, Record};
+use super::records::{Kind, Lists, Record, last_of_run};
 use super::runs::Tally;
 use super::sums::Sums;
 use crate::dot::{Dot, ReplicaId};
 use crate::few::push_tight;
+use crate::sort;
 use crate::view::LocalDot;
 
 /// Finds, adds and removes a record by binary search, and knows the sums of the counter. It can list
@@ -133,6 +134,22 @@ impl OverflowTree {
     pub(super) fn lists(&self, replica: Option<ReplicaId>) -> Lists {
         let copy = |kind| self.iter(kind, replica).collect();
         Lists { runs: copy(Kind::Run), taken: copy(Kind::Taken) }
+    }
+
+    /// Copies the prefixes, their runs, and the runs of their writers, which may have restored them.
+    ///
+    /// Nodes search for tombstones regularly under their lock, and no other record affects that search.
+    pub(super) fn prefixes_and_their_runs(&self) -> Lists {
+        let taken: Vec<_> = self.iter(Kind::Taken, None).collect();
+        if taken.is_empty() {
+            return Lists::default();
+        }
+        let mut writers: Vec<_> = taken.iter().map(|prefix| prefix.dot.replica()).collect();
+        sort::ascending(&mut writers);
+        let runs = self.iter(Kind::Run, None).filter(|record| {
+            writers.binary_search(&record.dot.replica()).is_ok() || last_of_run(&taken, record.run).is_some()
+        });
+        Lists { runs: runs.collect(), taken }
     }
 
     fn at(&self, slot: u32) -> &Stored {

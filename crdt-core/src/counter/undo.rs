@@ -72,7 +72,7 @@ impl RunsEditor<'_> {
     fn take_own_runs(self, change: &Change<'_, Runs>, added: &Lists, removed: &Lists) {
         let seen = self.seen();
         let mut rests = Vec::new();
-        for Record { run, tally, dot } in seen.newest() {
+        for &Record { ref run, tally, dot } in seen.newest() {
             let taken = seen.longest_taken(*run);
             let amount = tally.without(taken).plus;
             let part = |side: &Lists| {
@@ -121,7 +121,8 @@ impl RunsEditor<'_> {
         let is_back = marks_return(&seen.runs, &seen.taken);
         for own in &added.taken {
             let is_own = |record: &Record| self.tx.ids().dot(record.dot) == change.added_dot(own.dot);
-            let equal = || of_run(&seen.taken, own.run).iter().filter(|record| record.tally == own.tally);
+            let equal =
+                || of_run(&seen.taken, own.run).iter().filter(|record| { record.tally } == { own.tally });
             let has_rival = equal().any(|record| !is_own(record));
             let is_freed = of_run(&seen.taken, own.run).is_empty();
             let may_have_rival =
