@@ -23,6 +23,7 @@ impl Order {
             push_tight(&mut self.0, Vec::new());
         }
         let slots = &mut self.0[leaf];
+        make_room(slots);
         slots.insert(at, slot);
         if slots.len() == LEAF {
             let upper = slots.split_off(LEAF / 2);
@@ -37,7 +38,7 @@ impl Order {
         if slots.is_empty() {
             self.0.remove(leaf);
             self.0.shrink_to(2 * self.0.len());
-        } else if slots.len() < slots.capacity() / 3 {
+        } else if slots.len() < slots.capacity() / 2 {
             slots.shrink_to_fit();
         }
     }
@@ -69,5 +70,13 @@ impl Order {
     pub(super) fn heap_bytes(&self) -> usize {
         let slots: usize = self.0.iter().map(Vec::capacity).sum();
         self.0.capacity() * size_of::<Vec<u32>>() + slots * size_of::<u32>()
+    }
+}
+
+/// Makes room for one more item. A long list grows by an eighth. A short one grows by less, because few records share
+/// the fixed memory of their counter.
+pub(super) fn make_room<T>(list: &mut Vec<T>) {
+    if list.len() == list.capacity() {
+        list.reserve_exact((list.len() / 8).max(4) - 2);
     }
 }

@@ -4,12 +4,11 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::ops::RangeInclusive;
 
-use super::order::{Gap, Order};
+use super::order::{Gap, Order, make_room};
 use super::records::{Kind, Lists, Record, last_of_run};
 use super::runs::Tally;
 use super::sums::Sums;
 use crate::dot::{Dot, ReplicaId};
-use crate::few::push_tight;
 use crate::sort;
 use crate::view::LocalDot;
 
@@ -19,7 +18,7 @@ use crate::view::LocalDot;
 pub(super) struct OverflowTree {
     /// Each record once, in any order. Its index is its *slot*.
     records: Vec<Stored>,
-    /// The heap memory of large tallies. It spares `heap_bytes` a scan of the records.
+    /// The heap memory of large records. It spares `heap_bytes` a scan of the list.
     boxed_bytes: usize,
     by_dot: Order,
     /// The slots of each [`Kind`], in the order of [`Record`].
@@ -28,19 +27,11 @@ pub(super) struct OverflowTree {
     sums: Sums,
 }
 
-/// A record and its kind in 64 bytes.
+/// A record and its kind in 56 bytes. Only a record with huge numbers needs more.
 #[derive(Clone, Debug)]
-struct Stored {
-    run: Dot,
-    tally: StoredTally,
-    dot: LocalDot,
-    kind: Kind,
-}
-
-#[derive(Clone, Debug)]
-enum StoredTally {
-    Small { count: u32, plus: u64, minus: u64 },
-    Large(Box<Tally>),
+enum Stored {
+    Small { kind: Kind, dot: LocalDot, owner: ReplicaId, first: u32, count: u32, plus: u64, minus: u64 },
+    Large(Kind, Box<Record>),
 }
 
 impl OverflowTree {
@@ -54,7 +45,8 @@ impl OverflowTree {
         self.by_dot.insert(gap, slot);
         let gap = self.seek_record(kind, &record);
         self.by_run[kind as usize].insert(gap, slot);
-        push_tight(&mut self.records, Stored::new(kind, record));
+        make_room(&mut self.records);
+        self.records.push(Stored::new(kind, record));
         self.boxed_bytes += self.at(slot).heap_bytes();
     }
 
@@ -95,7 +87,7 @@ impl OverflowTree {
 
     pub(super) fn get(&self, dot: LocalDot) -> Option<(Kind, Record)> {
         // If each writer of the document has one record here, its local number is usually the slot.
-        let guess = self.records.get(dot.replica() as usize).filter(|stored| stored.dot == dot);
+        let guess = self.records.get(dot.replica() as usize).filter(|stored| stored.record().dot == dot);
         guess.or_else(|| Some(self.at(self.seek_dot(dot).1?))).map(Stored::unpack)
     }
 
@@ -103,22 +95,24 @@ impl OverflowTree {
     #[inline]
     pub(super) fn longest(&self, kind: Kind, run: Dot) -> Option<Tally> {
         let order = &self.by_run[kind as usize];
-        let last = self.at(order.before(order.seek(|slot| key(self.at(slot).run) <= key(run)))?);
-        (last.run == run).then(|| last.record().tally)
+        let last = self.at(order.before(order.seek(|slot| key(self.at(slot).record().run) <= key(run)))?);
+        (last.record().run == run).then(|| last.record().tally)
     }
 
     /// Returns the owners of the runs that the records with these dots are about.
     pub(super) fn owners(&self, dots: RangeInclusive<LocalDot>) -> impl Iterator<Item = ReplicaId> + '_ {
-        let start = self.by_dot.seek(|slot| self.at(slot).dot < *dots.start());
+        let start = self.by_dot.seek(|slot| self.at(slot).record().dot < *dots.start());
         let records = self.by_dot.after(start).map(|slot| self.at(slot));
-        records.take_while(move |stored| stored.dot <= *dots.end()).map(|stored| stored.run.replica)
+        records
+            .take_while(move |stored| stored.record().dot <= *dots.end())
+            .map(|stored| stored.record().run.replica)
     }
 
     /// Returns the records of one kind in order: all of them, or those for the runs of one replica.
     fn iter(&self, kind: Kind, replica: Option<ReplicaId>) -> impl Iterator<Item = Record> + '_ {
         let order = &self.by_run[kind as usize];
         let first = replica.map_or(0, ReplicaId::as_u128);
-        let start = order.seek(|slot| self.at(slot).run.replica.as_u128() < first);
+        let start = order.seek(|slot| self.at(slot).record().run.replica.as_u128() < first);
         let records = order.after(start).map(|slot| self.at(slot).record());
         records.take_while(move |record| replica.is_none_or(|id| record.run.replica == id))
     }
@@ -158,15 +152,16 @@ impl OverflowTree {
 
     /// Returns the gap after a dot, and the slot of its record.
     fn seek_dot(&self, dot: LocalDot) -> (Gap, Option<u32>) {
-        let gap = self.by_dot.seek(|slot| self.at(slot).dot <= dot);
-        (gap, self.by_dot.before(gap).filter(|slot| self.at(*slot).dot == dot))
+        let gap = self.by_dot.seek(|slot| self.at(slot).record().dot <= dot);
+        (gap, self.by_dot.before(gap).filter(|slot| self.at(*slot).record().dot == dot))
     }
 
     /// Returns the gap after a record.
     fn seek_record(&self, kind: Kind, record: &Record) -> Gap {
         self.by_run[kind as usize].seek(|slot| {
             let other = self.at(slot);
-            if other.run == record.run { other.record() <= *record } else { key(other.run) < key(record.run) }
+            let by_run = key(other.record().run).cmp(&key(record.run));
+            by_run.then_with(|| other.record().cmp(record)).is_le()
         })
     }
 
@@ -183,30 +178,34 @@ impl OverflowTree {
 }
 
 impl Stored {
-    fn new(kind: Kind, Record { run, tally, dot }: Record) -> Self {
-        let tally = match (tally.count.try_into(), tally.plus.try_into(), tally.minus.try_into()) {
-            (Ok(count), Ok(plus), Ok(minus)) => StoredTally::Small { count, plus, minus },
-            _ => StoredTally::Large(Box::new(tally)),
-        };
-        Self { run, tally, dot, kind }
+    fn new(kind: Kind, record: Record) -> Self {
+        let Record { run, tally, dot } = record;
+        match (run.seq.try_into(), tally.count.try_into(), tally.plus.try_into(), tally.minus.try_into()) {
+            (Ok(first), Ok(count), Ok(plus), Ok(minus)) => {
+                Self::Small { kind, dot, owner: run.replica, first, count, plus, minus }
+            }
+            _ => Self::Large(kind, Box::new(record)),
+        }
     }
 
-    fn record(&self) -> Record {
-        let tally = match self.tally {
-            StoredTally::Small { count, plus, minus } => {
-                Tally { count: count.into(), plus: plus.into(), minus: minus.into() }
+    #[inline]
+    fn unpack(&self) -> (Kind, Record) {
+        match *self {
+            Self::Small { kind, dot, owner, first, count, plus, minus } => {
+                let tally = Tally { count: count.into(), plus: plus.into(), minus: minus.into() };
+                (kind, Record { run: Dot::new(owner, first.into()), tally, dot })
             }
-            StoredTally::Large(ref tally) => **tally,
-        };
-        Record { run: self.run, tally, dot: self.dot }
+            Self::Large(kind, ref record) => (kind, **record),
+        }
+    }
+
+    #[inline]
+    fn record(&self) -> Record {
+        self.unpack().1
     }
 
     fn heap_bytes(&self) -> usize {
-        if matches!(self.tally, StoredTally::Large(_)) { size_of::<Tally>() } else { 0 }
-    }
-
-    fn unpack(&self) -> (Kind, Record) {
-        (self.kind, self.record())
+        if matches!(self, Self::Large(..)) { size_of::<Record>() } else { 0 }
     }
 }
 
