@@ -9,6 +9,8 @@ mod pn;
 mod records;
 mod runs;
 mod sums;
+#[cfg(test)]
+mod tests;
 mod undo;
 mod vet;
 
