@@ -66,6 +66,10 @@ impl Machine {
     /// Returns one of the peers whose state this node needs.
     fn choose_donor(&mut self) -> Option<PeerId> {
         let applied = self.state.applied();
+        // Each frame leads here, so a satisfied offer must not be compared again.
+        for (_, peer) in self.peers.active_mut() {
+            peer.transfers.offered.take_if(|offered| applied.is_superset(offered));
+        }
         let mut donors: Vec<PeerId> =
             self.peers.active().filter(|(_, peer)| peer.wants_transfer(applied)).map(|(id, _)| *id).collect();
         // The last transfer of this donor was cut. It gets another try only if there is no other donor.
