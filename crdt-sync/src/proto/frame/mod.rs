@@ -283,8 +283,10 @@ impl<'a> Frame<'a> {
                 to.raw(&hash.to_le_bytes());
                 vector::encode(updates, &mut to);
             }
-            Self::Vector { id, updates } | Self::Rewind { id, updates } => {
-                to.number(*id);
+            Self::Vector { id: number, updates }
+            | Self::Rewind { id: number, updates }
+            | Self::Pull { span_ms: number, updates } => {
+                to.number(*number);
                 vector::encode(updates, &mut to);
             }
             Self::Buckets(buckets) => buckets.encode(&mut to),
@@ -296,10 +298,6 @@ impl<'a> Frame<'a> {
                 to.flag(*needs_reporters);
             }
             Self::Confirm(confirmation) => confirmation.encode(&mut to),
-            Self::Pull { span_ms, updates } => {
-                to.number(*span_ms);
-                vector::encode(updates, &mut to);
-            }
             Self::Pulled => {}
 
             Self::Request { id, context } => {
