@@ -137,8 +137,8 @@
 //! - **A write** to the same path does not replace it, because the writer has not seen it. A last-write-wins
 //!   type shows the new write on all builds, and the unreadable value stays among its siblings. An
 //!   [`MvRegister`](crate::MvRegister) shows both to builds that can read both.
-//! - **A removal** by a build that can read the value removes it everywhere. If this build removes the key of
-//!   an [`OrMap`](crate::OrMap), it removes all entries under the key, readable or not.
+//! - **A removal** with `remove` or `clear` takes it, on any build. `retain` keeps it, because its closure cannot see
+//!   it. The removal of a key of an [`OrMap`](crate::OrMap) takes all entries under the key.
 //!
 //! Some data does not survive serialisation. Serde omits skipped fields, and MessagePack writes `Some(None)`
 //! and `Some(())` like `None`. Only the writer then has the original value. The documents are equal, but show
@@ -288,8 +288,8 @@ pub trait Wire: Crdt {
         trace.guess(Self::decode_entry(input))
     }
 
-    /// Adds or removes the marker of an unreadable entry. A type with parts that are maps forwards the call
-    /// to the part that contains the entry.
+    /// Adds or removes the marker of an unreadable entry. A type with parts forwards the call to the part that
+    /// contains the entry. Otherwise removals miss the entry, and it stops all garbage collection of its document.
     fn mark(&mut self, at: &mut At<'_>, dot: LocalDot, entry: &mut Reader<'_>, is_in: bool) {
         let _ = entry;
         at.mark(dot, is_in);

@@ -130,7 +130,8 @@ impl<T: Replicated> Node<T> {
         Ok(self.write(|engine, now| engine.try_update(now, None, edit))??)
     }
 
-    /// Reads the document. Keep the closure short, because writes wait for it.
+    /// Reads the document. Keep the closure short, because writes wait for it, including those of peers. A task that
+    /// waits in `update` blocks its worker thread, unless you set [`NetConfig::block_in_place`](crate::NetConfig::block_in_place).
     ///
     /// The node stays locked while the closure runs. If the closure calls another node of the same process,
     /// and a second thread calls the two nodes in the opposite order, both threads can wait forever.
