@@ -331,6 +331,7 @@ impl Reason {
                 | Self::HandingOver { .. }
                 | Self::AwaitsKeepers { .. }
                 | Self::RetirementBlocked { .. }
+                | Self::GcBlocked { .. }
         )
     }
 }
@@ -427,8 +428,8 @@ const RETIREMENT_BLOCKED: &str = "too few members are present to retire the abse
 const SPLIT: &str = "the cluster is split, because retired nodes still run; restore their stores as new, and give them new \
                      names; this node exchanges no writes with";
 
-const BLOATED: &str = "most of them from former incarnations; compact these counters, or use a new key for each period, \
-                       and start each `Node` with `reuse_replica_ids`";
+const BLOATED: &str = "most of them from former incarnations; compact these counters, or use a new key for each period; \
+                       `reuse_replica_ids` prevents this on a `Node` without `Json` or `BoundedCounter`";
 
 const GUESTS_WAIT: &str =
     "the store was empty or a copy, so the changes of checked pages wait for the data of the other members";

@@ -3,12 +3,15 @@
 use std::time::Duration;
 
 use super::{Kind, Machine};
+use crate::proto::status::Blocker;
 use crate::proto::time::Now;
 
 /// A smaller document takes about a megabyte, whatever its entries are.
 const MIN_ENTRIES: usize = 10_000;
 /// A counter is bloated above this many entries for each member. Crashes and rolling deployments explain fewer.
 const ENTRIES_PER_MEMBER: usize = 4;
+/// This many members on the roster may be running, even if this node has never seen them together.
+const MIN_RUNNING: usize = 8;
 /// A stability round that takes longer counts as blocked.
 const SLOW_ROUND: Duration = Duration::from_secs(60);
 
@@ -18,6 +21,7 @@ pub(super) struct Bloat {
     counter_entries: usize,
     blocked_tombstones: usize,
     was_blocked: bool,
+    most_running: usize,
     next_look: Duration,
 }
 
@@ -32,7 +36,14 @@ impl Machine {
             return;
         }
         let if_dominant = |entries: usize| if entries > doc.live_len() / 2 { entries } else { 0 };
-        let members = self.roster.others().count() + 1;
+        // Crashed pods stay on the roster until their retirement, and a partition hides running ones.
+        let most_running = self
+            .bloat
+            .as_ref()
+            .map_or(MIN_RUNNING, |bloat| bloat.most_running)
+            .max(self.members.here().count());
+        let listed = self.roster.others().count() + 1;
+        let members = if self.members.is_kept() { listed.min(most_running) } else { listed };
         let is_blocked = !self.obstacles().is_empty();
         // A named document opens its substreams only after a look has found tombstones.
         let is_lasting =
@@ -41,6 +52,7 @@ impl Machine {
         self.bloat = Some(Box::new(Bloat {
             counter_entries: if_dominant(doc.estimate_counter_entries(members * ENTRIES_PER_MEMBER)),
             blocked_tombstones: if is_lasting { tombstones } else { 0 },
+            most_running,
             was_blocked: tombstones > 0,
             next_look: now.mono.saturating_add(self.stability_pause() / 2),
         }));
@@ -61,8 +73,10 @@ impl Machine {
 
     /// Describes each obstacle to garbage collection, with its remedy.
     fn obstacles(&self) -> Vec<String> {
+        let mut blockers = self.blockers();
+        blockers.extend(self.missing_keepers().into_iter().flatten().map(|name| Blocker::Away { name }));
         let mut obstacles: Vec<String> =
-            self.blockers().iter().map(|blocker| format!("{blocker}, so {}", blocker.remedy())).collect();
+            blockers.iter().map(|blocker| format!("{blocker}, so {}", blocker.remedy())).collect();
         if let Some(round) = self.stability.round.as_ref().filter(|round| round.begun + SLOW_ROUND < self.now)
             && let Some(name) = self.roster.others().find(|name| !self.done_in(round).contains(*name))
         {
