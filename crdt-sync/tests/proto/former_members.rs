@@ -104,8 +104,8 @@ fn archives_that_overlap_reach_each_node_of_a_line() {
     }
 }
 
-#[test]
-fn another_peer_completes_an_interrupted_pull() {
+/// Returns a node `c` that has a part of the archive from `a`, and a link to `b`.
+fn half_pulled() -> MapLab {
     let mut lab = MapLab::new(&[], &named("a"));
     start(&mut lab, "a", 0..20_000);
     start(&mut lab, "b", 0..20_000);
@@ -115,8 +115,28 @@ fn another_peer_completes_an_interrupted_pull() {
     lab.connect("c", "b");
     while lab.one("c", "b") | lab.one("b", "c") {}
     assert!(!rejects(&mut lab, "c", "pod-9990"));
+    lab
+}
+
+#[test]
+fn another_peer_completes_an_interrupted_pull() {
+    let mut lab = half_pulled();
     lab.cut("c", "a");
     lab.settle();
+    assert!(rejects(&mut lab, "c", "pod-9990"));
+}
+
+#[test]
+fn a_source_that_hangs_lets_no_retired_member_stay() {
+    let mut lab = half_pulled();
+    lab.start("pod-9980", &named("pod-9980"));
+    lab.link("c", "pod-9980");
+    while lab.one("c", "b") | lab.one("b", "c") {}
+    assert!(matches!(lab.engine("c").poll_refused(), Some((_, PeerError::Retired { .. }))));
+    for _ in 0..15 {
+        lab.wait(Duration::from_secs(1));
+        while lab.one("c", "b") | lab.one("b", "c") {}
+    }
     assert!(rejects(&mut lab, "c", "pod-9990"));
 }
 

@@ -66,7 +66,7 @@ pub(in crate::net) fn check_clock(hub: &Hub) -> Result<(), DeleteError> {
 
 /// Returns the members that keep no tombstones, as far as this host knows.
 pub(in crate::net) fn old_members(hub: &Hub) -> Vec<String> {
-    let mut names = hub.read(Machine::others);
+    let mut names = hub.read(Machine::present);
     let tombstones = hub.tombstones.lock();
     if !tombstones.is_enabled() {
         return vec![hub.name.clone()];

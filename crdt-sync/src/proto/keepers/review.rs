@@ -7,7 +7,7 @@ use super::bootstrap::{Certainty, Event, HostState, LinkSummary, Proof, Reachabi
 use super::completeness::Completeness;
 use super::context::HostContext;
 use super::shares;
-use super::view::{ClusterView, Linked, Member, Silent};
+use super::view::{ClusterView, Linked, MANY_FORMER, Member, Silent};
 use crate::proto::error::PeerError;
 use crate::proto::machine::{Donor, Machine};
 use crate::proto::multidoc::mux::notes::{Standing, line_hash};
@@ -49,7 +49,14 @@ pub(crate) fn review(host: &mut impl HostContext) -> Review {
     let view = ClusterView::of(host);
     let now = host.now();
     let donors = host.root(Machine::donors);
-    let has_retired = !host.root(Machine::retired).is_empty();
+    let retired = host.root(Machine::retired);
+    let has_retired = !retired.is_empty();
+    // Each handshake carries the record, so it must not grow with the history of a fleet.
+    for former in [&view.departed, &retired] {
+        if !view.keeps_all && former.len() > MANY_FORMER {
+            host.record(|record| record.forget_among_devices(former));
+        }
+    }
     let links = summarise(&view, host.document_count() == 0);
     let hosts = reachabilities(&view, &view.away(host));
     let (review, has_become_sure) = host.completeness(|ours| {

@@ -30,8 +30,8 @@ use crate::proto::tombstones::MemberFlags;
 
 /// The largest number of names in the text of [`Silent`].
 const SHOWN: usize = 8;
-/// A device lists at most this many departed members. They have no data, and a fleet leaves thousands of them.
-const LISTED_DEPARTED: usize = 128;
+/// Above this many departed members, a view lists only those with known flags. They have no data, and a fleet leaves thousands.
+pub(super) const MANY_FORMER: usize = 128;
 
 /// The members whose answer is missing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -115,9 +115,9 @@ impl ClusterView {
                 .chain([&ours.name])
                 .map(|name| hash(name))
                 .fold(departed.sum(), u64::wrapping_add);
-            names.extend(
-                departed.iter().take(if ours.keeps_all { usize::MAX } else { LISTED_DEPARTED }).cloned(),
-            );
+            if departed.len() <= MANY_FORMER {
+                names.extend(departed.iter().cloned());
+            }
             let view = Self {
                 own: ours.name.clone(),
                 keeps_all: ours.keeps_all,
@@ -144,6 +144,9 @@ impl ClusterView {
             view.members.entry(link.name.to_owned()).or_default().link = Some(linked);
         });
         host.record(|record| {
+            for name in record.member_names().filter(|name| view.departed.contains(*name)) {
+                view.members.entry(name.clone()).or_default();
+            }
             for (name, member) in &mut view.members {
                 member.flags = record.flags(name);
             }

@@ -320,7 +320,7 @@ impl Machine {
                 // A node with few links makes the others when it needs them.
                 None if self.config.few_links && is_here => {}
                 None => blockers.push(Blocker::Away { name: name.to_owned() }),
-                Some((id, _)) if !self.roster.is_supported(*id) => {
+                Some((id, _)) if !self.roster.can_agree(*id, &self.config) => {
                     blockers.push(Blocker::OldVersion { name: name.to_owned() })
                 }
                 Some(_) => {}

@@ -1,6 +1,6 @@
 //! The versions of the members, the progress of a join, and the admission to stock, as a host stores them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::proto::error::FrameError;
 use crate::proto::wire::{Reader, Writer};
@@ -135,6 +135,13 @@ impl HostRecord {
         self.members.get(name).copied().unwrap_or_default()
     }
 
+    /// Forgets these former members, unless the cluster has a host. Hosts must agree on the kind of each retired member.
+    pub(crate) fn forget_among_devices(&mut self, former: &BTreeSet<String>) {
+        if !self.members.values().any(|flags| flags.has(MemberFlags::KEEPS_ALL)) {
+            self.members.retain(|name, _| !former.contains(name));
+        }
+    }
+
     pub(crate) fn devices(&self) -> impl Iterator<Item = &String> {
         self.members.iter().filter(|(_, flags)| flags.is_device()).map(|(name, _)| name)
     }
@@ -203,4 +210,20 @@ pub(in crate::proto) fn read_members(from: &mut Reader<'_>) -> Result<Vec<String
         names.push(name.to_owned());
     }
     Ok(names)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_cluster_without_hosts_forgets_former_members() {
+        for (other, left) in [(MemberFlags::DEVICE, 1), (MemberFlags::KEEPS_ALL, 2)] {
+            let mut record = HostRecord::default();
+            record.add_member("former", MemberFlags::DEVICE);
+            record.add_member("other", other);
+            record.forget_among_devices(&BTreeSet::from(["former".to_owned()]));
+            assert_eq!((record.member_names().count(), record.flags("other")), (left, other));
+        }
+    }
 }

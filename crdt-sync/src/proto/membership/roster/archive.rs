@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::{Roster, Row};
 use crate::proto::error::FrameError;
@@ -16,6 +17,8 @@ use crate::proto::wire::{Reader, Writer};
 /// Up to this many lines cost less than the round trip of a pull.
 const SMALL_ARCHIVE: u64 = 128;
 const MAX_BUCKETS: usize = 1_024;
+/// After this time, a pull no longer keeps the node from pulling elsewhere, because its source may hang.
+const PATIENCE: Duration = Duration::from_secs(5);
 
 /// An index of the lines of a roster. Most rosters of named documents never need one.
 #[derive(Debug, Default)]
@@ -46,6 +49,8 @@ pub(super) struct ArchiveSync {
     /// The last summary of the peer, until a pull has used it.
     theirs: Option<Summary>,
     pull: Pull,
+    /// The time of the first check that has found this pull.
+    pull_seen_at: Option<Duration>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -55,11 +60,16 @@ enum Pull {
     Due,
     /// The archive had this sum at the request.
     Open(u64),
+    Overdue(u64),
 }
 
 impl ArchiveSync {
     pub(super) fn waits(&self) -> bool {
         self.owes_summary || self.owes_end || self.pull == Pull::Due
+    }
+
+    pub(super) fn forget_summary(&mut self) {
+        self.theirs = None;
     }
 
     pub(super) fn is_pulling(&self) -> bool {
@@ -182,7 +192,7 @@ impl Roster {
     /// Ends the pull on this link. Pulled lines are not forwarded, so the peers get a new summary.
     pub(super) fn end_pull(&mut self, peer: PeerId) {
         let pull = self.links.get_mut(&peer).map(|link| std::mem::take(&mut link.archive.pull));
-        if matches!(pull, Some(Pull::Open(sum)) if sum != self.summary().sum) {
+        if matches!(pull, Some(Pull::Open(sum) | Pull::Overdue(sum)) if sum != self.summary().sum) {
             // A peer that has sent no hash yet may be an old one. Its first comparison is still to come.
             for link in self.links.values_mut().filter(|link| link.comparison.has_begun()) {
                 link.archive.owes_summary = !link.archive.is_legacy;
@@ -191,16 +201,32 @@ impl Roster {
         }
     }
 
+    /// Adds a further source if a pull takes long. Call it periodically.
+    pub(in crate::proto) fn check_pull(&mut self, now: Duration) {
+        for link in self.links.values_mut().map(|link| &mut link.archive) {
+            if let Pull::Open(sum) = link.pull
+                && *link.pull_seen_at.get_or_insert(now) + PATIENCE <= now
+            {
+                link.pull = Pull::Overdue(sum);
+            }
+        }
+        self.plan_pull();
+    }
+
     pub(super) fn plan_pull(&mut self) {
         let own = self.summary();
         let has_more = |theirs: Summary| theirs != own && theirs.count >= own.count;
-        let source = self.links.iter().find(|(_, link)| link.archive.theirs.is_some_and(has_more));
+        let source = self
+            .links
+            .iter()
+            .find(|(_, link)| !link.archive.is_pulling() && link.archive.theirs.is_some_and(has_more));
         if let Some((&peer, _)) = source
-            && !self.links.values().any(|link| link.archive.is_pulling())
+            && !self.links.values().any(|link| matches!(link.archive.pull, Pull::Due | Pull::Open(_)))
             && let Some(link) = self.links.get_mut(&peer)
         {
             link.archive.theirs = None;
             link.archive.pull = Pull::Due;
+            link.archive.pull_seen_at = None;
         }
     }
 

@@ -398,6 +398,12 @@ impl Roster {
                 row.version += DEPARTED;
             }
             if row == *old {
+                // The sender may still be pulling the archive, and must not accept a retired member meanwhile.
+                if row.is_archived()
+                    && let Some(link) = from.and_then(|peer| self.links.get_mut(&peer))
+                {
+                    link.rows.insert(name.to_owned());
+                }
                 return;
             }
             if row != received {
@@ -486,6 +492,12 @@ impl Roster {
     /// Returns whether this peer keeps a roster.
     pub(in crate::proto) fn is_supported(&self, peer: PeerId) -> bool {
         self.links.get(&peer).is_some()
+    }
+
+    /// Returns whether the peer can take part in a stability round. Up to version 0.1.6, its roster ends at `max_members`.
+    pub(in crate::proto) fn can_agree(&self, peer: PeerId, config: &Config) -> bool {
+        let is_cut = |link: &Link| link.archive.is_legacy && self.rows.len() >= config.max_members;
+        self.links.get(&peer).is_some_and(|link| !is_cut(link))
     }
 
     /// Returns whether the peer had the same roster at the last comparison, or keeps none.
@@ -591,6 +603,9 @@ impl Roster {
         let Some(link) = self.links.get_mut(&peer) else { return };
         link.greets |= asks;
         link.agrees = theirs == own;
+        if link.agrees {
+            link.archive.forget_summary();
+        }
         let needs_all = link.comparison.needs_all(own, theirs);
         if !link.agrees && (asks || link.sent != Some(own)) {
             link.greets = true;

@@ -4,6 +4,7 @@
 //! Version 0.1.1 ignores these bytes.
 //!
 //! During a join, one more line has an empty name, and ends with the awaited updates. Version 0.1.6 and earlier ones skip it.
+//! They also skip the line that marks a long roster as uncut.
 
 use crdt_core::clock::CausalContext;
 
@@ -17,6 +18,8 @@ use crate::proto::wire::{Reader, Writer, vector};
 
 /// The format of the stored roster. Version 1 has no shape.
 const VERSION: u8 = 2;
+/// A roster with more lines has the [mark](uncut_mark).
+const LONG: usize = 256;
 
 /// Returns a stored roster without its owner, for the store of a new host. It keeps only the lines that say whose rights a
 /// replica id has. Otherwise nobody could take them over.
@@ -65,7 +68,11 @@ impl Roster {
         to.bytes(self.own.as_bytes());
         to.u8(self.facts);
         write_names(self.former.iter(), &mut to);
-        to.count(self.rows.len() + usize::from(self.unfinished_join.is_some()));
+        let is_long = self.rows.len() > LONG;
+        to.count(self.rows.len() + usize::from(self.unfinished_join.is_some()) + usize::from(is_long));
+        if is_long {
+            to.bytes(&uncut_mark());
+        }
         if let Some(awaited) = &self.unfinished_join {
             let mut line = Writer::default();
             line.raw(&join_prefix());
@@ -144,10 +151,16 @@ impl Roster {
         self.former = read_names(&mut from)?.into_iter().collect();
         let mut rows = 0;
         let join_prefix = join_prefix();
+        let uncut_mark = uncut_mark();
+        let mut is_uncut = false;
         for _ in 0..from.number()? {
             let bytes = from.bytes()?;
             if let Some(awaited) = bytes.strip_prefix(join_prefix.as_slice()) {
                 self.unfinished_join = Some(Box::new(vector::read(&mut Reader::new(awaited))?));
+                continue;
+            }
+            if bytes == uncut_mark {
+                is_uncut = true;
                 continue;
             }
             rows += 1;
@@ -167,6 +180,9 @@ impl Roster {
         }
         from.finish()?;
         self.is_unsaved = name != self.own;
+        if !is_uncut && rows > LONG && rows == config.max_members {
+            self.assume_old();
+        }
         if name != self.own && !name.is_empty() {
             self.former.insert(name);
             if rows == 1 + self.retired().len() {
@@ -184,6 +200,12 @@ fn join_prefix() -> Vec<u8> {
     Row::default().encode("")
 }
 
+/// Returns the line that shows that no name was ignored at `max_members`. Version 0.1.6 and earlier ones did that, so their full
+/// roster can lack a member that is away with older writes.
+fn uncut_mark() -> Vec<u8> {
+    Row { version: 1, ..Row::default() }.encode("")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -191,5 +213,21 @@ mod tests {
     #[test]
     fn the_reader_of_earlier_releases_skips_the_line_of_a_join() {
         assert_eq!(Row::decode(&mut Reader::new(&join_prefix())), Ok(None));
+    }
+
+    #[test]
+    fn only_a_full_roster_of_an_earlier_release_may_lack_members() {
+        let config = Config { max_members: 300, ..Config::new("c") };
+        let mut full = Roster::named("pod-0", &config);
+        (0..300).for_each(|pod| full.join(&format!("pod-{pod}"), Row::default(), None, &config));
+        let new = full.save().expect("a change");
+        // The count of the lines takes two bytes, and the mark follows it.
+        let old = [&new[..10], &[new[10] - 1, new[11]], &new[13 + uncut_mark().len()..]].concat();
+        for (bytes, is_open) in [(new, false), (old, true)] {
+            let mut roster = Roster::named("pod-0", &config);
+            roster.recall(&bytes, &config).expect("a sound roster");
+            assert_eq!((roster.rows.len(), roster.is_open(&config)), (300, is_open));
+        }
+        assert_eq!(Row::decode(&mut Reader::new(&uncut_mark())), Ok(None));
     }
 }
