@@ -31,11 +31,18 @@ const MAX_WAITING: usize = 16;
 pub(super) struct IdPool {
     /// Sorted by rank.
     spare: Vec<SpareId>,
-    /// Granted ids, with the updates that this node must apply first.
-    waiting: Vec<(Vec<SpareId>, CausalContext)>,
+    waiting: Vec<WaitingGrant>,
     /// An incarnation takes only one id for itself. Otherwise running nodes would trade ids that new ones need.
     has_inherited: bool,
     links: ByPeer<Link>,
+}
+
+#[derive(Debug)]
+struct WaitingGrant {
+    from: PeerId,
+    ids: Vec<SpareId>,
+    /// The updates that this node must apply first.
+    after: CausalContext,
 }
 
 #[derive(Debug, Default)]
@@ -86,7 +93,9 @@ impl IdPool {
     }
 
     fn expects_ids(&self) -> bool {
-        !self.waiting.is_empty() || self.links.values().any(|link| link.taking != Taking::Idle)
+        // Without a link to the sender, the updates of a grant may never arrive.
+        self.waiting.iter().any(|grant| self.links.get(&grant.from).is_some())
+            || self.links.values().any(|link| link.taking != Taking::Idle)
     }
 
     fn add(&mut self, ids: impl IntoIterator<Item = SpareId>) {
@@ -133,7 +142,8 @@ impl Machine {
                 if pool.waiting.len() == MAX_WAITING {
                     pool.waiting.remove(0);
                 }
-                pool.waiting.push((ids, after.difference(self.state.applied())));
+                let after = after.difference(self.state.applied());
+                pool.waiting.push(WaitingGrant { from: peer, ids, after });
             }
             Handoff::Ack if link.giving == Giving::AwaitsAck => link.giving = Giving::Idle,
             // These are duplicates.
@@ -150,7 +160,7 @@ impl Machine {
     }
 
     pub(super) fn handoff_after_change(&mut self) {
-        let has_arrived = |(_, after): &(_, CausalContext)| self.state.applied().is_superset(after);
+        let has_arrived = |grant: &WaitingGrant| self.state.applied().is_superset(&grant.after);
         if CAN_BE_MEMBER && self.id_pool.as_ref().is_some_and(|pool| pool.waiting.iter().any(has_arrived)) {
             self.review_ids();
         }
@@ -168,8 +178,8 @@ impl Machine {
     /// Accepts the ids whose updates have arrived, takes the best one for this node, and plans requests.
     fn review_ids(&mut self) {
         let Some(pool) = &mut self.id_pool else { return };
-        let arrived = pool.waiting.extract_if(.., |(_, after)| self.state.applied().is_superset(after));
-        let ids = self.state.continuable(arrived.flat_map(|(ids, _)| ids).collect());
+        let arrived = pool.waiting.extract_if(.., |grant| self.state.applied().is_superset(&grant.after));
+        let ids = self.state.continuable(arrived.flat_map(|grant| grant.ids).collect());
         pool.add(ids);
         pool.links.wake_all();
         if self.left_with.is_some() {
