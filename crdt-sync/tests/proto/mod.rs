@@ -9,6 +9,7 @@ mod damaged;
 mod durable;
 mod flood;
 mod former_members;
+mod handoff;
 mod hold;
 mod joins;
 mod lab;

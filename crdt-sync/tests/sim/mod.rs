@@ -9,6 +9,7 @@ mod documents;
 mod duties;
 mod few;
 mod fleet;
+mod handoff;
 mod history;
 mod joins;
 mod liveness;
