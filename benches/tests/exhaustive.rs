@@ -32,3 +32,8 @@ fn a_state_transfer_converges_in_every_order_with_a_restart() {
 fn no_order_with_a_cut_or_a_restart_shows_a_write_before_its_past() {
     assert!(explore("small-order").frames.contains(&"after"));
 }
+
+#[test]
+fn no_order_of_a_handoff_gives_one_replica_id_to_two_nodes() {
+    assert!(explore("small-handoff").frames.contains(&"handoff"));
+}

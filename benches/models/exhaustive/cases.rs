@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-use crate::protocol::Edit::{Put, Remove};
-use crate::protocol::Fault::{Cut, Delay, Duplicate, FailedBatch, Loss, Restart};
+use crate::protocol::Edit::{Add, Put, Remove};
+use crate::protocol::Fault::{Cut, Delay, Duplicate, FailedBatch, Leave, Loss, Restart};
 use crate::protocol::{Bounds, Edit, Store};
 use crate::search::{Counterexample, Explored};
 use crate::{merge, protocol};
@@ -49,6 +49,8 @@ const TWO_WRITERS: &[(u8, Edit)] = &[(0, Put('x')), (1, Remove('x'))];
 const THREE_WRITERS: &[(u8, Edit)] = &[(0, Put('x')), (1, Remove('x')), (2, Put('x'))];
 const TWO_PUTS: &[(u8, Edit)] = &[(0, Put('x')), (0, Put('y'))];
 const TWO_PUTS_AND_REMOVAL: &[(u8, Edit)] = &[(0, Put('x')), (0, Put('y')), (1, Remove('x'))];
+const TWO_ADDS: &[(u8, Edit)] = &[(0, Add('x')), (1, Add('x'))];
+const TWO_ADDS_AND_REMOVAL: &[(u8, Edit)] = &[(0, Add('x')), (1, Add('x')), (2, Remove('x'))];
 
 const INSTANT_A: [Store; 3] = [Store::Instant, Store::None, Store::None];
 const SLOW_A: [Store; 3] = [Store::Slow, Store::None, Store::None];
@@ -78,6 +80,7 @@ pub const CASES: &[Case] = &[
     ),
     engines("small-transfer", Bounds { faults: &[&[Restart]], ..SHORT_LOG }),
     engines("small-order", Bounds { faults: &[&[Cut, Restart]], ..TRIANGLE }),
+    engines("small-handoff", Bounds { writes: TWO_ADDS, faults: &[&[Leave]], ..TRIANGLE }),
     engines(
         "transfer-faults",
         Bounds {
@@ -132,6 +135,28 @@ pub const CASES: &[Case] = &[
     engines(
         "stores-triangle",
         Bounds { writes: &[(0, Put('x'))], faults: &[&[Restart]], stores: [Store::Instant; 3], ..TRIANGLE },
+    ),
+    engines(
+        "handoff-faults",
+        Bounds { writes: TWO_ADDS, faults: &[&[Leave], &[Duplicate, Cut, Restart]], ..LINE },
+    ),
+    engines("handoff-removal", Bounds { writes: TWO_ADDS_AND_REMOVAL, faults: &[&[Leave]], ..TRIANGLE }),
+    engines(
+        "handoff-twice",
+        Bounds {
+            writes: &[(0, Add('x')), (2, Add('x'))],
+            faults: &[&[Leave], &[Leave], &[Duplicate, Restart]],
+            ..LINE
+        },
+    ),
+    engines(
+        "handoff-store",
+        Bounds {
+            writes: &[(0, Add('x')), (0, Add('x'))],
+            faults: &[&[Leave], &[Restart]],
+            stores: SLOW_A,
+            ..LINE
+        },
     ),
     engines("slow-stores", Bounds { stores: [Store::Slow; 3], has_names: false, ..LINE }),
     engines("forwarding", Bounds { writes: THREE_WRITERS, has_names: false, ..TRIANGLE }),

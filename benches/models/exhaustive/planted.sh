@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Plants four faults in a copy of the sources, one at a time. The exhaustive check must find each of them.
+# Plants six faults in a copy of the sources, one at a time. The exhaustive check must find each of them.
 #
 #   bash benches/models/exhaustive/planted.sh
 #
@@ -49,7 +49,7 @@ plant() {
 
 echo '== Without a fault'
 build
-"$TARGET/debug/exhaustive" small-merge small-network small-store small-order
+"$TARGET/debug/exhaustive" small-merge small-network small-store small-order small-handoff
 
 plant 'Protocol: an update counts as a duplicate if a later one of its writer has arrived' \
     small-network 'convergence' crdt-sync/src/proto/machine/input.rs \
@@ -66,9 +66,19 @@ plant 'Durability: a batch counts as durable although its write has failed' \
     'disk.failed();' \
     'if !disk.written() { disk.failed() }'
 
+plant 'Handoff: a node keeps the ids that it has granted' \
+    small-handoff 'unique ids' crdt-sync/src/proto/machine/handoff.rs \
+    'pool.spare.split_off(kept);' \
+    'pool.spare[kept..].to_vec();'
+
+plant 'Handoff: a node still writes under the id that it offers' \
+    small-handoff 'unique ids' crdt-sync/src/proto/state/writer.rs \
+    'self.writer.take().map(' \
+    'self.writer.as_ref().map('
+
 plant 'Merge: an entry is added again although its dot was seen and removed' \
     small-merge 'removed data returns' crdt-core/src/doc/merge.rs \
     'if !self.index.see(place, seq, seq) {' \
     'if !self.index.see(place, seq, seq) && self.last_live(place, seq, seq).is_some() {'
 
-printf '\nThe check found all four faults.\n'
+printf '\nThe check found all six faults.\n'

@@ -4,11 +4,13 @@ use std::fmt;
 
 use crate::NAMES;
 
-/// A write to a map of multi-value registers.
+/// A write to a key, which has a multi-value register and a counter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Edit {
     /// Sets the key to a value that names this write.
     Put(char),
+    /// Adds the bit of this write to the counter. The oracle then needs streams that lose and reorder nothing.
+    Add(char),
     /// Removes the key.
     Remove(char),
 }
@@ -37,6 +39,8 @@ pub(crate) enum Fault {
     Cut,
     /// A node loses its memory and its connections, and starts from its store.
     Restart,
+    /// A node with a replica id begins a graceful shutdown. If the bounds allow this, all nodes reuse ids.
+    Leave,
     /// A slow store reports a failure. The batch is in the store or not.
     FailedBatch,
 }
@@ -62,6 +66,10 @@ pub(crate) struct Bounds {
 }
 
 impl Bounds {
+    pub(super) fn reuses_ids(&self) -> bool {
+        self.faults.iter().any(|kinds| kinds.contains(&Fault::Leave))
+    }
+
     pub(super) fn are_linked(&self, one: u8, other: u8) -> bool {
         one != other && !(self.is_line && one.abs_diff(other) == 2)
     }
@@ -87,6 +95,7 @@ impl fmt::Display for Edit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Put(key) => write!(f, "puts {key}"),
+            Self::Add(key) => write!(f, "adds to {key}"),
             Self::Remove(key) => write!(f, "removes {key}"),
         }
     }

@@ -215,6 +215,10 @@ impl Cluster {
                 PAIRS.into_iter().filter(|(a, b)| self.bounds.are_linked(*a, *b)).map(Action::Cut).collect()
             }
             Fault::Restart => (0..3).map(|node| Action::Local(node, Input::Restart)).collect(),
+            Fault::Leave => {
+                let owners = (0..).zip(self.observed(state)).filter(|(_, node)| node.replica.is_some());
+                owners.map(|(node, _)| Action::Local(node, Input::Leave)).collect()
+            }
             Fault::FailedBatch => {
                 let inputs = [false, true].map(|is_stored| Input::Batch { is_stored, is_reported: false });
                 self.writing(state).flat_map(|node| inputs.map(|input| Action::Local(node, input))).collect()
@@ -317,6 +321,7 @@ fn describe(input: Input, bounds: &Bounds) -> String {
             return format!("{} (write {})", bounds.writes[usize::from(index)].1, index + 1);
         }
         Input::Start(_) | Input::Restart => "restarts",
+        Input::Leave => "begins a graceful shutdown",
         Input::Connect(_) | Input::Receive(..) => "gets an input from a link",
         Input::Timers { is_late: false } => "runs its next timer",
         Input::Timers { is_late: true } => "runs its timers late",

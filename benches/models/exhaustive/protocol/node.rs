@@ -4,7 +4,7 @@ use std::error::Error;
 use std::time::Duration;
 
 use crdt_core::clock::CausalContext;
-use crdt_core::{Dot, MvRegister, OrMap};
+use crdt_core::{Crdt, Dot, GCounter, MvRegister, OrMap};
 use crdt_sync::proto::{Batch, Config, Engine, Event, Now, PeerId, Stored, Token};
 
 use super::bounds::{Bounds, Edit, Store};
@@ -12,8 +12,15 @@ use super::oracle::{self, Observed, View, Write, Writes};
 use crate::NAMES;
 use crate::table::Table;
 
-/// The first letter of a value names its write.
-type Map = OrMap<char, MvRegister<String>>;
+#[derive(Crdt)]
+struct Maps {
+    /// The first letter of a value names its write.
+    #[crdt(tag = 1)]
+    values: OrMap<char, MvRegister<String>>,
+    /// Each bit of a sum names its write.
+    #[crdt(tag = 2)]
+    sums: OrMap<char, GCounter>,
+}
 
 /// A late call of the timers comes after the delays of reports and relays, and after the first exchange.
 const LATE: Duration = Duration::from_secs(2);
@@ -26,6 +33,7 @@ pub(super) enum Input {
     /// The first start of the node with this index.
     Start(u8),
     Restart,
+    Leave,
     /// The connection to this node ends, if there is one, and a new one begins.
     Connect(u8),
     /// The write with this index in the bounds.
@@ -54,9 +62,9 @@ impl Packet {
         matches!(self.bytes[..], [..0x80, 1, ..])
     }
 
-    /// Returns whether this is a hello, or a part of the member list or the roster.
+    /// Returns whether this is a hello, a part of the member list or the roster, or the offer or ack of a handoff.
     pub(super) fn is_greeting(&self) -> bool {
-        matches!(self.bytes[..], [..0x80, 1 | 24 | 25, ..])
+        matches!(self.bytes[..], [..0x80, 1 | 24 | 25, ..] | [..0x80, 40, 0 | 3, ..])
     }
 
     /// Returns the name of the kind, from the table in `crdt-sync/src/proto/frame/mod.rs`.
@@ -74,7 +82,7 @@ impl Packet {
 pub(super) struct Node {
     index: u8,
     bounds: Bounds,
-    engine: Engine<Map>,
+    engine: Engine<Maps>,
     starts: u8,
     /// Each node has its own clock. Only its timers advance the clock.
     now: Now,
@@ -160,6 +168,7 @@ impl Node {
                 self.ever = 0;
                 self.observed.memory = View::default();
             }
+            Input::Leave => self.engine.leave(self.now),
             Input::Connect(other) => {
                 self.connections += 1;
                 let peer = PeerId(self.connections);
@@ -188,15 +197,25 @@ impl Node {
 
     fn write(&mut self, index: u8) -> Result<(), Box<dyn Error>> {
         let (_, edit) = self.bounds.writes[usize::from(index)];
-        let (Edit::Put(key) | Edit::Remove(key)) = edit;
-        let replaces = self.engine.doc().get(&key).map_or(0, shown);
+        let (Edit::Put(key) | Edit::Add(key) | Edit::Remove(key)) = edit;
+        let doc = self.engine.doc();
+        let values = doc.values.get(&key).map_or(0, shown);
+        let replaces = match edit {
+            Edit::Put(_) => values,
+            Edit::Add(_) => 0,
+            Edit::Remove(_) => values | doc.sums.get(&key).map_or(0, counted),
+        };
         let len = if self.bounds.has_short_log { LONG_VALUE } else { 1 };
         let value = char::from(b'0' + index).to_string().repeat(len);
-        let written = self.engine.update(self.now, |map| match edit {
-            Edit::Put(_) => map.entry(&key).set(value),
-            Edit::Remove(_) => _ = map.remove(&key),
+        let written = self.engine.update(self.now, |maps| match edit {
+            Edit::Put(_) => maps.values.entry(&key).set(value),
+            Edit::Add(_) => maps.sums.entry(&key).add(1 << index),
+            Edit::Remove(_) => {
+                maps.values.remove(&key);
+                maps.sums.remove(&key);
+            }
         })?;
-        let is_put = edit == Edit::Put(key);
+        let is_put = edit != Edit::Remove(key);
         if written.update.is_none_or(|update| !self.engine.vector().contains(update))
             && (is_put || replaces != 0)
         {
@@ -253,6 +272,9 @@ impl Node {
         oracle::check_progress(&self.observed.memory, &now, self.ever)?;
         self.ever |= now.shown;
         self.observed.memory = now;
+        if self.bounds.reuses_ids() {
+            self.observed.replica = self.engine.status().replica;
+        }
         for (write, token) in self.observed.writes.iter_mut().zip(&self.tokens) {
             write.copies = self.engine.replicas_covering(token);
             write.was_replicated |= write.copies > 0;
@@ -261,7 +283,7 @@ impl Node {
         Ok(())
     }
 
-    fn next_start(&self) -> Result<Engine<Map>, Box<dyn Error>> {
+    fn next_start(&self) -> Result<Engine<Maps>, Box<dyn Error>> {
         start(self.index, &self.bounds, self.starts + 1, self.now, (&self.stored, &self.members))
     }
 }
@@ -272,8 +294,9 @@ fn start(
     starts: u8,
     now: Now,
     (stored, members): (&Stored, &[u8]),
-) -> Result<Engine<Map>, Box<dyn Error>> {
+) -> Result<Engine<Maps>, Box<dyn Error>> {
     let mut config = Config::new("check");
+    config.reuse_replica_ids = bounds.reuses_ids();
     if bounds.has_names {
         config.name = NAMES[usize::from(index)].to_owned();
     }
@@ -291,9 +314,15 @@ fn start(
     Ok(engine)
 }
 
-fn view(engine: &Engine<Map>) -> View {
+fn view(engine: &Engine<Maps>) -> View {
+    let doc = engine.doc();
     View {
-        shown: engine.doc().iter().map(|(_, register)| shown(register)).sum(),
+        shown: doc
+            .values
+            .values()
+            .map(shown)
+            .chain(doc.sums.values().map(counted))
+            .fold(0, Writes::saturating_add),
         applied: dots(engine.vector()),
         is_partial: engine.is_partial(),
         fingerprint: engine.fingerprint(),
@@ -302,6 +331,10 @@ fn view(engine: &Engine<Map>) -> View {
 
 fn shown(register: &MvRegister<String>) -> Writes {
     register.siblings().map(|value| 1 << (value.as_bytes()[0] - b'0')).sum()
+}
+
+fn counted(counter: &GCounter) -> Writes {
+    counter.value().try_into().unwrap_or(Writes::MAX)
 }
 
 fn dots(updates: &CausalContext) -> Vec<Dot> {

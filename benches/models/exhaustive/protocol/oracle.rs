@@ -1,7 +1,8 @@
 //! The properties, stated on the results that an application sees. An update id is only a name here.
 
-use crdt_core::Dot;
+use crdt_core::{Dot, ReplicaId};
 
+use super::PAIRS;
 use crate::NAMES;
 
 /// A set of writes. Bit `n` is the write with the index `n` in the bounds.
@@ -42,6 +43,8 @@ pub(super) struct Write {
 #[derive(Clone, Default, PartialEq, Eq, Hash)]
 pub(super) struct Observed {
     pub(super) memory: View,
+    /// The id under which the node writes, if the nodes reuse ids.
+    pub(super) replica: Option<ReplicaId>,
     /// The read of a second engine that has started from the store.
     pub(super) store: Option<View>,
     pub(super) writes: Vec<Write>,
@@ -70,6 +73,7 @@ pub(super) fn check_progress(before: &View, now: &View, ever: Writes) -> Result<
 
 /// Checks the properties that hold in every state.
 pub(super) fn check(nodes: [&Observed; 3]) -> Result<(), String> {
+    check_ids(nodes)?;
     for (name, node) in NAMES.iter().zip(nodes) {
         if let Some(broken) = &node.broken {
             return Err(format!("{broken}, on {name}"));
@@ -127,6 +131,21 @@ pub(super) fn check_agreement(nodes: [&Observed; 3]) -> Result<(), String> {
         }
         if node.kept().applied != view.applied {
             return Err(format!("the store of {name} stays incomplete"));
+        }
+    }
+    Ok(())
+}
+
+/// Checks that no two nodes have one replica id, and that no two writes have one update id (I7).
+fn check_ids(nodes: [&Observed; 3]) -> Result<(), String> {
+    for (one, other) in PAIRS.map(|(one, other)| (usize::from(one), usize::from(other))) {
+        if nodes[one].replica.is_some() && nodes[one].replica == nodes[other].replica {
+            return Err(format!("unique ids: {} and {} have one replica id", NAMES[one], NAMES[other]));
+        }
+    }
+    for write in writes(nodes).filter(|write| write.update.is_some()) {
+        if writes(nodes).any(|other| other.index != write.index && other.update == write.update) {
+            return Err(format!("unique ids: write {} shares its update id", write.index + 1));
         }
     }
     Ok(())
