@@ -22,6 +22,7 @@ fn main() {
     share("had a walk cut", &|it| it.cut_walks > 0);
     share("had a walk end at a bound of its donor", &|it| it.overflows > 0);
     share("restarted a node", &|it| it.restarts > 0);
+    share("continued a replica id", &|it| it.continued_ids > 0);
     share("lost updates with a node", &|it| it.lost > 0);
     share("added and removed concurrently", &|it| it.concurrent > 0);
     let frames = reached.iter().map(|it| it.frames_to_settle).max().unwrap_or(0);

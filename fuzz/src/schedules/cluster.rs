@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use crdt_core::Dot;
 use crdt_core::clock::CausalContext;
+use crdt_core::{Dot, ReplicaId};
 use crdt_sync::proto::{Config, Engine, Event, Now, PeerError, PeerId, WalkOutcome, WalkRole};
 
 use super::board::{Act, Board, Edit, marks};
@@ -32,6 +32,10 @@ pub(super) struct Node {
     pub(super) engine: Engine<Board>,
     ahead_ms: u64,
     covered: Numbers,
+    /// The id under which the node writes, if any node reuses ids.
+    replica: Option<ReplicaId>,
+    /// The id of the last write of this incarnation.
+    last_writer: Option<ReplicaId>,
 }
 
 /// Counts how often the hard cases occurred.
@@ -47,6 +51,8 @@ pub struct Reached {
     pub overflows: usize,
     /// Restarts of nodes.
     pub restarts: usize,
+    /// Writes that continued the replica id of another incarnation.
+    pub continued_ids: usize,
     /// Updates that no running node had when their node restarted.
     pub lost: usize,
     /// Concurrent additions and removals at one key.
@@ -71,9 +77,15 @@ impl Cluster {
             frames: 0,
             reached: Reached::default(),
         };
-        for _ in 0..knobs.nodes {
-            let engine = cluster.start(0);
-            cluster.nodes.push(Node { engine, ahead_ms: 0, covered: Numbers::new() });
+        for at in 0..knobs.nodes {
+            let engine = cluster.start(at, 0);
+            cluster.nodes.push(Node {
+                engine,
+                ahead_ms: 0,
+                covered: Numbers::new(),
+                replica: None,
+                last_writer: None,
+            });
         }
         cluster.connect_all();
         cluster
@@ -99,6 +111,7 @@ impl Cluster {
             }
             Step::Clock { at, ahead_ms } => self.nodes[node(at)].ahead_ms = ahead_ms,
             Step::Restart { at, noticed } => self.restart(node(at), noticed),
+            Step::Leave { at, rounds, restarts } => self.leave(node(at), rounds, restarts),
             Step::Connect { a, b } => self.connect(node(a), node(b)),
             Step::Later { millis } => self.wait(Duration::from_millis(millis)),
             _ => self.perform_on_link(step),
@@ -134,8 +147,12 @@ impl Cluster {
 
 /// Events at nodes.
 impl Cluster {
-    fn start(&mut self, ahead_ms: u64) -> Engine<Board> {
+    fn start(&mut self, at: usize, ahead_ms: u64) -> Engine<Board> {
         let mut config = Config::new("fuzz");
+        if self.knobs.reusing != 0 {
+            config.name = NAMES[at].to_owned();
+            config.reuse_replica_ids = self.knobs.reusing >> at & 1 == 1;
+        }
         // The log holds about ten small updates, or one large one.
         (config.max_update_bytes, config.log_bytes) = (1_024, 1_024);
         (config.pinned_bytes, config.walk_stash) = (self.knobs.pinned_bytes, self.knobs.walk_stash);
@@ -164,10 +181,21 @@ impl Cluster {
         let others = self.nodes.iter().enumerate().filter(|(other, _)| *other != at);
         let left: Vec<Numbers> = others.map(|(_, node)| node.covered.clone()).collect();
         self.oracle.only_left(&left);
-        self.nodes[at].engine = self.start(self.nodes[at].ahead_ms);
+        self.nodes[at].engine = self.start(at, self.nodes[at].ahead_ms);
         self.nodes[at].covered.clear();
+        self.nodes[at].replica = None;
+        self.nodes[at].last_writer = None;
         for other in 0..self.nodes.len() {
             self.connect(at, other);
+        }
+    }
+
+    fn leave(&mut self, at: usize, rounds: u8, restarts: bool) {
+        self.input(at, |engine, now| engine.leave(now));
+        self.talk_everywhere(rounds);
+        if restarts {
+            self.restart(at, true);
+            self.talk_everywhere(rounds);
         }
     }
 
@@ -182,6 +210,8 @@ impl Cluster {
         assert_eq!(written.token.updates(), engine.vector());
         if let Some(number) = written.update {
             self.reached.writes += 1;
+            let is_first = self.nodes[at].last_writer.replace(number.replica) != Some(number.replica);
+            self.reached.continued_ids += usize::from(is_first && number.seq > 1);
             self.oracle.record(number, act, numbers(written.token.updates()));
         }
         self.after(at);
@@ -306,6 +336,18 @@ impl Cluster {
         moved
     }
 
+    fn talk_everywhere(&mut self, rounds: u8) {
+        for _ in 0..rounds {
+            let mut moved = false;
+            for index in 0..self.links.len() {
+                moved |= self.talk(index);
+            }
+            if !moved {
+                return;
+            }
+        }
+    }
+
     /// Sends a datagram if there is one. Then delivers one that is on its way, if there is one.
     pub(super) fn datagram(&mut self, index: usize, side: usize, (which, again): (usize, bool)) {
         let Link { ends, peers, up, .. } = self.links[index];
@@ -346,6 +388,17 @@ impl Cluster {
             self.check(at);
         }
         self.check_reports(at);
+        if self.knobs.reusing != 0 {
+            self.check_id(at);
+        }
+    }
+
+    /// Checks that no other node has the replica id of this one (I7).
+    fn check_id(&mut self, at: usize) {
+        let replica = self.nodes[at].engine.status().replica;
+        self.nodes[at].replica = replica;
+        let owners = self.nodes.iter().filter(|node| node.replica == replica).count();
+        assert!(replica.is_none() || owners == 1, "two nodes have the id {replica:?}");
     }
 
     /// Counts the hard cases. Returns whether the node's value may have changed.

@@ -35,6 +35,8 @@ pub struct Knobs {
     /// The number of ranges that a state transfer compares at once. It can be enough for all ranges, or so
     /// small that the node must ask again.
     pub walk_ranges: usize,
+    /// A bit for each node that reuses replica ids. If any does, all nodes have names.
+    pub reusing: u8,
 }
 
 /// One event. A link or side that does not exist is ignored.
@@ -126,6 +128,15 @@ pub enum Step {
         /// Whether the other nodes notice.
         noticed: bool,
     },
+    /// A node begins a graceful shutdown, and so offers its replica id.
+    Leave {
+        /// The node.
+        at: usize,
+        /// The number of times that each connection then delivers a frame in each direction.
+        rounds: u8,
+        /// Whether the node restarts after these rounds. As many rounds follow.
+        restarts: bool,
+    },
     /// Time passes.
     Later {
         /// The duration.
@@ -164,6 +175,7 @@ impl<'a> Arbitrary<'a> for Knobs {
             donor_walks: bit(5, 4, 1),
             budget: bit(6, 2_000, 100),
             walk_ranges: bit(7, 2, 1_024),
+            reusing: *from.choose(&[0, 0, 0, 0, 0b111, 0b111, 0b111, 0b011])?,
         })
     }
 }
@@ -196,6 +208,10 @@ impl<'a> Arbitrary<'a> for Step {
             13 if at < 6 => Self::Restart { at: link, noticed: side == 0 },
             13 => Self::Lag { link: at / 2, side, rounds: operand()? % 16 },
             14 => Self::Later { millis: 1 << (at * 10 / 16) },
+            15 if at >= 7 => {
+                let byte = operand()?;
+                Self::Leave { at, rounds: byte % 32, restarts: byte >= 64 }
+            }
             _ => Self::Clock { at, ahead_ms: u64::from(operand()?) * 1_000 },
         })
     }
