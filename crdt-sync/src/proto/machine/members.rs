@@ -10,7 +10,7 @@ use crate::proto::event::Event;
 use crate::proto::frame::{FEW_LINKS, Frame, KEEPS_MEMBERS};
 #[cfg(any(feature = "quic", feature = "sim"))]
 use crate::proto::membership::dial_plan::Calls;
-use crate::proto::membership::list::Member;
+use crate::proto::membership::list::{Member, MemberState};
 use crate::proto::peer_id::PeerId;
 use crate::proto::time::Now;
 
@@ -140,10 +140,29 @@ impl Machine {
         self.publish_members();
     }
 
+    /// Drops the updates of a link to another incarnation of a running member, until it answers a rewind. A dead one never does.
+    /// Its parked or delayed update could otherwise show after a stability round has missed it.
+    fn fence_other_incarnations(&mut self, member: &Member) {
+        if member.state != MemberState::Here {
+            return;
+        }
+        let Some(listed) = self.members.known_incarnation(&member.name) else { return };
+        let links = self
+            .peers
+            .iter()
+            .filter(|(_, peer)| peer.is_live() && peer.is_member() && peer.name == member.name);
+        let stale: Vec<PeerId> =
+            links.filter(|(_, peer)| peer.capabilities.incarnation != listed).map(|(id, _)| *id).collect();
+        for id in stale {
+            self.start_dropping(id);
+        }
+    }
+
     /// Passes the changes of the table to the application and the roster.
     fn publish_members(&mut self) {
         for member in self.members.take_news() {
             self.roster.note_addresses(&member.name, &member.addresses);
+            self.fence_other_incarnations(&member);
             self.tell(Event::Member(member));
         }
         self.roster.prune_addresses(self.members.len().saturating_sub(1), |name| self.members.has(name));

@@ -148,11 +148,12 @@ fn an_increment_in_flight_or_parked_ends_with_the_link_of_its_dead_writer() {
     }
 }
 
-/// This is a known limit, also without the reuse of ids: a response to the collector does not cover half-open links.
+/// No node had applied the increment when its writer crashed, so it is lost like any unreplicated write.
 #[test]
-fn a_link_that_outlasts_its_dead_writer_by_a_whole_round_can_revive_a_removed_sum() {
+fn a_link_that_outlasts_its_dead_writer_by_a_whole_round_revives_no_removed_sum() {
     for mut fleet in [with_increment_in_flight(), with_parked_increment()] {
         fleet.heal();
-        assert_eq!(fleet.sum(A, KEY), 3, "the exact sum is 2");
+        fleet.finish();
+        assert_eq!(fleet.sum(A, KEY), 0);
     }
 }

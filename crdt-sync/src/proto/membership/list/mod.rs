@@ -214,6 +214,11 @@ impl Members {
         self.rows.get(name).map(|known| known.row.start)
     }
 
+    /// Returns the same, if the member itself has written its line.
+    pub(in crate::proto) fn known_incarnation(&self, name: &str) -> Option<[u8; 4]> {
+        self.incarnation(name).filter(|start| *start != [0; 4])
+    }
+
     /// Marks a stopped member as replaced. A restart of the member refutes this mark like any other.
     pub(in crate::proto) fn mark_replaced(&mut self, name: &str, now: Duration) {
         if let Some(known) = self.rows.get_mut(name) {

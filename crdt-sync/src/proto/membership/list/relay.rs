@@ -28,6 +28,13 @@ impl Members {
         }
     }
 
+    /// Releases the deferred lines of this peer. Returns whether all lines were sent to it.
+    pub(in crate::proto) fn flush(&mut self, peer: PeerId) -> bool {
+        let Some(link) = self.links.get_mut(&peer) else { return true };
+        link.rows.append(&mut link.deferred);
+        link.rows.is_empty()
+    }
+
     /// Releases the deferred lines of one peer. Call it after each [check](Self::check) that was due.
     pub(in crate::proto) fn relay(&mut self, now: Duration, rng: &mut impl Rng) {
         let mut waiting: Vec<_> = self.links.values_mut().filter(|link| !link.deferred.is_empty()).collect();
