@@ -37,6 +37,7 @@ async fn deploy(has_stores: bool) -> usize {
         let written = new.update(|hits| hits.entry(&0).add(1 << number)).unwrap();
         new.replicated(&written.token, pods.len(), LIMIT).await.unwrap();
         pods.push(new);
+        tokio::time::sleep(Duration::from_millis(500)).await;
     }
     assert_eq!(pods[0].read(|hits| hits.get(&0).map(GCounter::value)).unwrap(), Some((1 << 12) - 1));
     pods[0].read(Doc::live_len).unwrap()

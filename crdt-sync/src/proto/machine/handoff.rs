@@ -269,6 +269,8 @@ impl Machine {
         let lacks_link = self.wanted_members(0).iter().any(|member| {
             self.members.is_here(&member.name) && members().all(|peer| peer.name != member.name)
         });
+        // The list can still show a member as stopped that has just restarted.
+        let lacks_link = lacks_link || !self.config.few_links && !self.is_linked_to_all();
         let lacks_offer = pool.links.values().any(|link| link.received_offer.is_none());
         !pool.has_inherited && (lacks_list || lacks_link || lacks_offer || pool.expects_ids())
     }
