@@ -219,6 +219,14 @@ impl CausalContext {
         self.sets().within(*ids.start(), *ids.end())
     }
 
+    /// Returns the sets of a context without a packed part. If the context is used afterwards, they must
+    /// ascend by id, and none may be empty.
+    #[cfg(feature = "codec")]
+    pub(crate) fn sets_mut(&mut self) -> &mut Few<Set, impl crate::few::Carrier<Set>> {
+        debug_assert!(self.packed().is_none(), "packed sets never change");
+        &mut self.loose
+    }
+
     /// Returns the set of each replica, loose or packed, ascending by id.
     #[inline]
     fn sets(&self) -> Sets<'_> {
@@ -356,6 +364,12 @@ impl CausalContext {
     pub(crate) fn heap_bytes(&self) -> usize {
         let runs: usize = self.loose.iter().map(|(_, seqs)| seqs.heap_bytes()).sum();
         self.loose.heap_bytes() + runs + self.packed().map_or(0, |packed| packed.heap_bytes())
+    }
+
+    /// Creates a packed context. There must be a set, none may be empty, and their ids must ascend.
+    #[cfg(feature = "codec")]
+    pub(crate) fn packed_from(sets: &[Set]) -> Self {
+        Self::layered(Vec::new(), Arc::new(Packed::new(None, sets)))
     }
 
     /// Creates a context with a packed part. Each loose set must include the packed set of its replica.

@@ -2,9 +2,11 @@
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
 use core::fmt;
 
 use super::{BLOCK, Bits};
+use crate::sort;
 
 /// A set of numbers from 1 on, stored as maximal runs.
 ///
@@ -45,18 +47,24 @@ impl Intervals {
 
     /// Returns whether the set is empty.
     #[must_use]
+    #[inline]
     pub fn is_empty(&self) -> bool {
         self.head.0 == 0
     }
 
     /// Returns the number of elements, at most `u64::MAX`.
     #[must_use]
+    #[inline]
     pub fn len(&self) -> u64 {
+        if self.rest.is_none() {
+            return self.head.1 - self.head.0.saturating_sub(1);
+        }
         self.iter().fold(0, |sum, (first, last)| sum.saturating_add((last - first).saturating_add(1)))
     }
 
     /// Returns the number of runs.
     #[must_use]
+    #[inline]
     pub fn runs(&self) -> usize {
         usize::from(!self.is_empty()) + self.rest().len()
     }
@@ -170,6 +178,7 @@ impl Intervals {
     }
 
     /// Returns the runs above the first one.
+    #[inline]
     fn rest(&self) -> &BTreeMap<u64, u64> {
         static NONE: BTreeMap<u64, u64> = BTreeMap::new();
         self.rest.as_deref().unwrap_or(&NONE)
@@ -177,19 +186,27 @@ impl Intervals {
 
     /// Adds every number of `other` and returns whether any was new.
     pub fn union_with(&mut self, other: &Self) -> bool {
-        other.iter().fold(false, |grew, (first, last)| self.insert_range(first, last) | grew)
+        !other.is_empty()
+            && other.iter().fold(false, |grew, (first, last)| self.insert_range(first, last) | grew)
     }
 
     /// Returns the numbers of `self` that are not in `other`.
     #[must_use]
     pub fn difference(&self, other: &Self) -> Self {
-        let mut left = Self::default();
+        let mut left = Ascending::default();
+        // `other` has no number from the present run up to this one, so these runs need no search.
+        let mut free_until = 0;
         for (first, last) in self.iter() {
-            other.for_each_gap(first, last, |from, to| {
-                left.insert_range(from, to);
-            });
+            if last <= free_until {
+                left.push(first, last);
+                continue;
+            }
+            other.for_each_gap(first, last, |from, to| left.push(from, to));
+            if self.runs() > other.runs() {
+                free_until = other.overlapping(last, u64::MAX).next().map_or(u64::MAX, |(from, _)| from - 1);
+            }
         }
-        left
+        left.finish()
     }
 
     /// Returns the numbers that are in both sets.
@@ -211,23 +228,23 @@ impl Intervals {
     }
 
     /// Returns the runs, ascending, as first and last number.
+    #[inline]
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = (u64, u64)> + '_ {
         let head = (!self.is_empty()).then_some(self.head);
         head.into_iter().chain(self.rest().iter().map(|(&first, &last)| (first, last)))
     }
 
     /// Returns the runs that have a number in `first..=last`.
+    #[inline]
     pub(crate) fn overlapping(&self, first: u64, last: u64) -> impl Iterator<Item = (u64, u64)> + '_ {
         let head_overlaps = !self.is_empty() && self.head.1 >= first && self.head.0 <= last;
         let head = head_overlaps.then_some(self.head);
-        let start = self.rest().range(..=first).next_back().map_or(first, |(&from, _)| from);
-        let candidates = if start <= last { Some(self.rest().range(start..=last)) } else { None };
-        let rest = candidates
-            .into_iter()
-            .flatten()
-            .map(|(&from, &to)| (from, to))
-            .filter(move |&(_, to)| to >= first);
-        head.into_iter().chain(rest)
+        let candidates = self.rest.as_deref().and_then(|rest| {
+            let start = rest.range(..=first).next_back().map_or(first, |(&from, _)| from);
+            (start <= last).then(|| rest.range(start..=last))
+        });
+        let rest = candidates.unwrap_or_default().map(|(&from, &to)| (from, to));
+        head.into_iter().chain(rest.filter(move |&(_, to)| to >= first))
     }
 
     /// Calls `gap` for each maximal range of `first..=last` that is not in the set.
@@ -283,5 +300,35 @@ impl fmt::Debug for Intervals {
             }
         }
         f.write_str("}")
+    }
+}
+
+/// Builds a set from ascending runs with gaps between them, without a search of the tree for each.
+#[derive(Default)]
+pub(crate) struct Ascending {
+    /// The first runs. For so few, a list would cost more than it saves.
+    set: Intervals,
+    later: Vec<(u64, u64)>,
+}
+
+impl Ascending {
+    #[inline]
+    pub(crate) fn push(&mut self, first: u64, last: u64) {
+        match self.set.runs() {
+            0 => self.set.head = (first, last),
+            1..12 => _ = self.set.rest.get_or_insert_default().insert(first, last),
+            _ => self.later.push((first, last)),
+        }
+    }
+
+    #[inline]
+    pub(crate) fn finish(mut self) -> Intervals {
+        if !self.later.is_empty() {
+            self.later.shrink_to_fit();
+            let mut rest = sort::map_of(self.later.into_iter());
+            rest.extend(self.set.rest());
+            self.set.rest = Some(Box::new(rest));
+        }
+        self.set
     }
 }

@@ -13,6 +13,8 @@ pub use context::CausalContext;
 #[cfg(feature = "std")]
 pub use hlc::SystemClock;
 pub use hlc::{Clock, Hlc, Stamp};
+#[cfg(feature = "codec")]
+pub(crate) use intervals::Ascending;
 pub use intervals::Intervals;
 #[expect(deprecated, reason = "programs of the first release can use these types")]
 pub use vector::{Causality, VersionVector};

@@ -63,20 +63,26 @@ impl Packed {
         let mut sets = Vec::<Intervals>::new();
         let mut grown = Vec::new();
         let mut known = HashTable::<u32>::new();
+        let mut recent = [0u32; 256];
         let hasher = RandomState::default();
         let mut dots = 0;
         let mut runs = 0;
         let mut more = more.iter().peekable();
         for (place, (id, seen)) in (0u32..).zip(all) {
-            let hash = hasher.hash_one(seen);
-            let kind = known.find(hash, |kind| sets[*kind as usize] == *seen).copied().unwrap_or_else(|| {
-                let kind = sets.len() as u32;
-                sets.push(seen.clone());
-                known.insert_unique(hash, kind, |kind| hasher.hash_one(&sets[*kind as usize]));
-                kind
-            });
+            // Most sets are one short run from 1 on. Its end finds the set without a hash.
+            let cached = &mut recent[seen.prefix() as usize % recent.len()];
+            if sets.get(*cached as usize) != Some(seen) {
+                let hash = hasher.hash_one(seen);
+                *cached =
+                    known.find(hash, |kind| sets[*kind as usize] == *seen).copied().unwrap_or_else(|| {
+                        let kind = sets.len() as u32;
+                        sets.push(seen.clone());
+                        known.insert_unique(hash, kind, |kind| hasher.hash_one(&sets[*kind as usize]));
+                        kind
+                    });
+            }
             ids.push(id);
-            kinds.push(kind);
+            kinds.push(*cached);
             dots += u128::from(seen.len());
             runs += seen.runs();
             if before.is_some() && more.next_if(|(other, _)| *other == id).is_some() {
@@ -165,6 +171,7 @@ impl<'a> Sets<'a> {
     }
 
     /// Takes the first packed set, unless a loose one comes before it or replaces it.
+    #[inline]
     fn first_packed(&mut self) -> Option<(ReplicaId, &'a Intervals)> {
         let (packed, places) = self.packed.as_mut()?;
         let (id, seen) = packed.at(places.clone().next()?);

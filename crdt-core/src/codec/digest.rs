@@ -53,7 +53,7 @@ impl Digest {
         }
         let mut live = Few::default();
         let mut dead = CausalContext::default();
-        decode_dots(&mut input, limits, &mut live, &mut dead)?;
+        decode_dots(&mut input, limits, true, &mut live, &mut dead)?;
         count(&live, limits)?;
         input.finish()?;
         Ok(Self::of_dots(&live, &dead))

@@ -466,7 +466,7 @@ impl<T: Wire> Doc<T> {
         decode_entries(version, &mut input, &live, limits.max_bytes, &mut into)
             .map_err(DecodeError::of_document)?;
         let mut doc = into.finish();
-        doc.join_dead(&dead);
+        doc.see(dead);
         // An unreadable value is no error above, so a document of another type could load as one without content.
         doc.check_type()?;
         Ok(doc)

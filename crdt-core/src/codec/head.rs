@@ -1,7 +1,7 @@
 //! The part of the envelope before the entries: the version, the ids and the dots.
 
 use super::{DecodeError, Limits, Reader, Writer};
-use crate::clock::{CausalContext, Intervals};
+use crate::clock::{Ascending, CausalContext, Intervals};
 use crate::dot::{Dot, ReplicaId};
 use crate::few::Few;
 
@@ -29,7 +29,7 @@ pub(super) fn decode_head(
     if !(PLAIN..=TEXTS).contains(&version) {
         return Err(DecodeError::Version { found: version });
     }
-    decode_dots(input, limits, live, dead)?;
+    decode_dots(input, limits, version == TEXTS, live, dead)?;
     let entries = count(live, limits)?;
     // The minimum size of an entry: the shared length, and in version 3 also the step.
     let least = if version >= GROUPED { 2 } else { 1 };
@@ -48,7 +48,7 @@ pub(super) fn count(live: &[(ReplicaId, Intervals)], limits: &Limits) -> Result<
 /// Nodes omit the usual first bytes of version 1 in their frames: see `crdt-sync/src/proto/frame/packed.rs`.
 pub(super) fn encode_head(version: u8, live: &CausalContext, dead: &CausalContext, entries: usize) -> Writer {
     let mut out = begin(version, entries);
-    encode_dots(&by_replica(live, dead).collect::<Few<_>>(), &mut out);
+    encode_dots(&by_replica(live, dead), &mut out);
     out
 }
 
@@ -74,41 +74,56 @@ pub(super) fn encode_dots(replicas: &[Dots<'_>], out: &mut Writer) {
 }
 
 /// Returns the replicas of two sets of dots, ascending, with their sequence numbers in each set.
-fn by_replica<'a>(one: &'a CausalContext, other: &'a CausalContext) -> impl Iterator<Item = Dots<'a>> {
-    let mut one = one.iter().peekable();
-    let mut other = other.iter().peekable();
-    core::iter::from_fn(move || {
-        let next = one.peek().into_iter().chain(other.peek()).map(|(id, _)| *id).min()?;
-        let of_next = |(id, _): &(ReplicaId, &Intervals)| *id == next;
-        let one = one.next_if(of_next);
-        let other = other.next_if(of_next);
-        Some((next, one.map(|(_, seqs)| seqs), other.map(|(_, seqs)| seqs)))
-    })
+fn by_replica<'a>(live: &'a CausalContext, dead: &'a CausalContext) -> Few<Dots<'a>> {
+    let mut all = Few::with_capacity(live.replicas().max(dead.replicas()));
+    let mut live = live.iter();
+    let mut next = live.next();
+    for (id, gone) in dead.iter() {
+        let mut alive = None;
+        while let Some((writer, seqs)) = next.filter(|(writer, _)| *writer <= id) {
+            if writer == id {
+                alive = Some(seqs)
+            } else {
+                all.push((writer, Some(seqs), None))
+            }
+            next = live.next();
+        }
+        all.push_with(|| (id, alive, Some(gone)));
+    }
+    all.extend(next.into_iter().chain(live).map(|(id, seqs)| (id, Some(seqs), None)));
+    all
 }
 
 /// Reads the live dots into `live`, ascending by id, and the removed dots into `dead`. Both must be empty.
+/// Only with `lists_all` does `live` get the replicas without live dots.
 pub(super) fn decode_dots(
     input: &mut Reader<'_>,
     limits: &Limits,
+    lists_all: bool,
     live: &mut Few<(ReplicaId, Intervals)>,
     dead: &mut CausalContext,
 ) -> Result<(), DecodeError> {
     let ids = decode_ids(input, limits)?;
     *live = Few::with_capacity(ids.len());
+    // Among many writers, most have removed dots. A small delta must not allocate for them.
+    if ids.len() > 64 {
+        *dead.sets_mut() = Few::with_capacity(ids.len());
+    }
     for id in ids.iter().copied().map(ReplicaId::from_bytes) {
-        live.push_with(|| (id, Intervals::default()));
-        let (_, alive) = live.last_mut().expect("a replica was just added");
-        let mut gone = Intervals::default();
-        decode_runs(input, alive)?;
-        decode_runs(input, &mut gone)?;
+        let alive = decode_runs(input)?;
+        let gone = decode_runs(input)?;
         if alive.is_empty() && gone.is_empty() {
             return Err(DecodeError::Malformed { rule: "every replica id has at least one dot" });
         }
+        let (few, many) = if alive.runs() < gone.runs() { (&alive, &gone) } else { (&gone, &alive) };
+        if !few.is_empty() && few.iter().any(|(first, last)| many.overlapping(first, last).next().is_some()) {
+            return Err(DecodeError::Malformed { rule: "a dot is either live or removed" });
+        }
+        if lists_all || !alive.is_empty() {
+            live.push_with(|| (id, alive));
+        }
         if !gone.is_empty() {
-            if gone.iter().any(|(first, last)| alive.overlapping(first, last).next().is_some()) {
-                return Err(DecodeError::Malformed { rule: "a dot is either live or removed" });
-            }
-            dead.extend([(id, gone)]);
+            dead.sets_mut().push_with(|| (id, gone));
         }
     }
     Ok(())
@@ -127,6 +142,7 @@ pub(super) fn decode_ids<'a>(input: &mut Reader<'a>, limits: &Limits) -> Result<
     }
 }
 
+#[inline]
 pub(super) fn encode_runs(runs: Option<&Intervals>, out: &mut Writer) {
     let Some(runs) = runs else { return out.number(0u8) };
     out.number(runs.runs() as u64);
@@ -138,18 +154,32 @@ pub(super) fn encode_runs(runs: Option<&Intervals>, out: &mut Writer) {
     }
 }
 
-pub(super) fn decode_runs(input: &mut Reader<'_>, runs: &mut Intervals) -> Result<(), DecodeError> {
-    const RULE: DecodeError = DecodeError::Malformed { rule: "sequence numbers are at most 2^62" };
-    let mut least = 1u64;
-    for _ in 0..input.count()? {
-        let first = least.checked_add(input.number()?).ok_or(RULE)?;
-        let last = first.checked_add(input.number()?).filter(|last| *last <= Dot::MAX_SEQ).ok_or(RULE)?;
-        if runs.is_empty() {
-            *runs = Intervals::from_run(first, last);
-        } else {
-            runs.insert_range(first, last);
-        }
+#[cfg_attr(not(target_family = "wasm"), inline(always))]
+pub(super) fn decode_runs(input: &mut Reader<'_>) -> Result<Intervals, DecodeError> {
+    match input.count()? {
+        0 => Ok(Intervals::default()),
+        1 => decode_run(input, 1).map(|(first, last)| Intervals::from_run(first, last)),
+        count => decode_many_runs(input, count),
+    }
+}
+
+fn decode_many_runs(input: &mut Reader<'_>, count: usize) -> Result<Intervals, DecodeError> {
+    let mut runs = Ascending::default();
+    let mut least = 1;
+    for _ in 0..count {
+        let (first, last) = decode_run(input, least)?;
+        runs.push(first, last);
         least = last + 2;
     }
-    Ok(())
+    Ok(runs.finish())
+}
+
+#[cfg_attr(not(target_family = "wasm"), inline(always))]
+fn decode_run(input: &mut Reader<'_>, least: u64) -> Result<(u64, u64), DecodeError> {
+    let first = least.saturating_add(input.number()?);
+    let last = first.saturating_add(input.number()?);
+    if last > Dot::MAX_SEQ {
+        return Err(DecodeError::Malformed { rule: "sequence numbers are at most 2^62" });
+    }
+    Ok((first, last))
 }

@@ -130,13 +130,15 @@ impl<S: Copy> Blocks<S> {
     }
 
     /// Returns the blocks in this range of numbers, ascending.
+    #[inline]
     pub(super) fn range(
         blocks: Option<&Self>,
         numbers: RangeInclusive<u64>,
     ) -> impl DoubleEndedIterator<Item = (u64, &Block<S>)> + '_ {
         let last = blocks.and_then(|blocks| blocks.last.as_ref()).filter(|(last, _)| numbers.contains(last));
         let last = last.map(|(number, block)| (*number, block));
-        let earlier = blocks.map(|blocks| blocks.earlier.range(numbers)).unwrap_or_default();
+        let earlier = blocks.map(|blocks| &blocks.earlier).filter(|earlier| !earlier.is_empty());
+        let earlier = earlier.map(|earlier| earlier.range(numbers)).unwrap_or_default();
         earlier.map(|(&number, block)| (number, block)).chain(last)
     }
 }

@@ -2,6 +2,8 @@
 
 use alloc::boxed::Box;
 
+use once_cell::race::OnceBox;
+
 use super::index::hash_runs;
 use crate::clock::{CausalContext, Intervals};
 use crate::dot::ReplicaId;
@@ -15,7 +17,10 @@ pub(super) struct Ended(Option<Box<Replicas>>);
 #[derive(Clone, Debug, Default)]
 struct Replicas {
     dots: CausalContext,
-    /// The part of the fingerprint for the replicas that have not returned.
+    /// The hash of the first replicas that left. It is computed on demand, because a document that is only loaded,
+    /// edited and saved needs no fingerprint. It is set before `dots` changes.
+    first_sum: OnceBox<u128>,
+    /// The rest of the fingerprint for the replicas that have not returned.
     sum: u128,
 }
 
@@ -39,10 +44,11 @@ impl Ended {
         if left.is_empty() {
             return;
         }
-        let Replicas { dots, sum } = &mut **self.0.get_or_insert_default();
-        for (id, seen) in left.iter() {
-            *sum = sum.wrapping_add(hash_runs(key, id, seen));
+        if let Some(all) = &mut self.0 {
+            all.first_sum.get_or_init(|| hash_all(key, &all.dots).into());
+            all.sum = all.sum.wrapping_add(hash_all(key, left));
         }
+        let dots = &mut self.0.get_or_insert_default().dots;
         dots.union_with(left);
         if dots.loose_replicas() > dots.replicas() / LOOSE {
             dots.pack(&|_, _| true);
@@ -57,11 +63,16 @@ impl Ended {
         seen
     }
 
-    pub(super) fn fingerprint(&self) -> u128 {
-        self.0.as_ref().map_or(0, |all| all.sum)
+    pub(super) fn fingerprint(&self, key: &[u8; 16]) -> u128 {
+        let Some(all) = &self.0 else { return 0 };
+        all.sum.wrapping_add(*all.first_sum.get_or_init(|| hash_all(key, &all.dots).into()))
     }
 
     pub(super) fn heap_bytes(&self) -> usize {
         self.dots().map_or(0, |dots| size_of::<Replicas>() + dots.heap_bytes())
     }
+}
+
+fn hash_all(key: &[u8; 16], dots: &CausalContext) -> u128 {
+    dots.iter().map(|(id, seen)| hash_runs(key, id, seen)).fold(0, u128::wrapping_add)
 }

@@ -4,6 +4,8 @@ use alloc::vec::Vec;
 
 use super::index::ReplicaIndex;
 use super::{Delta, Doc};
+#[cfg(feature = "codec")]
+use crate::clock::Ascending;
 use crate::clock::{BLOCK, Bits, CausalContext};
 use crate::dot::Dot;
 use crate::few::Few;
@@ -115,14 +117,21 @@ impl<T: Crdt> Doc<T> {
         let mut live = CausalContext::default();
         let mut dead = CausalContext::default();
         for (_, replica) in self.sorted_replicas() {
-            for (first, last) in replica.context.iter() {
-                let mut next = first;
-                replica.for_each_dead(first, last, |from, to| {
-                    live.insert_range(replica.id, next, from - 1);
-                    dead.insert_range(replica.id, from, to);
-                    next = to + 1;
-                });
-                live.insert_range(replica.id, next, last);
+            let mut alive = Ascending::default();
+            let mut next = 1;
+            // The range ends above all live dots, so a range without any follows each live run.
+            replica.for_each_dead(1, u64::MAX, |from, to| {
+                if next < from {
+                    alive.push(next, from - 1);
+                }
+                next = to.saturating_add(1);
+            });
+            let alive = alive.finish();
+            if alive != replica.context {
+                dead.sets_mut().push((replica.id, replica.context.difference(&alive)));
+            }
+            if !alive.is_empty() {
+                live.sets_mut().push((replica.id, alive));
             }
         }
         if let Some(ended) = self.index.ended().dots() {

@@ -3,8 +3,10 @@
 use alloc::vec::{self, Vec};
 use core::convert::Infallible;
 use core::iter::Peekable;
+use core::mem;
 use core::ops::Range;
 
+use super::index::{IDLE, IDLE_RUNS};
 use super::{Doc, ROOT};
 use crate::clock::{CausalContext, Intervals};
 use crate::dot::{Dot, ReplicaId};
@@ -32,11 +34,11 @@ impl<'a, T: Crdt> Filling<'a, T> {
     /// of a replica in the id table is its position in `live`.
     pub(crate) fn new(live: &'a [(ReplicaId, Intervals)], entries: usize) -> Self {
         let mut doc = Doc::<T>::default();
+        doc.ids.reserve(live.len());
+        doc.index.reserve(live.len());
         for (id, seqs) in live {
             let place = doc.intern_replica(*id);
-            for (first, last) in seqs.iter() {
-                doc.index.see(place, first, last);
-            }
+            doc.index.see_all(place, seqs.clone());
         }
         Self { doc, live, slots: Vec::with_capacity(entries), texts: Default::default() }
     }
@@ -134,13 +136,26 @@ impl<S> Default for Late<S> {
 }
 
 impl<T: Crdt> Doc<T> {
-    /// Marks dots as seen, and leaves the live ones among them.
-    pub(crate) fn see(&mut self, dots: &CausalContext) {
-        for (id, seqs) in dots.iter() {
-            let place = self.intern_replica(id);
-            for (first, last) in seqs.iter() {
-                self.index.see(place, first, last);
+    /// Marks decoded dots as seen, and leaves the live ones among them.
+    pub(crate) fn see(&mut self, mut dots: CausalContext) {
+        // Many replicas without entries bypass the id table, because a repack would remove them again.
+        let has_many_idle =
+            dots.replicas() >= self.index.replicas().len() + IDLE && self.index.ended().dots().is_none();
+        let sets = &mut **dots.sets_mut();
+        let mut idle = 0;
+        for at in 0..sets.len() {
+            let (id, seqs) = &mut sets[at];
+            if has_many_idle && seqs.runs() <= IDLE_RUNS && self.ids.place(*id).is_none() {
+                sets.swap(idle, at);
+                idle += 1;
+            } else {
+                let place = self.intern_replica(*id);
+                self.index.see_all(place, mem::take(seqs));
             }
+        }
+        if idle > 0 {
+            self.has_all_causes = false;
+            self.index.end(&CausalContext::packed_from(&sets[..idle]));
         }
         if self.index.wants_repack() {
             self.repack();

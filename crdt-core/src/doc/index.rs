@@ -19,9 +19,9 @@ use crate::view::LocalDot;
 /// memory.
 const THIN: usize = 1_024;
 /// Fewer replicas without entries than this stay in the id table, for the same reason.
-const IDLE: usize = 64;
+pub(super) const IDLE: usize = 64;
 /// A replica with more runs stays in the table. Each return to it would hash all of them.
-const IDLE_RUNS: usize = 8;
+pub(super) const IDLE_RUNS: usize = 8;
 
 /// The causal state of a document. It has one replica index per replica, in the order of the id table.
 #[derive(Clone, Debug)]
@@ -100,7 +100,27 @@ impl<S: Copy> Index<S> {
         });
         self.replicas.shrink_to_fit();
         self.count_at = self.replicas.len() + IDLE;
-        self.ended.add(&left.into_iter().collect(), &self.key);
+        self.end(&left.into_iter().collect());
+    }
+
+    /// Records all dots of replicas that have no entries, and no position in the id table.
+    pub(super) fn end(&mut self, dots: &CausalContext) {
+        self.ended.add(dots, &self.key);
+    }
+
+    #[cfg(feature = "codec")]
+    pub(super) fn reserve(&mut self, replicas: usize) {
+        self.replicas.reserve_exact(replicas);
+    }
+
+    /// Marks dots as seen, in the time for the smaller of the old and the new set.
+    #[cfg(feature = "codec")]
+    pub(super) fn see_all(&mut self, place: u32, mut seqs: Intervals) {
+        let context = &mut self.replicas[place as usize].context;
+        if seqs.runs() >= context.runs() {
+            core::mem::swap(context, &mut seqs);
+        }
+        context.union_with(&seqs);
     }
 
     /// Marks dots as seen and returns whether any was new.
@@ -237,7 +257,7 @@ impl<S: Copy> Index<S> {
     /// Returns the sum of the keyed hashes of every block of live dots and every run of seen dots.
     pub(super) fn fingerprint(&self) -> u128 {
         let replicas = self.replicas.iter().map(|replica| replica.fingerprint(&self.key));
-        replicas.fold(self.ended.fingerprint(), u128::wrapping_add)
+        replicas.fold(self.ended.fingerprint(&self.key), u128::wrapping_add)
     }
 
     /// Returns every seen dot.

@@ -90,6 +90,13 @@ impl Ids {
         self.place(id).unwrap_or_else(|| self.add(id))
     }
 
+    /// Reserves memory for this many new ids.
+    #[cfg(feature = "codec")]
+    pub(crate) fn reserve(&mut self, ids: usize) {
+        self.list.reserve_exact(ids);
+        self.places.reserve(ids, |place| self.hasher.hash_one(self.list[*place as usize]));
+    }
+
     #[cold]
     fn add(&mut self, id: ReplicaId) -> u32 {
         let place = self.next();

@@ -1,6 +1,7 @@
 //! One replica edits clones, decoded copies and other documents.
 
 mod histories;
+mod old_rows;
 mod sizes;
 
 use crdt_core::clock::CausalContext;

@@ -116,7 +116,7 @@ impl<T: Wire> Doc<T> {
         if let Some(strays) = strays {
             doc.merge(Delta::decode(&strays, &Limits { max_bytes: usize::MAX, ..*limits })?);
         }
-        doc.see(rest);
+        doc.see(rest.clone());
         doc.check_type().map(|()| doc)
     }
 }

@@ -55,7 +55,7 @@ impl<T: Wire> Doc<T> {
             doc.join_found(dot, found, &mut late)
         })?;
         doc.index_late(late);
-        doc.see(&dead);
+        doc.see(dead);
         if has_unknown_texts {
             doc.source_mut().v6_bytes = Some(bytes.into());
         }
@@ -191,7 +191,7 @@ impl<'a, 'b> Parser<'a, 'b> {
             decode_ids(&mut input, limits)?.iter().copied().map(ReplicaId::from_bytes).collect();
         let live = alloc::vec![Intervals::default(); ids.len()];
         let mut listed = live.clone();
-        listed.iter_mut().try_for_each(|runs| decode_runs(&mut input, runs))?;
+        listed.iter_mut().try_for_each(|runs| decode_runs(&mut input).map(|read| *runs = read))?;
         let room = limits.max_copied(allowance(bytes.len()));
         let entries = limits.max_entries;
         let writers = Writers::new(ids);

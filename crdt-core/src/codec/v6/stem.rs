@@ -5,7 +5,6 @@ use alloc::vec::Vec;
 use core::ops::Range;
 
 use super::{FIELD, KEY, V6, malformed};
-use crate::clock::Intervals;
 use crate::codec::head::decode_runs;
 use crate::codec::path::{decode_step, encode_step};
 use crate::codec::{DecodeError, Limits, Reader, Writer};
@@ -25,7 +24,7 @@ pub fn stem_of(delta: &[u8]) -> Option<[Range<usize>; 2]> {
     let ids = input.count().ok()?;
     input.raw(ids.checked_mul(16)?).ok()?;
     let stem = start..at(&input);
-    (0..ids).try_for_each(|_| decode_runs(&mut input, &mut Intervals::default())).ok()?;
+    (0..ids).try_for_each(|_| decode_runs(&mut input).map(drop)).ok()?;
     let mut route = at(&input)..at(&input);
     loop {
         let head = input.wide().ok()?;
