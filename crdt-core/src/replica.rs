@@ -51,8 +51,9 @@ const LARGEST_CORRECTION: u64 = 60_000;
 ///
 /// - Such a replica remembers its latest 1,048,576 counter entries, in about 34 bytes each and at most 48 MB. An addition
 ///   replaces one of these, if no other copy has replaced it. Otherwise the counter gets one more entry.
-/// - A document stores a gap of a few bytes whenever its replica has written elsewhere in between. So give a document
-///   with very many writes its own `Replica`.
+/// - **Keep one `Replica` for each long-lived document,** such as a database row. A document stores a gap forever whenever
+///   its replica has written elsewhere in between. Each gap takes a few bytes, and time in every load and save. A new
+///   `Replica` for each edit costs even more, because a document also stores each id forever.
 /// - Two copies that type key by key at one place of a text can mix their words. Give each typist a `Replica` or a
 ///   [`Fork`](crate::Fork).
 #[doc(alias = "actor")]
