@@ -73,10 +73,10 @@ fn vote(node: &Node<Votes>) -> Result<Vec<Duration>, crdt_sync::NodeError> {
 async fn measure(round_trip: Duration) -> Result<(Duration, Duration), Box<dyn Error>> {
     let ca = Ca::generate("votes")?;
     let any = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
-    let tokyo = Node::<Votes>::builder().listen(any).identity(ca.issue("tokyo")?).start().await?;
+    let node = || Node::<Votes>::builder().listen(any).reuse_replica_ids();
+    let tokyo = node().identity(ca.issue("tokyo")?).start().await?;
     let line = slow_line(tokyo.local_addr(), round_trip / 2)?;
-    let london =
-        Node::<Votes>::builder().listen(any).identity(ca.issue("london")?).peers([line]).start().await?;
+    let london = node().identity(ca.issue("london")?).peers([line]).start().await?;
 
     // Both are linked before the clock starts.
     let hello = tokyo.update(|votes| votes.entry("dogs").add(1))?;

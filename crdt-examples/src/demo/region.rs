@@ -111,7 +111,7 @@ async fn start_node(start: &Start) -> Result<Node<Shop>, String> {
     net.idle_timeout = Duration::from_secs(2);
     net.keep_alive = Duration::from_millis(500);
     let builder = Node::builder().listen(start.listen).identity(identity).peers(&start.peers).net(net);
-    let node = builder.start().await.map_err(text)?;
+    let node = builder.reuse_replica_ids().start().await.map_err(text)?;
     if start.apart {
         node.cut(None);
     }

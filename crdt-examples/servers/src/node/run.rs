@@ -38,7 +38,8 @@ pub(crate) fn run(settings: &Settings) -> Result<(), String> {
             .listen(settings.listen)
             .identity(identity)
             .peers(&settings.peers)
-            .allow_from(&settings.allow);
+            .allow_from(&settings.allow)
+            .reuse_replica_ids();
         if let Some(dir) = &settings.data {
             fs::create_dir_all(dir).map_err(|error| format!("{}: {error}", dir.display()))?;
             let file = dir.join(format!("{}.redb", settings.name));
