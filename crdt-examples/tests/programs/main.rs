@@ -2,6 +2,7 @@
 
 mod cli;
 mod demo;
+mod examples;
 mod faults;
 mod released;
 #[path = "../../examples/tasks.rs"]

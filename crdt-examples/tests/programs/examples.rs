@@ -1,0 +1,137 @@
+//! The small examples under the conditions of a long-running service.
+
+#[path = "../../examples/cart.rs"]
+mod cart;
+#[path = "../../examples/compact_counter.rs"]
+mod compact_counter;
+#[path = "../../examples/rate_limit.rs"]
+mod rate_limit;
+#[path = "../../examples/registry.rs"]
+mod registry;
+
+use crdt_core::{Doc, Replica, entry::RunEntry};
+use crdt_sync::proto::{GoneForGood, UpdateError};
+use crdt_sync::{Config, Identity, Node, NodeError, Replicated};
+
+use self::compact_counter::{Views, compact};
+use self::rate_limit::{Requests, forget_before};
+
+type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
+
+/// Starts a single node with this content and this limit.
+async fn node_with<T: Replicated>(content: &Doc<T>, max_update_bytes: usize) -> Result<Node<T>> {
+    let mut config = Config::new("examples");
+    config.max_update_bytes = max_update_bytes;
+    let identity = Identity::from_secret("examples", "single", &Identity::new_secret())?;
+    let node =
+        Node::builder().listen("127.0.0.1:0".parse()?).identity(identity).config(config).start().await?;
+    node.import(content.to_delta())?;
+    Ok(node)
+}
+
+fn is_too_large<T>(result: &std::result::Result<T, NodeError>) -> bool {
+    matches!(result, Err(NodeError::Update(UpdateError::TooLarge { .. })))
+}
+
+/// Returns the requests of minute 0, in which each client reaches each gateway, and one request of minute 1.
+fn busy_minute(gateways: usize, clients: usize, key_bytes: usize) -> Doc<Requests> {
+    let mut doc = Doc::<Requests>::new();
+    for _ in 0..gateways {
+        let _ = doc.update(&mut Replica::random(), |requests| {
+            for client in 0..clients {
+                requests.entry(&(0, format!("{client:0key_bytes$}"))).add(1);
+            }
+            requests.entry(&(1, "ann".to_owned())).add(1);
+        });
+    }
+    doc
+}
+
+#[test]
+fn a_cart_shows_each_click_after_a_negative_quantity() {
+    cart::main();
+}
+
+#[test]
+fn two_gateways_share_a_rate_limit() -> Result {
+    rate_limit::main()
+}
+
+#[tokio::test]
+async fn expiry_exceeds_the_update_limit_with_many_clients_long_keys_or_many_gateways() -> Result {
+    for (gateways, clients, key_bytes) in [(1, 2_500, 8), (2, 50, 1_000), (100, 30, 8)] {
+        let gateway = node_with(&busy_minute(gateways, clients, key_bytes), 16 << 10).await?;
+        assert!(is_too_large(&gateway.update(|requests| requests.retain(|key, _| key.0 >= 1))));
+        forget_before(&gateway, 1)?;
+        assert_eq!(gateway.read(|requests| Vec::from_iter(requests.keys().map(|key| key.0)))?, [1]);
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_key_that_fits_no_update_does_not_stop_the_expiry_of_others() -> Result {
+    let mut requests = busy_minute(1, 500, 8);
+    requests.merge_from(&busy_minute(1, 3, 20_000));
+    let gateway = node_with(&requests, 16 << 10).await?;
+    assert!(is_too_large(&forget_before(&gateway, 1)));
+    assert_eq!(gateway.read(|requests| requests.len())?, 3 + 1);
+    Ok(())
+}
+
+#[test]
+fn routes_follow_a_partition_a_rejoin_and_a_shutdown() -> Result {
+    registry::main()
+}
+
+#[tokio::test]
+async fn a_removed_pod_registers_again_and_only_a_retired_one_is_pruned() -> Result {
+    let secret = Identity::new_secret();
+    let gateway = registry::start("gateway", &secret, &[]).await?;
+    let pod = registry::start("pod", &secret, &[gateway.local_addr()]).await?;
+    tokio::spawn(registry::advertise(pod.clone(), "web", "192.0.2.1:80".parse()?));
+    registry::balance_until(&gateway, r#"{"web": {192.0.2.1:80}}"#).await?;
+    gateway.update(|registry| registry.clear())?;
+    registry::balance_until(&gateway, r#"{"web": {192.0.2.1:80}}"#).await?;
+
+    pod.cut(None);
+    registry::balance_until(&gateway, "{}").await?;
+    registry::prune(&gateway)?;
+    assert_eq!(gateway.read(Doc::live_len)?, 1);
+    gateway.retire("pod", GoneForGood)?;
+    registry::prune(&gateway)?;
+    assert_eq!(gateway.read(Doc::live_len)?, 0);
+    Ok(())
+}
+
+#[test]
+fn a_compaction_keeps_concurrent_increments_on_three_nodes() -> Result {
+    compact_counter::main()
+}
+
+#[tokio::test]
+async fn a_compaction_in_steps_keeps_earlier_resets_concurrent_increments_and_sums_beyond_64_bits() -> Result
+{
+    let mut writers = Vec::from_iter((0..500).map(|_| Replica::random()));
+    let mut add = |doc: &mut Doc<Views>, amount| {
+        for writer in &mut writers {
+            let _ = doc.update(writer, |views| views.entry("home").add(amount));
+        }
+    };
+    let mut doc = Doc::<Views>::new();
+    add(&mut doc, 7);
+    let reset = doc.clone().update(&mut Replica::random(), |views| views.remove("home"));
+    add(&mut doc, u64::MAX);
+    let node = node_with(&doc, 8 << 10).await?;
+    node.import(reset)?;
+    assert!(is_too_large(&node.update(|views| views.remove("home"))));
+
+    compact(&node, "home")?;
+    let state = node.read(Doc::to_delta)?;
+    let runs = state.entries().iter().filter(|(_, (_, entry))| matches!(entry, RunEntry::Run { .. }));
+    assert!(runs.count() <= 16);
+    compact(&node, "home")?;
+    add(&mut doc, 1);
+    node.import(doc.to_delta())?;
+    assert_eq!(node.read(|views| views["home"].value())?, 500 << 64);
+    Ok(())
+}
