@@ -4,6 +4,7 @@
 //! key. A counter or a register should stay small however often it is written, and the benches check that.
 
 pub mod restarts;
+pub mod soak;
 
 use std::error::Error;
 

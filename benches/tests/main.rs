@@ -2,4 +2,5 @@
 
 mod exhaustive;
 mod restarts;
+mod soak;
 mod writer;

@@ -3,17 +3,19 @@
 //! `cargo run -p crdt-examples --example feature_flag`
 
 use crdt_core::{Delta, Doc, LwwRegister, OrMap, Replica};
+use serde::{Deserialize, Serialize};
 
-#[derive(Clone, Debug, PartialEq)]
-struct Rollout {
-    percent: u64,
-    for_staff: bool,
+/// A node needs `Serialize` and `Deserialize` to send and store the value.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Rollout {
+    pub(crate) percent: u64,
+    pub(crate) for_staff: bool,
 }
 
-type Flags = OrMap<String, LwwRegister<Rollout>>;
+pub(crate) type Flags = OrMap<String, LwwRegister<Rollout>>;
 
 /// A flag without a value is off.
-fn is_on(flags: &Flags, name: &str, user: u64, is_staff: bool) -> bool {
+pub(crate) fn is_on(flags: &Flags, name: &str, user: u64, is_staff: bool) -> bool {
     let rollout = flags.get(name).and_then(LwwRegister::get);
     rollout.is_some_and(|rollout| user % 100 < rollout.percent || (is_staff && rollout.for_staff))
 }

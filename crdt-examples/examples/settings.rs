@@ -7,18 +7,19 @@ use crdt_core::{Crdt, Doc, LwwMap, Max, Replica};
 
 /// Each field merges by its own rule.
 #[derive(Crdt)]
-struct Account {
-    settings: LwwMap<String, String>,
+pub(crate) struct Account {
+    /// A removed key keeps a tombstone unless a node collects it, so use a fixed set of keys.
+    pub(crate) settings: LwwMap<String, String>,
     /// Seconds since 1970.
-    last_login: Max<u64>,
+    pub(crate) last_login: Max<u64>,
 }
 
-fn set(account: &AccountEditor<'_>, key: &str, value: &str) {
+pub(crate) fn set(account: &AccountEditor<'_>, key: &str, value: &str) {
     account.settings.insert(key.to_owned(), value.to_owned());
 }
 
 /// A key without a value has the default of the program.
-fn theme(account: &Account) -> &str {
+pub(crate) fn theme(account: &Account) -> &str {
     account.settings.get("theme").map_or("light", String::as_str)
 }
 
