@@ -45,7 +45,7 @@ fn one_delta<T: Sample>(criterion: &mut Criterion) {
 fn old_row<T: Sample>(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group(format!("codec/old row/{}", T::NAME));
     let replica = |id| Replica::new(ReplicaId::from_u128(id));
-    let edit = |doc: &mut Doc<T>, me: &mut Replica| doc.update(me, |editor| T::write(editor, 0));
+    let edit = |doc: &mut Doc<T>, me: &mut Replica| doc.update(me, |editor| T::write(&editor, 0));
     for (name, replicas, writes) in [("10000 gaps", 1, 10_001), ("1000 ids", 1_000, 1)] {
         let mut row = Doc::new();
         let mut other_row = Doc::new();
