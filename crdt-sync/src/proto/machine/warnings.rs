@@ -35,12 +35,14 @@ impl Machine {
 
     /// Reports each limit that is nearly reached, once until there is room again.
     pub(super) fn watch_limits(&mut self) {
-        for line in self.limits_in_use() {
-            if line.is_near() && self.near_limits.insert(line.limit) {
+        for (index, line) in self.limits_in_use().into_iter().enumerate() {
+            let bit = 1 << index;
+            if line.is_near() && self.near_limits & bit == 0 {
+                self.near_limits |= bit;
                 let LimitUse { limit, used, allowed } = line;
                 self.tell(Event::NearLimit { limit, used, allowed });
             } else if line.has_room() {
-                self.near_limits.remove(line.limit);
+                self.near_limits &= !bit;
             }
         }
     }
