@@ -41,7 +41,7 @@ enum State {
     Replaced,
 }
 
-/// A database that is opened again after each failed write.
+/// A database that is opened again after each failed read or write.
 pub(super) struct DatabaseFile {
     path: PathBuf,
     state: State,
@@ -71,8 +71,14 @@ impl DatabaseFile {
         Ok(Self { path: path.to_owned(), state: State::Open(opened), _lock: lock, id, commits, open })
     }
 
-    /// Opens the database again if an error has closed it. Refuses a file that lacks acknowledged data.
+    /// Opens the database again after an error. Refuses a file that lacks acknowledged data.
     pub(super) fn reopen(&mut self) -> Result<FailedCommit, StoreFault> {
+        // After a failed read, redb rejects each access to the file until it is opened again.
+        if let State::Open(Opened { file: Some(file), .. }) = &self.state
+            && file.has_failed_read()
+        {
+            self.close();
+        }
         if let State::Open(_) = self.state {
             return Ok(FailedCommit::Absent);
         }

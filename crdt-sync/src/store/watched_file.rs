@@ -1,4 +1,4 @@
-//! A backend that notices when another program overwrites the file in place.
+//! A backend that notices when another program overwrites the file in place, or when a read fails.
 //!
 //! `cp old store` keeps the inode and ignores locks. The database would go on with its cached pages, and mix its writes
 //! into the copy. Each commit changes the header of the file, so a copy from another time has another header.
@@ -7,6 +7,7 @@ use std::fs::File;
 use std::io;
 use std::ops::Bound;
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use redb::backends::FileBackend;
@@ -23,6 +24,7 @@ pub(super) struct WatchedFile {
     file: Arc<FileBackend>,
     /// `None` before the first write of the header, and after a failed one.
     header: Arc<Mutex<Option<Header>>>,
+    has_failed_read: Arc<AtomicBool>,
 }
 
 impl WatchedFile {
@@ -33,7 +35,12 @@ impl WatchedFile {
         if file.len()? == 0 {
             return Err(io::Error::new(io::ErrorKind::InvalidData, "the file is empty").into());
         }
-        Ok(Self { file: Arc::new(file), header: Arc::default() })
+        Ok(Self { file: Arc::new(file), header: Arc::default(), has_failed_read: Arc::default() })
+    }
+
+    /// Returns whether a read of the database has failed. Only the file sees all reads, because a backup runs on another thread.
+    pub(super) fn has_failed_read(&self) -> bool {
+        self.has_failed_read.load(Ordering::Relaxed)
     }
 
     /// Returns whether another program has changed the header, or has cut it off.
@@ -86,7 +93,7 @@ impl StorageBackend for WatchedFile {
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        self.file.read(offset, out)
+        self.file.read(offset, out).inspect_err(|_| self.has_failed_read.store(true, Ordering::Relaxed))
     }
 
     fn sync_data(&self) -> io::Result<()> {

@@ -15,6 +15,8 @@ mod lost;
 #[cfg(unix)]
 mod making;
 mod memory;
+#[cfg(unix)]
+mod reads;
 mod restore;
 mod rights;
 mod stocks;
