@@ -142,6 +142,12 @@ fn lay_out(beside: &Path, old: &File, like: Option<&Metadata>, fill: Fill<'_>) -
     new.sync_all().map_err(disk)
 }
 
+/// Returns a path that stays valid if the program changes its working directory.
+pub(super) fn absolute(path: &Path) -> PathBuf {
+    // If the path is empty or the working directory is gone, the first use of the path reports that.
+    std::path::absolute(path).unwrap_or_else(|_| path.to_owned())
+}
+
 /// Returns the path with an ending added.
 pub(super) fn beside(path: &Path, ending: &str) -> PathBuf {
     let mut name = path.as_os_str().to_owned();

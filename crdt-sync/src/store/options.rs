@@ -115,7 +115,7 @@ impl RedbOptions {
     ///
     /// If the file is in use, damaged or not a store, or if the disk fails. The file is unchanged.
     pub fn open(self, path: impl AsRef<Path>) -> Result<RedbStore, StoreError> {
-        let path = path.as_ref();
+        let path = &file::absolute(path.as_ref());
         prepare(path).map_err(|fault| StoreError::new(path.display().to_string(), fault))?;
         self.open_existing(path)
     }

@@ -5,7 +5,7 @@ use std::fs::{self, File, TryLockError};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
-use super::file::{Lock, file_at, id, private, sync_directory, try_lock};
+use super::file::{Lock, absolute, file_at, id, private, sync_directory, try_lock};
 
 /// The file `.NAME.part` beside a target. It goes when it is dropped, or with the next attempt after a kill.
 #[derive(Debug)]
@@ -20,7 +20,8 @@ impl PartFile {
     /// # Errors
     /// If the target exists, another process writes it, or its directory cannot be written.
     pub fn create(target: &Path) -> io::Result<Self> {
-        check_absent(target)?;
+        let target = absolute(target);
+        check_absent(&target)?;
         let name = [".".as_ref(), target.file_name().unwrap_or_default(), ".part".as_ref()];
         let path = target.with_file_name(OsString::from_iter(name));
         if let Ok(rest) = private().open(&path) {
@@ -34,7 +35,7 @@ impl PartFile {
             // A shared lock admits the check of the content. Without locks, `finish` notices a second writer.
             let _ = try_lock(&file, Lock::Shared);
         }
-        Ok(Self { file, path, target: target.to_owned() })
+        Ok(Self { file, path, target })
     }
 
     /// Renames the file, and returns when it is on the disk.

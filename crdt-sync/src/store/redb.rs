@@ -22,7 +22,7 @@ use redb::{CompactionError, Database, Error, ReadTransaction, ReadableDatabase, 
 use super::changes::{ChangeKind, Note, StoredChanges};
 use super::database_file::{DatabaseFile, FailedCommit, Open};
 use super::faults::{fault, reading};
-use super::file::Found;
+use super::file::{Found, absolute};
 use super::journal::{Journal, Recovered};
 use super::named::Logged;
 use super::options::RedbOptions;
@@ -47,7 +47,7 @@ const FREQUENT_COMMITS: u32 = 8;
 ///
 /// A second process that opens the file is refused. If the file is removed, replaced or overwritten while it is open,
 /// commits fail until a file with all acknowledged data is back. After an error of the disk, the store opens the file again
-/// at the next commit, because the cache of the operating system is unreliable after a failed `fsync`. If the file then
+/// at the next call, because the cache of the operating system is unreliable after a failed `fsync`. If the file then
 /// lacks acknowledged data, the store returns an error and does not change the file.
 ///
 /// The store writes a new state before it deletes the old one. A file therefore needs two to five times the
@@ -125,7 +125,8 @@ impl fmt::Debug for RedbStore {
 
 impl RedbStore {
     /// Opens the file. Creates it if it is missing or empty. On Unix, only the owner can read a new file. The directory
-    /// must exist and be writable: the store writes a new file as `NAME.making` and then renames it.
+    /// must exist and be writable: the store writes a new file as `NAME.making` and then renames it. A relative
+    /// path is resolved once, so the program can change its working directory later.
     ///
     /// If the file is a [`Backup`], the store replaces it by a file with the same documents, in the same way. The disk
     /// needs room for both. After an error or a crash, the backup is still there.
@@ -187,7 +188,7 @@ impl RedbStore {
     /// If the file is missing, in use, damaged or not a store, or if the disk fails. No data is lost, and no file is
     /// created.
     pub fn compact_file(path: impl AsRef<Path>) -> Result<Compacted, StoreError> {
-        let path = path.as_ref();
+        let path = &absolute(path.as_ref());
         let failed = |fault| StoreError::new(path.display().to_string(), fault);
         let size = || path.metadata().map(|file| file.len()).map_err(|error| failed((&error).into()));
         let before = size()?;
@@ -359,7 +360,7 @@ impl RedbStore {
         Ok(Backup::new(self.place(), source))
     }
 
-    /// Opens the database again if an error has closed it.
+    /// Opens the database again after an error.
     fn reopen(&mut self) -> Result<(), StoreError> {
         let failed = self.file.reopen().map_err(|fault| self.error(fault))?;
         if failed == FailedCommit::Written {

@@ -17,6 +17,7 @@ mod making;
 mod memory;
 #[cfg(unix)]
 mod reads;
+mod relative;
 mod restore;
 mod rights;
 mod stocks;

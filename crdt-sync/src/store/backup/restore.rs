@@ -37,7 +37,7 @@ impl RedbStore {
         path: impl AsRef<Path>,
         mut progress: impl FnMut(u64),
     ) -> Result<(), StoreError> {
-        let path = path.as_ref();
+        let path = &file::absolute(path.as_ref());
         let mut counted = Counted { from: &mut backup, read: 0, progress: &mut progress };
         restore(&mut counted, path).map_err(|fault| match fault {
             StoreFault::BadBackup { .. } => StoreError::new(format!("restoring {}", path.display()), fault),
