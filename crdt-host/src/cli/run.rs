@@ -27,7 +27,7 @@ use super::{certs, counted, open_files, print, text};
 /// The time for running requests after the port has closed. The handover then begins, and refuses later writes.
 const LAST_REQUESTS: Duration = Duration::from_secs(1);
 
-/// The connections that the system queues for the host.
+/// The connections that the system queues for the host. `TcpListener::bind` would queue only 128.
 const BACKLOG: u32 = 1024;
 
 /// Runs a host until a signal stops it.
@@ -65,7 +65,7 @@ async fn serve(
 ) -> Result<(), String> {
     // From here on, a signal causes an orderly stop.
     let mut signals = Signals::new().map_err(text)?;
-    let listener = bind(settings.http).await;
+    let listener = bind(settings.http);
     let listener = listener.map_err(|error| format!("cannot serve HTTP on {}: {error}", settings.http))?;
     let metrics = Figures::default();
     metrics::set_global_recorder(metrics.clone()).map_err(text)?;
@@ -229,12 +229,11 @@ fn reload(settings: &Settings, app: &App, tls: Option<&Tls>) {
 }
 
 /// Binds the port for HTTP. One on `[::]` also takes IPv4, which is not the default of Windows and of some other systems.
-async fn bind(address: SocketAddr) -> io::Result<TcpListener> {
-    if address.ip() != Ipv6Addr::UNSPECIFIED {
-        return TcpListener::bind(address).await;
-    }
-    let socket = TcpSocket::new_v6()?;
-    if let Err(error) = socket2::SockRef::from(&socket).set_only_v6(false) {
+fn bind(address: SocketAddr) -> io::Result<TcpListener> {
+    let socket = if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
+    if address.ip() == Ipv6Addr::UNSPECIFIED
+        && let Err(error) = socket2::SockRef::from(&socket).set_only_v6(false)
+    {
         tracing::debug!(%error, "socket takes no IPv4");
     }
     // A restart must not wait for old connections. On Windows, this option would let two programs share the port.

@@ -167,3 +167,16 @@ fn a_low_hard_limit_of_open_files_leaves_room_for_requests() {
     assert_eq!(host.ask("GET /live", "").0, 200);
     assert!(host.log().contains("too few open files"));
 }
+
+/// Other systems limit the backlog to 128 by default.
+#[cfg(target_os = "linux")]
+#[test]
+fn a_frozen_host_queues_a_burst_of_connections() {
+    let dir = Dir::new();
+    let host = Host::start(&dir.0, &[]);
+    host.signal("-STOP");
+    // A closed connection stays in the queue. The timeout only ends a run that has failed.
+    for _ in 0..500 {
+        TcpStream::connect_timeout(&host.http, std::time::Duration::from_secs(30)).unwrap();
+    }
+}
