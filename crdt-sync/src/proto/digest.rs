@@ -23,6 +23,8 @@ const FEW: usize = 16;
 pub(crate) const MOST: usize = 4_096;
 /// The longest prefix of a range, in steps of four bits.
 const DEEPEST: u8 = 8;
+/// The range whose response marks the end of a comparison. It almost never has a document.
+pub(crate) const FENCE: Range = Range { depth: DEEPEST, prefix: u32::MAX };
 
 /// All keys with the same first bits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -132,6 +132,8 @@ pub use keepers::absence::{AbsenceCheck, Need, Obstacle};
 pub use keepers::bootstrap::HostState;
 #[doc(hidden)]
 pub use keepers::coverage::Coverage;
+#[doc(hidden)]
+pub use keepers::lookup::{Dependence, Lookup};
 pub use keepers::view::Silent;
 pub use membership::list::{Member, MemberState};
 pub use peer_id::PeerId;

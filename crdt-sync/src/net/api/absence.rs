@@ -4,6 +4,7 @@ use super::host::Host;
 use crate::proto::Silent;
 use crate::proto::keepers::absence::{self, AbsenceCheck, Obstacle};
 use crate::proto::keepers::coverage::{Coverage, coverage};
+use crate::proto::keepers::lookup::Lookup;
 
 impl Host {
     /// Checks that a wait can still end without the members that are away.
@@ -36,6 +37,12 @@ impl Host {
     #[must_use]
     pub fn is_catching_up(&self) -> bool {
         absence::is_catching_up(&mut &**self.hub())
+    }
+
+    /// Checks that a request may run on the data of this host, and otherwise asks the peers for its document.
+    #[doc(hidden)]
+    pub fn look_up(&self, lookup: &mut Lookup<'_>) -> Result<(), Silent> {
+        lookup.poll(&mut &**self.hub())
     }
 
     /// Returns how far the host has the documents of its peers, of those with this beginning.

@@ -18,6 +18,7 @@ use crate::net::error::{NodeError, OpenError};
 use crate::net::hub::Hub;
 use crate::proto::RecoverError;
 use crate::proto::digest::Key;
+use crate::proto::keepers::lookup::is_awaited;
 use crate::proto::machine::{Machine, ParkedWriter};
 use crate::proto::multidoc::eviction::{Capacity, admit, is_full_for_peers, named_config};
 use crate::proto::multidoc::mux::{CloseReason, MAX_NAME, Terms};
@@ -122,7 +123,8 @@ pub(in crate::net) async fn find_or_load(
     let key = hub.key_of(name);
     let keeps_all = hub.keeps_all && hub.holds(name);
     let is_full =
-        is_full_for_peers(hub.documents.bytes(), hub.net.awake_bytes, || hub.documents.bytes_for_peers());
+        is_full_for_peers(hub.documents.bytes(), hub.net.awake_bytes, || hub.documents.bytes_for_peers())
+            && !is_awaited(&mut &**hub, name);
     let room = Capacity { keeps_all, documents: hub.documents.len(), is_full };
     admit(hub.documents.contains(&key), room)?;
     load_any(hub, name, theirs.is_struct).await.map_err(|error| {

@@ -10,6 +10,7 @@ use super::context::HostContext;
 use super::review::review;
 use super::shares;
 use super::view::{ClusterView, Member, Silent};
+use crate::proto::multidoc::backlog::Freshness;
 use crate::proto::tombstones::MemberFlags;
 
 /// The thing that a request waits for.
@@ -197,19 +198,22 @@ pub(crate) fn is_catching_up(host: &mut impl HostContext) -> bool {
 
 /// Returns whether the host may take a document that it lacks for missing. Until then a call waits, with [`Need::Certainty`].
 pub(crate) fn may_report_missing_of(host: &mut impl HostContext, name: &str) -> bool {
-    if !is_settled(host) {
-        let keepers = review_keepers(host, name);
-        if !host.completeness(|ours| ours.bootstrap.knows_names(|other| keepers.contains(other))) {
-            return false;
-        }
-    }
-    // A document that a comparison has found exists, however long its transfer takes.
+    let mut unknown = if is_settled(host) { None } else { Some(review_keepers(host, name)) };
     let key = host.key_of(name);
+    let resumed = host.completeness(|ours| ours.bootstrap.resumed());
     let mut is_expected = false;
     host.each_link(|link| {
-        is_expected |= link.mux.peer_keeps_all() == Some(true) && link.backlog.is_expected(&key)
+        if link.backlog.freshness(&key, resumed, None) != Freshness::Current || link.backlog.is_failed(&key) {
+            // A document that a comparison has found exists, however long its transfer takes.
+            is_expected |= link.mux.peer_keeps_all() == Some(true) && link.backlog.is_expected(&key);
+        } else if let Some(keepers) = &mut unknown {
+            keepers.remove(link.name);
+        }
     });
     !is_expected
+        && unknown.is_none_or(|keepers| {
+            host.completeness(|ours| ours.bootstrap.knows_names(|other| keepers.contains(other)))
+        })
 }
 
 pub(super) fn is_settled(host: &mut impl HostContext) -> bool {
@@ -218,7 +222,7 @@ pub(super) fn is_settled(host: &mut impl HostContext) -> bool {
 }
 
 /// Updates the state of the host, and returns the other hosts that can keep a name.
-fn review_keepers(host: &mut impl HostContext, name: &str) -> BTreeSet<String> {
+pub(super) fn review_keepers(host: &mut impl HostContext, name: &str) -> BTreeSet<String> {
     let view = review(host).view;
     view.keepers(host, name, Some(&[])).map(|(other, _)| other).chain(&view.unreached).cloned().collect()
 }

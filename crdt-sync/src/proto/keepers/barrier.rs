@@ -12,6 +12,7 @@ use super::context::{HostContext, LinkParts};
 use super::review::standing;
 use super::view::{ClusterView, Member, Silent};
 use crate::proto::digest::Key;
+use crate::proto::machine::Machine;
 use crate::proto::multidoc::mux::MAX_COMPARED;
 use crate::proto::peer_id::PeerId;
 use crate::proto::tombstones::Times;
@@ -48,9 +49,10 @@ pub(crate) struct SyncBarrier {
 
 #[derive(Debug, Default)]
 struct Asked {
-    /// The numbers of the first and the last *sync*, and the time of the last one.
+    /// The numbers of the first and the last *sync*, and their times.
     first: u64,
     last: u64,
+    begun: Duration,
     at: Duration,
     is_heard: bool,
     /// The number of answers at which the host must still note the substreams, and the *sync* of the last such answer.
@@ -58,6 +60,8 @@ struct Asked {
     looked: u64,
     /// The documents of these substreams that may lack updates of the peer.
     exchanged: BTreeSet<Arc<str>>,
+    /// Those of them whose probes precede the last *sync*. `None` until [`SyncBarrier::skip_outbound`] has sent the probes.
+    probed: Option<Vec<(Key, Arc<str>)>>,
 }
 
 /// A peer that has answered the first *sync*.
@@ -113,6 +117,7 @@ impl SyncBarrier {
 
     /// Asks the peers that were not asked yet, and collects the answers.
     pub(crate) fn poll(&mut self, host: &mut impl HostContext) -> Acks {
+        self.skip_outbound(host);
         let view = ClusterView::of(host);
         let now = host.now();
         let ours = standing(host, &view, self.times);
@@ -135,7 +140,7 @@ impl SyncBarrier {
             let mut is_due = true;
             if let Some(asked) = self.asked.get_mut(&link.id) {
                 if link.mux.is_synced(asked.first) {
-                    let probed = key.and_then(|key| link.mux.notes.probed(&key));
+                    let probed = key.and_then(|key| link.mux.probed(&key));
                     answered.push(Answered { link_id: link.id, peer: link.name.to_owned(), probed });
                 }
                 is_due = !asked.is_heard && link.mux.is_synced(asked.last);
@@ -159,18 +164,49 @@ impl SyncBarrier {
                     probes.extend(deferred.map(|(key, _)| key).take(EXPEDITED));
                 }
                 for key in probes {
-                    link.mux.probe(key, now.mono);
+                    link.mux.probe([key], now.mono);
                 }
                 link.mux.tell_standing(&ours, now);
                 let last = link.mux.sync().unwrap_or_default();
                 let looks = if self.is_about_all { LOOKS } else { 0 };
-                let asked =
-                    self.asked.entry(link.id).or_insert(Asked { first: last, looks, ..Asked::default() });
+                let asked = self.asked.entry(link.id).or_insert(Asked {
+                    first: last,
+                    begun: now.mono,
+                    looks,
+                    ..Asked::default()
+                });
                 asked.last = last;
                 asked.at = now.mono;
             }
         });
         self.collect_answers(host, view, answered)
+    }
+
+    /// Stops waiting for documents that a peer lacks altogether. They only travel to that peer, and thousands of them can be
+    /// queued without a substream. A short wait sends no such probes.
+    fn skip_outbound(&mut self, host: &mut impl HostContext) {
+        let now = host.now().mono;
+        for (id, asked) in &mut self.asked {
+            if asked.looks > 0 || asked.exchanged.is_empty() || now < asked.begun + AGAIN {
+                continue;
+            }
+            let is_first = asked.probed.is_none();
+            let keyed = asked.exchanged.iter().map(|name| (host.key_of(name), name.clone()));
+            let probed = asked.probed.get_or_insert_with(|| keyed.collect());
+            host.each_link(|link| {
+                if link.id == *id && is_first {
+                    probed.retain(|(key, _)| link.backlog.lacks(key));
+                    link.mux.probe(probed.iter().map(|(key, _)| key), now);
+                    asked.last = link.mux.sync().unwrap_or_default();
+                } else if link.id == *id && link.mux.is_synced(asked.last) {
+                    for (key, name) in probed.drain(..) {
+                        if link.mux.probed(&key).is_some_and(|theirs| theirs.is_none_or(is_empty)) {
+                            asked.exchanged.remove(&name);
+                        }
+                    }
+                }
+            });
+        }
     }
 
     /// Decides which of the answers count.
@@ -218,9 +254,12 @@ impl SyncBarrier {
             let can_answer = link.mux.peer_keeps_all() == Some(true)
                 && answers.counts(link.name)
                 && asked.is_none_or(|asked| link.mux.is_synced(asked.last) || is_within(asked.at, SYNC));
+            // A peer that only receives sends little, but it answers each *sync*.
+            let is_receiving = is_within(activity.sent.progressed(), SILENCE)
+                && asked.map_or(!link.backlog.is_compared(), |asked| is_within(asked.at, SILENCE));
             if is_within(since, SILENCE) {
                 busy.push(link.name.to_owned());
-            } else if can_answer && is_within(activity.received.progressed(), SILENCE) {
+            } else if can_answer && (is_receiving || is_within(activity.received.progressed(), SILENCE)) {
                 late.push((
                     link.name.to_owned(),
                     asked,
@@ -377,7 +416,12 @@ fn pending<'a, P: Clone>(link: &'a LinkParts<'_, P>) -> impl Iterator<Item = &'a
     link.mux.names().chain(link.backlog.deferred().values())
 }
 
-/// Returns whether a document is in memory, and its engine [is stuck](crate::proto::machine::Machine::is_stuck).
+/// Returns whether a digest is that of a document without updates. It is inverted while the peer's store lacks the document.
+fn is_empty(state: u64) -> bool {
+    [state, !state].contains(&Machine::empty_state_hash())
+}
+
+/// Returns whether a document is in memory, and its engine [is stuck](Machine::is_stuck).
 fn is_stuck(host: &mut impl HostContext, key: &Key) -> bool {
     let Some(name) = host.name_of(key) else { return false };
     host.input(&name, |engine, _| engine.is_stuck()) == Some(true)

@@ -62,7 +62,7 @@
 //! | C1 | a host is behind a new link until the documents of its comparison have arrived | after a cut, a host denies the logins of its absence |
 //! | C2 | after a gap of [`PROCESS_PAUSE`] in its own timer, a host is behind all links, and only a later comparison counts | a resumed host takes old packets for live links, and a deletion finds nothing to delete |
 //! | C3 | if such a link ends, the peer is away; but a resumed host waits [`AWAY_AFTER`] for the next link | a resumed host denies documents between its dead links and the new ones |
-//! | C4 | a call waits for new links at most for [`GRACE`] | a link returns, and stops the hosts that have served during the cut |
+//! | C4 | a call waits for new links at most for [`GRACE`], except for the [lookup](super::lookup) of its own document | a link returns, and stops the hosts that have served during the cut |
 //! | C5 | a host is not behind a comparison without progress for [`PATIENCE`] | a hung peer, or a document that never rests, keeps a host behind forever |
 //! | C6 | a peer with an empty or restored store counts only while it has a document that the host lacks, or after a pause (C2) | a lone host waits for the join of its first peer |
 //!
@@ -78,6 +78,8 @@ pub(super) const AWAY_AFTER: Duration = Duration::from_secs(10);
 const PROCESS_PAUSE: Duration = Duration::from_secs(5);
 /// It is below the time limits of requests, so such a wait ends with an answer.
 pub(super) const GRACE: Duration = Duration::from_secs(3);
+/// A host that starts has its links to running peers within this time.
+const FIRST_LINK: Duration = Duration::from_secs(1);
 /// It is above the default idle timeout, so a dead link ends first.
 const PATIENCE: Duration = Duration::from_secs(20);
 
@@ -399,6 +401,12 @@ impl Bootstrap {
     /// Returns whether a call about a name of these keepers need not wait for the list of their documents.
     pub(super) fn knows_names(&self, is_keeper: impl Fn(&str) -> bool) -> bool {
         self.has_data() && self.side(is_keeper).awaited != Some(Stage::Comparing)
+    }
+
+    /// Returns whether one of these hosts is about to link, because this host has just started or resumed (C3).
+    pub(super) fn expects_link(&self, is_keeper: impl Fn(&str) -> bool) -> bool {
+        let is_dialling = self.state == HostState::Joining && self.now < FIRST_LINK;
+        is_dialling || self.side(is_keeper).awaited.is_some()
     }
 
     /// Returns whether a question about all documents should wait for a new link.

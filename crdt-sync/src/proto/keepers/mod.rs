@@ -10,6 +10,7 @@
 //! - `sole_holder`: whether a host alone decides about a name
 //! - `barrier`: decides whether all keepers have answered
 //! - `absence`: the members that are away, and the waits that cannot end without them
+//! - `lookup`: whether a request about one name must first get the changes of the peers
 //! - `coverage`: whether a list or a query can lack documents
 
 pub(crate) mod absence;
@@ -19,6 +20,7 @@ pub(crate) mod completeness;
 pub(crate) mod context;
 pub(crate) mod coverage;
 pub(crate) mod join;
+pub(crate) mod lookup;
 pub(crate) mod review;
 pub(crate) mod shares;
 mod sole_holder;

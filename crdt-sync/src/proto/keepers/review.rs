@@ -113,7 +113,6 @@ fn exchange_standings(host: &mut impl HostContext, view: &ClusterView, is_empty:
             link.mux.announce_deletions(horizon);
         }
         link.mux.tell_setting(&view.placement);
-        link.mux.notes.forget_probes(now.mono);
         if link.mux.notes.lacks(&ours, needs_clock, now) {
             link.mux.tell_standing(&ours, now);
         }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::Machine;
+use crate::proto::peer::queue::Message;
 use crate::proto::peer_id::PeerId;
 
 /// The assumed size of a state transfer, if the log does not tell it.
@@ -21,6 +22,8 @@ pub(crate) struct Pending {
     pub(crate) is_urgent: bool,
     /// Whether the hello of the peer is missing, so that the estimate is the whole document.
     pub(crate) is_guess: bool,
+    /// See [`Machine::is_asking`].
+    pub(crate) is_asking: bool,
 }
 
 impl Machine {
@@ -31,6 +34,12 @@ impl Machine {
             peer.is_substream = true;
             peer.transfers.has_other_donors = has_other_donors;
         }
+    }
+
+    /// Returns whether a request for the peer's version vector waits to be sent. It overtakes the data of other documents, because
+    /// a caller that needs the peer's updates should not wait until the peer has ours.
+    pub(crate) fn is_asking(&self, id: PeerId) -> bool {
+        self.peers.get(&id).is_some_and(|peer| peer.is_live() && peer.queue.has(Message::Ask))
     }
 
     /// Returns the data that waits for a peer, without encoding it.
@@ -58,6 +67,7 @@ impl Machine {
             since: since.max(peer.relay.since),
             is_urgent: now < peer.urgent_until || !queue.wants.is_empty() || holds_up_peer && bytes > 0,
             is_guess: !peer.is_live(),
+            is_asking: self.is_asking(id),
         })
     }
 }

@@ -10,11 +10,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::proto::digest::{Digest, Key, Range};
+use super::mux::PROBE_LIFE;
+use crate::proto::digest::{Digest, FENCE, Key, Range};
 use crate::proto::status::PeerStatus;
+use crate::proto::tombstones::twin;
 
-/// The range of a fence. It almost never has a document.
-pub(super) const FENCE: Range = Range { depth: 8, prefix: u32::MAX };
 /// The largest number of ranges that one comparison asks for. A million documents need a sixteenth of it.
 const MAX_ASKED: usize = 1 << 20;
 /// The largest number of deferred documents that a host remembers. It takes no more documents than that from its peers.
@@ -56,10 +56,35 @@ pub(crate) struct Backlog {
     fences: Option<usize>,
     /// The time of the first fence.
     begun: Option<Duration>,
+    /// The end of the last pause of the process during this comparison.
+    resumed: Option<Duration>,
+    /// By the prefix of a probed range.
+    probed: BTreeMap<u32, Probed>,
+    /// Missing documents whose substream the peer has closed as absent. Only a further probe shows whether it still has them.
+    interrupted: BTreeSet<Key>,
     /// Whether the access rule has changed since the start of the comparison.
     pub(super) has_new_access: bool,
     /// Whether later changes do not count, because the host stops.
     is_final: bool,
+}
+
+/// Whether this host has all that one peer had of a name: its document and its tombstone.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Freshness {
+    Current,
+    /// Neither the comparison nor a probe has reached the name.
+    Unknown,
+    /// The digests differ, and the exchange has not ended.
+    Stale,
+}
+
+/// The result of a probe.
+#[derive(Debug)]
+struct Probed {
+    sent: Duration,
+    answered: Duration,
+    /// The keys of which the peer may still have more.
+    lacked: Vec<Key>,
 }
 
 /// The data of one document that a peer has not confirmed.
@@ -188,6 +213,61 @@ impl Backlog {
         !std::mem::replace(&mut self.found_new, true)
     }
 
+    /// Notes the result of a probe that was sent at this time.
+    pub(super) fn probe_answered(&mut self, range: Range, sent: Duration, lacked: Vec<Key>, now: Duration) {
+        self.interrupted.retain(|key| !range.contains(key) || lacked.contains(key));
+        self.probed.insert(range.prefix, Probed { sent, answered: now, lacked });
+    }
+
+    pub(super) fn forget_probes(&mut self, now: Duration) {
+        self.probed.retain(|_, probe| now < probe.answered + PROBE_LIFE);
+    }
+
+    /// Notes that the peer has closed a substream as absent. It also does that for a copy that survives a deletion. The second
+    /// time counts as final, so that a copy which the peer cannot load does not block the name forever.
+    pub(super) fn closed_as_absent(&mut self, key: Key) {
+        if !self.interrupted.remove(&key) && self.freshness(&key, None, None) == Freshness::Stale {
+            self.interrupted.insert(key);
+            self.probed.remove(&Range::around(&key).prefix);
+        }
+    }
+
+    /// Notes the end of a pause of the process.
+    pub(super) fn note_pause(&mut self, resumed: Option<Duration>) {
+        self.resumed = resumed;
+        self.probed.clear();
+    }
+
+    /// Returns whether a pause that ended at this time is new to this link.
+    pub(super) fn predates(&self, resumed: Option<Duration>) -> bool {
+        self.begun.max(self.resumed) < resumed
+    }
+
+    /// Compares a name with its state on the peer at `since`, or else at the start of the link. Knowledge from before the end
+    /// of a pause (`resumed`) does not count.
+    pub(crate) fn freshness(
+        &self,
+        key: &Key,
+        resumed: Option<Duration>,
+        since: Option<Duration>,
+    ) -> Freshness {
+        if self.predates(resumed) {
+            return Freshness::Unknown;
+        }
+        let keys = [*key, twin(*key)];
+        let is_missing = keys.iter().any(|key| self.is_missing(key)) || self.interrupted.contains(key);
+        if since.is_none() && self.is_compared() && self.begun >= resumed && !is_missing {
+            return Freshness::Current;
+        }
+        let probe = self.probed.get(&Range::around(key).prefix);
+        match probe.filter(|probe| Some(probe.sent) >= since.max(resumed)) {
+            Some(probe) if keys.iter().any(|key| probe.lacked.contains(key)) => Freshness::Stale,
+            Some(_) => Freshness::Current,
+            None if is_missing => Freshness::Stale,
+            None => Freshness::Unknown,
+        }
+    }
+
     pub(super) fn chunk_arrived(&mut self, at: Duration) {
         self.progressed = self.progressed.max(at);
     }
@@ -223,6 +303,7 @@ impl Backlog {
     /// Takes the lag of a document from its engine.
     pub(super) fn measured(&mut self, key: Key, peer: &PeerStatus, has_all: bool, now: Duration) {
         if has_all {
+            self.interrupted.remove(&key);
             self.received(&key, now);
         }
         let updates = peer.lag_updates.unwrap_or(1);
@@ -263,6 +344,7 @@ impl Backlog {
 
     /// Notes that both hosts have deleted a document. It stays deferred, because the next one of its name can wait in its place.
     pub(super) fn deleted(&mut self, key: &Key, now: Duration) {
+        self.interrupted.remove(key);
         let deferred = self.deferred.remove_entry(key);
         self.forget(key, now);
         self.deferred.extend(deferred);
@@ -374,6 +456,12 @@ impl Backlog {
         self.fences == Some(0)
     }
 
+    /// Returns whether either side can still lack data from before the link.
+    #[cfg(feature = "quic")]
+    pub(crate) fn is_catching_up(&self) -> bool {
+        !self.is_compared() || !self.missing.is_empty() || self.unconfirmed.values().any(|lag| lag.is_old)
+    }
+
     /// Returns the number of documents of which the peer had more at the start of the link.
     pub(crate) fn missing(&self) -> usize {
         self.missing.len()
@@ -428,7 +516,12 @@ impl Backlog {
 
     /// Returns whether a document is missing, or was when its exchange failed.
     pub(crate) fn is_expected(&self, key: &Key) -> bool {
-        self.is_missing(key) || self.failed.get(key) == Some(&true)
+        self.is_missing(key) || self.is_failed(key)
+    }
+
+    /// Returns whether a document was missing when its exchange failed.
+    pub(crate) fn is_failed(&self, key: &Key) -> bool {
+        self.failed.get(key) == Some(&true)
     }
 
     /// Returns whether a document is missing because of a fault.
@@ -515,6 +608,9 @@ impl Backlog {
         self.failed.remove(key);
         self.deferred.remove(key);
         self.new_arrived(key);
+        if let Some(probe) = self.probed.get_mut(&Range::around(key).prefix) {
+            probe.lacked.retain(|other| other != key);
+        }
         if self.missing.remove(key) {
             self.arrived += 1;
             self.progressed = now;

@@ -6,16 +6,9 @@
 //! A host sends a changed tombstone to all its peers. Hosts find the others in their comparison, like documents.
 
 use super::mux::{CloseReason, Report, Terms};
-use super::policy::{self, LinkContext};
+use super::policy::{self, LinkContext, tombstone_report};
 use crate::proto::digest::Key;
 use crate::proto::tombstones::twin;
-
-/// Returns this host's tombstone of a document, which can be empty.
-pub(crate) fn report(link: &impl LinkContext, key: Key, name: Option<&str>) -> Report {
-    let has_document = link.name_of(&key).is_some_and(|name| link.terms(&name).is_some());
-    let record = link.tombstones(|tombstones| tombstones.record(&key));
-    Report { key, name: name.map(str::to_owned), has_document, record }
-}
 
 /// Returns whether a substream may begin on the terms of the peer.
 pub(crate) fn agrees(link: &mut impl LinkContext, name: &str, theirs: Terms) -> bool {
@@ -27,7 +20,7 @@ pub(crate) fn agrees(link: &mut impl LinkContext, name: &str, theirs: Terms) -> 
 /// Declines a substream until both sides know the same deletions. The peer answers the tombstone if it knows more.
 pub(crate) fn decline(link: &mut impl LinkContext, name: &str) {
     let key = link.key_of(name);
-    let report = report(link, key, Some(name));
+    let report = tombstone_report(link, key, Some(name));
     link.mux(|mux| {
         mux.report(report);
         mux.close(name, CloseReason::Later);
@@ -35,10 +28,13 @@ pub(crate) fn decline(link: &mut impl LinkContext, name: &str) {
     policy::tombstone_sent(link, key);
 }
 
-/// Sends the deadline of a document whose substream begins. A peer that keeps only some documents compares no others.
+/// Sends the deadline of a document whose substream begins. A peer that keeps only some documents compares no others, and an
+/// expedited document overtakes the tombstones of the comparison.
 pub(crate) fn begun(link: &mut impl LinkContext, name: &str) {
-    let report = report(link, link.key_of(name), Some(name));
-    if report.record.has_expiry() && !link.mux(|mux| mux.keeps_all() && mux.peer_keeps_all() == Some(true)) {
+    let report = tombstone_report(link, link.key_of(name), Some(name));
+    let may_lack =
+        link.mux(|mux| !mux.keeps_all() || mux.peer_keeps_all() != Some(true) || mux.is_expedited(name));
+    if report.record.has_expiry() && may_lack {
         let key = report.key;
         link.mux(|mux| mux.report(report));
         policy::tombstone_sent(link, key);
@@ -55,7 +51,7 @@ pub(crate) fn interrupt(link: &mut impl LinkContext, name: &str) {
 /// Sends a changed tombstone, and adds it to the backlog. After a new deletion, continues the exchange of a copy that has
 /// survived. Call it once for each change and link.
 pub(crate) fn spread(link: &mut impl LinkContext, key: Key, name: Option<&str>, has_deletion: bool) {
-    let report = report(link, key, name);
+    let report = tombstone_report(link, key, name);
     let now = link.now();
     if has_deletion && !report.has_document {
         // Such a peer reports the end of its own copy.
@@ -92,7 +88,7 @@ pub(crate) fn received(link: &mut impl LinkContext, theirs: &Report, is_merged: 
     let key = theirs.key;
     let now = link.now();
     let name = theirs.name.clone().or_else(|| link.name_of(&key));
-    let ours = report(link, key, theirs.name.as_deref());
+    let ours = tombstone_report(link, key, theirs.name.as_deref());
     link.backlog(|backlog| {
         backlog.equal(&twin(key), now);
         if !theirs.has_document && !ours.has_document {

@@ -1,8 +1,7 @@
 //! Picks the next frames for the stream of the named documents. The driver and the simulator both call this (I17).
 
-use super::deletion;
 use super::mux::{Next, in_frame};
-use super::policy::LinkContext;
+use super::policy::{LinkContext, tombstone_report};
 
 /// The size of a frame if the engine can choose it: about 500 small updates. A receiver applies them in a
 /// millisecond under its lock.
@@ -16,7 +15,7 @@ pub(crate) fn take_turn(link: &mut impl LinkContext, budget: usize, mut send: im
     let Some(next) = link.mux(|mux| mux.next(budget)) else { return false };
     match next {
         Next::Frame(frame) => send(frame),
-        Next::Tombstone(key) => send(deletion::report(link, key, None).into_frame()),
+        Next::Tombstone(key) => send(tombstone_report(link, key, None).into_frame()),
         Next::Measure(name, peer) => {
             let pending = link.output(&peer, |engine, id, now| engine.pending(id, now.mono));
             link.mux(|mux| mux.enqueue(&name, pending.unwrap_or_default()));
@@ -28,9 +27,11 @@ pub(crate) fn take_turn(link: &mut impl LinkContext, budget: usize, mut send: im
                     bytes += datagram.len();
                     send(in_frame(number, &datagram, true));
                 }
+                let was_asking = engine.is_asking(id);
                 loop {
                     let frame = engine.poll_transmit(id, budget, now)?;
-                    if bytes + frame.len() > SMALL_FRAMES {
+                    // The data behind a request for the vector needs a turn of its own rank.
+                    if bytes + frame.len() > SMALL_FRAMES || was_asking && !engine.is_asking(id) {
                         return Some(frame);
                     }
                     bytes += frame.len();

@@ -227,13 +227,9 @@ fn are_both_keepers(link: &mut impl LinkContext) -> bool {
 pub(crate) fn expedite(link: &mut impl LinkContext, name: &str) {
     let key = link.key_of(name);
     let now = link.now();
-    if link.may_see(name) && link.backlog(|backlog| backlog.is_compared()) {
-        link.mux(|mux| {
-            if mux.is_open(name) || mux.keeps_all() && mux.peer_keeps_all() == Some(true) {
-                mux.hurry(name);
-                mux.probe(&key, now);
-            }
-        });
+    if link.may_see(name) && (are_both_keepers(link) || link.mux(|mux| mux.is_open(name))) {
+        let has_document = link.name_of(&key).is_some();
+        link.mux(|mux| mux.fetch(name, key, has_document, now));
     }
 }
 
@@ -352,6 +348,13 @@ fn flush_tombstones(link: &mut impl LinkContext) {
     }
 }
 
+/// Returns this host's tombstone of a document, which can be empty.
+pub(super) fn tombstone_report(link: &impl LinkContext, key: Key, name: Option<&str>) -> Report {
+    let has_document = link.name_of(&key).is_some_and(|name| link.terms(&name).is_some());
+    let record = link.tombstones(|tombstones| tombstones.record(&key));
+    Report { key, name: name.map(str::to_owned), has_document, record }
+}
+
 /// Notes that the peer has a tombstone in memory, or is about to get it.
 pub(super) fn tombstone_sent(link: &mut impl LinkContext, key: Key) {
     let now = link.now();
@@ -368,6 +371,8 @@ pub(crate) fn tick(link: &mut impl LinkContext) {
     probe_deleted(link);
     follow_transfers(link);
     let now = link.now();
+    link.mux(|mux| mux.forget_probes(now));
+    link.backlog(|backlog| backlog.forget_probes(now));
     if link.mux(|mux| now < mux.activity.received.progressed() + STALLED) && is_receiving(link, now) {
         return;
     }
@@ -410,11 +415,30 @@ fn is_receiving(link: &mut impl LinkContext, now: Duration) -> bool {
 /// Compares the documents again if this host is not sure and the peer has become sure, or if this host has `resumed` or has
 /// changed its access rule since the last comparison. Call it about once a second.
 pub(crate) fn renew_comparison(link: &mut impl LinkContext, resumed: Option<Duration>) {
+    if link.backlog(|backlog| backlog.predates(resumed)) {
+        restart_substreams(link);
+        link.backlog(|backlog| backlog.note_pause(resumed));
+    }
     let is_outdated = link.backlog(|backlog| backlog.begun() < resumed || backlog.has_new_access);
     if link.backlog(|backlog| backlog.is_compared())
         && (link.mux(|mux| mux.notes.take_new_trust()) || is_outdated)
     {
         compare_again(link);
+    }
+}
+
+/// Closes all substreams with another host after a pause, because their engines would take an old version vector of the peer for
+/// its present one. Those of differing documents open again.
+fn restart_substreams(link: &mut impl LinkContext) {
+    if !are_both_keepers(link) {
+        return;
+    }
+    for (name, _) in link.mux(|mux| mux.substreams()) {
+        if let Some(state) = link.state_of(&name)
+            && let Some(peer) = link.mux(|mux| mux.release(&name, CloseReason::Idle(state)))
+        {
+            link.detach(peer);
+        }
     }
 }
 
@@ -424,11 +448,7 @@ fn probe_deleted(link: &mut impl LinkContext) {
         link.backlog(|backlog| backlog.deferred().keys().take(MAX_COMPARED).copied().collect());
     link.tombstones(|tombstones| keys.retain(|key| tombstones.record(key).deletions_hash() != 0));
     let now = link.now();
-    link.mux(|mux| {
-        for key in &keys {
-            mux.probe(key, now);
-        }
-    });
+    link.mux(|mux| mux.probe(&keys, now));
 }
 
 /// Keeps a backlog from growing with tombstones that are gone.
@@ -528,6 +548,8 @@ fn handle_close<'a, H: LinkContext>(
     };
     if reason == CloseReason::Later {
         link.backlog(|backlog| backlog.defer(key, name.clone()));
+    } else if reason == CloseReason::Absent {
+        link.backlog(|backlog| backlog.closed_as_absent(key));
     }
     link.mux(|mux| mux.ended(&name, state.map_or(CloseReason::Absent, CloseReason::Idle)));
     let Some(state) = state else {

@@ -6,6 +6,7 @@ use super::Hosts;
 use crate::proto::Silent;
 use crate::proto::keepers::absence::{self, AbsenceCheck, Obstacle};
 use crate::proto::keepers::coverage::{Coverage, coverage};
+use crate::proto::keepers::lookup::Lookup;
 use crate::proto::keepers::view::ClusterView;
 
 #[doc(hidden)]
@@ -20,6 +21,10 @@ impl<T: Wire> Hosts<T> {
 
     pub fn check_copies(&mut self, host: usize, name: &str, count: usize) -> Result<(), (usize, Silent)> {
         self.act(host, |host| absence::check_copies(host, name, count))
+    }
+
+    pub fn look_up(&mut self, host: usize, lookup: &mut Lookup<'_>) -> Result<(), Silent> {
+        self.act(host, |host| lookup.poll(host))
     }
 
     pub fn coverage(&mut self, host: usize, prefix: &str) -> Coverage {

@@ -14,6 +14,7 @@ use crate::proto::duties::drain;
 use crate::proto::duties::effects::{HostEffects, Outcome};
 use crate::proto::keepers::completeness::HISTORY;
 use crate::proto::keepers::context::HostContext;
+use crate::proto::keepers::lookup::is_awaited;
 use crate::proto::machine::Machine;
 use crate::proto::membership::name_set::NameSet;
 use crate::proto::multidoc::backlog::Backlog;
@@ -116,10 +117,8 @@ impl<T: Wire> HostEffects for Host<T> {
     async fn find_or_load(&mut self, name: &str) -> Result<Arc<str>, CloseReason<'static>> {
         if !self.loaded.contains_key(name) {
             let keeps_all = self.settings.keeps_all && self.completeness.holds(name);
-            admit(
-                self.has(name),
-                Capacity { keeps_all, documents: self.keys.len(), is_full: self.is_full() },
-            )?;
+            let is_full = self.is_full() && !is_awaited(self, name);
+            admit(self.has(name), Capacity { keeps_all, documents: self.keys.len(), is_full })?;
         }
         Ok(self.load(name).expect(FAULTLESS))
     }

@@ -9,11 +9,13 @@
 //! - `life`: a cluster that grows and shrinks, for each tenth seed
 //! - `returns`: the calls directly after a cut, a freeze or a restart, for each seventh seed
 //! - `regions`: the calls of a client with one host, also during a long transfer
+//! - `catch_up`: conditional writes during a catch-up, and exports beside a slow receiver
 //! - `single_host`: deadlines on a host without other members, whose own clock counts
 //! - `written`: histories for races that few seeds meet
 //!
 //! `PROMISE_SEEDS=20000` sets the number of histories, and `PROMISE_SEEDS=500..600` their seeds.
 
+mod catch_up;
 mod client;
 mod judge;
 mod life;

@@ -105,6 +105,10 @@ switch links-after-thaw $BOOTSTRAP 'let has_just_resumed = ' 'let has_just_resum
 fails expected-document $PROTO/keepers/absence.rs 'link.backlog.is_expected(&key)'
 fails next-document $PROTO/multidoc/deletion.rs 'mux.shares_deletions() && mux.keeps_all()'
 fails tombstones-at-stop $PROTO/duties/drain.rs 'self.tombstones.contains(key)'
+switch lookup $PROTO/keepers/lookup.rs 'if !is_behind {' 'if OFF || !is_behind {'
+switch lookup-of-tombstones $PROTO/multidoc/backlog.rs '[*key, twin(*key)]' '[*key, if OFF { *key } else { twin(*key) }]'
+switch lookup-before-link $BOOTSTRAP 'is_dialling || self' '!OFF && is_dialling || !OFF && self'
+switch substreams-after-pause $PROTO/multidoc/policy.rs 'restart_substreams(link);' 'if !OFF { restart_substreams(link); }'
 holds complete-backup $PROTO/keepers/review.rs 'self.state != HostState::Refused && self.unsure.is_empty()'
 switch whole-transfer $MACHINE/transfers.rs '        let is_member = self.peers.get(&peer).is_some_and(|peer| peer.is_member());' \
     'if OFF { self.state.doc_mut().merge_pending(); self.state.doc_mut().begin_pending(&CausalContext::default()); }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::frame::Frame;
 use super::notes::Note;
 use super::{CloseReason, Mux, MuxEvent, Terms};
-use crate::proto::digest::Key;
+use crate::proto::digest::{Key, Range};
 use crate::proto::error::PeerError;
 use crate::proto::tombstones::Horizon;
 use crate::proto::tombstones::tombstone::Tombstone;
@@ -60,7 +60,7 @@ impl<P: Clone> Mux<P> {
     fn tell_horizon(&mut self, ours: Horizon) {
         self.deletions.ours = Some(ours);
         let times = u128::from(ours.purged) << 64 | u128::from(ours.covered_ms);
-        self.say(&Frame::Want(vec![ANNOUNCEMENT, times.to_be_bytes()]));
+        self.say_first(&Frame::Want(vec![ANNOUNCEMENT, times.to_be_bytes()]));
     }
 
     /// Tells another horizon to a peer that has got one. Version 0.1.2 ignores it.
@@ -81,6 +81,17 @@ impl<P: Clone> Mux<P> {
         if self.shares_deletions() {
             self.deletions.owed.insert(key);
         }
+    }
+
+    /// Returns the keys of the owed tombstones in a range.
+    pub(crate) fn owed_in(&self, range: Range) -> Vec<Key> {
+        self.deletions.owed.range(range.keys()).copied().collect()
+    }
+
+    /// Sends an owed tombstone ahead of the others.
+    pub(crate) fn report_first(&mut self, report: Report) {
+        self.deletions.owed.remove(&report.key);
+        self.say_first(&Frame::Tombstone(report));
     }
 
     /// Names the members that can delete.

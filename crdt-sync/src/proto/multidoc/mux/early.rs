@@ -15,7 +15,7 @@ impl<P: Clone> Mux<P> {
     pub(crate) fn unanswered(&self, name: &str) -> Option<u64> {
         let substream = self.substreams.get(name)?;
         let is_unanswered = (substream.ours, substream.theirs) == (Half::Open, Half::Nothing);
-        let has_room = !substream.has_sent_early && self.waiting_bytes < MAX_QUEUED;
+        let has_room = !substream.has_sent_early && self.outbox.bytes() < MAX_QUEUED;
         let is_announced = self.notes.standing.as_ref().is_some_and(|(theirs, _)| theirs.takes_early_data);
         // Only terms with the deletions of the name protect the receiver (I45).
         let is_taken = is_announced && self.shares_deletions() && self.peer_takes(name);

@@ -34,18 +34,24 @@ mod deletions;
 mod early;
 mod frame;
 pub(crate) mod notes;
+mod outbox;
+mod probes;
 mod schedule;
 mod substream;
 mod turns;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
+use std::time::Duration;
 
 use self::deletions::Deletions;
 pub(crate) use self::deletions::Report;
 use self::frame::Frame;
 pub(crate) use self::frame::{CloseReason, Terms};
 use self::notes::{Note, Notes};
+use self::outbox::Outbox;
+pub(crate) use self::probes::PROBE_LIFE;
+use self::probes::Probes;
 use self::schedule::Schedule;
 use self::substream::{Half, Substream};
 pub(crate) use self::turns::Next;
@@ -64,6 +70,8 @@ pub(crate) const MAX_COMPARED: usize = 4_096;
 const MAX_PARTED: usize = 4;
 /// Bytes of answers that may wait for a peer that does not read them.
 const MAX_WAITING: usize = 64 << 20;
+/// The number of ranges in one frame, about 3 KiB. Nothing can overtake a frame that has begun.
+const FRAME_RANGES: usize = 256;
 
 /// The substreams on one link. `P` identifies a substream for the driver.
 pub(crate) struct Mux<P> {
@@ -83,9 +91,13 @@ pub(crate) struct Mux<P> {
     /// The number of substreams that only compare documents, and how many there may be.
     compared: usize,
     room: usize,
-    /// Frames that are not part of a document, and their size.
-    waiting: VecDeque<Vec<u8>>,
-    waiting_bytes: usize,
+    /// All frames except those of engines.
+    outbox: Outbox,
+    probes: Probes,
+    /// The number of probes without a response.
+    pending_probes: usize,
+    /// The time since which callers wait for the response to a probe, without any frame of the peer.
+    silent_since: Option<Duration>,
     /// The documents whose engines may have something new to send.
     ready: VecDeque<Arc<str>>,
     /// How many of them still get their place before the next turn.
@@ -153,8 +165,10 @@ impl<P: Clone> Mux<P> {
             later: BTreeMap::new(),
             compared: 0,
             room: MAX_COMPARED,
-            waiting: VecDeque::new(),
-            waiting_bytes: 0,
+            outbox: Outbox::default(),
+            probes: Probes::new(),
+            pending_probes: 0,
+            silent_since: None,
             ready: VecDeque::new(),
             unmeasured: None,
             schedule: Schedule::default(),
@@ -165,7 +179,7 @@ impl<P: Clone> Mux<P> {
             notes: Notes::default(),
             activity: Arc::default(),
         };
-        mux.say(&Frame::Hello { keeps_all });
+        mux.say_first(&Frame::Hello { keeps_all });
         mux
     }
 
@@ -184,14 +198,14 @@ impl<P: Clone> Mux<P> {
             return;
         }
         let name: Arc<str> = name.into();
-        if !terms.is_used && self.compared >= self.room {
+        if !terms.is_used && self.compared >= self.room && !self.is_expedited(&name) {
             self.later.insert(name, terms);
             return;
         }
         let number = self.next;
         self.next += 2;
+        self.add(name.clone(), Substream::new(number, Half::Open, Half::Nothing, terms));
         self.say(&Frame::Open { number, terms: self.readable(terms), name: &name });
-        self.add(name, Substream::new(number, Half::Open, Half::Nothing, terms));
     }
 
     /// Opens a substream for a document that has changed, if the peer has the document.
@@ -218,10 +232,14 @@ impl<P: Clone> Mux<P> {
     /// Sends the answers to ranges of the peer.
     pub(crate) fn answer(&mut self, answers: Vec<Answer>) {
         for answer in answers {
-            self.say(&match answer {
-                Answer::Ranges(ranges) => Frame::Ranges(ranges),
-                Answer::Digests(range, digests) => Frame::Digests { range: Some(range), digests },
-            });
+            match answer {
+                Answer::Ranges(ranges) => {
+                    for ranges in ranges.chunks(FRAME_RANGES) {
+                        self.say(&Frame::Ranges(ranges.to_vec()));
+                    }
+                }
+                Answer::Digests(range, digests) => self.say(&Frame::Digests { range: Some(range), digests }),
+            }
         }
     }
 
@@ -233,12 +251,24 @@ impl<P: Clone> Mux<P> {
     }
 
     fn say(&mut self, frame: &Frame<'_>) {
-        let frame = frame.encode();
-        self.waiting_bytes += frame.len();
-        self.waiting.push_back(frame);
+        let document = match frame {
+            Frame::Open { number, .. }
+            | Frame::Accept { number, .. }
+            | Frame::Close { number, .. }
+            | Frame::Early { number, .. } => self.numbers.get(number).cloned(),
+            Frame::Tombstone(report) => report.name.as_deref().map(Arc::from),
+            _ => None,
+        };
+        self.outbox.push(document, frame.encode());
     }
 
-    fn add(&mut self, name: Arc<str>, substream: Substream<P>) {
+    /// Sends a frame that a caller waits for, or that no document may overtake.
+    fn say_first(&mut self, frame: &Frame<'_>) {
+        self.outbox.push_express(frame.encode());
+    }
+
+    fn add(&mut self, name: Arc<str>, mut substream: Substream<P>) {
+        substream.is_awaited = self.is_expedited(&name);
         self.compared += usize::from(substream.is_compared);
         self.numbers.insert(substream.number, name.clone());
         self.substreams.insert(name, substream);
@@ -305,8 +335,9 @@ impl<P: Clone> Mux<P> {
         if is_unannounced || self.greeted.is_some() == matches!(frame, Frame::Hello { .. }) {
             return Err(PeerError::Unexpected { frame: frame.name() });
         }
-        if self.waiting_bytes > MAX_WAITING {
-            let found = self.waiting_bytes as u64;
+        self.silent_since = None;
+        if self.outbox.bytes() > MAX_WAITING {
+            let found = self.outbox.bytes() as u64;
             let allowed = MAX_WAITING as u64;
             return Err(PeerError::LimitExceeded { limit: "unread answers", found, allowed });
         }
@@ -316,12 +347,7 @@ impl<P: Clone> Mux<P> {
                 Ok(MuxEvent::Greeted)
             }
             Frame::Ranges(ranges) => Ok(MuxEvent::Ranges(ranges)),
-            Frame::Digests { range, digests } => {
-                if let Some(range) = range {
-                    self.notes.receive_digests(range, &digests);
-                }
-                Ok(MuxEvent::Digests(range, digests))
-            }
+            Frame::Digests { range, digests } => Ok(MuxEvent::Digests(range, digests)),
             Frame::Early { number, bytes } => self.handle_early(number, bytes),
             Frame::Want(keys) => self.handle_want(keys),
             Frame::Tombstone(report) => Ok(MuxEvent::Tombstone(report)),
@@ -511,7 +537,7 @@ impl<P: Clone> Mux<P> {
 
     /// Returns whether there may be new output.
     pub(crate) fn has_frames(&self) -> bool {
-        !self.waiting.is_empty() || !self.ready.is_empty() || !self.deletions.owed.is_empty()
+        self.outbox.bytes() > 0 || !self.ready.is_empty() || !self.deletions.owed.is_empty()
     }
 
     /// Returns the documents of all substreams, and those that wait for one.

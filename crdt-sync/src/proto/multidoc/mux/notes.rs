@@ -2,15 +2,14 @@
 //!
 //! A note is a *want* that begins with a fixed key. Older versions have no such documents, and ignore it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
 
 use siphasher::sip::SipHasher24;
 
 use super::Mux;
 use super::frame::Frame;
-use crate::proto::digest::{Digest, Key, Range};
+use crate::proto::digest::Key;
 use crate::proto::placement::{MAX_BYTES, Placement, Progress};
 use crate::proto::time::Now;
 use crate::proto::tombstones::Times;
@@ -22,8 +21,6 @@ const STANDING: Key = *b"keeps documents ";
 
 /// A host tells its clock again after a step of this size.
 const STEP_MS: u64 = 1_000;
-/// The time for which the answer to a probe is kept.
-const PROBE_LIFE: Duration = Duration::from_secs(30);
 
 /// The news of a peer. A link has at most one setting, before all comparisons.
 #[derive(Debug, PartialEq, Eq)]
@@ -80,8 +77,6 @@ pub(crate) struct Notes {
     pub(crate) compared: Option<Trust>,
     /// The last trust of this side, and the offset of its clock.
     told: Option<(Trust, i64)>,
-    /// By the prefix of a deepest range: the time of the last probe, and the last digests of the peer.
-    probes: BTreeMap<u32, (Duration, Option<Vec<Digest>>)>,
 }
 
 /// Returns the hash that stands for a line of the placement. It is never 0.
@@ -95,7 +90,7 @@ impl<P: Clone> Mux<P> {
         if self.notes.ours.is_none() {
             self.notes.ours = Some(ours.clone());
             if !ours.is_empty() {
-                self.tell_note(&Note::Setting(Placement::clone(ours)));
+                self.say_first(&Frame::Want(Note::Setting(Placement::clone(ours)).to_keys()));
             }
         }
     }
@@ -114,13 +109,6 @@ impl<P: Clone> Mux<P> {
         self.tell_note(&Note::Standing(ours.clone()));
     }
 
-    /// Asks for the digests around a key. They arrive before the answer to the next *sync*.
-    pub(crate) fn probe(&mut self, key: &Key, now: Duration) {
-        let range = Range::around(key);
-        self.notes.probes.entry(range.prefix).or_default().0 = now;
-        self.say(&Frame::Ranges(vec![(range, 0)]));
-    }
-
     fn tell_note(&mut self, note: &Note) {
         self.say(&Frame::Want(note.to_keys()));
     }
@@ -137,18 +125,6 @@ impl Notes {
                 self.standing = Some((theirs, clock));
             }
         }
-    }
-
-    pub(super) fn receive_digests(&mut self, range: Range, digests: &[Digest]) {
-        if range.is_deepest()
-            && let Some((_, answer)) = self.probes.get_mut(&range.prefix)
-        {
-            *answer = Some(digests.to_vec());
-        }
-    }
-
-    pub(crate) fn forget_probes(&mut self, now: Duration) {
-        self.probes.retain(|_, (asked, _)| now < *asked + PROBE_LIFE);
     }
 
     /// Returns whether another comparison can end a doubt of this side, because the peer has become sure since the last one,
@@ -175,12 +151,6 @@ impl Notes {
     /// Returns whether both sides have named this setting.
     pub(crate) fn share(&self, placement: &Arc<Placement>) -> bool {
         self.ours.as_ref() == Some(placement) && self.theirs == *placement
-    }
-
-    /// Returns the answer to a [probe](Mux::probe): the state hash of the peer's document, if it has one.
-    pub(crate) fn probed(&self, key: &Key) -> Option<Option<u64>> {
-        let digests = self.probes.get(&Range::around(key).prefix)?.1.as_ref()?;
-        Some(digests.iter().find(|(theirs, _)| theirs == key).map(|(_, state)| *state))
     }
 }
 

@@ -25,6 +25,7 @@ pub(crate) enum Next<P> {
 impl<P: Clone> Mux<P> {
     /// Notes that the engine may have something to send to the peer.
     pub(crate) fn wake(&mut self, name: &str) {
+        self.outbox.wake(name);
         let mut from_name = self.substreams.range_mut::<str, _>((Bound::Included(name), Bound::Unbounded));
         if let Some((key, substream)) =
             from_name.next().filter(|(key, substream)| ***key == *name && !substream.is_ready)
@@ -56,13 +57,26 @@ impl<P: Clone> Mux<P> {
         pending.bytes += substream.rest.as_ref().map_or(0, |(frame, sent)| frame.len() - sent);
         pending.is_urgent |= substream.is_awaited;
         substream.is_awaited &= pending.is_guess || pending.bytes > 0;
+        if pending.is_asking && substream.rest.is_none() {
+            pending.bytes = 0;
+        }
         self.schedule.insert(name, pending);
     }
 
     /// Returns the next output. A part of a long frame has `budget` bytes.
     pub(crate) fn next(&mut self, budget: usize) -> Option<Next<P>> {
-        if let Some(frame) = self.waiting.pop_front() {
-            self.waiting_bytes -= frame.len();
+        if let Some(frame) = self.outbox.pop_express() {
+            return Some(Next::Frame(frame));
+        }
+        // Without a queue to overtake, the schedule decides. It lets small writes pass a large expedited document.
+        while (self.outbox.bytes() > 0 || self.owes_tombstones())
+            && let Some(name) = self.outbox.pop_ready()
+        {
+            if let Some(next) = self.turn_of(name, budget) {
+                return Some(next);
+            }
+        }
+        if let Some(frame) = self.outbox.pop_ordinary() {
             return Some(Next::Frame(frame));
         }
         if let Some(key) = self.deletions.owed.pop_first() {

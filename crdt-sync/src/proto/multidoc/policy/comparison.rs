@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
-use super::{LinkContext, flush_tombstones, note_new, tombstone_sent, watch_from};
-use crate::proto::digest::{Answer, Digest, Key, Range, compare, plan};
+use super::{LinkContext, flush_tombstones, note_new, tombstone_report, tombstone_sent, watch_from};
+use crate::proto::digest::{Answer, Digest, FENCE, Key, Range, compare, plan};
 use crate::proto::machine::Machine;
-use crate::proto::multidoc::backlog::{Backlog, FENCE};
+use crate::proto::multidoc::backlog::Backlog;
 use crate::proto::tombstones::{Tombstones, twin};
 
 /// Returns the digests of documents and tombstones, sorted. Without `with_tombstones`, only those of documents.
@@ -38,14 +38,11 @@ pub(super) fn handle_ranges(link: &mut impl LinkContext, ranges: &[(Range, u64)]
     let first = ranges.iter().map(|(range, _)| *range.keys().start()).min();
     let last = ranges.iter().map(|(range, _)| *range.keys().end()).max();
     let Some((first, last)) = first.zip(last) else { return };
-    if let [(probe, _)] = ranges
-        && probe.is_deepest()
-    {
-        // A caller at the peer waits for a document in this range.
-        for (key, _) in link.digests(probe.keys()) {
-            let Some(name) = link.name_of(&key) else { continue };
-            link.mux(|mux| mux.hurry(&name));
+    if ranges.iter().all(|(range, hash)| range.is_deepest() && *hash == 0 && *range != FENCE) {
+        for (range, _) in ranges {
+            answer_probe(link, *range, ranges.len() == 1);
         }
+        return;
     }
     let with_tombstones = link.mux(|mux| mux.shares_deletions());
     let mut answers = compare(&digests(link, first..=last, with_tombstones), ranges);
@@ -74,6 +71,28 @@ pub(super) fn handle_ranges(link: &mut impl LinkContext, ranges: &[(Range, u64)]
     if continues && !link.backlog(|backlog| backlog.is_compared()) {
         fence(link);
     }
+}
+
+/// Responds to a probe. With `is_awaited`, a caller at the peer waits for a document in this range.
+fn answer_probe(link: &mut impl LinkContext, range: Range, is_awaited: bool) {
+    let now = link.now();
+    let with_tombstones = link.mux(|mux| mux.shares_deletions());
+    let own = digests(link, range.keys(), with_tombstones);
+    let names: Vec<String> = own.iter().filter_map(|(key, _)| link.name_of(key)).collect();
+    let owed = link.mux(|mux| mux.owed_in(range));
+    let reports: Vec<_> = owed.into_iter().map(|key| tombstone_report(link, key, None)).collect();
+    // One step, because the data of a document must not overtake its deadline.
+    link.mux(|mux| {
+        if is_awaited {
+            for name in &names {
+                mux.expedite(name, now);
+            }
+        }
+        mux.answer_probe(range, own);
+        for report in reports {
+            mux.report_first(report);
+        }
+    });
 }
 
 /// At the end of a comparison, notes that a peer which keeps all documents has got all tombstones.
@@ -110,6 +129,12 @@ pub(super) fn handle_digests(link: &mut impl LinkContext, range: Option<Range>, 
     // Both sides send a tombstone that differs.
     let differing = plan.open.iter().filter(|key| keys.contains(*key) && link.name_of(key).is_none());
     let mut wanted: Vec<Key> = differing.copied().collect();
+    if let Some(range) = range
+        && let Some(sent) = link.mux(|mux| mux.probe_answered(range, theirs))
+    {
+        let lacked = keys.iter().filter(|key| !plan.same.contains(key)).copied().collect();
+        link.backlog(|backlog| backlog.probe_answered(range, sent, lacked, now));
+    }
     link.backlog(|backlog| {
         if let Some(range) = range {
             // This host needs not ask for these digests any more.
@@ -125,7 +150,10 @@ pub(super) fn handle_digests(link: &mut impl LinkContext, range: Option<Range>, 
     for (key, state) in theirs {
         if let Some(name) = same.next_if_eq(&key).and_then(|key| link.name_of(key)) {
             link.mux(|mux| mux.shares(&name));
-            link.confirm(&name, *state);
+            // The response to a later probe can have overtaken these digests.
+            if link.mux(|mux| mux.probed(key)).is_none_or(|probed| probed == Some(*state)) {
+                link.confirm(&name, *state);
+            }
             watch_from(link, &name, *state);
         }
     }

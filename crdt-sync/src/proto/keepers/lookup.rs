@@ -1,0 +1,165 @@
+//! The rule for a request about one name on a host that may be behind its peers.
+//!
+//! **A write that depends on the present document runs only after the host has all that each connected, responsive keeper
+//! had for that name when their link began** (I57). For example, Oslo has a credit of 1 and Tokyo one of 100 when they
+//! reconnect. If Oslo accepted "set 2 if the credit is 1" at once, that write would replace the 100.
+//!
+//! The comparison of all documents would show the difference, but it can take minutes. So the host probes the one name, and
+//! fetches its document first. If the comparison has already cleared the name, a lookup sends nothing.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use super::absence::{is_settled, review_keepers};
+use super::bootstrap::GRACE;
+use super::context::{HostContext, LinkParts};
+use super::review::tick;
+use super::view::Silent;
+use crate::proto::digest::Key;
+use crate::proto::multidoc::backlog::Freshness;
+
+/// A peer with which the host has caught up counts as partitioned after this time without a response.
+const SILENCE: Duration = Duration::from_secs(1);
+/// Limits the probes in flight for reads, which could otherwise fill a slow link, and the documents [beyond the memory](is_awaited).
+const FEW: usize = 64;
+
+/// How a request depends on the present document.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Dependence {
+    /// A write that merges with any state. It needs the document only if the host has none.
+    Merge,
+    /// A read. It prefers current data, but stale data is better than none.
+    Read,
+    /// A conditional write, a creation or a removal.
+    Condition,
+    /// A request that acts on the absence of the document, such as its deletion. A peer can have just created it, so the host
+    /// also asks outside a catch-up.
+    Absence,
+}
+
+/// The wait of one request for the changes of its document.
+#[derive(Debug)]
+pub struct Lookup<'a> {
+    name: &'a str,
+    dependence: Dependence,
+    /// The time of the first poll.
+    begun: Option<Duration>,
+}
+
+/// The knowledge that a lookup needs from each link.
+struct Demand {
+    key: Key,
+    /// The end of the last pause of the process. It counts as the beginning of a link (C2).
+    resumed: Option<Duration>,
+    /// Set if the state of the peer at the beginning of the link is not recent enough.
+    since: Option<Duration>,
+}
+
+impl<'a> Lookup<'a> {
+    /// Begins the wait.
+    #[must_use]
+    pub fn new(name: &'a str, dependence: Dependence) -> Self {
+        Self { name, dependence, begun: None }
+    }
+
+    /// Checks that the request may run, and otherwise asks the peers for its document.
+    ///
+    /// # Errors
+    /// The peers that can have changes which this host lacks.
+    pub(crate) fn poll(&mut self, host: &mut impl HostContext) -> Result<(), Silent> {
+        let name = self.name;
+        let now = host.now().mono;
+        let begun = *self.begun.get_or_insert(now);
+        let has_document = host.has(name);
+        if self.dependence == Dependence::Merge && has_document {
+            return Ok(());
+        }
+        let is_settled = is_settled(host);
+        if self.dependence.accepts_stale_data() && (is_settled && has_document || now >= begun + GRACE) {
+            return Ok(());
+        }
+        let since = (self.dependence == Dependence::Absence).then_some(begun);
+        let demand = Demand { key: host.key_of(name), resumed: tick(host), since };
+        let mut is_behind = host.completeness(|ours| ours.bootstrap.expects_link(|_| true));
+        host.each_link(|link| is_behind |= demand.freshness(&link) != Freshness::Current);
+        if !is_behind {
+            return Ok(());
+        }
+
+        let keepers = review_keepers(host, name);
+        // Hashes do not tell which side is behind. One returning host must not slow down the reads of the majority.
+        let is_outnumbered = host.completeness(|ours| ours.bootstrap.is_isolated(|it| keepers.contains(it)));
+        if self.dependence == Dependence::Read && has_document && !is_outnumbered {
+            return Ok(());
+        }
+        Silent::check(&self.ask(host, &demand, keepers))
+    }
+
+    /// Sends the probes that are due, and returns the keepers to wait for.
+    fn ask(&self, host: &mut impl HostContext, demand: &Demand, keepers: BTreeSet<String>) -> Vec<String> {
+        let now = host.now().mono;
+        let has_document = host.has(self.name);
+        let resumed = demand.resumed.unwrap_or_default();
+        let since = demand.since.unwrap_or_default().max(resumed);
+        // No connected peer can complete such a document, and it must stay possible to delete it.
+        let is_stuck = host.input(self.name, |engine, _| engine.is_stuck()) == Some(true);
+        let mut unlinked = keepers;
+        let mut awaited = Vec::new();
+        host.each_link(|link| {
+            let freshness = demand.freshness(&link);
+            let has_more =
+                freshness != Freshness::Current && !(is_stuck && link.mux.engine(self.name).is_some());
+            if !unlinked.remove(link.name) || !has_more {
+                return;
+            }
+            let has_caught_up =
+                link.backlog.freshness(&demand.key, demand.resumed, None) == Freshness::Current;
+            let patience = if has_caught_up { SILENCE } else { GRACE } + link.mux.activity.allowance();
+            if link.mux.silent_since(&demand.key, now).is_some_and(|at| now >= at.max(resumed) + patience) {
+                // The host serves as in a partition, unless it knows that the write would be wrong.
+                if freshness == Freshness::Stale && !self.dependence.accepts_stale_data() {
+                    awaited.push(link.name.to_owned());
+                }
+                return;
+            }
+            awaited.push(link.name.to_owned());
+            // A peer leaves its tombstones out of a response until it has the first notes of this host.
+            let may_ask = link.mux.notes.ours.is_some()
+                && (!self.dependence.accepts_stale_data() || link.mux.pending_probes() < FEW);
+            if may_ask && link.mux.needs_fetch(self.name, &demand.key, since, now) {
+                link.mux.fetch(self.name, demand.key, has_document, now);
+            }
+        });
+        host.completeness(|ours| {
+            awaited.extend(unlinked.into_iter().filter(|name| ours.bootstrap.expects_link(|it| it == name)));
+        });
+        awaited
+    }
+}
+
+impl Dependence {
+    /// Returns whether the request runs even if its lookup does not end in time.
+    #[must_use]
+    pub fn accepts_stale_data(self) -> bool {
+        matches!(self, Self::Merge | Self::Read)
+    }
+}
+
+impl Demand {
+    fn freshness<P: Clone>(&self, link: &LinkParts<'_, P>) -> Freshness {
+        if !link.mux.keeps_all() || link.mux.peer_keeps_all() == Some(false) {
+            return Freshness::Current;
+        }
+        link.backlog.freshness(&self.key, self.resumed, self.since)
+    }
+}
+
+/// Returns whether a request here or on another host waits for a document. It is then loaded although the memory is full.
+pub(crate) fn is_awaited(host: &mut impl HostContext, name: &str) -> bool {
+    let mut is_awaited = false;
+    host.each_link(|LinkParts { mux, .. }| {
+        is_awaited |= mux.peer_keeps_all() == Some(true) && mux.is_expedited(name) && mux.expedited() <= FEW;
+    });
+    is_awaited
+}

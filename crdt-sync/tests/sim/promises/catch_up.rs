@@ -1,0 +1,322 @@
+//! Requests during a catch-up. The oracle is a plain map with the last confirmed credit of each account: a host that lets a
+//! conditional write, a creation or a deletion run must show that credit (I57).
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crdt_core::Json;
+use crdt_sync::proto::{Dependence, Lookup};
+use crdt_sync::sim::rand::RngExt;
+use crdt_sync::sim::rand::seq::SliceRandom;
+use crdt_sync::sim::{HostEvent, Hosts, HostsConfig, LinkSpeed};
+
+use super::client::Client;
+use super::oracle::{Broken, Verdict, number, read, require};
+
+/// On a working link, each request runs within this time.
+const LIMIT: Duration = Duration::from_secs(6);
+/// The pause between two polls of a request, in milliseconds.
+const POLL: u64 = 20;
+const REQUESTS: usize = 16;
+
+/// The way in which host 0 misses writes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Outage {
+    Partition,
+    Crash,
+    /// A pause of the process that its links survive.
+    ShortPause,
+    LongPause,
+}
+
+const OUTAGES: [Outage; 4] = [Outage::Partition, Outage::Crash, Outage::ShortPause, Outage::LongPause];
+
+struct Ledger<'a> {
+    client: Client<'a>,
+    /// `None` is a name without a document.
+    credits: BTreeMap<String, Option<i64>>,
+    /// The size of the note that each write adds, which does not compress.
+    note_bytes: usize,
+}
+
+impl<'a> Ledger<'a> {
+    fn new(hosts: &'a mut Hosts<Json>, count: usize, seed: u64) -> Self {
+        let mut client = Client::new(hosts, (0..count).collect(), seed);
+        client.edit(0, "first", |json| json.set(0));
+        client.wait(6_000);
+        Self { client, credits: BTreeMap::new(), note_bytes: 0 }
+    }
+
+    fn write(&mut self, host: usize, name: &str, credit: Option<i64>) {
+        self.credits.insert(name.to_owned(), credit);
+        let Client { hosts, rng, .. } = &mut self.client;
+        let Some(credit) = credit else {
+            hosts.delete(host, name).expect("a disk without faults");
+            return;
+        };
+        let note: String = (0..self.note_bytes).map(|_| rng.random_range('a'..='z')).collect();
+        let written = hosts.try_write(host, name, |json| {
+            json.set_at("/credit", credit)?;
+            json.set_at("/note", note)
+        });
+        written.expect("a small update").expect("a map");
+        hosts.close(host, name);
+    }
+
+    fn credit(&self, host: usize, name: &str) -> Option<i64> {
+        read(self.client.hosts, host, name, |json| json.kind().map(|_| number(json, "/credit"))).flatten()
+    }
+
+    fn throttle(&mut self, bits_per_second: u64) {
+        for peer in 1..self.client.members.len() {
+            self.client.hosts.set_speed(0, peer, LinkSpeed::new(bits_per_second, Duration::from_millis(80)));
+        }
+    }
+
+    /// Changes, creates, deletes and recreates accounts during an outage of host 0, and ends that outage.
+    fn diverge(&mut self, outage: Outage, accounts: usize, note_bytes: usize) {
+        let names: Vec<String> = (0..accounts).map(|at| format!("accounts/{at}")).collect();
+        for name in &names {
+            let credit = self.client.rng.random_bool(0.6).then_some(1);
+            self.write(1, name, credit);
+        }
+        // Some histories still have the substreams of these writes.
+        let pause = self.client.rng.random_range(800..8_000);
+        self.client.wait(pause);
+        self.throttle(128_000);
+        match outage {
+            Outage::Partition => {}
+            Outage::Crash => self.client.hosts.crash(0),
+            Outage::ShortPause | Outage::LongPause => self.client.hosts.freeze(0),
+        }
+        if outage != Outage::ShortPause {
+            self.client.cut_off.insert(0);
+        }
+        self.client.wait(0);
+        self.note_bytes = note_bytes;
+        for name in &names {
+            let first = usize::from(outage != Outage::Partition);
+            let host = self.client.rng.random_range(first..self.client.members.len());
+            let writes: [&[_]; 5] = [&[], &[None], &[None, Some(50)], &[Some(100)], &[Some(99), Some(100)]];
+            for credit in writes[self.client.rng.random_range(0..writes.len())] {
+                self.write(host, name, *credit);
+            }
+        }
+        self.note_bytes = 0;
+        self.client.wait(if outage == Outage::ShortPause { 6_000 } else { 12_000 });
+        self.client.hosts.thaw(0);
+        self.client.start(0);
+        self.client.cut_off.clear();
+        // After the other outages, the first request precedes the new link.
+        if outage == Outage::Partition {
+            self.client.wait(0);
+        }
+    }
+
+    /// Sends overlapping requests for distinct accounts, most of them to host 0.
+    fn serve(&mut self) -> Verdict {
+        let mut names: Vec<String> = self.credits.keys().cloned().collect();
+        names.shuffle(&mut self.client.rng);
+        let mut names = names.iter().take(REQUESTS);
+        let mut waiting = Vec::new();
+        let mut next_at = Duration::ZERO;
+        while names.len() > 0 || !waiting.is_empty() {
+            let now = self.client.hosts.elapsed();
+            if now >= next_at
+                && let Some(name) = names.next()
+            {
+                let host = usize::from(self.client.rng.random_bool(0.25));
+                waiting.push((host, name, now, Lookup::new(name, Dependence::Condition)));
+                next_at = now + Duration::from_millis(self.client.rng.random_range(0..800));
+            }
+            for (host, name, begun, mut lookup) in std::mem::take(&mut waiting) {
+                require!(
+                    now - begun < LIMIT,
+                    "P6: a request waits for other documents",
+                    "{name} on host {host}"
+                );
+                if self.client.hosts.look_up(host, &mut lookup).is_err() {
+                    waiting.push((host, name, begun, lookup));
+                    continue;
+                }
+                let seen = self.credit(host, name);
+                let confirmed = self.credits[name];
+                require!(
+                    seen == confirmed,
+                    "P4: a write is confirmed on stale data",
+                    "host {host} has {seen:?} for {name}, not {confirmed:?}"
+                );
+                let credit = self.client.rng.random_bool(0.7).then_some(seen.unwrap_or(0) + 1);
+                self.write(host, name, credit);
+            }
+            self.client.wait(POLL);
+        }
+        Ok(())
+    }
+
+    fn check_final_credits(&mut self) -> Verdict {
+        self.throttle(100_000_000);
+        self.client.wait(8_000);
+        for (name, credit) in &self.credits {
+            for host in &self.client.members {
+                let seen = self.credit(*host, name);
+                require!(
+                    seen == *credit,
+                    "P4: a confirmed write is lost",
+                    "host {host} has {seen:?} for {name}"
+                );
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the time after which a request may run on host 0, or `None` if it is rejected after ten seconds.
+    fn latency(&mut self, name: &str, dependence: Dependence) -> Option<Duration> {
+        let mut lookup = Lookup::new(name, dependence);
+        for waited in (0..10_000).step_by(POLL as usize) {
+            if self.client.hosts.look_up(0, &mut lookup).is_ok() {
+                return Some(Duration::from_millis(waited));
+            }
+            self.client.wait(POLL);
+        }
+        None
+    }
+
+    /// Returns whether host 1 gets the changes of all documents within the five seconds that a backup waits.
+    fn exports(&mut self) -> bool {
+        let hosts = &mut self.client.hosts;
+        hosts.catch_up(1, None);
+        let end = hosts.elapsed() + Duration::from_secs(5);
+        std::iter::from_fn(|| hosts.next_event(end)).any(|event| matches!(event, HostEvent::CaughtUp { .. }))
+    }
+}
+
+fn with_ledger(count: usize, seed: u64, history: impl FnOnce(&mut Ledger<'_>)) {
+    let mut hosts = Hosts::cluster(&HostsConfig::new(count), seed).expect("the default configuration");
+    history(&mut Ledger::new(&mut hosts, count, seed));
+}
+
+fn play(count: usize, outage: Outage, (accounts, note_bytes): (usize, usize), seed: u64) {
+    with_ledger(count, seed, |ledger| {
+        ledger.diverge(outage, accounts, note_bytes);
+        if let Err(Broken(promise, details)) = ledger.serve().and_then(|()| ledger.check_final_credits()) {
+            panic!("\nbroken: {promise}: {details}, after {outage:?} among {count} hosts, seed {seed}");
+        }
+    });
+}
+
+#[test]
+fn random_catch_ups_confirm_no_write_on_stale_data() {
+    for seed in super::seeds().filter(|seed| seed % 10 == 0) {
+        let number = seed as usize / 10;
+        let size = [(16, 10), (100, 1_500), (40, 500)][number % 3];
+        play([2, 3, 2, 4, 2][number % 5], OUTAGES[number % 4], size, seed);
+    }
+}
+
+#[test]
+fn requests_overtake_thousands_of_differing_documents() {
+    with_ledger(2, 0, |ledger| {
+        ledger.diverge(Outage::Partition, 3_000, 10);
+        assert_eq!(ledger.serve().err().map(|Broken(_, details)| details), None);
+    });
+}
+
+#[test]
+fn a_requested_document_needs_no_free_memory() {
+    with_ledger(2, 0, |ledger| {
+        ledger.diverge(Outage::Partition, 200, 1_500);
+        ledger.client.hosts.limit_memory(0, 5);
+        assert_eq!(ledger.serve().err().map(|Broken(_, details)| details), None);
+    });
+}
+
+#[test]
+fn outside_a_catch_up_a_request_sends_nothing() {
+    with_ledger(3, 0, |ledger| {
+        ledger.write(1, "old", Some(1));
+        ledger.client.wait(20_000);
+        let traffic = ledger.client.hosts.traffic();
+        for dependence in [Dependence::Merge, Dependence::Read, Dependence::Condition] {
+            assert_eq!(ledger.latency("old", dependence), Some(Duration::ZERO));
+            assert_eq!(ledger.latency("never", dependence), Some(Duration::ZERO));
+        }
+        assert_eq!(ledger.client.hosts.traffic(), traffic);
+    });
+}
+
+#[test]
+fn a_deletion_finds_a_document_that_a_peer_has_just_created() {
+    with_ledger(2, 0, |ledger| {
+        assert!(ledger.latency("login", Dependence::Absence).is_some());
+        ledger.write(1, "login", Some(1));
+        assert!(ledger.latency("login", Dependence::Absence).is_some());
+        assert_eq!(ledger.credit(0, "login"), Some(1));
+    });
+}
+
+#[test]
+fn a_late_document_delays_a_read_and_rejects_a_condition_until_the_link_ends() {
+    with_ledger(2, 0, |ledger| {
+        ledger.write(1, "large", Some(1));
+        ledger.client.wait(1_000);
+        ledger.client.hosts.cut(0, 1);
+        ledger.note_bytes = 200_000;
+        ledger.write(1, "large", Some(100));
+        ledger.throttle(32_000);
+        ledger.client.wait(0);
+        assert_eq!(ledger.latency("large", Dependence::Merge), Some(Duration::ZERO));
+        assert_eq!(ledger.latency("large", Dependence::Read), Some(Duration::from_secs(3)));
+        for _ in 0..4 {
+            assert_eq!(ledger.latency("large", Dependence::Condition), None);
+        }
+        ledger.client.hosts.cut(0, 1);
+        assert_eq!(ledger.latency("large", Dependence::Condition), Some(Duration::ZERO));
+    });
+}
+
+#[test]
+fn only_the_first_requests_wait_for_a_peer_that_never_responds() {
+    with_ledger(2, 0, |ledger| {
+        ledger.client.hosts.cut(0, 1);
+        ledger.client.hosts.link(0, 1);
+        ledger.client.hosts.freeze(1);
+        assert_eq!(ledger.latency("a", Dependence::Condition).map(|time| time.as_secs()), Some(3));
+        assert_eq!(ledger.latency("b", Dependence::Condition), Some(Duration::ZERO));
+    });
+}
+
+#[test]
+fn an_export_waits_for_the_writes_of_a_slow_peer_but_not_for_its_backlog() {
+    // Whether the peer has older versions of the documents, how many fit into its memory, and whether its link is new.
+    let cases = [
+        (false, 1_000, false),
+        (false, 10, false),
+        (false, 1_000, true),
+        (true, 1_000, false),
+        (true, 1_000, true),
+    ];
+    for case @ (has_versions, memory, reconnects) in cases {
+        with_ledger(2, 0, |ledger| {
+            let names: Vec<String> = (0..100).map(|at| format!("orders/{at}")).collect();
+            for name in &names {
+                ledger.write(1, name, has_versions.then_some(1));
+            }
+            ledger.client.wait(20_000);
+            ledger.client.hosts.limit_memory(0, memory);
+            ledger.throttle(600_000);
+            if reconnects {
+                ledger.client.hosts.cut(0, 1);
+            }
+            ledger.note_bytes = 20_000;
+            for name in &names {
+                ledger.write(1, name, Some(2));
+            }
+            ledger.client.wait(500);
+            ledger.write(0, "orders/remote", Some(7));
+            assert!(ledger.exports(), "{case:?}");
+            assert_eq!(ledger.credit(1, "orders/remote"), Some(7));
+            assert!(names.iter().any(|name| ledger.credit(0, name) != Some(2)), "the backlog remains");
+        });
+    }
+}
