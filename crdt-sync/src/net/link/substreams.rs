@@ -31,6 +31,9 @@ pub(in crate::net) struct Substreams {
     pub(in crate::net) is_resuming: AtomicBool,
     /// The number of the peer's last *sync* without an answer, or 0.
     pub(in crate::net) sync: AtomicU64,
+    /// Lets one document of this link at a time queue for the host's loading lock. That lock is fair, so a local read would
+    /// otherwise wait behind thousands of them.
+    pub(in crate::net) loading: tokio::sync::Mutex<()>,
 }
 
 /// One substream. It is a peer of the document's engine.
@@ -63,6 +66,7 @@ impl Substreams {
             waiting: AtomicUsize::new(0),
             is_resuming: AtomicBool::new(false),
             sync: AtomicU64::new(0),
+            loading: tokio::sync::Mutex::default(),
         })
     }
 

@@ -53,8 +53,9 @@ pub(in crate::net) async fn exchange(hub: Arc<Hub>, link: Arc<Link>) {
 }
 
 async fn write_substreams(hub: &Hub, link: &Link, send: SendStream) {
-    let mut send = Sender::new(&link.connection, send, Encoding::of(&link.connection));
+    let mut send = Sender::new(&link.connection, send, Encoding::of(&link.connection)).with_ramp();
     loop {
+        send.keep_ramp_if(|| link.substreams.backlog.lock().is_catching_up());
         let mut batch = Batch::default();
         while batch.bytes() < send.batch && add_next(hub, link, FRAME.min(send.batch), &mut batch) {}
         if batch.bytes() == 0 {
@@ -109,7 +110,11 @@ async fn perform(hub: &Arc<Hub>, link: &Arc<Link>, action: Action<'_, Arc<Substr
                 // The peer waits for this document. Others need not.
                 let here = hub.clone();
                 let link = link.clone();
-                spawn(hub, async move { take_part(&here, &link, &name, theirs).await });
+                spawn(hub, async move {
+                    let is_expedited = link.substreams.mux().is_expedited(&name);
+                    let _turn = if is_expedited { None } else { Some(link.substreams.loading.lock().await) };
+                    take_part(&here, &link, &name, theirs).await;
+                });
             }
         }
         Action::Deliver(substream, payload) => {

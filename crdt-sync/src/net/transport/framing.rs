@@ -9,6 +9,7 @@ use tokio::time::{Instant, timeout};
 
 use super::encoding::Encoding;
 use super::quic::SEND_WINDOW;
+use super::slow_start::Ramp;
 use crate::net::env;
 
 /// Bytes that the node passes to the stream at once. The stream copies them. With twice as much, a new node
@@ -57,11 +58,25 @@ pub(in crate::net) struct Sender<'a> {
     pub(in crate::net) batch: usize,
     /// The number of lost packets, and the time until which the last one may leave a gap in the stream.
     loss: (u64, Instant),
+    ramp: Option<Ramp>,
 }
 
 impl<'a> Sender<'a> {
     pub(in crate::net) fn new(connection: &'a Connection, stream: SendStream, encoding: Encoding) -> Self {
-        Self { connection, stream, encoding, batch: MIN_BATCH, loss: (0, env::instant()) }
+        Self { connection, stream, encoding, batch: MIN_BATCH, loss: (0, env::instant()), ramp: None }
+    }
+
+    /// Keeps the queue of a new stream short until the speed of the link is known.
+    pub(in crate::net) fn with_ramp(self) -> Self {
+        Self {
+            ramp: Some(Ramp { begun: env::instant(), round_trip: self.connection.rtt(), written: 0 }),
+            ..self
+        }
+    }
+
+    /// Ends the ramp if it is no longer needed, because it would take an idle link for a slow one.
+    pub(in crate::net) fn keep_ramp_if(&mut self, is_needed: impl FnOnce() -> bool) {
+        self.ramp.take_if(|_| !is_needed());
     }
 
     /// Writes all frames, and counts the remaining bytes in `waiting`. `count` gets the size of each written piece.
@@ -85,6 +100,9 @@ impl<'a> Sender<'a> {
             if let Ok(written) = timeout((path.rtt / 8).max(BATCH_TIME), self.stream.write(bytes)).await {
                 let written = written?;
                 count(written);
+                if let Some(ramp) = &mut self.ramp {
+                    ramp.written += written as u64;
+                }
                 bytes = &bytes[written..];
             }
         }
@@ -102,6 +120,12 @@ impl<'a> Sender<'a> {
         }
         // quinn also counts the acknowledged bytes behind a gap.
         let ahead = if now < self.loss.1 { path.cwnd } else { path.cwnd / 8 };
-        path.cwnd.saturating_add(ahead).min(SEND_WINDOW) + self.batch as u64
+        let window = path.cwnd.saturating_add(ahead).min(SEND_WINDOW) + self.batch as u64;
+        let Some(limit) = self.ramp.as_ref().and_then(|ramp| ramp.limit(now - ramp.begun)) else {
+            self.ramp = None;
+            return window;
+        };
+        self.batch = MIN_BATCH;
+        window.min(limit)
     }
 }

@@ -17,6 +17,34 @@ const NOISE: Duration = Duration::from_millis(16);
 /// The window stops growing at a queue of this length. Some slow links queue for many seconds before they drop a packet.
 const BLOAT: Duration = Duration::from_secs(1);
 
+/// A [`Ramp`] begins with this many bytes, half a second at 128 kbit/s.
+const RAMP_FROM: u64 = 8 << 10;
+/// After this time, the congestion window fits the link.
+const RAMP_TIME: Duration = Duration::from_secs(10);
+/// A ramp allows the bytes of this time, and of three round trips.
+const RAMP_QUEUE: Duration = Duration::from_millis(250);
+
+/// Limits the unacknowledged bytes of a new stream by its throughput so far. At 128 kbit/s, the first window and the repair of
+/// its losses take six seconds, and no urgent frame can overtake them.
+pub(super) struct Ramp {
+    pub(super) begun: tokio::time::Instant,
+    /// As the handshake has measured it, without a queue.
+    pub(super) round_trip: Duration,
+    pub(super) written: u64,
+}
+
+impl Ramp {
+    /// Returns the limit, or `None` if the congestion window suffices from now on.
+    pub(super) fn limit(&self, elapsed: Duration) -> Option<u64> {
+        // The transport does not count acknowledged bytes. If the limit blocks the stream, they are `written - limit`. So this
+        // solves `limit = RAMP_FROM + horizon * (written - limit) / elapsed`.
+        let horizon = RAMP_QUEUE + 3 * self.round_trip;
+        let share = horizon.div_duration_f64(horizon + elapsed);
+        let limit = RAMP_FROM + (self.written.saturating_sub(RAMP_FROM) as f64 * share) as u64;
+        (elapsed < RAMP_TIME && limit < INITIAL_WINDOW).then_some(limit)
+    }
+}
+
 pub(super) struct Factory;
 
 struct Cubic(Box<dyn Controller>);
@@ -59,5 +87,29 @@ impl Controller for Cubic {
 
     fn into_any(self: Box<Self>) -> Box<dyn Any> {
         self
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the limit of a stream that is always full, after this many bytes were acknowledged.
+    fn limit(acknowledged: u64, elapsed_ms: u64) -> Option<u64> {
+        let round_trip = Duration::from_millis(80);
+        let mut ramp = Ramp { begun: crate::net::env::instant(), round_trip, written: 0 };
+        for _ in 0..100 {
+            ramp.written = acknowledged + ramp.limit(Duration::from_millis(elapsed_ms))?;
+        }
+        Some(ramp.written - acknowledged)
+    }
+
+    #[test]
+    fn a_ramp_holds_one_second_of_a_slow_link_and_frees_a_fast_one_after_a_round_trip() {
+        for seconds in 1..10 {
+            assert!((15_000..17_000).contains(&limit(16_000 * seconds, 1_000 * seconds).unwrap()));
+        }
+        assert_eq!(limit(160_000, 10_000), None);
+        assert_eq!(limit(RAMP_FROM, 80), None);
     }
 }
