@@ -119,6 +119,43 @@ fn a_host_of_two_serves_during_a_transfer_and_marks_its_answers() {
 }
 
 #[test]
+fn a_host_rejects_conditions_and_deletions_until_it_has_the_changes_of_a_linked_peer() {
+    let dir = Dir::new();
+    let (tokyo, lima, relay) = pair(&dir);
+    tokyo.change("PUT /documents/account?copies=1", r#"{"credit": 1}"#);
+    let credit = "/documents/account?at=/credit";
+    let if_match = tokyo.header(&format!("GET {credit}"), "", "", ("etag", "If-Match"));
+    let seen = tokyo.header(&format!("GET {credit}"), "", "", ("crdt-seen", "crdt-seen"));
+    tokyo.change("POST /admin/cut", "");
+    let note = String::from_iter((0..5_000).map(|_| crdt_sync::Identity::new_secret()));
+    lima.change("PUT /documents/account", &json!({ "credit": 100, "note": note }).to_string());
+    relay.allow(60_000);
+    tokyo.change("POST /admin/heal", "");
+    until("the comparison", || tokyo.get("/status")["documents_missing"].as_u64() > Some(0));
+
+    let put = format!("PUT {credit}");
+    let patch = r#"[{"op": "test", "path": "/credit", "value": 1}, {"op": "remove", "path": "/credit"}]"#;
+    for (line, headers, body) in [
+        (put.as_str(), if_match.as_str(), "2"),
+        (&put, &seen, "2"),
+        ("PATCH /documents/account", "Content-Type: application/json-patch+json\r\n", patch),
+        ("DELETE /documents/account", "", ""),
+    ] {
+        let (head, answer) = tokyo.exchange(line, &format!("{headers}Prefer: wait=0.1\r\n"), body);
+        assert!(head.starts_with("HTTP/1.1 503") && answer.contains("lima"), "{line}: {head} {answer}");
+        assert_eq!(header(&head, "retry-after"), Some("1"));
+    }
+    let batch = r#"[{"method": "DELETE", "name": "account"}]"#;
+    assert_eq!(tokyo.ask_with("POST /batch", "Prefer: wait=0.1\r\n", batch).1["results"][0]["status"], 503);
+    assert_eq!(tokyo.ask_with(&format!("GET {credit}"), "Prefer: wait=0.1\r\n", ""), (200, json!(1)));
+    tokyo.change("POST /documents/account", r#"[{"op": "add", "at": "/views", "amount": 1}]"#);
+
+    relay.allow(i64::MAX);
+    until("the condition fails", || tokyo.ask_with(&put, &if_match, "2").0 == 412);
+    assert_eq!(tokyo.get(credit), 100);
+}
+
+#[test]
 fn an_export_has_the_documents_that_another_host_has_just_taken_or_names_that_host() {
     let dir = Dir::new();
     let (tokyo, lima, relay) = pair(&dir);

@@ -10,15 +10,16 @@ use axum::response::{IntoResponse, Response};
 use crdt_core::Json;
 use crdt_core::json::pointer_steps;
 use crdt_sync::host::SingleUse;
-use crdt_sync::proto::Need;
+use crdt_sync::proto::{Dependence, Lookup, Need};
 use crdt_sync::{Host, OpenError, Silent};
 use serde::Deserialize;
 
 use super::isolation::HostPreference;
 use super::placement::{Detour, joining};
 use super::reuse::Reuse;
+use super::seen::SEEN;
 use super::session::{After, LIMIT, REPEAT};
-use super::wait::{Deadline, for_arrival, unless_away};
+use super::wait::{Deadline, for_arrival, look_up, unless_away};
 use crate::access::Right;
 use crate::documents::Refused;
 use crate::http::accounting::Hold;
@@ -26,6 +27,7 @@ use crate::http::app::App;
 use crate::http::auth::caller::Caller;
 use crate::http::compatibility;
 use crate::http::message::failure::Failure;
+use crate::http::message::media::{JSON_PATCH, json_type};
 use crate::http::message::problem::Problem;
 use crate::http::options::Commit;
 
@@ -41,8 +43,8 @@ pub(crate) struct Call {
     /// The end of its waits.
     pub(crate) until: Deadline,
     pub(crate) preference: HostPreference,
-    /// Whether it is a `PUT` whose answer does not depend on the present document.
-    is_blind: bool,
+    /// `None` if the request needs no present document, or has already waited for it.
+    pub(crate) dependence: Option<Dependence>,
     /// Keeps a change in the usage of its user until the answer.
     pub(crate) hold: Option<Hold>,
     /// Set by `Prefer: use=once`. It ends with the request.
@@ -104,6 +106,30 @@ impl Parameters {
             ),
         ];
         mistakes.into_iter().find(|(is_made, _)| *is_made).map_or(Ok(()), |(_, text)| Err(text))
+    }
+
+    /// Returns how a request depends on the present document. A plain `PUT` of a whole document does not.
+    fn dependence(
+        &self,
+        method: &Method,
+        headers: &HeaderMap,
+        exists: impl Fn() -> bool,
+    ) -> Option<Dependence> {
+        let has_condition = self.initial
+            || self.unique
+            || headers.contains_key(SEEN)
+            // Each operation of a JSON Patch demands that its target or the parent exists.
+            || method == Method::PATCH && json_type(method, headers).is_ok_and(|media| media == JSON_PATCH)
+            || [header::IF_MATCH, header::IF_NONE_MATCH].iter().any(|name| headers.contains_key(name));
+        match *method {
+            _ if method.is_safe() => Some(Dependence::Read),
+            // A deletion removes only the data that this host has.
+            Method::DELETE if self.at.is_empty() && !exists() => Some(Dependence::Absence),
+            Method::DELETE => Some(Dependence::Condition),
+            _ if has_condition => Some(Dependence::Condition),
+            Method::PUT if self.at.is_empty() => None,
+            _ => Some(Dependence::Merge),
+        }
     }
 }
 
@@ -176,10 +202,7 @@ impl Call {
                 after.push(first);
             }
         }
-        let has_condition = parameters.initial
-            || parameters.unique
-            || [header::IF_MATCH, header::IF_NONE_MATCH].iter().any(|name| headers.contains_key(name));
-        let is_blind = method == Method::PUT && parameters.at.is_empty() && !has_condition;
+        let dependence = parameters.dependence(method, headers, || app.documents.host().is_listed(&name));
         let until = Deadline::from_headers(headers)?;
         let preference = HostPreference::from_headers(headers)?;
         let reuse = Reuse::from_headers(headers)?;
@@ -191,7 +214,7 @@ impl Call {
             after,
             until,
             preference,
-            is_blind,
+            dependence,
             hold: None,
             single_use: None,
         };
@@ -225,13 +248,35 @@ impl Call {
         }
     }
 
-    /// Waits until this host has the states that the request names, and knows whether the document exists.
+    /// Returns whether the request can run at once: it waits for no session, no placement and no document.
+    pub(crate) fn is_ready(&self) -> bool {
+        let documents = &self.app.documents;
+        let is_current = |dependence| {
+            documents.knows(&self.name)
+                && documents.host().look_up(&mut Lookup::new(&self.name, dependence)).is_ok()
+        };
+        self.after.is_empty() && self.app.placement.is_none() && self.dependence.is_none_or(is_current)
+    }
+
+    /// Waits until this host has the states that the request names, and the changes of the document that it has missed.
     pub(crate) async fn wait_for_session(&self) -> Result<(), Failure> {
         self.wait_for_tokens().await?;
-        let is_known = || self.is_blind || self.app.documents.knows(&self.name);
-        let known =
-            for_arrival(self.app.documents.host(), &self.name, self.until.limit(LIMIT), is_known).await;
-        known.map_err(|unmet| unmet.refusal(|_| joining()))
+        let Some(dependence) = self.dependence else { return Ok(()) };
+        let documents = &self.app.documents;
+        let until = self.until.within(LIMIT);
+        self.look_up(dependence).await?;
+        let is_known = || documents.knows(&self.name);
+        if is_known() {
+            return Ok(());
+        }
+        let known = for_arrival(documents.host(), &self.name, until.limit(LIMIT), is_known).await;
+        known.map_err(|unmet| unmet.refusal(|_| joining()))?;
+        // Further peers can have linked during that wait.
+        if dependence.accepts_stale_data() { Ok(()) } else { self.look_up(dependence).await }
+    }
+
+    pub(crate) async fn look_up(&self, dependence: Dependence) -> Result<(), Failure> {
+        look_up(self.app.documents.host(), &self.name, dependence, self.until.limit(LIMIT)).await
     }
 
     pub(crate) async fn wait_for_tokens(&self) -> Result<(), Failure> {

@@ -1,21 +1,15 @@
 //! The waits before an answer about all documents below a prefix, and the marks of an answer that can lack some.
 
-use std::time::Duration;
-
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use crdt_sync::proto::{Coverage, Need};
 use crdt_sync::{Host, Silent};
-use tokio::time::sleep;
 
 use super::placement::ARRIVAL;
 use super::session::{ALL, LIMIT, late, tokens};
-use super::wait::{Deadline, Unmet, for_arrival, poll, unless_away};
+use super::wait::{Deadline, Unmet, for_arrival, unless_away};
 use crate::http::app::App;
 use crate::http::message::failure::Failure;
 use crate::http::message::problem::Problem;
-
-/// The time for which a call about one name waits behind the other documents of a new link.
-const MOMENT: Duration = Duration::from_secs(2);
 
 /// The reasons why an answer can lack documents or changes.
 #[derive(Debug, Default)]
@@ -72,22 +66,6 @@ pub(crate) async fn wait_for_new_links(host: &Host, prefix: &str, deadline: Dead
         // A ready host has answered without that link, so it still does.
         Err(_) if host.coverage(prefix) != Coverage::Starting => Ok(()),
         result => result,
-    }
-}
-
-/// Gets a document that a linked host may have just created.
-pub(crate) async fn hear_links_about(app: &App, name: &str, deadline: Deadline) -> Result<(), Problem> {
-    let host = app.documents.host();
-    // The answer of a new link follows all its documents, but the comparison already tells whether this one is among them.
-    let is_elsewhere = || host.is_catching_up() && !host.contains(name) && host.may_report_missing_of(name);
-    let not_on_its_way = async {
-        sleep(deadline.limit(MOMENT)).await;
-        poll(|| is_elsewhere().then_some(())).await;
-    };
-    tokio::select! {
-        biased;
-        () = not_on_its_way => Ok(()),
-        heard = hear_links(app, name, deadline) => heard.map(drop),
     }
 }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use axum::http::{HeaderMap, StatusCode};
-use crdt_sync::proto::{AbsenceCheck, Need};
+use crdt_sync::proto::{AbsenceCheck, Dependence, Lookup, Need};
 use crdt_sync::{Host, Silent};
 use tokio::time::{Instant, sleep};
 
@@ -99,6 +99,31 @@ pub(crate) async fn for_arrival(
         tokio::time::timeout(limit, poll(|| holds().then_some(()))).await.map_err(|_| Silent::default())
     };
     Box::pin(host.expedited(name, unless_away(host, (name, Need::Certainty), limit, wait))).await
+}
+
+/// Gets the changes of a document that this host has missed, as far as a request depends on them.
+pub(crate) async fn look_up(
+    host: &Host,
+    name: &str,
+    dependence: Dependence,
+    limit: Duration,
+) -> Result<(), Failure> {
+    let end = Instant::now() + limit;
+    let mut lookup = Lookup::new(name, dependence);
+    let result = poll(|| match host.look_up(&mut lookup) {
+        Err(_) if Instant::now() < end => None,
+        result => Some(result),
+    });
+    match result.await {
+        Err(peers) if !dependence.accepts_stale_data() => {
+            let text = format!(
+                "nothing was read or written: this host may lack changes of the document from {}; try again",
+                peers.names.join(", ")
+            );
+            Err(Failure::new(Problem::new(StatusCode::SERVICE_UNAVAILABLE, text), Reason::Busy))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Waits until this host has had all data of a name that the cluster still has.

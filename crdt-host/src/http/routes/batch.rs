@@ -10,6 +10,7 @@ use axum::extract::{Query, Request, State};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
 use axum::response::Response;
 use crdt_sync::host::RestingCopy;
+use crdt_sync::proto::Dependence;
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -367,7 +368,7 @@ fn parse_header(name: &str, value: &str) -> Result<(HeaderName, HeaderValue), Pr
 
 /// Waits for all changes at once, so that their round trips to other hosts overlap. Most batches wait for nothing.
 async fn prepare_all(changes: &mut [Entry<'_>]) -> Vec<Result<(), Reply>> {
-    if changes.iter().all(|entry| is_ready(&entry.call)) {
+    if changes.iter().all(|entry| entry.call.is_ready()) {
         return changes.iter().map(|_| Ok(())).collect();
     }
     join_all(changes.iter_mut().map(prepare)).await
@@ -383,6 +384,8 @@ async fn prepare(entry: &mut Entry<'_>) -> Result<(), Reply> {
     call.caller.check(&call.name, right)?;
     call.wait_for_session().await?;
     call.after.clear();
+    // The items run one after the other, so none may repeat its round trip. A condition still waits for a link that is new by then.
+    call.dependence = call.dependence.filter(|it| !it.accepts_stale_data()).map(|_| Dependence::Condition);
     Ok(())
 }
 
@@ -517,9 +520,4 @@ fn summarize(replies: &[Reply], reads: &[bool]) -> Response {
         body: serde_json::from_slice(body).unwrap_or(RawValue::NULL),
     });
     json_response(status, &Answer { error, results: results.collect() })
-}
-
-/// Returns whether a change can run at once: it waits for no session, no placement and no document.
-fn is_ready(call: &Call) -> bool {
-    call.after.is_empty() && call.app.placement.is_none() && call.app.documents.knows(&call.name)
 }

@@ -2,7 +2,7 @@
 
 use axum::body::Bytes;
 use axum::extract::Request;
-use axum::http::{HeaderMap, Method, header};
+use axum::http::{HeaderMap, header};
 use axum::response::{IntoResponse, Response};
 use tokio::time::Instant;
 
@@ -11,7 +11,6 @@ use crate::http::message::conditions::Conditions;
 use crate::http::message::failure::Failure;
 use crate::http::message::{body, download};
 use crate::http::request::call::Call;
-use crate::http::request::overview::hear_links_about;
 use crate::http::request::read;
 use crate::http::write::change::Head;
 
@@ -28,12 +27,6 @@ pub(crate) async fn read(call: Call, headers: HeaderMap) -> Result<Response, Fai
 pub(crate) async fn change(call: Call, request: Request) -> Result<Response, Failure> {
     let most = call.app.limits.request_bytes;
     let share = call.app.memory.share(&call.caller.0.name);
-    let Call { app, caller, name, parameters, .. } = &call;
-    let is_deletion = request.method() == Method::DELETE && parameters.at.is_empty();
-    if is_deletion && caller.0.right(name) >= Right::Write && !app.documents.host().is_listed(name) {
-        // A deletion removes only what this host has. The document can be on its way here.
-        hear_links_about(app, name, call.until).await?;
-    }
     let head = Head::new(call, request.method().clone(), Some(request.headers()))?;
     let body = if head.has_body() { body::decoded(request, most, &share).await? } else { Bytes::new() };
     let change = head.with_body(&body, &share).await?;

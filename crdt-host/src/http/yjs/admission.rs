@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use crdt_core::Json;
+use crdt_sync::proto::Dependence;
 use crdt_web::server::Refusal;
 use tokio::time::{sleep, timeout};
 
@@ -18,9 +19,9 @@ use crate::http::app::App;
 use crate::http::limits::followers::{Permit, SocketPlaces};
 use crate::http::message::failure::Failure;
 use crate::http::message::problem::Problem;
-use crate::http::request::overview::hear_links_about;
 use crate::http::request::placement::joining;
-use crate::http::request::wait::{Deadline, for_arrival, until_sure};
+use crate::http::request::session::LIMIT;
+use crate::http::request::wait::{Deadline, for_arrival, look_up, until_sure};
 use crate::http::routes::replica::{self, FURTHER_DOCUMENT};
 
 /// The time that a client waits for the host to learn from its cluster whether a document exists.
@@ -91,7 +92,7 @@ pub(super) async fn wait_for_document(app: &App, name: &str, until: Deadline) ->
     let host = app.documents.host();
     until_sure(host, name, until.limit(CERTAINTY)).await.map_err(|unmet| unmet.refusal(|_| joining()))?;
     if !host.is_listed(name) {
-        hear_links_about(app, name, until).await.map_err(|_| joining())?;
+        look_up(host, name, Dependence::Absence, until.limit(LIMIT)).await.map_err(|_| joining())?;
         let known = for_arrival(host, name, until.limit(CERTAINTY), || app.documents.knows(name)).await;
         known.map_err(|unmet| unmet.refusal(|_| joining()))?;
     }

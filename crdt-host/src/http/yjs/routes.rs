@@ -8,6 +8,7 @@ use axum::http::{HeaderMap, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Extension, Router};
+use crdt_sync::proto::Dependence;
 use crdt_web::server::{Refusal, refuse};
 use tokio::time::Instant;
 
@@ -91,6 +92,8 @@ async fn read(rooms: &Arc<Rooms>, call: &Call, headers: &HeaderMap) -> Result<Re
     if !app.documents.host().is_listed(name) {
         // A back end creates default content after a 404.
         wait_for_document(app, name, call.until).await?;
+    } else {
+        call.look_up(Dependence::Read).await?;
     }
     if !app.documents.host().is_listed(name) {
         return Err(Problem::absent().into());
@@ -130,6 +133,9 @@ async fn write(
     update.request = once.map(|once| once.request(app.documents.host()));
     if only_creates || update.request.is_some() || call.parameters.expires.is_some() {
         wait_for_document(app, name, call.until).await?;
+    }
+    if only_creates {
+        call.look_up(Dependence::Condition).await?;
     }
     expiry::check_expiry(&call)?;
     call.wait_for_tokens().await?;
