@@ -193,7 +193,7 @@ impl Intervals {
     /// Returns the numbers of `self` that are not in `other`.
     #[must_use]
     pub fn difference(&self, other: &Self) -> Self {
-        let mut left = Ascending::default();
+        let mut left = Ascending::expecting(self.runs());
         // `other` has no number from the present run up to this one, so these runs need no search.
         let mut free_until = 0;
         for (first, last) in self.iter() {
@@ -312,11 +312,19 @@ pub(crate) struct Ascending {
 }
 
 impl Ascending {
+    const DIRECT_RUNS: usize = 12;
+
+    /// Reserves memory for this many runs, because a growing list would allocate up to four times as much.
+    #[inline]
+    pub(crate) fn expecting(runs: usize) -> Self {
+        Self { set: Intervals::default(), later: Vec::with_capacity(runs.saturating_sub(Self::DIRECT_RUNS)) }
+    }
+
     #[inline]
     pub(crate) fn push(&mut self, first: u64, last: u64) {
         match self.set.runs() {
             0 => self.set.head = (first, last),
-            1..12 => _ = self.set.rest.get_or_insert_default().insert(first, last),
+            1..Self::DIRECT_RUNS => _ = self.set.rest.get_or_insert_default().insert(first, last),
             _ => self.later.push((first, last)),
         }
     }
@@ -324,7 +332,6 @@ impl Ascending {
     #[inline]
     pub(crate) fn finish(mut self) -> Intervals {
         if !self.later.is_empty() {
-            self.later.shrink_to_fit();
             let mut rest = sort::map_of(self.later.into_iter());
             rest.extend(self.set.rest());
             self.set.rest = Some(Box::new(rest));

@@ -164,7 +164,7 @@ pub(super) fn decode_runs(input: &mut Reader<'_>) -> Result<Intervals, DecodeErr
 }
 
 fn decode_many_runs(input: &mut Reader<'_>, count: usize) -> Result<Intervals, DecodeError> {
-    let mut runs = Ascending::default();
+    let mut runs = Ascending::expecting(count);
     let mut least = 1;
     for _ in 0..count {
         let (first, last) = decode_run(input, least)?;
