@@ -49,6 +49,11 @@ impl Flow {
         self.progressed_ms.fetch_max(at.as_millis() as u64, Relaxed);
     }
 
+    #[cfg(feature = "quic")]
+    pub(crate) fn bytes(&self) -> u64 {
+        self.bytes.load(Relaxed)
+    }
+
     /// Returns the time of the last progress.
     pub(crate) fn progressed(&self) -> Duration {
         Duration::from_millis(self.progressed_ms.load(Relaxed))

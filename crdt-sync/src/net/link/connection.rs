@@ -128,6 +128,7 @@ impl Link {
             bytes_received: stats.udp_rx.bytes,
             frames_sent: self.frames_sent.load(Ordering::Relaxed),
             frames_received: self.frames_received.load(Ordering::Relaxed),
+            frame_bytes_sent: self.activity.sent.bytes(),
         }
     }
 

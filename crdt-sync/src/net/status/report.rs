@@ -227,6 +227,8 @@ pub struct Traffic {
     pub frames_sent: u64,
     /// Protocol frames received.
     pub frames_received: u64,
+    /// Bytes of the protocol frames sent, after compression. This excludes TLS, QUIC, retransmissions and datagrams.
+    pub frame_bytes_sent: u64,
 }
 
 impl AddAssign for Traffic {
@@ -235,5 +237,6 @@ impl AddAssign for Traffic {
         self.bytes_received += other.bytes_received;
         self.frames_sent += other.frames_sent;
         self.frames_received += other.frames_received;
+        self.frame_bytes_sent += other.frame_bytes_sent;
     }
 }
