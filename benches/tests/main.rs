@@ -1,5 +1,6 @@
 //! The tests of the shared code of the benches.
 
+mod costs;
 mod exhaustive;
 mod restarts;
 mod soak;
