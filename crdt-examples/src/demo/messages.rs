@@ -98,10 +98,13 @@ pub(crate) struct Pulse {
     pub(crate) sent: Sent,
 }
 
-/// The traffic that a process has sent since its start, with handshakes and acknowledgements.
+/// The traffic that a process has sent since its start.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Sent {
+    /// All UDP payload, with handshakes and acknowledgements.
     pub(crate) bytes: u64,
+    /// The part of it that is in frames of the replication protocol.
+    pub(crate) frame_bytes: u64,
     pub(crate) frames: u64,
 }
 
@@ -109,7 +112,11 @@ impl Add for Sent {
     type Output = Self;
 
     fn add(self, other: Self) -> Self {
-        Self { bytes: self.bytes + other.bytes, frames: self.frames + other.frames }
+        Self {
+            bytes: self.bytes + other.bytes,
+            frame_bytes: self.frame_bytes + other.frame_bytes,
+            frames: self.frames + other.frames,
+        }
     }
 }
 
@@ -121,6 +128,7 @@ impl Sub for Sent {
     fn sub(self, before: Self) -> Self {
         Self {
             bytes: self.bytes.saturating_sub(before.bytes),
+            frame_bytes: self.frame_bytes.saturating_sub(before.frame_bytes),
             frames: self.frames.saturating_sub(before.frames),
         }
     }
@@ -154,7 +162,7 @@ mod tests {
             fingerprint: u128::MAX,
             applied: Token::new(applied),
             linked: BTreeSet::from(["london".to_owned()]),
-            sent: Sent { bytes: u64::MAX, frames: 1 },
+            sent: Sent { bytes: u64::MAX, frame_bytes: 2, frames: 1 },
         };
         assert_eq!(there_and_back(&pulse), pulse);
         let view = Answer::View(View { likes: i128::from(i64::MIN), ..View::default() });

@@ -125,7 +125,11 @@ fn pulse(node: &Node<Shop>) -> Result<Pulse, String> {
         fingerprint: node.fingerprint().map_err(text)?,
         applied: node.token().map_err(text)?,
         linked: greeted.map(|peer| peer.name).collect(),
-        sent: Sent { bytes: status.traffic.bytes_sent, frames: status.traffic.frames_sent },
+        sent: Sent {
+            bytes: status.traffic.bytes_sent,
+            frame_bytes: status.traffic.frame_bytes_sent,
+            frames: status.traffic.frames_sent,
+        },
     })
 }
 

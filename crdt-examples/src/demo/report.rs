@@ -51,9 +51,13 @@ fn tell(
     let took = ending.convergence.took;
     let sent = ending.convergence.sent;
     let millis = grouped(took.as_millis().max(1));
-    let bytes = grouped(sent.bytes);
+    let bytes = grouped(sent.frame_bytes);
     let frames = grouped(sent.frames);
-    writeln!(out, "   equal after {millis} ms, {bytes} bytes in {frames} frames")?;
+    // A frame counts when QUIC accepts it, which can be before its packet leaves.
+    let rest = grouped(sent.bytes.saturating_sub(sent.frame_bytes));
+    writeln!(out, "   equal after {millis} ms")?;
+    writeln!(out, "   replication: {bytes} bytes in {frames} frames")?;
+    writeln!(out, "   other traffic: {rest} bytes, such as TLS handshakes and QUIC overhead")?;
     writeln!(out, "   holds: {}\n", ending.holds.replace('\n', "\n   "))?;
     out.flush()?;
     Ok(())

@@ -12,6 +12,12 @@ fn lines(bytes: &[u8]) -> Vec<String> {
     String::from_utf8_lossy(bytes).lines().map(str::to_owned).collect()
 }
 
+/// Returns the number after this label, for each story.
+fn numbers(out: &[String], label: &str) -> Vec<u64> {
+    let words = out.iter().filter_map(|line| line.trim_start().strip_prefix(label)?.split(' ').next());
+    words.map(|word| word.replace(',', "").parse().expect("a number")).collect()
+}
+
 #[test]
 fn every_story_holds_and_three_processes_end_with_one_fingerprint() {
     let Output { status, stdout, stderr } = demo().arg("--quick").output().expect("the demo runs");
@@ -20,6 +26,11 @@ fn every_story_holds_and_three_processes_end_with_one_fingerprint() {
     assert!(err.is_empty(), "{err:?}");
     assert_eq!(out.iter().filter(|line| line.trim_start().starts_with("holds: ")).count(), 7);
     assert_eq!(out.iter().filter(|line| line.contains(" bytes in ")).count(), 7);
+    let replication = numbers(&out, "replication: ");
+    let other = numbers(&out, "other traffic: ");
+    assert_eq!((replication.len(), other.len()), (7, 7));
+    // Two increments cost less than the handshakes after their partition.
+    assert!((1..other[1]).contains(&replication[1]), "{replication:?}, {other:?}");
     assert!(out.iter().any(|line| line.ends_with("10 + 5 = 15 in every region")));
     assert!(
         out.iter().any(|line| line.contains("overruled email") && line.ends_with("alice@tokyo.example.org"))
