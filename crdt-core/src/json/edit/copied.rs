@@ -5,6 +5,7 @@ use alloc::vec::Vec;
 use crate::dot::Dot;
 use crate::json::JsonEditor;
 use crate::json::node::register::Atom;
+use crate::sort;
 use crate::view::LocalDot;
 
 impl JsonEditor<'_> {
@@ -12,14 +13,23 @@ impl JsonEditor<'_> {
     #[doc(hidden)]
     #[must_use]
     pub fn copied_strings(&self) -> Vec<(Dot, u64)> {
-        self.tx.json.copied.take()
+        let mut copied = self.tx.json.copied.take();
+        sort::by_key(&mut copied, |(_, end)| *end);
+        copied
     }
 
     /// Lets the second run of an edit skip the dots of a copy. `kind` is the register entry of its conversion. New list items
     /// then get the ids of the first run, which the handles of a page have.
     #[doc(hidden)]
     pub fn skip_copy(&self, kind: Dot, end: u64) {
-        self.tx.json.copied.borrow_mut().push((kind, end));
+        self.note_copy(kind, end);
+    }
+
+    /// Keeps the copies sorted, because each edit of a text searches them.
+    pub(super) fn note_copy(&self, dot: Dot, end: u64) {
+        let mut copied = self.tx.json.copied.borrow_mut();
+        let at = copied.partition_point(|copy| *copy < (dot, end));
+        copied.insert(at, (dot, end));
     }
 
     /// Returns the dot of the value here, if that is a plain string with characters from before this edit.
@@ -37,7 +47,8 @@ impl JsonEditor<'_> {
         let shown = || Some(self.tx.ids().dot(self.base?.held().inner.dots().next()?));
         let next = self.tx.next_seq();
         let copied = self.tx.json.copied.borrow();
-        if let Some((_, end)) = copied.iter().find(|(kind, end)| *end > next && Some(*kind) == shown()) {
+        let at = copied.partition_point(|(kind, end)| (Some(*kind), *end) <= (shown(), next));
+        if let Some((_, end)) = copied.get(at).filter(|(kind, _)| Some(*kind) == shown()) {
             // Removed dots leave no gap in the causal context.
             let first = self.tx.mint_run(end - next);
             self.tx.supersede_run(LocalDot::new(self.tx.me(), first), end - 1);

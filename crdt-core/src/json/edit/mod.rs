@@ -281,7 +281,9 @@ impl<'a> JsonEditor<'a> {
             let string = self.stored_string();
             // With the old stamp, a concurrent write wins as it would against the string.
             self.create_text(strengthened(stamp), &plain);
-            self.tx.json.copied.borrow_mut().extend(string.map(|string| (string, self.tx.next_seq())));
+            if let Some(string) = string {
+                self.note_copy(string, self.tx.next_seq());
+            }
         } else {
             self.skip_dots_of_copy();
         }

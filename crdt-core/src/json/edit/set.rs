@@ -105,7 +105,10 @@ impl JsonEditor<'_> {
                 require(!self.count.open().is_stale() || self.count() == number, STALE_COUNTER)?;
                 self.assign_count(number);
             }
-            (Value::String(new), _, Some(Kind::Text)) if self.edits_declared_text() => {
+            // An unchanged text can be the conversion for a later operation, so it must not skip the dots of that copy.
+            (Value::String(new), _, Some(Kind::Text))
+                if self.edits_declared_text() && self.value() != *value =>
+            {
                 replace_words(&self.text()?, new);
                 self.settle(Atom::Text);
             }
@@ -113,6 +116,11 @@ impl JsonEditor<'_> {
                 self.settle(Atom::Text);
                 self.note_values();
                 replace_words(&self.text.open(), new);
+            }
+            // An unchanged string keeps its entry. A conversion would add a writer, and a new entry would hide a concurrent edit.
+            (Value::String(new), _, Some(Kind::Text)) if self.edits_declared_text() => {
+                self.remove_content_except(Kind::Value);
+                self.value.inner.retain(|seen| matches!(&seen.value, Atom::String(old) if old == new));
             }
             (Value::String(new), _, Some(Kind::Text)) => self.create_text(self.stamp(), new),
             (Value::Map(_) | Value::List(_), _, Some(Kind::Value)) => {
