@@ -294,6 +294,13 @@ impl CausalContext {
             return;
         }
         let sets = self.loose.many();
+        // A context that grows by one replica at a time would sort all sets for each one.
+        if let [_, (id, _)] = sets[start..]
+            && let Err(index) = find(&sets[..=start], id)
+            && let Some(set) = sets.pop()
+        {
+            return sets.insert(index, set);
+        }
         sort::stable_by(sets, |left, right| left.0.cmp(&right.0));
         // `dedup_by` drops its first argument, so the dots of that set must move to the second one.
         sets.dedup_by(|(id, seqs), (kept_id, kept_seqs)| {
@@ -345,6 +352,17 @@ impl CausalContext {
         // this skips the own packed sets, the new part includes them.
         let loose = self.sets_to_compare_with(other).filter(|(id, seqs)| packed.get(*id) != Some(seqs));
         *self = Self::layered(loose.map(|(id, seqs)| (id, seqs.clone())).collect(), packed.clone());
+    }
+
+    /// Works like [`difference`](Self::difference), but shares the packed sets if `other` has none of their dots.
+    #[must_use]
+    pub fn shared_difference(&self, other: &Self) -> Self {
+        let Some(packed) = self.packed() else { return self.difference(other) };
+        if !other.intersection(&Self::layered(Vec::new(), packed.clone())).is_empty() {
+            return self.difference(other);
+        }
+        let loose: Self = self.loose.iter().cloned().collect();
+        Self::layered(loose.difference(other).loose.to_vec(), packed.clone())
     }
 
     /// Returns the number of replicas whose sets are not packed.

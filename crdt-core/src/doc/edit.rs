@@ -119,8 +119,8 @@ impl<T: Crdt> Doc<T> {
     #[must_use]
     pub fn observe_live(&self) -> Observed {
         let mut context = CausalContext::default();
-        // The index has a block only for live dots, and an edit can see or remove no others.
-        let writers = self.index.replicas().iter().filter(|replica| replica.blocks().next().is_some());
+        // An edit can see or remove only live dots.
+        let writers = self.index.replicas().iter().filter(|replica| replica.has_live_dots());
         context.extend(writers.map(|replica| (replica.id, replica.context.clone())));
         Observed { context }
     }

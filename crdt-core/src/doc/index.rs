@@ -8,6 +8,7 @@ use core::ops::RangeInclusive;
 use siphasher::sip128::SipHasher24;
 
 use super::blocks::{Block, Blocks, NewSlots};
+use super::crowd::Crowd;
 use super::digest::Digest;
 use super::ended::Ended;
 use crate::clock::{BLOCK, Bits, CausalContext, Intervals};
@@ -22,14 +23,16 @@ const THIN: usize = 1_024;
 pub(super) const IDLE: usize = 64;
 /// A replica with more runs stays in the table. Each return to it would hash all of them.
 pub(super) const IDLE_RUNS: usize = 8;
+/// A shorter id table needs no caches. Replicas without entries do not fill it in a small document.
+const CACHED: usize = 2 * IDLE;
 
 /// The causal state of a document. It has one replica index per replica, in the order of the id table.
 #[derive(Clone, Debug)]
 pub(super) struct Index<S> {
     replicas: Vec<ReplicaIndex<S>>,
     ended: Ended,
-    /// The length of the id table at which the replicas without entries are counted again.
-    count_at: usize,
+    /// `None` until the id table has had [`IDLE`] replicas.
+    crowd: Option<Box<Crowd>>,
     live: usize,
     /// The largest number of live dots since the slots were last reassigned.
     peak: usize,
@@ -59,7 +62,7 @@ struct Live<S> {
 
 impl<S: Copy> Index<S> {
     pub(super) fn with_key(key: [u8; 16]) -> Self {
-        Self { replicas: Vec::new(), ended: Ended::default(), count_at: IDLE, live: 0, peak: 0, key }
+        Self { replicas: Vec::new(), ended: Ended::default(), crowd: None, live: 0, peak: 0, key }
     }
 
     pub(super) fn live(&self) -> usize {
@@ -85,7 +88,21 @@ impl<S: Copy> Index<S> {
     /// Adds the replica index for the next position in the id table.
     #[cold]
     pub(super) fn push_replica(&mut self, id: ReplicaId) {
+        self.note_change(self.replicas.len() as u32);
         push_tight(&mut self.replicas, ReplicaIndex::idle(id, self.ended.take(id, &self.key)));
+        if self.replicas.len() >= IDLE {
+            self.crowd.get_or_insert_default();
+        }
+    }
+
+    /// Call it before each change of the seen or the live dots of a replica.
+    #[inline]
+    fn note_change(&mut self, place: u32) {
+        if let Some(crowd) = &mut self.crowd {
+            crowd.note_change(place, self.replicas.len(), &|place| {
+                self.replicas.get(place as usize).map_or(0, |replica| replica.fingerprint(&self.key))
+            });
+        }
     }
 
     /// Removes the idle replicas from the list. The others keep their order.
@@ -99,13 +116,19 @@ impl<S: Copy> Index<S> {
             !is_idle
         });
         self.replicas.shrink_to_fit();
-        self.count_at = self.replicas.len() + IDLE;
+        if let Some(crowd) = &mut self.crowd {
+            crowd.count_at = self.replicas.len() + IDLE;
+        }
         self.end(&left.into_iter().collect());
     }
 
     /// Records all dots of replicas that have no entries, and no position in the id table.
     pub(super) fn end(&mut self, dots: &CausalContext) {
         self.ended.add(dots, &self.key);
+        // The cached context can lack these dots, and the positions of the other replicas can be new.
+        if let Some(crowd) = &mut self.crowd {
+            crowd.clear_caches();
+        }
     }
 
     #[cfg(feature = "codec")]
@@ -116,6 +139,7 @@ impl<S: Copy> Index<S> {
     /// Marks dots as seen, in the time for the smaller of the old and the new set.
     #[cfg(feature = "codec")]
     pub(super) fn see_all(&mut self, place: u32, mut seqs: Intervals) {
+        self.note_change(place);
         let context = &mut self.replicas[place as usize].context;
         if seqs.runs() >= context.runs() {
             core::mem::swap(context, &mut seqs);
@@ -125,12 +149,14 @@ impl<S: Copy> Index<S> {
 
     /// Marks dots as seen and returns whether any was new.
     pub(super) fn see(&mut self, place: u32, first: u64, last: u64) -> bool {
+        self.note_change(place);
         self.replicas[place as usize].context.insert_range(first, last)
     }
 
     /// Adds a live dot that is not in the index yet. `is_same` returns whether two slots are equal.
     #[inline]
     pub(super) fn add(&mut self, place: u32, seq: u64, slot: S, is_same: impl Fn(S, S) -> bool) {
+        self.note_change(place);
         self.replicas[place as usize]
             .live_mut()
             .add_by(&self.key, seq, |block, bit| block.add(bit, slot, is_same));
@@ -146,6 +172,7 @@ impl<S: Copy> Index<S> {
         slot: S,
         is_same: impl Fn(S, S) -> bool,
     ) {
+        self.note_change(place);
         let replica = &mut self.replicas[place as usize];
         let mut next = first;
         let end = first + count;
@@ -172,11 +199,13 @@ impl<S: Copy> Index<S> {
     ) {
         self.live += slots.len();
         self.peak = self.peak.max(self.live);
+        self.note_change(place);
         self.replicas[place as usize].live_mut().extend(&self.key, first, slots, is_same);
     }
 
     /// Removes a live dot and returns its slot.
     pub(super) fn remove(&mut self, place: u32, seq: u64) -> Option<S> {
+        self.note_change(place);
         let slot = self.replicas[place as usize].remove_by(&self.key, seq, Block::remove)?;
         self.live -= 1;
         Some(slot)
@@ -185,6 +214,7 @@ impl<S: Copy> Index<S> {
     /// Removes the readable live dots among those of one block. Returns them as runs with one slot, ascending: the first
     /// dot, their number, and the slot.
     pub(super) fn remove_runs(&mut self, place: u32, first: u64, last: u64) -> Few<(u64, u64, S)> {
+        self.note_change(place);
         let replica = &mut self.replicas[place as usize];
         let base = first / BLOCK * BLOCK;
         let dots = Bits::range(first % BLOCK, last % BLOCK);
@@ -200,6 +230,7 @@ impl<S: Copy> Index<S> {
 
     /// Adds a live dot whose entry has no slot. The dot must not be in the index yet.
     pub(super) fn add_unread(&mut self, place: u32, seq: u64) {
+        self.note_change(place);
         self.replicas[place as usize].live_mut().add_by(&self.key, seq, |block, bit| block.add_unread(bit));
         self.live += 1;
         self.peak = self.peak.max(self.live);
@@ -207,6 +238,7 @@ impl<S: Copy> Index<S> {
 
     /// Removes a live dot that has no slot.
     pub(super) fn remove_unread(&mut self, place: u32, seq: u64) {
+        self.note_change(place);
         if self.replicas[place as usize].remove_by(&self.key, seq, Block::remove_unread).is_some() {
             self.live -= 1;
         }
@@ -222,6 +254,7 @@ impl<S: Copy> Index<S> {
         self.replicas.capacity() * size_of::<ReplicaIndex<S>>()
             + replicas.sum::<usize>()
             + self.ended.heap_bytes()
+            + self.crowd.as_ref().map_or(0, |crowd| crowd.heap_bytes())
     }
 
     /// Returns whether a repack is worth its cost: fewer than a quarter of the entries are left, or many replicas
@@ -232,13 +265,14 @@ impl<S: Copy> Index<S> {
     #[inline]
     pub(super) fn wants_repack(&mut self) -> bool {
         let is_thin = self.peak > THIN && self.live < self.peak / 4;
-        is_thin || (self.replicas.len() >= self.count_at && self.has_many_idle())
+        is_thin || (self.replicas.len() >= IDLE && self.has_many_idle())
     }
 
     fn has_many_idle(&mut self) -> bool {
         let len = self.replicas.len();
+        let Some(crowd) = self.crowd.as_mut().filter(|crowd| len >= crowd.count_at) else { return false };
         let many = IDLE.max(self.live / 2);
-        self.count_at = len + 1 + len / 8;
+        crowd.count_at = len + 1 + len / 8;
         self.replicas.iter().filter(|replica| replica.is_idle()).count() >= many
     }
 
@@ -256,13 +290,28 @@ impl<S: Copy> Index<S> {
 
     /// Returns the sum of the keyed hashes of every block of live dots and every run of seen dots.
     pub(super) fn fingerprint(&self) -> u128 {
-        let replicas = self.replicas.iter().map(|replica| replica.fingerprint(&self.key));
-        replicas.fold(self.ended.fingerprint(&self.key), u128::wrapping_add)
+        let hash = |place: u32| self.replicas[place as usize].fingerprint(&self.key);
+        let compute = || (0..self.replicas.len() as u32).map(hash).fold(0, u128::wrapping_add);
+        let in_table = self.caches().map_or_else(compute, |crowd| crowd.fingerprint(&compute, &hash));
+        in_table.wrapping_add(self.ended.fingerprint(&self.key))
     }
 
     /// Returns every seen dot.
     #[inline(never)]
     pub(super) fn context(&self) -> CausalContext {
+        let Some(crowd) = self.caches() else { return self.compute_context() };
+        let (mut context, changed) = crowd.context(&|| self.compute_context());
+        let changed = changed.iter().map(|place| &self.replicas[*place as usize]);
+        let mut sets = changed.map(|replica| (replica.id, replica.context.clone()));
+        context.extend(&mut sets as &mut dyn Iterator<Item = _>);
+        context
+    }
+
+    fn caches(&self) -> Option<&Crowd> {
+        if self.replicas.len() < CACHED { None } else { self.crowd.as_deref() }
+    }
+
+    fn compute_context(&self) -> CausalContext {
         let mut context = self.ended.dots().cloned().unwrap_or_default();
         let mut sets = self.replicas.iter().map(|replica| (replica.id, replica.context.clone()));
         context.extend(&mut sets as &mut dyn Iterator<Item = _>);
@@ -417,6 +466,10 @@ impl<S: Copy> ReplicaIndex<S> {
     /// Returns whether the replica leaves the id table at the next repack.
     pub(super) fn is_idle(&self) -> bool {
         self.live.is_none() && self.context.runs() <= IDLE_RUNS
+    }
+
+    pub(super) fn has_live_dots(&self) -> bool {
+        self.live.as_ref().is_some_and(|live| !live.blocks.is_empty())
     }
 
     #[inline]

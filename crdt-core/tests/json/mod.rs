@@ -9,6 +9,7 @@ mod item_kinds;
 mod items;
 mod journal;
 mod kinds;
+mod many_strings;
 mod merging;
 mod numbers;
 mod offers;
