@@ -64,6 +64,8 @@ pub struct Client<T: Wire> {
     last_change: Option<Name>,
     /// The newest change that this start has offered on any link.
     last_offered: Name,
+    /// The end of the outbox before the running write, if that write converts strings.
+    before_conversions: Option<Name>,
     /// Whether the host of this link has named the user.
     is_welcome: bool,
     /// Whether the document has data that no host will get.
@@ -144,6 +146,7 @@ impl<T: Wire> Client<T> {
             marker: None,
             last_change: None,
             last_offered: 0,
+            before_conversions: None,
             is_welcome: false,
             is_spoiled: false,
             rebuilding: None,

@@ -5,12 +5,15 @@
 
 use crdt_core::clock::CausalContext;
 
-use super::outbox::{Item, Name, Outbox};
+use super::outbox::{Item, Name, Outbox, has_name};
 
 /// Untaken changes that build on each other.
 #[derive(Debug, Default)]
 pub(super) struct Chain {
+    /// The last one is the highest.
     pub(super) names: Vec<Name>,
+    /// The edit whose conversions this chain collects.
+    edit: Option<Name>,
     gives: CausalContext,
     /// The last reason of the host, if it has refused some of the changes.
     pub(super) refusal: Option<String>,
@@ -22,7 +25,8 @@ pub(super) struct Chain {
 
 impl Chain {
     pub(super) fn is_base_of(&self, item: &Item, outbox: &Outbox) -> bool {
-        needs_any(item, &self.gives, outbox) || item.bases.iter().any(|base| self.names.contains(base))
+        let has = |base: &Name| Some(base) <= self.names.last() && has_name(&self.names, *base);
+        item.bases.iter().any(has) || needs_any(item, &self.gives, outbox)
     }
 
     fn join(mut self, other: Self) -> Self {
@@ -51,9 +55,22 @@ impl Chains {
         self.all.push(chain);
     }
 
+    /// Adds a change. The conversions of an edit share a chain, which the edit would make of them anyway. With one chain each,
+    /// every further conversion would search all of them.
     pub(super) fn add(&mut self, name: Name, outbox: &Outbox) {
-        let chain = self.take_with(name, outbox);
+        let mut chain = self.take_with(name, outbox);
+        if let Some((edit, _)) = outbox.edit_of(name) {
+            if let Some(at) = self.position_for(edit) {
+                chain = self.all.remove(at).join(chain);
+            }
+            chain.edit = Some(edit);
+        }
         self.push(chain);
+    }
+
+    /// Returns the position of the chain that collects the conversions of an edit.
+    pub(super) fn position_for(&self, edit: Name) -> Option<usize> {
+        self.all.iter().rposition(|chain| chain.edit == Some(edit))
     }
 
     pub(super) fn take_if(&mut self, is_wanted: &dyn Fn(&Chain) -> bool) -> Vec<Chain> {

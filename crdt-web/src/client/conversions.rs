@@ -5,7 +5,7 @@ use crdt_core::{Dot, Json};
 use crdt_sync::proto::Now;
 
 use super::Client;
-use super::outbox::{CONVERSION, Item};
+use super::outbox::{CONVERSION, Item, Name};
 
 impl Client<Json> {
     /// Makes a [copied string](crdt_core::JsonEditor::copied_strings) a text that all its writers share.
@@ -38,7 +38,9 @@ impl Client<Json> {
     #[doc(hidden)]
     pub fn with_one_verdict<R>(&mut self, write: impl FnOnce(&mut Self) -> R) -> R {
         let start = self.outbox.end();
+        self.before_conversions = Some(start);
         let result = write(self);
+        self.before_conversions = None;
         let names: Vec<_> = self.offers.names().filter(|name| *name > start).collect();
         if let Some((edit, conversions)) = names.split_last() {
             self.outbox.bind(conversions, *edit);
@@ -49,7 +51,9 @@ impl Client<Json> {
     /// Returns whether an entry is in a change of this page that it has never offered.
     fn is_private(&self, dot: Dot) -> bool {
         let has_dot = |item: &Item| !item.is_update && self.outbox.footprint(item).gives.contains(dot);
-        let mut unoffered = self.outbox.items().iter().filter(|(name, _)| **name > self.last_offered);
+        // The conversions of the running write have no string, and there can be thousands.
+        let earlier = self.outbox.items().range(..=self.before_conversions.unwrap_or(Name::MAX));
+        let mut unoffered = earlier.rev().take_while(|(name, _)| **name > self.last_offered);
         self.engine.key().is_some_and(|key| key.id() == dot.replica)
             && unoffered.any(|(_, item)| has_dot(item))
     }

@@ -22,7 +22,7 @@ use std::time::Duration;
 use crdt_sync::proto::{Answer, GroupRoom, MAX_UNANSWERED};
 
 use super::chain::{Chain, Chains};
-use super::outbox::{Item, Name, Outbox};
+use super::outbox::{Item, Name, Outbox, has_name};
 
 /// The pause between two passes. It doubles while nothing is taken.
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
@@ -106,6 +106,8 @@ struct Pass {
     failures: usize,
     last_taken: u64,
     chains: Chains,
+    /// Edits in ascending order, and whether each fits into one group with its conversions.
+    measured_edits: Vec<(Name, bool)>,
     /// The chains that still get their last verdict, once the pass has reached its end.
     retries: Option<std::vec::IntoIter<Chain>>,
 }
@@ -221,9 +223,12 @@ impl Offers {
     fn advance(&mut self, outbox: &Outbox) -> Option<Offer> {
         loop {
             let (name, item) = self.ahead(outbox).next()?;
+            let awaited = self.awaited_edit(name, outbox);
+            // No run can reach an edit that builds on a chain.
+            let is_chained = awaited.is_some_and(|edit| self.pass.chains.position_for(edit).is_some());
+            let run = if is_chained { Vec::new() } else { self.run(outbox) };
             let is_base =
                 |offer: &Offer| matches!(offer, Offer::Chain(chain, _) if chain.is_base_of(item, outbox));
-            let run = self.run(outbox);
             if !self.unanswered.is_empty() && (run.len() > 1 || self.unanswered.iter().any(is_base)) {
                 return None;
             }
@@ -238,12 +243,12 @@ impl Offers {
                 self.pass.must_repeat = true;
                 continue;
             }
-            let mut chain = self.pass.chains.take_with(name, outbox);
-            let len = chain.names.len();
-            if self.awaited_edit(name, outbox).is_some() {
-                self.pass.chains.push(chain);
+            if awaited.is_some() {
+                self.pass.chains.add(name, outbox);
                 continue;
             }
+            let mut chain = self.pass.chains.take_with(name, outbox);
+            let len = chain.names.len();
             let is_new = !chain.waits && chain.refusal.is_none();
             let only_removes = || outbox.footprint(item).gives.is_empty();
             let may_overtake = chain.waits && chain.refusal.is_none() && item.bases.is_empty();
@@ -266,7 +271,7 @@ impl Offers {
     }
 
     /// Returns the next changes that can form a group.
-    fn run(&self, outbox: &Outbox) -> Vec<Name> {
+    fn run(&mut self, outbox: &Outbox) -> Vec<Name> {
         let mut room = self.room;
         // While verdicts are missing, it only matters whether there are several.
         let most = if self.unanswered.is_empty() { usize::MAX } else { 2 };
@@ -278,17 +283,16 @@ impl Offers {
                 && !self.pass.chains.has_base_of(item, outbox)
                 && joins(item, &mut room)
         };
-        let mut names = Vec::new();
+        let ahead = self.ahead(outbox).take(self.pass.stride.unwrap_or(most).min(most));
+        let mut names: Vec<_> = ahead.take_while(joins).map(|(name, _)| name).collect();
         let mut awaited = 0;
         let mut whole = 0;
-        for (name, _) in self.ahead(outbox).take(self.pass.stride.unwrap_or(most).min(most)).take_while(joins)
-        {
-            names.push(name);
+        for (len, &name) in (1..).zip(&names) {
             if outbox.edit_of(name).is_some_and(|(edit, _)| edit > awaited) {
                 awaited = self.awaited_edit(name, outbox).unwrap_or(awaited);
             }
             if name >= awaited {
-                whole = names.len();
+                whole = len;
             }
         }
         names.truncate(whole);
@@ -296,13 +300,19 @@ impl Offers {
     }
 
     /// Returns the edit of a conversion, if this host can judge them together.
-    fn awaited_edit(&self, conversion: Name, outbox: &Outbox) -> Option<Name> {
+    fn awaited_edit(&mut self, conversion: Name, outbox: &Outbox) -> Option<Name> {
         let (name, edit) = outbox.edit_of(conversion)?;
-        let mut room = self.room.filter(GroupRoom::takes_conversions);
-        let parts = edit.bases.iter().filter_map(|base| outbox.items().get(base));
-        let fits = parts.filter(|part| part.is_conversion()).all(|part| joins(part, &mut room))
-            && joins(edit, &mut room);
-        (fits && self.open.contains_key(&name) && edit.bases.contains(&conversion)).then_some(name)
+        let measured = &mut self.pass.measured_edits;
+        let at = measured.binary_search_by_key(&name, |(edit, _)| *edit).unwrap_or_else(|at| {
+            let mut room = self.room.filter(GroupRoom::takes_conversions);
+            let parts = edit.bases.iter().filter_map(|base| outbox.items().get(base));
+            let fits = parts.filter(|part| part.is_conversion()).all(|part| joins(part, &mut room))
+                && joins(edit, &mut room);
+            measured.insert(at, (name, fits));
+            at
+        });
+        let (_, fits) = measured[at];
+        (fits && self.open.contains_key(&name) && has_name(&edit.bases, conversion)).then_some(name)
     }
 
     fn fits(&self, chain: &Chain, outbox: &Outbox) -> bool {

@@ -259,6 +259,11 @@ impl Item {
     }
 }
 
+/// Returns whether a list has a name. Long lists are the conversions of one edit, which usually ascend.
+pub(super) fn has_name(names: &[Name], name: Name) -> bool {
+    names.binary_search(&name).is_ok() || names.contains(&name)
+}
+
 /// Takes a field from the start of `bytes`. Four bytes before it tell its length.
 fn take_field<'a>(bytes: &mut &'a [u8]) -> Option<&'a [u8]> {
     let (len, after) = bytes.split_first_chunk()?;

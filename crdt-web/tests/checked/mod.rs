@@ -2,6 +2,7 @@
 #![expect(clippy::unwrap_used, reason = "helpers of tests fail their test")]
 
 mod backlog;
+mod conversions;
 mod forged;
 mod histories;
 mod pages;
