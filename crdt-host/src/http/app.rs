@@ -20,6 +20,7 @@ use super::message::conditions::json_at;
 use super::message::packed_files::PackedFiles;
 use super::options::{Limits, Options};
 use super::request_metrics::RequestMetrics;
+use super::sketch::Sketches;
 use super::users::Users;
 use crate::access::User;
 use crate::documents::Documents;
@@ -66,6 +67,7 @@ pub struct App {
     pub(crate) packed_files: PackedFiles,
     pub(crate) feeds: Feeds,
     pub(crate) floors: Floors,
+    pub(crate) sketches: Sketches,
     /// `None` without [`Options::store_file`].
     pub(crate) queries: Option<Queries>,
     /// The number of placements since the start.
@@ -118,6 +120,7 @@ impl App {
             packed_files: PackedFiles::new(),
             feeds: Feeds::default(),
             floors: Floors::default(),
+            sketches: Sketches::default(),
             queries: None,
             placements: AtomicU64::new(1),
             stored_placement: AtomicU64::new(0),

@@ -9,6 +9,7 @@
 // - `request_metrics`: the count and the log of answers
 // - `event_source`: the events of a document, computed once for all followers
 // - `floor`: the writers that a session token lists
+// - `sketch`: a version vector in a fixed size
 // - `app`: the state that all routes share
 // - `write_gate`: whether the host may take and confirm a write
 // - `accounting`: charges changes to the quotas, and frees usage
@@ -34,6 +35,7 @@ mod request_metrics;
 mod router;
 mod routes;
 mod server;
+mod sketch;
 mod users;
 mod write;
 mod write_gate;

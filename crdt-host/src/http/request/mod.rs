@@ -3,7 +3,6 @@
 // The layers. Each one uses only those above it.
 // - `wait`: the deadline of a request, and waits that end if members are away
 // - `session`: session tokens, with which a client reads its own writes
-// - `sketch`: a version vector in a fixed size
 // - `seen`: the header `crdt-seen`
 // - `placement`: redirects to a host that holds the document
 // - `overview`: the waits and the marks of a request about many documents
@@ -24,5 +23,4 @@ pub(super) mod reply;
 pub(super) mod reuse;
 pub(super) mod seen;
 pub(super) mod session;
-mod sketch;
 pub(super) mod wait;

@@ -21,7 +21,8 @@ use crate::http::{compatibility, floor};
 struct Found {
     body: Vec<u8>,
     digest: Digest,
-    observed: Observed,
+    /// See [`seen::live_dots`].
+    observed: Option<Observed>,
     /// See [`seen::writers`].
     writers: Vec<u8>,
     /// See [`seen::items_at`].
@@ -61,7 +62,7 @@ pub(crate) async fn read(
         Some(seen::encode(&token, &parameters.at, (items, &digest), &writers))
     } else {
         // The next request can reach a host of version 0.1.1.
-        seen::encode_old(&observed)
+        observed.as_ref().and_then(seen::encode_old)
     };
     Ok(Reply {
         session: Some(token),
@@ -130,11 +131,11 @@ fn look(doc: &Doc<Json>, call: &Call, is_partial: bool) -> Option<Found> {
             body = [br#"{"value":"#, &body[..], br#","kinds":"#, &kinds, partial.as_bytes(), end.as_bytes()]
                 .concat();
         }
-        let observed = doc.observe_live();
+        let observed = seen::live_dots(doc);
         Some(Found {
             body,
             digest,
-            writers: seen::writers(doc, &observed),
+            writers: seen::writers(doc, observed.as_ref(), &call.app.sketches, &call.name),
             observed,
             items: seen::items_at(doc, at),
         })

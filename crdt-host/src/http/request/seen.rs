@@ -10,9 +10,9 @@ use crdt_core::json::{Value, pointer_steps};
 use crdt_core::{Doc, Dot, Json, JsonEditor, Observed, ReplicaId};
 
 use super::session::{After, number};
-use super::sketch::Sketch;
 use crate::http::message::conditions::{Digest, digest, json_at, json_of};
 use crate::http::message::problem::Problem;
+use crate::http::sketch::{Sketch, Sketches};
 
 pub(crate) const SEEN: &str = "crdt-seen";
 /// The largest header in the form of version 0.1.1. It grows with the number of processes that ever wrote.
@@ -55,18 +55,22 @@ pub(crate) enum Dependence {
     Everything,
 }
 
-/// Returns the last part of the header: the dots of a document.
-pub(crate) fn writers(doc: &Doc<Json>, live: &Observed) -> Vec<u8> {
-    let dots = live.dots();
-    if dots.replicas() > MAX_WRITERS {
-        let context = doc.context();
-        // A sketch has only the last dot of each writer, so a change that fills a gap would count as read.
-        if dots.iter().filter_map(|(id, _)| context.get(id)).any(|seen| seen.len() < seen.max()) {
-            return Vec::new();
-        }
+/// Returns the dots of the writers with live entries, unless no form of the header can list them.
+pub(crate) fn live_dots(doc: &Doc<Json>) -> Option<Observed> {
+    // An id takes at least 32 characters.
+    if doc.has_more_writers_than(MAX_OLD_BYTES / 32) { None } else { Some(doc.observe_live()) }
+}
+
+/// Returns the last part of the header: the dots of a document. `live` is the result of [`live_dots`].
+pub(crate) fn writers(doc: &Doc<Json>, live: Option<&Observed>, sketches: &Sketches, name: &str) -> Vec<u8> {
+    let Some(dots) = live.map(Observed::dots).filter(|dots| dots.replicas() <= MAX_WRITERS) else {
         // It includes the writers without live entries. Otherwise one removal could make many writers differ.
-        return Sketch::of(&context).encode();
-    }
+        return sketches.read(name, doc, |present| {
+            // A sketch has only the last dot of each writer, so a change that fills a gap would count as read.
+            let has_gap = present.with_gaps.iter().any(|id| doc.has_entries_of(*id));
+            if has_gap { Vec::new() } else { present.sketch.encode() }
+        });
+    };
     let mut bytes = Vec::new();
     for (id, _) in dots.iter() {
         bytes.extend(id.as_bytes()[..5].iter().chain(&dots.max(id).to_be_bytes()[3..]));
@@ -138,17 +142,19 @@ impl Read {
     }
 
     /// Returns the dots that the client has read, unless the header does not tell them.
-    pub(crate) fn observed(&self, doc: &Doc<Json>) -> Option<Observed> {
+    pub(crate) fn observed(&self, doc: &Doc<Json>, sketches: &Sketches, name: &str) -> Option<Observed> {
         match &self.writers {
             Writers::Listed(last) if last.is_empty() => None,
             Writers::Listed(last) => Some(observed_up_to(doc, &|id| last.get(&id.as_bytes()[..5]).copied())),
-            Writers::Sketched(sketch) => {
-                let present = doc.context();
-                let changed = sketch.differences(&present)?;
-                Some(observed_up_to(doc, &|id| {
-                    Some(changed.get(&id).copied().unwrap_or_else(|| present.max(id)))
-                }))
-            }
+            Writers::Sketched(sketch) => sketches.read(name, doc, |present| {
+                let mut read = present.dots.clone();
+                let mut unread = CausalContext::default();
+                for (id, last) in sketch.differences(present)? {
+                    read.insert_range(id, 1, last);
+                    unread.insert_range(id, last + 1, present.dots.max(id));
+                }
+                Some(Observed::from(read.shared_difference(&unread)))
+            }),
         }
     }
 

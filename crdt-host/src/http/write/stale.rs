@@ -28,7 +28,7 @@ struct Record<'a> {
 impl Change<'_> {
     pub(super) fn known<'a>(&self, node: &Node<Json>, read: &'a Read) -> Result<Known<'a>, NodeError> {
         let at = &self.call.parameters.at;
-        let observed = node.read(|doc| read.observed(doc))?;
+        let observed = node.read(|doc| read.observed(doc, &self.call.app.sketches, &self.call.name))?;
         // Only an editor shows the observed state. Its failure writes nothing.
         let copy =
             |json: JsonEditor<'_>| Err::<(), _>(TouchedPlaces::in_maps(json, &self.action, at).copy(json));
