@@ -13,7 +13,7 @@
 //! - `single_host`: deadlines on a host without other members, whose own clock counts
 //! - `written`: histories for races that few seeds meet
 //!
-//! `PROMISE_SEEDS=20000` sets the number of histories, and `PROMISE_SEEDS=500..600` their seeds.
+//! `PROMISE_SEEDS=20000` sets the number of histories, and `PROMISE_SEEDS=500..600` or `PROMISE_SEEDS=5,17` their seeds.
 
 mod catch_up;
 mod client;
@@ -30,7 +30,6 @@ mod world;
 mod written;
 
 use std::collections::BTreeMap;
-use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use self::oracle::{Broken, Verdict};
@@ -113,11 +112,14 @@ fn report(plan: &Plan) -> Option<String> {
     Some(format!("{plan:?}\n{}\nbroken: {promise}: {details}", world.story.join("\n")))
 }
 
-fn seeds() -> Range<u64> {
+fn seeds() -> std::vec::IntoIter<u64> {
     let text = std::env::var("PROMISE_SEEDS").unwrap_or_else(|_| "200".to_owned());
+    let number = |text: &str| text.parse::<u64>().expect("PROMISE_SEEDS is a number, a range or a list");
+    if text.contains(',') {
+        return Vec::from_iter(text.split(',').map(number)).into_iter();
+    }
     let (first, end) = text.split_once("..").unwrap_or(("0", &text));
-    let number = |text: &str| text.parse().expect("PROMISE_SEEDS is a number or a range");
-    number(first)..number(end)
+    Vec::from_iter(number(first)..number(end)).into_iter()
 }
 
 /// Plays the histories of these seeds. Returns how often each kind of event has happened.
