@@ -20,10 +20,10 @@ steps_of() {
                 echo "$step"
             fi
         done
-    done
+    done | awk '!seen[$0]++'
 }
 
-# run_steps NAME...: runs these steps and groups, or all steps, and reports their results. A failed step does not stop the
+# run_steps NAME...: runs these steps and groups, and reports their results. A failed step does not stop the
 # others. A step that has passed runs again only if it is named itself.
 run_steps() {
     local name steps=()
@@ -39,18 +39,21 @@ run_steps() {
         fi
         mapfile -t -O "${#steps[@]}" steps < <(steps_of "$name")
     done
-    if (($# == 0)); then
-        mapfile -t steps < <(steps_of)
-    fi
     for name in "$@"; do
         rm -rf "${results:?}/$name"
     done
-    for name in "${steps[@]}"; do
+    run_pending "${steps[@]}"
+    report "${steps[@]}"
+}
+
+# run_pending STEP...: runs the steps that have not passed yet.
+run_pending() {
+    local name
+    for name in "$@"; do
         if ! grep -qs '^passed' "$results/$name/result"; then
             run_step "$name"
         fi
     done
-    report "${steps[@]}"
 }
 
 # run_step NAME: runs a step, and records its result. An interrupted step has none.
@@ -128,14 +131,18 @@ debian_package() {
         echo "ci: install the package $1" >&2
         return 1
     fi
-    # The scripts of a package control its service through these programs.
-    mkdir -p "$scratch/no-services"
-    for program in invoke-rc.d update-rc.d deb-systemd-invoke deb-systemd-helper; do
-        ln -sf /bin/true "$scratch/no-services/$program"
-    done
-    apt-get update -qq &&
-        DEBIAN_FRONTEND=noninteractive apt-get install -qq -y --no-install-recommends \
-            -o DPkg::Path="$scratch/no-services:/usr/sbin:/usr/bin:/sbin:/bin" "$1"
+    (
+        # apt fails if another step is using it.
+        flock 9
+        # The scripts of a package control its service through these programs.
+        mkdir -p "$scratch/no-services"
+        for program in invoke-rc.d update-rc.d deb-systemd-invoke deb-systemd-helper; do
+            ln -sf /bin/true "$scratch/no-services/$program"
+        done
+        apt-get update -qq &&
+            DEBIAN_FRONTEND=noninteractive apt-get install -qq -y --no-install-recommends \
+                -o DPkg::Path="$scratch/no-services:/usr/sbin:/usr/bin:/sbin:/bin" "$1" 9>&-
+    ) 9>"$scratch/apt-lock"
 }
 
 # debian_tool COMMAND PACKAGE: installs a missing program.

@@ -7,6 +7,7 @@ declare -rA COMMITS=(
     [0.1.0]=367846c [0.1.1]=ea8c2d6 [0.1.2]=dc80eda2 [0.1.3]=518b137b [0.1.4]=ca875d75 [0.1.5]=61e64fb8 [0.1.6]=1a589324
 )
 readonly VERSIONS=(0.1.0 0.1.1 0.1.2 0.1.3 0.1.4 0.1.5 0.1.6)
+# shellcheck disable=SC2034 # `.ci/full` makes a step for each version
 readonly HOST_VERSIONS=("${VERSIONS[@]:1}") CLIENT_VERSIONS=("${VERSIONS[@]:3}")
 # A release never changes, so all clones share its programs and its npm package.
 readonly BUILT="$TOOLS/releases"
@@ -23,10 +24,11 @@ unpack() {
 }
 
 # in_release VERSION COMMAND...: runs a command in the sources of a release. The releases share their compiled dependencies.
+# The low priority protects the time limits of tests in other lanes.
 in_release() {
     rm -rf target/releases/sources
     unpack "$1" target/releases/sources
-    (cd target/releases/sources && CARGO_TARGET_DIR="$ROOT/target/releases/build" "${@:2}")
+    (cd target/releases/sources && CARGO_TARGET_DIR="$ROOT/target/releases/build" nice -n 10 "${@:2}")
 }
 
 # released_sources VERSION: puts the sources of a release into $BUILT/VERSION/sources.
@@ -62,20 +64,25 @@ released_package() {
     fi
 }
 
-# The examples, programs and tests in `crdt-examples` of each release run with the libraries of this commit. They check their values.
-step_callers() {
-    local version
-    programs
-    for version in "${VERSIONS[@]}"; do
-        echo "ci: the callers of $version"
-        (run_callers "$version")
-    done
+# The committed files of all releases open. This needs no build of a release.
+step_stored() {
+    cargo test --locked --workspace --tests -- released golden
 }
 
+# Deterministic costs, compared with those of the last release.
+step_costs() {
+    programs
+    # `cargo test` builds no program of a package without tests.
+    cargo build --locked --workspace --bin costs
+    target/debug/costs
+}
+
+# The examples, programs and tests in `crdt-examples` of a release run with the libraries of this commit. They check their values.
 # The released packages replace `crdt-examples` in a copy of this workspace. The libraries keep their paths and their features, so
 # Cargo reuses their build.
-run_callers() {
+step_callers() {
     local file tests=()
+    programs
     rm -rf target/releases/callers
     unpack "$1" "target/releases/callers/$1"
     cd target/releases/callers || return
@@ -110,14 +117,11 @@ run_callers() {
     cargo test --quiet --workspace "${tests[@]}" -- "${skipped[@]/#/--skip=}"
 }
 
-# Nodes of each release and of this commit in one cluster, through an upgrade and back.
+# Nodes of a release and of this commit in one cluster, through an upgrade and back.
 step_nodes() {
-    local version
     programs
-    for version in "${VERSIONS[@]}"; do
-        released_programs "$version"
-        timeout 300 target/debug/upgrade-test "$BUILT/$version/gossip-node" target/debug/gossip-node
-    done
+    released_programs "$1"
+    timeout 300 target/debug/upgrade-test "$BUILT/$1/gossip-node" target/debug/gossip-node
 }
 
 # Engines of the last release and of this commit in one simulated cluster, with slow and stalled links. The package is generated,
@@ -152,47 +156,42 @@ END
     cargo test --manifest-path "$folder/Cargo.toml" --test mixed -- --nocapture
 }
 
-# Hosts and pages of each release in one cluster with those of this commit.
+# Hosts and pages of a release in one cluster with those of this commit.
 step_hosts() {
-    local version
+    local host="$BUILT/$1/crdt-host" variable=RELEASED_YJS_HOST
     programs
     node_tools
     npm_package
-    for version in "${HOST_VERSIONS[@]}"; do
-        released_programs "$version"
-        released_package "$version"
-        NODE_PATH="$TOOLS/node/node_modules" timeout 300 node crdt-web/tests/browser/mixed.mjs \
-            "$version" "$BUILT/$version/crdt-host" "$BUILT/$version/npm" target/debug/crdt-host crdt-web/npm
-    done
-    for version in "${CLIENT_VERSIONS[@]}"; do
-        RELEASED_HOST="$BUILT/0.1.2/crdt-host" RELEASED_YJS_HOST="$BUILT/$version/crdt-host" WORK="$ROOT/target" \
-            bash crdt-host/tests/yjs/run.sh target/debug/crdt-host released.mjs
-    done
+    released_programs "$1"
+    released_package "$1"
+    NODE_PATH="$TOOLS/node/node_modules" timeout 300 node crdt-web/tests/browser/mixed.mjs \
+        "$1" "$host" "$BUILT/$1/npm" target/debug/crdt-host crdt-web/npm
+    case "$1" in
+        0.1.1) return ;;
+        0.1.2) variable=RELEASED_HOST ;;
+    esac
+    env "$variable=$host" WORK="$ROOT/target" bash crdt-host/tests/yjs/run.sh target/debug/crdt-host released.mjs
 }
 
-# The conformance test of each release, with its clients at this host, and with these clients at its host.
+# The conformance test of a release, with its clients at this host, and with these clients at its host.
 step_crossed() {
-    local version folder cases
+    local folder="target/releases/clients/$1" cases=''
     programs
     python_tools
     node_tools
     debian_tool openssl openssl
     PATH="$TOOLS/node/node_modules/.bin:$PATH"
-    for version in "${CLIENT_VERSIONS[@]}"; do
-        released_programs "$version"
-        folder="target/releases/clients/$version"
-        rm -rf "$folder"
-        unpack "$version" "$folder"
-        python3 -B "$folder/crdt-host/tests/conformance/run.py" target/debug/crdt-host python typescript
-        rm -r "$folder/crdt-host/clients"
-        cp -R crdt-host/clients "$folder/crdt-host"
-        cases=''
-        if [[ "$version" == 0.1.4 ]]; then
-            # One case demands a second run of a written change. The changelog of 0.1.5 lists that as a corrected fault.
-            cases='^(?!a_written_change_is_unconfirmed_unless)'
-        fi
-        CASES="$cases" python3 -B "$folder/crdt-host/tests/conformance/run.py" "$BUILT/$version/crdt-host" python typescript
-    done
+    released_programs "$1"
+    rm -rf "$folder"
+    unpack "$1" "$folder"
+    python3 -B "$folder/crdt-host/tests/conformance/run.py" target/debug/crdt-host python typescript
+    rm -r "$folder/crdt-host/clients"
+    cp -R crdt-host/clients "$folder/crdt-host"
+    if [[ "$1" == 0.1.4 ]]; then
+        # One case demands a second run of a written change. The changelog of 0.1.5 lists that as a corrected fault.
+        cases='^(?!a_written_change_is_unconfirmed_unless)'
+    fi
+    CASES="$cases" python3 -B "$folder/crdt-host/tests/conformance/run.py" "$BUILT/$1/crdt-host" python typescript
 }
 
 # A tool compares all public items.

@@ -31,13 +31,13 @@ jobs:
       script: run
       group: ${{ matrix.group }}
 
-  # `.ci/full` runs each night, and on request.
+  # All steps of `.ci/full`, also those of its group `release`, run each night and on request.
   full:
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
     strategy:
       fail-fast: false
       matrix:
-        group: [files, guides, large, releases, builds, emulators, fuzzing, rivals, rules, seeds]
+        group: [files, guides, large, histories, releases, builds, emulators, fuzzing, rivals, rules, seeds, models, mutations]
     uses: ./.github/workflows/group.yml
     with:
       script: full

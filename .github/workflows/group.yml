@@ -19,7 +19,7 @@ jobs:
   steps:
     runs-on: ubuntu-24.04
     container: rust:1-bookworm
-    timeout-minutes: 90
+    timeout-minutes: 240
     steps:
       - uses: actions/checkout@v5
         with:

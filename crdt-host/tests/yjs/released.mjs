@@ -1,4 +1,4 @@
-// Clusters with `$RELEASED_HOST`, which knows no Yjs, and with `$RELEASED_YJS_HOST`. `bash .ci/full hosts` builds both and runs this file.
+// Clusters with `$RELEASED_HOST`, which knows no Yjs, or with `$RELEASED_YJS_HOST`. `bash .ci/full hosts` runs this file with each.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -7,10 +7,10 @@ import { join } from "./clients.mjs";
 import { load } from "./edits.mjs";
 import { NAME, becomes, startCluster, until } from "./hosts.mjs";
 
-const program = process.env.RELEASED_HOST ?? assert.fail("set RELEASED_HOST to the program of release 0.1.2");
-const withYjs = process.env.RELEASED_YJS_HOST ?? assert.fail("set RELEASED_YJS_HOST to the program of release 0.1.3 or later");
+const { RELEASED_HOST: program, RELEASED_YJS_HOST: withYjs } = process.env;
+assert(program ?? withYjs, "set RELEASED_HOST to the program of release 0.1.2, or RELEASED_YJS_HOST to a later one");
 
-test("a released host stores a Yjs document, passes it on, and deletes it", async (t) => {
+test("a released host stores a Yjs document, passes it on, and deletes it", { skip: !program }, async (t) => {
   const [oslo, old, lima] = await startCluster(t, ["oslo", "old", "lima"], (name) => (name === "old" ? { program, yjs: [] } : {}));
   const storedText = async () => load([Y.mergeUpdates(await old.parts())]).getText("text").toString();
   const [ann, bob] = [await join(t, "hocuspocus", oslo), await join(t, "y-websocket", lima)];
@@ -32,7 +32,7 @@ test("a released host stores a Yjs document, passes it on, and deletes it", asyn
   await bob.gets(4410);
 });
 
-test("clients of a released host and of this one edit one document", async (t) => {
+test("clients of a released host and of this one edit one document", { skip: !withYjs }, async (t) => {
   const [oslo, old] = await startCluster(t, ["oslo", "old"], (name) => (name === "old" ? { program: withYjs } : {}));
   const [ann, bob] = [await join(t, "hocuspocus", oslo), await join(t, "y-websocket", old)];
   const words = "Each of these keys is one part, until a merge joins them.";
