@@ -141,3 +141,18 @@ fn cached_fingerprints_and_contexts_equal_computed_ones() {
         }
     }
 }
+
+#[test]
+fn writers_leave_a_cached_id_table_and_return_to_it() {
+    let mut doc = Doc::<Json>::new();
+    let mut uncached = Doc::<Json>::new();
+    let mut writers: Vec<_> = (1..=400).map(writer).collect();
+    for at in (0..400).chain(100..200) {
+        // Every second writer loses its only entry to a later one.
+        let key = if at % 2 == 0 { format!("/{at}") } else { "/last".to_owned() };
+        let ((), delta) = doc.try_update(&mut writers[at], |json| json.set_at(&key, at.to_string())).unwrap();
+        uncached.merge(delta);
+        let fresh = uncached.clone();
+        assert_eq!((doc.fingerprint(), doc.context()), (fresh.fingerprint(), fresh.context()));
+    }
+}
