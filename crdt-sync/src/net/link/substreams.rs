@@ -1,5 +1,6 @@
 //! The substreams of one link: one for each named document that the two hosts exchange at the moment.
 
+use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 use std::sync::{Arc, Weak};
@@ -13,7 +14,7 @@ use crate::net::document::loaded::PeerSink;
 use crate::net::document::registry::DocumentGuard;
 use crate::net::transport::socket::canonical;
 use crate::proto::multidoc::backlog::Backlog;
-use crate::proto::multidoc::mux::{CloseReason, Mux};
+use crate::proto::multidoc::mux::{CloseReason, Mux, Terms};
 use crate::proto::{PeerError, PeerId};
 
 /// The substreams on one link.
@@ -34,6 +35,8 @@ pub(in crate::net) struct Substreams {
     /// Lets one document of this link at a time queue for the host's loading lock. That lock is fair, so a local read would
     /// otherwise wait behind thousands of them.
     pub(in crate::net) loading: tokio::sync::Mutex<()>,
+    /// The documents that wait for that turn, with the terms of the peer. It can be locked while the mux is.
+    pub(in crate::net) unloaded: Mutex<VecDeque<(Arc<str>, Terms)>>,
 }
 
 /// One substream. It is a peer of the document's engine.
@@ -67,7 +70,16 @@ impl Substreams {
             is_resuming: AtomicBool::new(false),
             sync: AtomicU64::new(0),
             loading: tokio::sync::Mutex::default(),
+            unloaded: Mutex::default(),
         })
+    }
+
+    /// Returns the next document to load. One that a caller waits for goes first.
+    pub(in crate::net) fn next_unloaded(&self) -> Option<(Arc<str>, Terms)> {
+        let mux = self.mux();
+        let mut unloaded = self.unloaded.lock();
+        let first = unloaded.iter().position(|(name, _)| mux.expedited() == 0 || mux.is_expedited(name));
+        unloaded.remove(first.unwrap_or(0))
     }
 
     pub(in crate::net) fn mux(&self) -> MutexGuard<'_, Mux<Arc<Substream>>> {

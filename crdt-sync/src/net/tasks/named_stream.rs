@@ -110,10 +110,12 @@ async fn perform(hub: &Arc<Hub>, link: &Arc<Link>, action: Action<'_, Arc<Substr
                 // The peer waits for this document. Others need not.
                 let here = hub.clone();
                 let link = link.clone();
+                link.substreams.unloaded.lock().push_back((name, theirs));
                 spawn(hub, async move {
-                    let is_expedited = link.substreams.mux().is_expedited(&name);
-                    let _turn = if is_expedited { None } else { Some(link.substreams.loading.lock().await) };
-                    take_part(&here, &link, &name, theirs).await;
+                    let _turn = link.substreams.loading.lock().await;
+                    if let Some((name, theirs)) = link.substreams.next_unloaded() {
+                        take_part(&here, &link, &name, theirs).await;
+                    }
                 });
             }
         }

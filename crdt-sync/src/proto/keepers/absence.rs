@@ -204,8 +204,9 @@ pub(crate) fn may_report_missing_of(host: &mut impl HostContext, name: &str) -> 
     let mut is_expected = false;
     host.each_link(|link| {
         if link.backlog.freshness(&key, resumed, None) != Freshness::Current || link.backlog.is_failed(&key) {
-            // A document that a comparison has found exists, however long its transfer takes.
-            is_expected |= link.mux.peer_keeps_all() == Some(true) && link.backlog.is_expected(&key);
+            // A document that a comparison or a probe has found exists, however long its transfer takes.
+            let exists = link.backlog.is_expected(&key) || link.backlog.is_found(&key);
+            is_expected |= link.mux.peer_keeps_all() == Some(true) && exists;
         } else if let Some(keepers) = &mut unknown {
             keepers.remove(link.name);
         }

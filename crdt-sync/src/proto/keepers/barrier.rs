@@ -200,7 +200,11 @@ impl SyncBarrier {
                     asked.last = link.mux.sync().unwrap_or_default();
                 } else if link.id == *id && link.mux.is_synced(asked.last) {
                     for (key, name) in probed.drain(..) {
-                        if link.mux.probed(&key).is_some_and(|theirs| theirs.is_none_or(is_empty)) {
+                        if link
+                            .mux
+                            .probed(&key)
+                            .is_some_and(|theirs| theirs.is_none_or(Machine::is_empty_digest))
+                        {
                             asked.exchanged.remove(&name);
                         }
                     }
@@ -414,11 +418,6 @@ impl Acks {
 /// Returns the documents of which the peer may have updates: those of substreams, and those that wait for one on either side.
 fn pending<'a, P: Clone>(link: &'a LinkParts<'_, P>) -> impl Iterator<Item = &'a Arc<str>> {
     link.mux.names().chain(link.backlog.deferred().values())
-}
-
-/// Returns whether a digest is that of a document without updates. It is inverted while the peer's store lacks the document.
-fn is_empty(state: u64) -> bool {
-    [state, !state].contains(&Machine::empty_state_hash())
 }
 
 /// Returns whether a document is in memory, and its engine [is stuck](Machine::is_stuck).

@@ -27,6 +27,11 @@ pub(crate) struct Pending {
 }
 
 impl Machine {
+    /// Returns whether a peer's digest is that of a document without updates. It is inverted while the store lacks the document.
+    pub(crate) fn is_empty_digest(state: u64) -> bool {
+        [state, !state].contains(&Self::empty_state_hash())
+    }
+
     /// Notes that a connected peer is a substream, which loses no datagrams. With `has_other_donors`, the engine offers
     /// its backlog as a state transfer. The peer takes only one of those, whereas each donor would push its log.
     pub(crate) fn share_link(&mut self, peer: PeerId, has_other_donors: bool) {

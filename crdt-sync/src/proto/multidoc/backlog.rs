@@ -519,6 +519,11 @@ impl Backlog {
         self.is_missing(key) || self.is_failed(key)
     }
 
+    /// Returns whether a probe has found a document, and it has not arrived since.
+    pub(crate) fn is_found(&self, key: &Key) -> bool {
+        self.probed.get(&Range::around(key).prefix).is_some_and(|probe| probe.lacked.contains(key))
+    }
+
     /// Returns whether a document was missing when its exchange failed.
     pub(crate) fn is_failed(&self, key: &Key) -> bool {
         self.failed.get(key) == Some(&true)

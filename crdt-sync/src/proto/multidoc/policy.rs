@@ -557,7 +557,10 @@ fn handle_close<'a, H: LinkContext>(
             // The peer offers the document again. Deferred documents of this host need the timer.
             return Action::Resume;
         }
-        if matches!(reason, CloseReason::Idle(_)) && link.backlog(|backlog| backlog.is_missing(&key)) {
+        let keeps_all = link.mux(|mux| mux.keeps_all());
+        let is_wanted =
+            link.backlog(|backlog| backlog.is_missing(&key) || keeps_all && backlog.is_found(&key));
+        if matches!(reason, CloseReason::Idle(_)) && is_wanted {
             // Version 0.1.2 closes a substream that a slow host has not answered yet.
             link.mux(|mux| mux.want(&[key]));
         } else {

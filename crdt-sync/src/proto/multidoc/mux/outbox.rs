@@ -12,6 +12,8 @@ use std::time::Duration;
 const EXPEDITED_FOR: Duration = Duration::from_secs(10);
 /// After this many turns of expedited engines, an ordinary frame follows. A busy document would otherwise starve the comparison.
 const MAX_STREAK: usize = 8;
+/// An expedited document sends this many bytes ahead of other documents. Small writes can overtake the rest of a large one.
+const HEAD_START: usize = 32 << 10;
 
 #[derive(Debug, Default)]
 pub(super) struct Outbox {
@@ -21,12 +23,17 @@ pub(super) struct Outbox {
     ordinary: VecDeque<(Option<Arc<str>>, Vec<u8>)>,
     /// The size of both queues.
     bytes: usize,
-    /// The time of the last request for each expedited document.
-    expedited: BTreeMap<Arc<str>, Duration>,
+    expedited: BTreeMap<Arc<str>, Expedited>,
     /// Those of them whose engines may have something to send.
     ready: VecDeque<Arc<str>>,
     /// The number of their turns since the last ordinary frame.
     streak: usize,
+}
+
+#[derive(Debug)]
+struct Expedited {
+    last_request: Duration,
+    sent_bytes: usize,
 }
 
 impl Outbox {
@@ -45,9 +52,11 @@ impl Outbox {
 
     /// Lets the queued and the future frames of a document overtake others.
     pub(super) fn expedite(&mut self, name: &str, now: Duration) {
-        if self.expedited.insert(name.into(), now).is_some() {
+        if let Some(known) = self.expedited.get_mut(name) {
+            known.last_request = now;
             return;
         }
+        self.expedited.insert(name.into(), Expedited { last_request: now, sent_bytes: 0 });
         self.ordinary.retain_mut(|(document, frame)| {
             let overtakes = document.as_deref() == Some(name);
             if overtakes {
@@ -58,7 +67,7 @@ impl Outbox {
     }
 
     pub(super) fn expire(&mut self, now: Duration) {
-        self.expedited.retain(|_, requested| now < *requested + EXPEDITED_FOR);
+        self.expedited.retain(|_, document| now < document.last_request + EXPEDITED_FOR);
         self.ready.retain(|name| self.expedited.contains_key(name));
     }
 
@@ -71,19 +80,30 @@ impl Outbox {
         }
     }
 
+    /// Counts bytes of the engine of a document.
+    pub(super) fn charge(&mut self, name: &str, bytes: usize) {
+        if let Some(document) = self.expedited.get_mut(name) {
+            document.sent_bytes = document.sent_bytes.saturating_add(bytes);
+        }
+    }
+
     pub(super) fn pop_express(&mut self) -> Option<Vec<u8>> {
         let frame = self.express.pop_front()?;
         self.bytes -= frame.len();
         Some(frame)
     }
 
-    /// Returns an expedited document whose engine may send before the next ordinary frame.
-    pub(super) fn pop_ready(&mut self) -> Option<Arc<str>> {
+    /// Returns an expedited document whose engine may send now. Ordinary frames and owed tombstones would hold up the
+    /// whole schedule, so it overtakes those with any amount.
+    pub(super) fn pop_ready(&mut self, owes_tombstones: bool) -> Option<Arc<str>> {
         if self.streak == MAX_STREAK {
             return None;
         }
         self.streak += 1;
-        self.ready.pop_front()
+        let has_queue = owes_tombstones || !self.ordinary.is_empty();
+        let first =
+            self.ready.iter().position(|name| has_queue || self.expedited[name].sent_bytes < HEAD_START)?;
+        self.ready.remove(first)
     }
 
     pub(super) fn pop_ordinary(&mut self) -> Option<Vec<u8>> {

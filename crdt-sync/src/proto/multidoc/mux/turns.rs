@@ -68,10 +68,7 @@ impl<P: Clone> Mux<P> {
         if let Some(frame) = self.outbox.pop_express() {
             return Some(Next::Frame(frame));
         }
-        // Without a queue to overtake, the schedule decides. It lets small writes pass a large expedited document.
-        while (self.outbox.bytes() > 0 || self.owes_tombstones())
-            && let Some(name) = self.outbox.pop_ready()
-        {
+        while let Some(name) = self.outbox.pop_ready(self.owes_tombstones()) {
             if let Some(next) = self.turn_of(name, budget) {
                 return Some(next);
             }
@@ -122,7 +119,7 @@ impl<P: Clone> Mux<P> {
         budget: usize,
     ) -> Option<Vec<u8>> {
         let Some(frame) = last else {
-            self.schedule.charge(bytes);
+            self.charge(name, bytes);
             return None;
         };
         self.wake(name);
@@ -135,10 +132,15 @@ impl<P: Clone> Mux<P> {
                 None
             }
             _ => {
-                self.schedule.charge(bytes + frame.len());
+                self.charge(name, bytes + frame.len());
                 Some(frame)
             }
         }
+    }
+
+    fn charge(&mut self, name: &str, bytes: usize) {
+        self.outbox.charge(name, bytes);
+        self.schedule.charge(bytes);
     }
 
     fn turn_of(&mut self, name: Arc<str>, budget: usize) -> Option<Next<P>> {
@@ -149,7 +151,7 @@ impl<P: Clone> Mux<P> {
         if substream.rest.is_none() {
             self.parted.retain(|parted| *parted != name);
         }
-        self.schedule.charge(part.len());
+        self.charge(&name, part.len());
         self.wake(&name);
         Some(Next::Frame(part))
     }

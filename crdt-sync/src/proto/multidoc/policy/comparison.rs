@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
 use super::{LinkContext, flush_tombstones, note_new, tombstone_report, tombstone_sent, watch_from};
-use crate::proto::digest::{Answer, Digest, FENCE, Key, Range, compare, plan};
+use crate::proto::digest::{Answer, Digest, FENCE, Key, Plan, Range, compare, plan};
 use crate::proto::machine::Machine;
 use crate::proto::multidoc::backlog::Backlog;
 use crate::proto::tombstones::{Tombstones, twin};
@@ -129,22 +129,7 @@ pub(super) fn handle_digests(link: &mut impl LinkContext, range: Option<Range>, 
     // Both sides send a tombstone that differs.
     let differing = plan.open.iter().filter(|key| keys.contains(*key) && link.name_of(key).is_none());
     let mut wanted: Vec<Key> = differing.copied().collect();
-    if let Some(range) = range
-        && let Some(sent) = link.mux(|mux| mux.probe_answered(range, theirs))
-    {
-        let lacked = keys.iter().filter(|key| !plan.same.contains(key)).copied().collect();
-        link.backlog(|backlog| backlog.probe_answered(range, sent, lacked, now));
-    }
-    link.backlog(|backlog| {
-        if let Some(range) = range {
-            // This host needs not ask for these digests any more.
-            backlog.ask(range);
-            backlog.prune_deferred(range, theirs);
-        }
-        for key in plan.open.iter().filter(|key| keys.contains(*key)) {
-            backlog.host_lacks(*key, now);
-        }
-    });
+    note_differences(link, range, theirs, &plan);
     // The equal documents have the order of the digests.
     let mut same = plan.same.iter().peekable();
     for (key, state) in theirs {
@@ -186,6 +171,32 @@ pub(super) fn handle_digests(link: &mut impl LinkContext, range: Option<Range>, 
         wanted.extend(plan.missing.iter().filter(|key| link.name_of(&twin(**key)).is_some()));
     }
     link.mux(|mux| mux.want(&wanted));
+}
+
+/// Notes the documents and tombstones of which the peer may have more.
+fn note_differences(link: &mut impl LinkContext, range: Option<Range>, theirs: &[Digest], plan: &Plan) {
+    let now = link.now();
+    let open: BTreeSet<&Key> = plan.open.iter().collect();
+    // A peer that has only begun to receive a document has nothing of it for this host.
+    let differing =
+        theirs.iter().filter(|(key, state)| open.contains(key) && !Machine::is_empty_digest(*state));
+    let differing: Vec<Key> = differing.map(|(key, _)| *key).collect();
+    if let Some(range) = range
+        && let Some(sent) = link.mux(|mux| mux.probe_answered(range, theirs))
+    {
+        let lacked = [&differing[..], &plan.missing].concat();
+        link.backlog(|backlog| backlog.probe_answered(range, sent, lacked, now));
+    }
+    link.backlog(|backlog| {
+        if let Some(range) = range {
+            // This host needs not ask for these digests any more.
+            backlog.ask(range);
+            backlog.prune_deferred(range, theirs);
+        }
+        for key in &differing {
+            backlog.host_lacks(*key, now);
+        }
+    });
 }
 
 /// Opens a substream for a document of which the peer has another state, or none.
