@@ -71,12 +71,10 @@ impl<'a> Lookup<'a> {
         let name = self.name;
         let now = host.now().mono;
         let begun = *self.begun.get_or_insert(now);
-        let has_document = host.has(name);
-        if self.dependence == Dependence::Merge && has_document {
+        if self.dependence == Dependence::Merge && host.has(name) {
             return Ok(());
         }
-        let is_settled = is_settled(host);
-        if self.dependence.accepts_stale_data() && (is_settled && has_document || now >= begun + GRACE) {
+        if self.dependence.accepts_stale_data() && (is_settled(host) || now >= begun + GRACE) {
             return Ok(());
         }
         let since = (self.dependence == Dependence::Absence).then_some(begun);
@@ -90,7 +88,7 @@ impl<'a> Lookup<'a> {
         let keepers = review_keepers(host, name);
         // Hashes do not tell which side is behind. One returning host must not slow down the reads of the majority.
         let is_outnumbered = host.completeness(|ours| ours.bootstrap.is_isolated(|it| keepers.contains(it)));
-        if self.dependence == Dependence::Read && has_document && !is_outnumbered {
+        if self.dependence.accepts_stale_data() && !is_outnumbered {
             return Ok(());
         }
         Silent::check(&self.ask(host, &demand, keepers))
