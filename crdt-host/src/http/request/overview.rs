@@ -1,5 +1,7 @@
 //! The waits before an answer about all documents below a prefix, and the marks of an answer that can lack some.
 
+use std::time::Duration;
+
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use crdt_sync::proto::{Coverage, Need};
 use crdt_sync::{Host, Silent};
@@ -10,6 +12,10 @@ use super::wait::{Deadline, Unmet, for_arrival, unless_away};
 use crate::http::app::App;
 use crate::http::message::failure::Failure;
 use crate::http::message::problem::Problem;
+
+/// The wait of an export or a backup for responsive peers. On a slow link, it takes this long to learn that a peer has no changes
+/// of thousands of documents, and a retry would begin again.
+pub(crate) const EXPORT_LIMIT: Duration = Duration::from_secs(30);
 
 /// The reasons why an answer can lack documents or changes.
 #[derive(Debug, Default)]
@@ -50,7 +56,8 @@ pub(crate) async fn wait_below(
         heard.map_err(|unmet| unmet.refusal(|silent| late(&silent.to_string())))?;
         Ok(Some(Silent::default()))
     } else if tokens(headers).next().is_some() {
-        Ok(Some(hear_links(app, prefix, deadline).await?))
+        let most = if tokens(headers).any(|token| token == b"linked") { EXPORT_LIMIT } else { LIMIT };
+        Ok(Some(hear_links(app, prefix, deadline.limit(most)).await?))
     } else {
         Ok(None)
     }
@@ -71,8 +78,8 @@ pub(crate) async fn wait_for_new_links(host: &Host, prefix: &str, deadline: Dead
 
 /// Gets the changes of the linked hosts below a prefix, and returns the members that have not answered. Fails if changes
 /// still arrive after the limit.
-async fn hear_links(app: &App, prefix: &str, deadline: Deadline) -> Result<Silent, Problem> {
-    app.documents.host().unheard_below(prefix, deadline.limit(LIMIT)).await.map_err(|busy| {
+async fn hear_links(app: &App, prefix: &str, limit: Duration) -> Result<Silent, Problem> {
+    app.documents.host().unheard_below(prefix, limit).await.map_err(|busy| {
         let hosts = busy.names.join(", ");
         let text = format!("nothing was read or written: changes from {hosts} are still arriving; try again, or use that host");
         Problem::new(StatusCode::SERVICE_UNAVAILABLE, text)

@@ -8,8 +8,8 @@ use axum::body::{Body, Bytes};
 use axum::extract::{Query, State};
 use axum::http::{HeaderMap, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
-use crdt_sync::Host;
 use crdt_sync::store::{Backup, StoreFault};
+use crdt_sync::{Host, Silent};
 use futures_util::stream::poll_fn;
 use serde::Deserialize;
 use tokio::sync::mpsc;
@@ -19,7 +19,7 @@ use tokio::time::timeout;
 use crate::http::app::App;
 use crate::http::auth::caller::Caller;
 use crate::http::message::problem::Problem;
-use crate::http::request::overview::Gaps;
+use crate::http::request::overview::{EXPORT_LIMIT, Gaps};
 use crate::http::request::wait::Deadline;
 
 /// The parts of a backup that wait for the client.
@@ -69,7 +69,7 @@ pub(crate) async fn send(
     let Query(Parameters { force, .. }) = Query::try_from_uri(&uri)
         .map_err(|error| Problem::new(StatusCode::BAD_REQUEST, error.body_text()))?;
     let host = app.documents.host();
-    let silent = host.hear_all(Deadline::from_headers(&headers)?.limit(ANSWERS)).await.err();
+    let silent = silent_members(host, Deadline::from_headers(&headers)?).await;
     let busy = || Problem::new(StatusCode::SERVICE_UNAVAILABLE, "another backup is being sent; try later");
     let permit = timeout(HANDOVER, app.backups.permit.clone().acquire_owned()).await;
     let permit = permit.map_err(|_| busy())?.map_err(|_| busy())?;
@@ -91,6 +91,17 @@ pub(crate) async fn send(
     ];
     let silent = Gaps { silent, ..Gaps::default() }.headers();
     Ok((headers, silent, Body::from_stream(poll_fn(move |context| parts.poll_recv(context)))).into_response())
+}
+
+/// Waits for the changes of all members, and returns those that have not delivered them. A slow member gets more time than a
+/// silent one.
+async fn silent_members(host: &Host, deadline: Deadline) -> Option<Silent> {
+    let silent = host.hear_all(deadline.limit(ANSWERS)).await.err()?;
+    if !host.is_complete() {
+        return Some(silent);
+    }
+    let rest = host.unheard_below("", deadline.limit(EXPORT_LIMIT)).await.unwrap_or(silent);
+    (!rest.names.is_empty()).then_some(rest)
 }
 
 /// Begins a backup, unless the host or its store may lack data.

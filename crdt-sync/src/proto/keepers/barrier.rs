@@ -194,11 +194,18 @@ impl SyncBarrier {
             let keyed = asked.exchanged.iter().map(|name| (host.key_of(name), name.clone()));
             let probed = asked.probed.get_or_insert_with(|| keyed.collect());
             host.each_link(|link| {
-                if link.id == *id && is_first {
+                if link.id != *id || probed.is_empty() {
+                    return;
+                }
+                // The *sync* is not overdue while the probes before it are being answered.
+                if link.mux.pending_probes() > 0 {
+                    asked.at = asked.at.max(link.mux.activity.received.progressed());
+                }
+                if is_first {
                     probed.retain(|(key, _)| link.backlog.lacks(key));
                     link.mux.probe(probed.iter().map(|(key, _)| key), now);
                     asked.last = link.mux.sync().unwrap_or_default();
-                } else if link.id == *id && link.mux.is_synced(asked.last) {
+                } else if link.mux.is_synced(asked.last) {
                     for (key, name) in probed.drain(..) {
                         if link
                             .mux
