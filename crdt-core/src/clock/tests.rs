@@ -183,6 +183,20 @@ proptest! {
 }
 
 #[test]
+fn the_memory_of_a_context_includes_its_loose_and_its_packed_replicas() {
+    const REPLICAS: usize = 1_000;
+    let mut context: CausalContext =
+        (0..REPLICAS as u128).map(|id| Dot::new(ReplicaId::from_u128(id), 1)).collect();
+    let loose_bytes = context.heap_bytes();
+    assert!(loose_bytes >= REPLICAS * size_of::<(ReplicaId, Intervals)>(), "{loose_bytes} bytes");
+
+    // Packed replicas share their equal sets, but each still has its id.
+    context.pack(&|_, _| true);
+    let packed_bytes = context.heap_bytes();
+    assert!((REPLICAS * size_of::<ReplicaId>()..loose_bytes).contains(&packed_bytes), "{packed_bytes} bytes");
+}
+
+#[test]
 fn ranges_at_the_end_of_numbers_do_not_overflow() {
     let mut set = set(&[(u64::MAX, u64::MAX), (1, 3)]);
     assert!(set.insert_range(5, u64::MAX - 1));

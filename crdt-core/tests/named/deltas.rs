@@ -1,11 +1,11 @@
-//! Groups of deltas, and their sizes.
+//! Groups of deltas, their sizes and their entries.
 
 use std::time::Duration;
 
-use crdt_core::{Delta, Doc, OrSet, Replica, ReplicaId};
+use crdt_core::{Crdt, Delta, Doc, OrSet, PnCounter, Replica, ReplicaId, Text};
 
 use super::sites::{Site, shuffle};
-use crate::support::through_bytes;
+use crate::support::{pass, replica, through_bytes};
 use crate::timing::within;
 
 /// Bug in another library: each merge of a delta into a batch copied the batch. This took minutes instead of
@@ -54,4 +54,41 @@ fn a_group_is_the_same_in_every_order() {
         );
         assert!(through_bytes(&group) == group);
     }
+}
+
+#[test]
+fn a_delta_has_counts_if_it_writes_a_counter_or_an_unknown_field() {
+    #[derive(Crdt)]
+    struct Old {
+        #[crdt(tag = 1)]
+        tags: OrSet<u8>,
+    }
+
+    #[derive(Crdt)]
+    struct New {
+        #[crdt(tag = 1)]
+        tags: OrSet<u8>,
+        #[crdt(tag = 2)]
+        likes: PnCounter,
+    }
+
+    let mut doc = Doc::<New>::new();
+    let tagged = doc.update(&mut replica(1), |post| post.tags.insert(1));
+    let liked = doc.update(&mut replica(2), |post| post.likes.add(1));
+    assert!(!tagged.has_counts());
+    assert!(liked.has_counts());
+    assert!(!pass::<New, Old>(&tagged).has_counts());
+    assert!(pass::<New, Old>(&liked).has_counts());
+}
+
+#[test]
+fn a_delta_without_runs_of_characters_lists_its_entries_without_a_copy() {
+    let mut doc = Doc::<Text>::new();
+    // Characters of different replicas form no run.
+    for id in 0..100 {
+        let _ = doc.update(&mut replica(id), |text| text.push_str("x"));
+    }
+    let delta = doc.to_delta();
+    let heap = allocation_counter::measure(|| assert_eq!(delta.entries().len(), 100));
+    assert!(heap.bytes_total < 100, "{heap:?}");
 }
