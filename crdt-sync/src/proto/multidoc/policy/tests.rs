@@ -131,7 +131,7 @@ fn a_declined_document_counts_as_deferred_until_a_probe_shows_that_it_is_gone() 
     exchange(&mut sides);
     for (state, deferred) in [(Some(7), 1), (None, 0)] {
         sides[0].state = state;
-        sides[1].mux.probe(&key_of("test", NAME), Duration::ZERO);
+        sides[1].mux.probe([&key_of("test", NAME)], Duration::ZERO);
         exchange(&mut sides);
         assert_eq!(sides[1].backlog.deferred().len(), deferred);
     }
