@@ -15,6 +15,8 @@ use crate::proto::tombstones::twin;
 pub(crate) const PROBE_LIFE: Duration = Duration::from_secs(30);
 /// While callers wait for a document, the request is repeated after this time. Either side can have declined its substream.
 const REPEAT_AFTER: Duration = Duration::from_millis(500);
+/// The interval while the substream is open. The repeats for a large batch would otherwise leave no room for its documents.
+const RENEW_AFTER: Duration = Duration::from_secs(4);
 
 /// The recent probes of this side, by the prefix of their range.
 pub(super) type Probes = BTreeMap<u32, Probe>;
@@ -55,7 +57,8 @@ impl<P: Clone> Mux<P> {
     /// Returns whether a caller that needs a probe from `since` or later should [fetch](Self::fetch) now. Callers share probes.
     pub(crate) fn needs_fetch(&self, name: &str, key: &Key, since: Duration, now: Duration) -> bool {
         let Some(probe) = self.probes.get(&Range::around(key).prefix) else { return true };
-        let is_due = probe.pending.is_empty() && now >= probe.last_sent + REPEAT_AFTER;
+        let interval = if self.is_open(name) { RENEW_AFTER } else { REPEAT_AFTER };
+        let is_due = probe.pending.is_empty() && now >= probe.last_sent + interval;
         is_due || probe.last_sent < since || !self.is_expedited(name)
     }
 
