@@ -72,8 +72,6 @@ step_stored() {
 # Deterministic costs, compared with those of the last release.
 step_costs() {
     programs
-    # `cargo test` builds no program of a package without tests.
-    cargo build --locked --workspace --bin costs
     target/debug/costs
 }
 
