@@ -148,3 +148,13 @@ fn the_headers_and_parameters_of_a_batch_apply_to_each_change() {
     assert_eq!(host.ask("POST /batch", &json!(vec![add("b", 1); 1000]).to_string()).0, 200);
     assert_eq!(host.ask("GET /documents/b", "").0, 429);
 }
+
+#[test]
+fn a_key_that_the_json_library_reserves_is_ordinary_data() {
+    let dir = Dir::new();
+    let host = Host::start(&dir.0, &[]);
+    let value = r#"{"$serde_json::private::RawValue":"text"}"#;
+    host.change("PUT /documents/d", value);
+    let (_, answer) = host.exchange("POST /batch", "", r#"[{"method": "GET", "name": "d"}]"#);
+    assert!(answer.contains(value), "{answer}");
+}
