@@ -98,6 +98,10 @@ fn a_host_with_a_certificate_serves_https() {
     let host = Host::start(&dir.0, &["--tls-cert", &cert, "--tls-key", &key]);
     let mut roots = rustls::RootCertStore::empty();
     roots.add(made.cert.der().clone()).unwrap();
+    #[allow(
+        deprecated,
+        reason = "newer versions of rustls recommend another provider, which hosts do not use"
+    )]
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let config =
         rustls::ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions().unwrap();

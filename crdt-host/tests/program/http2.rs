@@ -67,6 +67,10 @@ async fn a_client_with_tls_gets_http2_if_it_offers_that() {
     let host = Host::start(&dir.0, &["--tls-cert", &dir.join("cert.pem"), "--tls-key", &dir.join("key.pem")]);
     let mut roots = rustls::RootCertStore::empty();
     roots.add(made.cert.der().clone()).unwrap();
+    #[allow(
+        deprecated,
+        reason = "newer versions of rustls recommend another provider, which hosts do not use"
+    )]
     let config =
         rustls::ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
     let config = config.with_safe_default_protocol_versions().unwrap();
