@@ -1,4 +1,19 @@
-//! The counter that never goes below zero.
+//! The counter that never goes below zero: the bounded counter of Balegas et al. (SRDS 2015), with a bound of zero.
+//!
+//! Each replica writes only its own totals, and totals only grow. They determine its *balance* of rights:
+//!
+//! ```text
+//! balance = added + received - transferred - subtracted
+//! ```
+//!
+//! **The balances add up to the value**, because a transfer counts once for each side. A replica spends at most its
+//! balance. It knows all its own debits, so a missing update can only make that balance look too small.
+//!
+//! For example, A adds 100 and transfers 40 to B, which subtracts 30. The balances are 60 and 10, and the value is 70.
+//!
+//! The paper stores additions in `R[i][i]`, transfers in `R[i][j]` and subtractions in `U[i]`, and merges by maximum.
+//! Here the totals are entries under dots, and a write supersedes the previous entry, so the common merge applies.
+//! Takeovers, corrections and the pool are extensions. They allow negative balances, but keep the sum.
 
 mod corrections;
 #[cfg(feature = "derive")]
@@ -243,7 +258,7 @@ impl Crdt for BoundedCounter {
         }
     }
 
-    /// `u64::MAX` stands for a transfer. It lacked nothing.
+    /// Reports the missing rights of a subtraction. The reserved value `u64::MAX` reports a transfer instead.
     fn rights_drawn(scratch: &RightsScratch, each: &mut dyn FnMut(RightsEntry, u64)) {
         if let Some(lacking) = scratch.drawn.get() {
             each(HERE, lacking.min(u64::MAX - 1));
@@ -291,6 +306,7 @@ impl Rights for BoundedCounterEditor<'_> {
     }
 
     fn inherit(&self, of: &[ReplicaId], to: ReplicaId) -> u128 {
+        // Unlike `give`, this overdraws the writer. The writer is in `of`, so a second call finds a sum of zero.
         let amount = self.balanced().together(of);
         self.grow(Some(to), (amount, 0));
         amount
@@ -365,6 +381,8 @@ impl BoundedCounterEditor<'_> {
         }
     }
 
+    /// Replaces the entries of one line of this replica. Zero totals get no entry, because a transfer of zero would be
+    /// read as the mark of a takeover.
     fn rewrite(&self, to: Option<ReplicaId>, change: impl FnOnce((u128, u128)) -> (u128, u128)) {
         let seen = self.seen();
         let line = Line { of: self.tx.replica(), to };
@@ -380,7 +398,8 @@ impl BoundedCounterEditor<'_> {
 
     /// Returns the base without superseded entries, and the entries of the edit.
     ///
-    /// This reads all entries, even if the edit may see only an older screen. Totals must not shrink.
+    /// This reads all entries, even if the edit may see only an older version. Otherwise the replica could
+    /// overlook its own subtractions, and spend the same rights again.
     fn seen(&self) -> Lines {
         let mut seen = Lines::default();
         let own = self.scratch.records.borrow();

@@ -1,7 +1,10 @@
-//! Changes of a counter that the type around it declares void, or holds back.
+//! Changes of a counter that the enclosing type declares void, or holds back.
 //!
-//! A correction is no entry. A read turns it into records of a replica that never writes. So all sums count it, and the
-//! totals of the writers stay as they are.
+//! A correction is not stored as an entry, because totals only grow and only their replica writes them. Instead a read
+//! adds temporary records that involve a reserved id, `NOBODY`, so all sums include the correction.
+//!
+//! For example, to void an addition of 5 by A, a read lets A transfer 5 to `NOBODY`, which subtracts them. The value
+//! and A's balance both fall by 5, so the balances still add up to the value.
 
 use alloc::collections::BTreeMap;
 

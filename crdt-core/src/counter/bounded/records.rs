@@ -34,7 +34,7 @@ pub(super) struct OverflowTree {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Record {
     pub(super) line: Line,
-    /// Additions and subtractions, or transfers and zero.
+    /// `(added, subtracted)` for an account, and `(transferred, 0)` for a line with a receiver.
     pub(super) totals: (u128, u128),
     pub(super) dot: LocalDot,
 }
@@ -153,7 +153,10 @@ impl OverflowTree {
 }
 
 impl Lines {
-    /// Returns the newest record of every line. Totals only grow, so records of one line are never added.
+    /// Returns the newest record of every line.
+    ///
+    /// A line can have several live records if deltas arrive out of order. Totals are cumulative, so the largest record
+    /// includes the others, and their sum would count units twice.
     pub(super) fn newest(&self) -> impl Iterator<Item = &Record> + '_ {
         self.records.chunk_by(|a, b| a.line == b.line).filter_map(<[Record]>::last)
     }
@@ -167,6 +170,7 @@ impl Lines {
         made.saturating_sub(used)
     }
 
+    /// Returns the sum of all additions and the sum of all subtractions.
     pub(super) fn accounts(&self) -> (u128, u128) {
         let accounts = self.newest().filter(|record| record.line.to.is_none());
         accounts.fold((0, 0), |(made, used), Record { totals, .. }| {
@@ -174,6 +178,7 @@ impl Lines {
         })
     }
 
+    /// Returns the balance of a replica, or zero if it is negative. Ignores the marks of takeovers.
     pub(super) fn rights(&self, of: ReplicaId) -> u128 {
         let (mut held, mut gone) = self.totals(Line { of, to: None });
         for Record { line, totals, .. } in self.newest() {
@@ -187,7 +192,9 @@ impl Lines {
         held.saturating_sub(gone)
     }
 
-    /// Returns the rights of these replicas together. Negative balances count. `of` is sorted.
+    /// Returns the sum of the balances of these replicas, or zero if it is negative. `of` must be sorted.
+    ///
+    /// Only the sum is clamped. Clamping each balance would drop the debt of a transfer id, and count its takeover twice.
     pub(super) fn together(&self, of: &[ReplicaId]) -> u128 {
         let is_one = |id: ReplicaId| of.binary_search(&id).is_ok();
         let mut got = 0u128;

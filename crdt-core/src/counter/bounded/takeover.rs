@@ -1,8 +1,23 @@
-//! Replica ids whose rights another one has taken over, and counters that end.
+//! Reports rights correctly after a takeover, and discards counters that are no longer used.
 //!
-//! Only a replica changes its own totals. So the writer of a takeover pays with a negative balance, and the old ids keep
-//! theirs. The writer then *marks* the old ids with transfers of zero, which change no balance in any version. Marked
-//! ids and their markers have ended, and only their sum counts.
+//! Only a replica changes its own totals, so a takeover cannot debit the old ids. Its writer, the *transfer id*, credits
+//! the successor and goes negative by the same amount. **The sum of all balances stays the same**, but the positive
+//! balances now show these rights twice.
+//!
+//! The writer therefore *marks* each old id with a transfer of zero, which changes no balance in any version of this
+//! crate. Marked ids and their markers have *ended*, and only their sum is reported. For example, B takes over from A
+//! with the transfer id T:
+//!
+//! ```text
+//!                                 A     T     B   reported holders
+//! before                         10     0     0   A: 10
+//! T transfers 10 to B            10   -10    10   A: 10, B: 10
+//! T marks A                      10   -10    10   B: 10
+//! a late transfer gives A 4      14   -10    10   A: 4, B: 10
+//! ```
+//!
+//! Subtractions, transfers and takeovers ignore marks. So a crash between the transfer and the mark leaves a misleading
+//! report, but no additional right to spend. `crdt-sync/src/proto/machine/escrow/takeover.rs` has the other crash points.
 
 use alloc::vec::Vec;
 
@@ -25,7 +40,8 @@ impl Lines {
     /// Returns the holders without the rights that were taken over.
     pub(super) fn net_holders(&self) -> Vec<(ReplicaId, u128)> {
         let ended = self.ended();
-        // Rights can reach an ended id after the takeover.
+        // Rights can reach an ended id after the takeover. Only their sum is known, so they are attributed to the ended
+        // holders in id order, which need not match the actual receiver.
         let mut left = self.together(&ended);
         let mut holders = self.holders();
         for (_, held) in holders.iter_mut().filter(|(id, _)| ended.binary_search(id).is_ok()) {
@@ -55,21 +71,23 @@ impl BoundedCounterEditor<'_> {
         }
     }
 
-    /// See [`Rights::mark_inherited`](crate::view::Rights::mark_inherited).
+    /// See [`Rights::mark_inherited`](crate::view::Rights::mark_inherited). `of` must be sorted.
     pub(super) fn mark_one(&self, of: &[ReplicaId]) -> bool {
         let seen = self.balanced();
         let own = self.tx.replica();
+        // The takeover is incomplete: its transfer failed or took only a part, or more rights have arrived.
         if seen.together(of) > 0 {
             return false;
         }
         let ended = seen.ended();
+        // An id with a balance of zero affects no sum, so its mark would only waste an entry.
         let mut open = Vec::new();
         for (id, (got, gone)) in seen.balances() {
             if got != gone && of.binary_search(&id).is_ok() && ended.binary_search(&id).is_err() {
                 open.push(id);
             }
         }
-        // The mark of another id ends the writer too.
+        // A mark also ends its writer, so the writer marks itself only if no other id is left.
         if open.len() > 1 {
             open.retain(|id| *id != own);
         }
@@ -77,6 +95,7 @@ impl BoundedCounterEditor<'_> {
         // Totals only grow, so a line with an earlier transfer cannot be a mark.
         open.retain(|id| seen.totals(line(*id)) == (0, 0));
         let Some(id) = open.pop() else { return false };
+        // `grow` skips a transfer of zero, so add the record directly.
         self.scratch.records.borrow_mut().add(Record { line: line(id), totals: (0, 0), dot: self.tx.mint() });
         !open.is_empty()
     }

@@ -1,21 +1,23 @@
-//! Decides which start keeps the rights when several continue from clones of one store.
+//! Decides which incarnation keeps the rights when several continue from clones of one store.
 //!
-//! A *start* is one run of a node. It has new replica ids, and [takes over](super::takeover) the rights of the earlier
-//! starts that its store lists. A store notices a copied file, but not a clone of its whole disk. Two starts then take
-//! over the same rights, and each could sell the same units. This module ends that state when the node learns of it:
+//! An *incarnation* is one run of a node. It has new replica ids, and [takes over](super::takeover) the rights of the
+//! earlier starts that its store lists. A store notices a copied file, but not a clone of its whole disk. Two
+//! incarnations then take over the same rights, and each could sell the same units. This module ends that state when
+//! the node learns of it:
 //!
-//! - The [roster](crate::proto::membership::roster) reveals a *clone*, another start from the same store: a peer's row for
-//!   this node has unknown replica ids beside known ones. The start with the lower replica id then keeps the rights
-//!   that are left, and the other one gives its rights back.
+//! - The [roster](crate::proto::membership::roster) reveals a *clone*, another incarnation from the same store: a
+//!   peer's row for this node has unknown replica ids beside known ones. The incarnation with the lower replica id
+//!   then keeps the rights that are left, and the other one gives its rights back.
 //! - A member refuses this node as a *double*, because another process has its name. That process may be a clone, so
 //!   this node gives back all rights until a member accepts it.
 //!
-//! Both rely on one invariant: a takeover does not change the sum of the balances of a node's ids. A start pays for its
-//! takeover from a second id, the *transfer id*, whose balance becomes negative. To *give back* rights is to transfer
-//! them to that id, which undoes the takeover and keeps the sum, too.
+//! Both rely on one invariant: a takeover does not change the sum of the balances of a node's ids. An incarnation
+//! pays for its takeover from a second id, the *transfer id*, whose balance becomes negative. To *give back* rights
+//! is to transfer them to that id, which undoes the takeover and keeps the sum, too.
 //!
-//! For example, an earlier start has left 10 rights, and two starts take them over. Each now holds 10, and each transfer
-//! id has -10. The five ids add up to 10, so the start with the higher id gives back all its rights.
+//! For example, an earlier incarnation has left 10 rights, and two incarnations take them over. Each now holds 10,
+//! and each transfer id has -10. The five ids add up to 10, so the incarnation with the higher id gives back all its
+//! rights.
 
 use std::time::Duration;
 
@@ -30,7 +32,7 @@ use crate::proto::time::Now;
 
 /// The pause after a check of the rights, for each live entry. A check takes about a hundredth of this time.
 const PAUSE_PER_ENTRY: Duration = Duration::from_micros(5);
-/// The longest pause between two checks, because this start can sell a clone's units until the next one.
+/// The longest pause between two checks, because this incarnation can sell a clone's units until the next one.
 const MAX_PAUSE: Duration = Duration::from_secs(1);
 
 /// Clones that the roster reveals.
@@ -42,7 +44,7 @@ impl Machine {
         let Some(own) = self.state.replica() else { return };
         let Some(inherited) = &mut self.escrow.inherited else { return };
 
-        // Only an operator can know that a clone never runs again. An ended clone counts as an earlier start.
+        // Only an operator can know that a clone never runs again. An ended clone counts as an earlier incarnation.
         if inherited.is_sole {
             self.roster.end_clones();
         }
@@ -57,7 +59,7 @@ impl Machine {
         node_ids.dedup();
         debug_assert!(node_ids.binary_search(&transfer_id).is_ok(), "rights that go back stay in the sum");
 
-        // All starts order the ids alike, so they need no message to agree on the one that keeps the rights.
+        // All incarnations order the ids alike, so they need no message to agree on the one that keeps the rights.
         let lower_clones: Vec<ReplicaId> = self.roster.clones.running.range(..own).copied().collect();
         self.give_each(own, now, &mut |rights| {
             rights.give(transfer_id, excess_rights(rights, own, &node_ids, &lower_clones));
@@ -69,14 +71,14 @@ impl Machine {
         }
     }
 
-    /// Forgets the clones on the roster if this start has no earlier one. It then shares no rights with them.
+    /// Forgets the clones on the roster if this incarnation has no earlier one. It then shares no rights with them.
     pub(super) fn forget_harmless_clones(&mut self) {
         if !self.has_clones() {
             self.roster.clones = Clones::default();
         }
     }
 
-    /// Returns whether a clone, running or ended, may have taken over the same rights as this start.
+    /// Returns whether a clone, running or ended, may have taken over the same rights as this incarnation.
     pub(super) fn has_clones(&self) -> bool {
         !self.roster.clones.is_empty()
             && self.escrow.inherited.as_ref().is_some_and(|inherited| inherited.has_earlier())
@@ -88,7 +90,7 @@ impl Machine {
     }
 
     /// Returns whether another process may use the rights of this node: a clone, a process with the same name, or the
-    /// heir of this node after its retirement.
+    /// successor of this node after its retirement.
     pub(super) fn is_contested(&self) -> bool {
         self.has_running_clone() || self.escrow.is_double || self.roster.is_disowned()
     }
@@ -109,21 +111,21 @@ impl Machine {
     pub(crate) fn refused_as_double(&mut self, refuser: &str, now: Now) {
         self.now = now.mono;
 
-        // A link to another member can bring the roster, which then decides between the starts.
+        // A link to another member can bring the roster, which then decides between the incarnations.
         let has_other_link =
             self.peers.values().any(|peer| peer.is_live() && peer.is_member() && peer.name != refuser);
         if has_other_link || self.escrow.is_double {
             return;
         }
 
-        // Without an earlier start, this one has taken over nothing that a clone could hold, too.
+        // Without an earlier incarnation, this one has taken over nothing that a clone could hold, too.
         let Some(own) = self.state.replica() else { return };
         let Some(inherited) = &self.escrow.inherited else { return };
         if !inherited.has_earlier() {
             return;
         }
 
-        // The flag stops the takeover from earlier starts, which would return the rights to this start.
+        // The flag stops the takeover from earlier incarnations, which would return the rights to this incarnation.
         self.escrow.is_double = true;
         let transfer_id = inherited.transfer_id.id();
         self.give_each(own, now, &mut |rights| {
@@ -143,14 +145,14 @@ impl Machine {
             return;
         }
 
-        // The rights are with the transfer id, so the search for late transfers to earlier starts finds them.
+        // The rights are with the transfer id, so the search for late transfers to earlier incarnations finds them.
         self.escrow.is_double = false;
         self.escrow.grown = true;
         self.escrow.expect_late(now);
     }
 }
 
-/// Returns how many rights of one counter the start `own` must give back.
+/// Returns how many rights of one counter the incarnation `own` must give back.
 ///
 /// `node_ids` has all ids of this node, sorted. `lower_clones` has the ids of running clones that are lower than `own`.
 fn excess_rights(
@@ -159,10 +161,10 @@ fn excess_rights(
     node_ids: &[ReplicaId],
     lower_clones: &[ReplicaId],
 ) -> u128 {
-    // Negative balances count in this sum, so it has each unsold unit once, however many starts have taken it over.
+    // Negative balances count in this sum, so it has each unsold unit once, however many incarnations have taken it over.
     let unsold = rights.together(node_ids);
 
-    // The clones with lower ids keep their rights. This start may keep only the rest.
+    // The clones with lower ids keep their rights. This incarnation may keep only the rest.
     let holders = rights.holders();
     let kept_by_clones = lower_clones.iter().map(|id| held(&holders, *id)).fold(0, u128::saturating_add);
     let allowed = unsold.saturating_sub(kept_by_clones);

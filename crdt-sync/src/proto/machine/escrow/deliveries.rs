@@ -7,7 +7,7 @@ use crdt_core::{Delta, Doc, Json};
 use crate::proto::machine::Machine;
 use crate::proto::time::Now;
 
-/// About the bytes of a share in an update.
+/// The estimated size of one share in an update, in bytes.
 const SHARE_BYTES: usize = 512;
 
 impl Machine {
@@ -20,11 +20,11 @@ impl Machine {
         self.state.doc().json().is_some_and(|json| json.awaits_share_of(member))
     }
 
-    /// Answers each new delivery of the document with this name. The share is empty unless this node is one of the `keepers`.
-    /// A device has none.
+    /// Answers each new delivery of the document with this name. The share is empty unless this node is one of the
+    /// `keepers`. A device has none.
     pub(crate) fn take_shares(&mut self, name: &str, keepers: Option<&[String]>, now: Now) {
         self.escrow.is_device = keepers.is_none();
-        // A clone, or the next start without a store, would take the share again.
+        // A clone, or the next incarnation without a store, would take the share again.
         let may_take = self.disk.is_some() && !self.is_contested();
         let keepers = if may_take { keepers.unwrap_or_default() } else { &[] };
         let Some(taker) = self.taker(keepers, now) else { return };
@@ -74,7 +74,7 @@ impl Machine {
                 }
                 return true;
             }
-            // The paths are long.
+            // Long paths can make the update exceed its size limit. Retry with fewer shares.
             most /= 4;
         }
         false

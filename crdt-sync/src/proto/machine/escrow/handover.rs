@@ -20,12 +20,12 @@ pub(crate) struct Handover {
     token: Option<Token>,
 }
 
-/// The state of a document's agreements, for its host.
+/// The state of a document's stability rounds, for its host.
 #[derive(Debug)]
 pub(crate) struct Needs {
     /// Whether the host must name the [keepers](Machine::set_keepers).
     pub(crate) keepers: bool,
-    /// The members that agreements leave out.
+    /// The members that stability rounds leave out.
     pub(crate) excused: Vec<String>,
     /// The names on the roster, if the document was restored as new.
     pub(crate) restored: Vec<String>,
@@ -48,7 +48,7 @@ impl Machine {
             if !std::mem::replace(&mut handover.is_announced, true) {
                 self.give_up(now);
             }
-            // Held units can become rights of an earlier start, which no other host takes over.
+            // Held units can become rights of an earlier incarnation, which no other host takes over.
             self.inherit_all(now);
             if self.state.doc().json().is_some_and(|json| json.has_held_units()) {
                 return false;
@@ -71,7 +71,7 @@ impl Machine {
         members.find(|(_, peer)| peer.name == name).map(|(id, _)| *id)
     }
 
-    /// Asks all stores for the updates up to the last one of this start, and returns these.
+    /// Asks all stores for the updates up to the last one of this incarnation, and returns these.
     pub(super) fn store_handover<'a>(&mut self, handover: &'a mut Handover, now: Now) -> &'a Token {
         handover.token.take_if(|token| self.has_written_since(token));
         let token = handover.token.get_or_insert_with(|| self.token());
@@ -86,7 +86,7 @@ impl Machine {
         is_complete && !self.holds_rights() && !self.awaits_rights()
     }
 
-    /// Returns the facts from which the host decides whom the agreements of this document need.
+    /// Returns the facts from which the host decides whom the stability rounds of this document need.
     pub(crate) fn needs(&self, departed: &NameSet) -> Needs {
         let excused = self.roster.excused.clone();
         let restored = self.roster.restored().cloned().collect();
@@ -94,10 +94,10 @@ impl Machine {
         Needs { keepers: self.needs_keepers(), excused, restored, departed }
     }
 
-    /// Lets agreements leave out members that have no copy, and that admit no guest before they have one again.
+    /// Lets stability rounds leave out members that have no copy, and that admit no guest before they have one again.
     pub(crate) fn excuse(&mut self, names: Vec<String>, now: Now) {
         if names.iter().any(|name| !self.roster.excused.contains(name)) {
-            // The member may have left its last write with one that had already agreed.
+            // Restart the round: the excused member may have sent its last write to a peer that had already acknowledged.
             self.stability.round = None;
         }
         self.roster.excused = names;
@@ -108,7 +108,7 @@ impl Machine {
         self.last_own_range(self.vector()) != self.last_own_range(token.updates())
     }
 
-    /// Returns the last range of this start's update numbers in `updates`.
+    /// Returns the last range of this incarnation's update numbers in `updates`.
     fn last_own_range(&self, updates: &CausalContext) -> Option<(u64, u64)> {
         let (_, numbers) = updates.iter().find(|(id, _)| Some(*id) == self.state.replica())?;
         numbers.iter().last()

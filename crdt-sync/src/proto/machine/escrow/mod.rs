@@ -2,6 +2,16 @@
 //!
 //! Rights move by ordinary updates, so the gossip loop needs no knowledge of them. It calls the hooks in this file, and
 //! passes on the frames *writer* and *want*. Only this module can change the [`Escrow`].
+//!
+//! A *right* permits one replica to subtract one unit without coordination, as in the bounded counter of Balegas et al.
+//! (2015). A *stock* is such a counter in a `Json` document.
+//!
+//! **Moving rights never changes the sum of all balances.** For example, A holds 8 of 10 rights and B holds 2, so B
+//! cannot subtract 5. If A transfers 3, A loses them at once, and B gains them when the update arrives. The counter
+//! limits each such transfer to the sender's balance (I25). So a lost, duplicated or outdated request can make a
+//! subtraction fail, but cannot cause overselling.
+//!
+//! A takeover bypasses that limit, because it moves the rights of other ids. `takeover.rs` explains why it is safe.
 
 mod clones;
 mod deliveries;
@@ -27,7 +37,7 @@ impl Machine {
         self.agree_on_rights(peer, features, now);
     }
 
-    /// The roster of a peer can show that another start runs from a clone of this store.
+    /// The roster of a peer can show that another incarnation runs from a clone of this store.
     pub(super) fn escrow_after_roster(&mut self, peer: PeerId, now: Now) {
         self.forget_harmless_clones();
         self.accepted_by(peer, now);
@@ -47,13 +57,14 @@ impl Machine {
     /// `drawn` has the rights that the edit has used or lacked.
     pub(super) fn escrow_after_write(&mut self, drawn: Vec<Drawn>, is_committed: bool, now: Now) {
         if is_committed && self.needs_listing() {
-            // No peer may see rights under an id that the next start would not know.
+            // No peer may see rights under an id that the next incarnation would not know.
             self.await_durable();
         }
         self.drew(drawn, now);
     }
 
-    /// Runs the timers around `agree`, which advances the agreement. The shares come last, because an agreement can release units.
+    /// Runs the timers around `agree`, which advances the stability round. Rebalancing comes last, because a round can
+    /// release held units.
     pub(super) fn escrow_around_timeout(&mut self, agree: fn(&mut Self, Now), now: Now) {
         self.hand_on_rights(now);
         self.ask_for_rights(now);
@@ -62,13 +73,13 @@ impl Machine {
         self.share_stock(now);
     }
 
-    /// Finds the rights that need an agreement.
+    /// Finds the rights whose takeover needs a stability round.
     pub(super) fn escrow_before_agreement(&mut self, now: Now) {
         self.close_retirements();
         self.count_stranded(now);
     }
 
-    /// This node now has each sale that any member has, so the rights of ended starts can move.
+    /// This node now has each sale that any member has, so the rights of ended incarnations can move.
     pub(super) fn escrow_after_agreement(&mut self, now: Now) {
         self.take_over_all_retired(now);
         self.take_over_stranded(now);
@@ -81,7 +92,7 @@ impl Machine {
     }
 }
 
-/// The questions of the gossip loop.
+/// The queries of the gossip loop.
 impl Machine {
     /// Returns the units that an edit lacks, if this node can ask for them.
     pub(super) fn units_elsewhere(&self, drawn: &[Drawn]) -> Option<u64> {
@@ -101,26 +112,26 @@ impl Machine {
         self.has_running_clone() || self.escrow.is_double
     }
 
-    /// Returns whether the store lists the starts of this document, for the sake of its rights.
+    /// Returns whether the store lists the incarnations of this document, for the sake of its rights.
     pub(crate) fn lists_starts(&self) -> bool {
         self.moves_rights()
     }
 }
 
 impl Escrow {
-    /// Takes the rights of earlier starts out of a machine that leaves memory.
+    /// Takes the rights of earlier incarnations out of a machine that leaves memory.
     pub(super) fn park(&mut self) -> Option<Box<InheritedRights>> {
         self.inherited.take()
     }
 
-    /// Notes that earlier starts may get rights soon.
+    /// Notes that a peer may soon deliver transfers to earlier incarnations.
     pub(super) fn expect_late(&mut self, now: Now) {
         if let Some(inherited) = &mut self.inherited {
             inherited.expect_late(now.mono);
         }
     }
 
-    /// Returns whether stranded rights wait for an agreement.
+    /// Returns whether stranded rights wait for a stability round.
     pub(super) fn is_reclaiming(&self) -> bool {
         self.stranded.is_moving()
     }

@@ -20,7 +20,7 @@ use crate::proto::time::Now;
 
 impl Machine {
     pub(in crate::proto::machine) fn escrow_leave(&mut self, now: Now) {
-        // With a store, the next start takes over the rights.
+        // With a store, the next incarnation takes over the rights.
         if self.moves_rights() && self.escrow.inherited.is_none() {
             self.begin_to_leave(Leaving::ToAnybody, now);
         }
@@ -58,7 +58,7 @@ impl Machine {
         is_shared
     }
 
-    /// Returns whether this node is the heir of a retired member, and has yet to take over its rights.
+    /// Returns whether this node is the successor of a retired member, and has yet to take over its rights.
     pub(crate) fn awaits_rights(&self) -> bool {
         self.moves_rights() && !self.roster.retirements().is_empty()
     }
@@ -67,7 +67,7 @@ impl Machine {
         self.state.replica().is_some_and(|own| !self.state.doc().rights_of(own).is_empty())
     }
 
-    /// Returns whether this start has rights that the next one from its store cannot take over.
+    /// Returns whether this incarnation has rights that the next one from its store cannot take over.
     pub(crate) fn would_lose_rights(&self) -> bool {
         self.durable().is_some()
             && self.escrow.inherited.is_none()
@@ -100,7 +100,7 @@ impl Machine {
         }
     }
 
-    /// Tells peers the replica id of this start, and whether the node is leaving.
+    /// Tells peers the replica id of this incarnation, and whether the node is leaving.
     pub(in crate::proto::machine) fn announce(&mut self) {
         if !self.takes_rights() {
             return;
@@ -149,9 +149,9 @@ impl Machine {
 /// This value marks a counter whose rights an edit transferred. Other values say how many rights were
 /// missing.
 pub(super) const TRANSFER: u64 = u64::MAX;
-/// One look adds up the rights of at most this many members, because each sum reads the whole counter.
+/// One check adds up the rights of at most this many members, because each sum reads the whole counter.
 const SUMMED: usize = 32;
-/// One look starts visits to at most this many members.
+/// One check requests connections to at most this many members.
 const VISITED: usize = 4;
 
 /// Requests for rights.
@@ -165,7 +165,7 @@ impl Machine {
         if drawn.is_empty() || !self.moves_rights() || self.escrow.is_leaving() {
             return;
         }
-        // The order of the scratches is random.
+        // An edit reports its counters in arbitrary order. Sorting keeps the requests deterministic.
         drawn.sort_unstable();
         self.note_shortage(&mut drawn, now);
         let longest = self.longest_place();
@@ -207,7 +207,7 @@ impl Machine {
         let mut asked = Vec::new();
         let mut awaits_release = None;
         let mut lacks_peers = false;
-        // This edit only reads the rights.
+        // This edit only reads the rights. It fails on a frozen node, which then requests nothing.
         let _ = self.edit_rights(places, now, &mut |at, rights| {
             let held = held(&rights.holders(), own);
             let lacking = looked[at].lacking(held);
@@ -341,7 +341,7 @@ impl Machine {
             || self.peers.get(&id).is_some_and(|peer| self.takes_share(peer))
     }
 
-    /// Calls `give` for each counter for which this start has rights.
+    /// Calls `give` for each counter for which this incarnation has rights.
     pub(super) fn give_each(&mut self, own: ReplicaId, now: Now, give: &mut dyn FnMut(&dyn Rights)) {
         let places = self.places_of(&[own]);
         for fitting in self.in_updates(&places) {
@@ -372,6 +372,7 @@ impl Machine {
     /// Reads the rights of these counters. A frozen node reads none.
     pub(super) fn read_rights(&mut self, places: &[CounterPath], now: Now, each: EachRights<'_>) {
         if !places.is_empty() {
+            // Nothing is written, so an error only means that `each` was not called.
             let _ = self.edit_rights(places.iter().map(|place| &place[..]).collect(), now, each);
         }
     }
@@ -405,7 +406,10 @@ impl Machine {
         }
     }
 
-    /// Holds back the last update, which moved rights, until the store has it.
+    /// Holds back the last update, which moved or spent rights, until the store has it.
+    ///
+    /// Otherwise a crash could lose an update that a peer has, and the next incarnation would take over the same rights
+    /// again. If no takeover can follow from this store, the update need not wait.
     pub(super) fn await_durable(&mut self) {
         let end = self.state.log().end();
         let may_return =
@@ -488,7 +492,7 @@ fn peers_to_ask(
 
 /// Returns some of these members that have rights, if the linked peers have fewer than this node lacks.
 ///
-/// Ids of earlier starts still show the rights that were taken over. So only the sum of all ids of a member counts.
+/// Ids of earlier incarnations still show the rights that were taken over. So only the sum of all ids of a member counts.
 fn members_to_visit<'a>(
     rights: &dyn Rights,
     lacking: u64,
@@ -516,12 +520,12 @@ pub(super) fn held(holders: &[(ReplicaId, u128)], of: ReplicaId) -> u128 {
 }
 
 impl Machine {
-    /// Returns whether the store must list this start before it writes the next batch.
+    /// Returns whether the store must list this incarnation before it writes the next batch.
     pub(crate) fn needs_listing(&self) -> bool {
         self.escrow.lists_later && self.state.doc().has_rights()
     }
 
-    /// Returns whether peers may transfer rights to this start.
+    /// Returns whether peers may transfer rights to this incarnation.
     pub(super) fn takes_rights(&self) -> bool {
         self.moves_rights() && !self.escrow.lists_later
     }

@@ -46,8 +46,9 @@ impl Machine {
         self.escrow.shortage.as_ref().map_or(0, |shortage| shortage.number)
     }
 
-    /// Returns whether these members and earlier starts cannot cover the last shortage. Returns `false` if the document has
-    /// changed since, or if the shortage is not the first one after this many [`refusals`](Self::refusals).
+    /// Returns whether these members and earlier incarnations cannot cover the last shortage. Returns `false` if the
+    /// document has changed since, or if the shortage is not the first one after this many
+    /// [`refusals`](Self::refusals).
     pub(crate) fn lacks_supply(&mut self, members: &[String], refusals: Option<u64>, now: Now) -> bool {
         let Some(Shortage { number, mark, places, lacking }) = self.escrow.shortage.as_deref().cloned()
         else {

@@ -36,14 +36,14 @@ pub(in crate::proto::machine) struct Escrow {
     give_at: Duration,
     /// Set if this node hands over all its rights, including those that still arrive.
     pub(super) leaving: Option<Leaving>,
-    /// Whether the shares of a stock wait for a look, and its earliest time.
+    /// Whether the shares of a stock wait for a check, and its earliest time.
     pub(super) may_be_uneven: bool,
     pub(super) share_at: Duration,
     /// Whether the document has changed since the last handover.
     pub(super) grown: bool,
-    /// Set if the store lists the starts of this node.
+    /// Set if the store lists the incarnations of this node.
     pub(super) inherited: Option<Box<InheritedRights>>,
-    /// Whether the store lists this start only when the document has got rights.
+    /// Whether the store lists this incarnation only when the document has got rights.
     pub(super) lists_later: bool,
     /// Whether a document that began without rights has told its peers an id for them.
     pub(super) has_gained: bool,
@@ -74,30 +74,30 @@ pub(super) struct Shortage {
 /// The peers to which a node hands over its rights.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Leaving {
-    /// The rights would end with this start.
+    /// The rights would end with this incarnation.
     ToAnybody,
-    /// Only to peers that take shares. Otherwise the next start has the rights.
+    /// Only to peers that take shares. Otherwise the next incarnation has the rights.
     ToTakers,
 }
 
-/// The rights of starts that no store lists.
+/// The rights of incarnations that no store lists.
 #[derive(Debug, Default)]
 pub(super) struct StrandedRights {
     /// Their sum over all counters at the last count, and the earliest time of the next count.
     pub(super) rights: u64,
     pub(super) count_at: Duration,
-    /// Whether an operator has confirmed that these starts have ended.
+    /// Whether an operator has confirmed that these incarnations have ended.
     pub(super) is_reclaimed: bool,
-    /// The writers that move the rights after the next agreement, by the name of the member that had them.
+    /// The writers that move the rights after the next stability round, by the name of the member that had them.
     pub(super) transfer_ids: BTreeMap<String, Replica>,
-    /// Whether the next agreement ends the starts that look like clones of this store.
+    /// Whether the next stability round ends the incarnations that look like clones of this store.
     pub(super) ends_clones: bool,
     /// The rights that they have moved since the last report.
     pub(super) moved: u64,
 }
 
 impl StrandedRights {
-    /// Returns whether a takeover waits for an agreement.
+    /// Returns whether a takeover waits for a stability round.
     pub(super) fn is_moving(&self) -> bool {
         !self.transfer_ids.is_empty() || self.ends_clones
     }
@@ -111,27 +111,27 @@ pub(super) struct RetiredRights {
     pub(super) moved: Option<CausalContext>,
 }
 
-/// The rights of earlier starts from the same store. This start takes them over.
+/// The rights of earlier incarnations from the same store. This incarnation takes them over.
 ///
 /// `transfer_id` is a writer with an id of its own, which moves these rights. Its balance is negative. The sum
-/// over all ids in `of` is then zero, and the next start counts nothing twice.
+/// over all ids in `of` is then zero, and the next incarnation counts nothing twice.
 #[derive(Debug)]
 pub(in crate::proto::machine) struct InheritedRights {
-    /// The ids of earlier starts, and all transfer ids, including this one. Sorted.
+    /// The ids of earlier incarnations, and all transfer ids, including this one. Sorted.
     pub(super) of: Vec<ReplicaId>,
     pub(super) transfer_id: Replica,
     /// Whether an operator has said that no other copy of the store runs.
     pub(super) is_sole: bool,
-    /// Whether earlier starts may have units that give rights only after an agreement.
+    /// Whether earlier incarnations may have units that give rights only after a stability round.
     pub(super) awaits_release: bool,
-    /// The time until which peers may bring transfers to earlier starts, and the time of the next search for
+    /// The time until which peers may bring transfers to earlier incarnations, and the time of the next search for
     /// them.
     late: (Duration, Duration),
 }
 
-/// The time after a new connection in which the node looks for transfers to earlier starts.
+/// The time after a new connection in which the node looks for transfers to earlier incarnations.
 const LATE: Duration = Duration::from_secs(10);
-/// The pause between two such looks.
+/// The pause between two such searches.
 pub(super) const LATE_PAUSE: Duration = Duration::from_secs(1);
 
 impl InheritedRights {
@@ -148,19 +148,19 @@ impl InheritedRights {
         }
     }
 
-    /// Adds the ids of other starts.
+    /// Adds the ids of other incarnations.
     pub(super) fn add(&mut self, ids: impl IntoIterator<Item = ReplicaId>) {
         self.of.extend(ids);
         self.of.sort_unstable();
         self.of.dedup();
     }
 
-    /// Returns whether the store lists earlier starts.
+    /// Returns whether the store lists earlier incarnations.
     pub(super) fn has_earlier(&self) -> bool {
         self.of.len() > 1
     }
 
-    /// Notes that a peer has connected. It may have sent rights to an earlier start.
+    /// Notes that a peer has connected. It may have sent rights to an earlier incarnation.
     pub(super) fn expect_late(&mut self, now: Duration) {
         self.late.0 = now.saturating_add(LATE);
     }
@@ -217,7 +217,8 @@ impl Escrow {
         self.leaving.is_some()
     }
 
-    /// Returns how many of its `held` rights this node keeps for a refused subtraction. It keeps none if too few have arrived.
+    /// Returns how many of its `held` rights this node keeps for a refused subtraction. It keeps none if too few have
+    /// arrived.
     pub(super) fn reserved(&self, place: &[u8], held: u128, now: Duration) -> u128 {
         if self.drawn.get(place).is_some_and(|drawn| drawn.lacking > 0) {
             return held;

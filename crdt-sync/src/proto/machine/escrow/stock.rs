@@ -1,7 +1,8 @@
-//! The units of the stocks in a [`Json`](crdt_core::Json) document: even shares, and their handover at a stop.
+//! The units of the stocks in a [`Json`](crdt_core::Json) document: rebalancing, and the handover at a graceful shutdown.
 //!
-//! Each member keeps an even share of each stock, so the others can sell while one is away. Only a member with more than
-//! its share acts: it gives the rest to those with less. So even shares cause no traffic, and older versions take part.
+//! Each member keeps an even share of each stock, so the others can sell while one is unreachable. Only a member with
+//! more than its share acts: it gives the rest to those with less. So even shares cause no traffic, and older
+//! versions take part.
 //!
 //! The rights of other types move only on demand, because programs can place them with transfers of their own.
 
@@ -20,7 +21,7 @@ use crate::proto::peer_id::PeerId;
 use crate::proto::rights::{CounterPath, clamped, shares};
 use crate::proto::time::Now;
 
-/// The pause after a look at the shares, for each live entry. A look then takes a small part of the time.
+/// The pause after a check of the shares, per live entry. It limits checks to a small share of the CPU time.
 const PAUSE_EACH: Duration = Duration::from_micros(20);
 
 impl Machine {
@@ -36,7 +37,7 @@ impl Machine {
         }
     }
 
-    /// Does the same for the peers with these names, because they do not answer.
+    /// Excludes the peers with these names from rebalancing, because they do not respond.
     pub(crate) fn withhold_shares(&mut self, names: &[String]) {
         for peer in self.peers.values_mut().filter(|peer| names.contains(&peer.name)) {
             peer.share.is_withheld = true;
@@ -53,7 +54,7 @@ impl Machine {
             && is_as_safe
     }
 
-    /// Gives away the units above an even share, if the document or its peers have changed since the last look.
+    /// Gives away the units above an even share, if the document or its peers have changed since the last check.
     pub(super) fn share_stock(&mut self, now: Now) {
         if !self.escrow.may_be_uneven || now.mono < self.escrow.share_at {
             return;
@@ -65,7 +66,7 @@ impl Machine {
         let ids: BTreeMap<ReplicaId, &Peer> =
             takers.into_iter().filter_map(|peer| Some((peer.share.writer?, peer))).collect();
         let has_no_vector = ids.values().any(|peer| peer.vector_follows());
-        // A missing update can be the takeover of a new start, or a share. Its arrival causes the next look.
+        // A missing update can be the takeover of a new incarnation, or a share. Its arrival causes the next check.
         let is_behind = self.state.has_old_fragment() || ids.values().any(|peer| self.awaits_update_of(peer));
         let ids: Vec<ReplicaId> = ids.into_keys().collect();
         self.escrow.may_be_uneven = has_no_vector;
@@ -119,7 +120,7 @@ impl Machine {
         }
     }
 
-    /// Advances the handover at a stop. Returns whether it has ended: a peer has stored it, or none of the `linked` hosts
+    /// Advances the handover at shutdown. Returns whether it has ended: a peer has stored it, or none of the `linked` hosts
     /// takes the units. The document needs substreams with these hosts.
     pub(crate) fn hand_over_stock(&mut self, handover: &mut Handover, linked: &[String], now: Now) -> bool {
         self.leave_stock(now);
@@ -130,7 +131,8 @@ impl Machine {
             if !linked.iter().all(|name| self.has_answered_on_stock(name)) {
                 return false;
             }
-            // Beside a taker, only the units of a keyed delivery are left. They follow after their release.
+            // If a peer takes shares, this node has already transferred all units except those of a keyed delivery. These
+            // follow after their release, so keep waiting.
             return !self.peers.values().any(|peer| self.takes_share(peer) && peer.share.writer.is_some());
         }
         // A peer can have sent units before it got the announcement.
@@ -148,7 +150,7 @@ impl Machine {
         peers.any(|peer| peer.share.writer.is_some() || !peer.share.agreed)
     }
 
-    /// Returns the units of all stocks that this start may sell.
+    /// Returns the units of all stocks that this incarnation may sell.
     pub(crate) fn own_units(&mut self, now: Now) -> u64 {
         let own = if self.may_have_stock() { self.state.replica() } else { None };
         clamped(self.rights_together(own.as_slice(), now))

@@ -1,11 +1,11 @@
-//! Rights that no node can use, because the store that lists their start was lost or restored.
+//! Rights that no node can use, because the store that lists their incarnation was lost or restored.
 //!
-//! The roster still has their ids under the name of a member. That member counts them. If it keeps the document no more, the
-//! keeper with the lowest name does.
+//! The roster still has their ids under the name of a member. That member counts them. If it keeps the document no
+//! more, the keeper with the lowest name does.
 //!
-//! No program can know that such a start has ended, or that its last sales have reached a peer. So the rights return only
-//! after an operator has confirmed this. They then move like those of a retired member: after an agreement of all members,
-//! under an id that is on all rosters.
+//! No program can know that such an incarnation has ended, or that its last sales have reached a peer. So the rights
+//! return only after an operator has confirmed this. They then move like those of a retired member: after a stability
+//! round of all members, under an id that is on all rosters.
 
 use std::time::Duration;
 
@@ -18,11 +18,11 @@ use crate::proto::rights::clamped;
 use crate::proto::status::Blocker;
 use crate::proto::time::Now;
 
-/// The pause after a count, for each live entry and each id. A count then takes a small share of the time.
+/// The pause after a count, per live entry and id. It limits counting to a small share of the CPU time.
 const PAUSE_EACH: Duration = Duration::from_micros(20);
 
 impl Machine {
-    /// Takes over the stranded rights of this node's earlier starts from now on.
+    /// Takes over the stranded rights of this node's earlier incarnations from now on.
     pub(crate) fn reclaim_rights(&mut self, now: Now) {
         self.now = now.mono;
         self.escrow.stranded.is_reclaimed = true;
@@ -35,10 +35,10 @@ impl Machine {
         self.now = now.mono;
         if !self.escrow.stranded.is_moving() {
             self.count_now(true, now);
-            // A lost start looks like a clone if this store has learned of it only after a restart.
+            // A lost incarnation looks like a clone if this store has learned of it only after a restart.
             self.escrow.stranded.ends_clones = self.has_running_clone();
         }
-        // A peer closes a silent substream after a second, so slower looks can miss one peer each time.
+        // A peer closes a silent substream after a second, so less frequent checks can miss one peer each time.
         self.check_stability_within(if self.escrow.stranded.is_moving() { NEXT } else { RETRY }, now);
         if self.escrow.stranded.is_moving() {
             return None;
@@ -103,7 +103,8 @@ impl Machine {
         self.escrow.stranded.count_at = now.mono.saturating_add(pause);
     }
 
-    /// Adds a new id to those of a member, so that their sum is zero after the takeover. Returns `None` if there is no room.
+    /// Adds a new id to those of a member, so that their sum is zero after the takeover. Returns `None` if there is
+    /// no room.
     fn list_transfer_id(&mut self, name: &str) -> Option<Replica> {
         let mut id = [0; 16];
         self.rng.fill_bytes(&mut id);
@@ -111,12 +112,13 @@ impl Machine {
         self.roster.list_one(name, id, &self.config).then(|| Replica::new(id))
     }
 
-    /// Moves the stranded rights to this start. Call it after an agreement: this node then has all their sales that any
-    /// member has.
+    /// Moves the stranded rights to this incarnation. Call it after a stability round: this node then has all their
+    /// sales that any member has.
     pub(super) fn take_over_stranded(&mut self, now: Now) {
         if !self.escrow.stranded.is_moving() {
             return;
         }
+        // Otherwise a crash could keep the transfer, but lose the roster entry of its transfer id.
         if self.disk.is_some() && !self.roster.is_saved() {
             return;
         }
@@ -141,7 +143,7 @@ impl Machine {
         self.count_now(false, now);
     }
 
-    /// Returns the ids that no start takes over by itself, sorted, for each member whose rights this node counts.
+    /// Returns the ids that no incarnation takes over by itself, sorted, for each member whose rights this node counts.
     fn stranded_ids(&self) -> Vec<(String, Vec<ReplicaId>)> {
         if self.content != Content::Readable || !self.state.doc().has_rights() || self.is_contested() {
             return Vec::new();
@@ -149,7 +151,7 @@ impl Machine {
         let own = self.roster.own();
         let unlisted = self.roster.own_ids().filter(|id| !self.is_listed_start(*id));
         let mut all = vec![(own.to_owned(), unlisted.collect())];
-        // Two keepers would take the same rights.
+        // Only the member with the lowest name acts for former keepers, because two would both take the same rights.
         if self.roster.others().all(|name| name > own) {
             let former = self.roster.excused.iter().filter(|name| !self.roster.is_retired(name));
             all.extend(former.map(|name| (name.clone(), self.roster.ids_of(name).collect())));
@@ -157,7 +159,7 @@ impl Machine {
         all
     }
 
-    /// Returns whether an id belongs to this start, or to a start whose rights this one takes over by itself.
+    /// Returns whether an id belongs to this incarnation, or to an incarnation whose rights this one takes over by itself.
     fn is_listed_start(&self, id: ReplicaId) -> bool {
         let listed = self.escrow.inherited.as_ref().map_or(&[][..], |inherited| &inherited.of);
         Some(id) == self.state.replica()

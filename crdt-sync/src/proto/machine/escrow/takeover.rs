@@ -1,4 +1,56 @@
-//! The takeover of rights: those of earlier starts from the same store, and those of retired members.
+//! The takeover of the escrow rights of earlier incarnations and of retired members.
+//!
+//! Rights belong to a replica id, and each incarnation of a node has a new id (I7). Without a takeover, a crash would
+//! leave the node's rights unusable. The bounded counter of Balegas et al. (2015) has no such operation.
+//!
+//! # Invariant
+//!
+//! **A takeover conserves rights: the successor gains exactly the sum of its predecessors' balances, and that sum
+//! becomes zero.** Only a replica may write its own totals, so the successor cannot debit an old id. Instead it writes
+//! the transfer under a separate *transfer id*, whose balance becomes negative. Every later sum includes the transfer
+//! id, so a repeated takeover moves only the rights that have arrived since.
+//!
+//! For example, incarnation A crashes with 10 rights. B and then C follow it, with the transfer ids TB and TC:
+//!
+//! ```text
+//!                                    A    TB     B    TC     C   value
+//! A crashes                         10                              10
+//! B takes over 10                   10   -10    10                  10
+//! B spends 3 and crashes            10   -10     7                   7
+//! C takes over 10 - 10 + 7 = 7      10   -10     7    -7     7       7
+//! ```
+//!
+//! The sum is correct under three conditions:
+//!
+//! 1. **It includes every transfer id.** Without TB, C would take 17. So the store or the roster lists an id before
+//!    its first use.
+//! 2. **The successor has every update by which a predecessor spent or transferred rights.** Without B's subtraction,
+//!    C would take 10. So a node stores these updates before it sends them. A retired member's store is unavailable,
+//!    so its successor waits for a stability round instead.
+//! 3. **No predecessor still runs, and there is one successor.** For a retired member, the operator confirms the
+//!    former, and the roster names the latter. `clones.rs` handles two incarnations from one cloned disk.
+//!
+//! # Crash points
+//!
+//! After a restart (`store/inherit.rs` drives the first steps):
+//!
+//! | the node crashes | outcome |
+//! |---|---|
+//! | before the store lists its ids | No rights have moved. The next incarnation starts over. |
+//! | before the transfer is durable | No peer has the transfer. The next incarnation takes the same rights. |
+//! | between two batches of counters | Each counter has its own sum, so the next incarnation takes each right once. |
+//! | before the marks are durable | The balances are correct. `BoundedCounter::holders` still lists the old ids. |
+//! | before the store forgets old ids | Their sum is zero, so they add nothing to the next takeover. |
+//!
+//! After a retirement, if the successor has a store:
+//!
+//! | the successor crashes | outcome |
+//! |---|---|
+//! | before it uses the transfer id | The next incarnation lists a new one. An unused id has a balance of zero. |
+//! | before the transfer is durable | No peer has the transfer. The retirement is still open, so the takeover is repeated. |
+//! | before it settles the retirement | The repeated takeover finds a sum of zero. The rights pass on as after any restart. |
+//!
+//! If the store is lost, the node's rights are unusable until an operator reclaims them: see `stranded.rs`.
 
 use crdt_core::clock::CausalContext;
 use crdt_core::{Replica, ReplicaId};
@@ -9,11 +61,11 @@ use crate::proto::machine::Machine;
 use crate::proto::rights::CounterPath;
 use crate::proto::time::Now;
 
-/// Takeover of the rights of earlier starts.
+/// Takeover of the rights of earlier incarnations.
 impl Machine {
-    /// Returns the two ids of this start. The node writes under the first. It uses the second only to move
-    /// the rights of earlier starts. The store lists both before they are used. Returns `None` if the
-    /// document has no rights.
+    /// Returns the replica id and the transfer id of this incarnation, or `None` if the document has no rights.
+    ///
+    /// The store must list both before they are used, or the next incarnation would compute a wrong sum.
     pub(crate) fn starting_ids(&mut self, now: Now) -> Option<[ReplicaId; 2]> {
         self.escrow.lists_later = !self.state.doc().has_rights() && self.state.doc().gains_rights();
         if !self.state.doc().has_rights() {
@@ -26,7 +78,7 @@ impl Machine {
         Some([self.state.replica()?, ReplicaId::from_bytes(transfer_id)])
     }
 
-    /// Takes over the rights of earlier starts from the same store, by ordinary transfers.
+    /// Takes over the rights of earlier incarnations from the same store, by ordinary transfers.
     ///
     /// From now on, updates that move rights are sent only after the store has them. `is_sole` says that no other
     /// copy of the store runs.
@@ -39,7 +91,7 @@ impl Machine {
     ) {
         self.now = now.mono;
         if self.roster.is_disowned() {
-            // The rights of a retired member belong to its heir.
+            // This node was retired. Its successor takes these rights, so a takeover here would duplicate them.
             earlier.clear();
         } else if !earlier.is_empty() {
             self.roster.succeed(&self.config);
@@ -52,6 +104,9 @@ impl Machine {
         }
     }
 
+    /// Takes over the predecessors' rights at all counters whose paths are short enough for a transfer.
+    ///
+    /// The call is idempotent. The node repeats it, because a peer's transfer to a predecessor can arrive late.
     pub(super) fn inherit_all(&mut self, now: Now) {
         let Some(inherited) = &mut self.escrow.inherited else { return };
         inherited.awaits_release = false;
@@ -64,6 +119,8 @@ impl Machine {
 
     /// Takes over the rights of these counters. Writes nothing if the list is empty.
     pub(super) fn inherit_at(&mut self, places: Vec<&[u8]>, now: Now) {
+        // A node that was rejected as a duplicate has returned its rights to the transfer id, and must leave them there.
+        // `begin_write` fails only on a frozen node. The rights then stay with the predecessors.
         let has_none = places.is_empty() || self.escrow.inherited.is_none() || self.escrow.is_double;
         if has_none || self.begin_write(now).is_err() {
             return;
@@ -72,16 +129,22 @@ impl Machine {
         let Some(inherited) = &mut self.escrow.inherited else { return };
         let (doc, _) = self.state.writing();
         let InheritedRights { of, transfer_id, awaits_release, .. } = &mut **inherited;
-        // A store from a backup can list starts whose rights a start that it does not list has taken over.
+        // A store restored from a backup lacks the ids of later incarnations, which may have taken over the same rights.
+        // The roster can still have these ids.
         let mut all: Vec<ReplicaId> =
             self.roster.own_ids().filter(|id| *id != own).chain(of.clone()).collect();
         all.sort_unstable();
         all.dedup();
         let drawn = doc.edit_rights(transfer_id, &places, &self.config.update_limits(), &mut |_, rights| {
+            // Take the smaller sum. If the sum with the roster's ids is smaller, a later incarnation has used some of the
+            // rights. If it is larger, the surplus is stranded, and moves only after an operator has confirmed that.
             let is_taken = all.len() > of.len() && rights.together(&all) < rights.together(of);
+            // Held units can become rights of a predecessor later, so the takeover must run again.
             *awaits_release |= rights.held_back() > 0;
             rights.inherit(if is_taken { &all } else { of }, own);
         });
+        // Ignoring an error cannot duplicate rights: a failed write moves nothing, and no id is marked while the sum is
+        // positive. The node retries when a subtraction lacks rights. Store errors do not surface here.
         if let Ok(Some(_)) = self.finish_write(drawn, now) {
             self.await_durable();
         }
@@ -91,7 +154,10 @@ impl Machine {
         }
     }
 
-    /// Marks the ids whose rights were taken over at these counters. Each update has the room of one transfer for each.
+    /// Marks the sorted `ids` as taken over at these counters, so that `BoundedCounter::holders` omits them.
+    ///
+    /// The caller has sized the batch for one transfer per counter, and a mark is no larger than a transfer. So each update
+    /// writes at most one mark per counter. Marks change no balance, so peers may receive them before they are durable.
     fn mark_inherited(&mut self, ids: &[ReplicaId], transfer_id: &mut Replica, places: &[&[u8]], now: Now) {
         let mut has_more = true;
         while std::mem::take(&mut has_more) {
@@ -100,11 +166,14 @@ impl Machine {
                 doc.edit_rights(transfer_id, places, &self.config.update_limits(), &mut |_, rights| {
                     has_more |= rights.mark_inherited(ids);
                 });
+            // Stop after an error, because the same write would fail forever. A missing mark affects only the reported
+            // rights of old ids, and not the rights that a node can spend.
             has_more &= self.finish_write(drawn, now).is_ok();
         }
     }
 
-    /// Puts the ids that have rights of this node on the roster. When it is retired, its heir takes them over.
+    /// Lists the ids of this node and its predecessors on the roster. If the node is retired, its successor has no other
+    /// source for them.
     pub(in crate::proto::machine) fn list_ids(&mut self) {
         if self.state.doc().has_rights() && self.roster.is_kept() {
             let earlier = self.escrow.inherited.iter().flat_map(|inherited| &inherited.of).copied();
@@ -116,12 +185,13 @@ impl Machine {
 
 /// Takeover of the rights of retired members.
 impl Machine {
-    /// Moves the rights of retired members to this node. Call it after an agreement, because then no member has
-    /// unknown updates of a retired one.
+    /// Moves the rights of retired members to this node. Call it after a stability round, because this node then has
+    /// every update of a retired member that any member has.
     ///
-    /// The first agreement only puts the transfer id on the roster. So every member that sees a transfer of that id
-    /// knows that it belongs to the retired member, and no later heir takes the rights again.
+    /// A takeover needs two rounds. After the first, the node only puts the transfer id on the roster. So every member that
+    /// sees a transfer of that id counts it for the retired member, and no later successor takes the rights again.
     pub(super) fn take_over_all_retired(&mut self, now: Now) {
+        // Otherwise a crash could keep the transfer, but lose the roster entry of its transfer id.
         if self.disk.is_some() && !self.roster.is_saved() {
             return;
         }
@@ -142,7 +212,10 @@ impl Machine {
         }
     }
 
-    /// Moves the rights of these ids. Returns the updates that did it, or `None` if the node is frozen.
+    /// Moves the rights of `ids` to this node. `ids` must be sorted, and must contain the id of `transfer_id`.
+    ///
+    /// Returns the updates with the transfers, or `None` if the node is frozen or a write fails. Earlier batches stay
+    /// applied then. A retry is safe, because their sums are zero.
     pub(super) fn take_over_retired(
         &mut self,
         ids: &[ReplicaId],
@@ -172,7 +245,9 @@ impl Machine {
         Some(moved)
     }
 
-    /// Closes the estates whose rights have been moved for good.
+    /// Settles the retirements whose takeover is durable.
+    ///
+    /// No node repeats a settled takeover. If it were settled earlier, a crash could lose the transfer and its rights.
     pub(super) fn close_retirements(&mut self) {
         let has_rights = self.state.doc().has_rights();
         for (name, _) in self.roster.retirements() {
