@@ -180,36 +180,36 @@ impl Lines {
 
     /// Returns the balance of a replica, or zero if it is negative. Ignores the marks of takeovers.
     pub(super) fn rights(&self, of: ReplicaId) -> u128 {
-        let (mut held, mut gone) = self.totals(Line { of, to: None });
+        let (mut held, mut debits) = self.totals(Line { of, to: None });
         for Record { line, totals, .. } in self.newest() {
             if line.to == Some(of) {
                 held = held.saturating_add(totals.0);
             }
             if line.of == of && line.to.is_some() {
-                gone = gone.saturating_add(totals.0);
+                debits = debits.saturating_add(totals.0);
             }
         }
-        held.saturating_sub(gone)
+        held.saturating_sub(debits)
     }
 
     /// Returns the sum of the balances of these replicas, or zero if it is negative. `of` must be sorted.
     ///
     /// Only the sum is clamped. Clamping each balance would drop the debt of a transfer id, and count its takeover twice.
     pub(super) fn together(&self, of: &[ReplicaId]) -> u128 {
-        let is_one = |id: ReplicaId| of.binary_search(&id).is_ok();
-        let mut got = 0u128;
-        let mut gone = 0u128;
+        let is_included = |id: ReplicaId| of.binary_search(&id).is_ok();
+        let mut credits = 0u128;
+        let mut debits = 0u128;
         for Record { line, totals, .. } in self.newest() {
-            if is_one(line.of) {
+            if is_included(line.of) {
                 let (made, used) = if line.to.is_some() { (0, totals.0) } else { *totals };
-                got = got.saturating_add(made);
-                gone = gone.saturating_add(used);
+                credits = credits.saturating_add(made);
+                debits = debits.saturating_add(used);
             }
-            if line.to.is_some_and(is_one) {
-                got = got.saturating_add(totals.0);
+            if line.to.is_some_and(is_included) {
+                credits = credits.saturating_add(totals.0);
             }
         }
-        got.saturating_sub(gone)
+        credits.saturating_sub(debits)
     }
 
     /// Returns the received and the spent rights of each replica.
@@ -230,7 +230,8 @@ impl Lines {
     }
 
     pub(super) fn holders(&self) -> Vec<(ReplicaId, u128)> {
-        let held = self.balances().into_iter().map(|(id, (got, gone))| (id, got.saturating_sub(gone)));
+        let held =
+            self.balances().into_iter().map(|(id, (credits, debits))| (id, credits.saturating_sub(debits)));
         held.filter(|(_, held)| *held > 0).collect()
     }
 }

@@ -42,11 +42,11 @@ impl Lines {
         let ended = self.ended();
         // Rights can reach an ended id after the takeover. Only their sum is known, so they are attributed to the ended
         // holders in id order, which need not match the actual receiver.
-        let mut left = self.together(&ended);
+        let mut remaining = self.together(&ended);
         let mut holders = self.holders();
         for (_, held) in holders.iter_mut().filter(|(id, _)| ended.binary_search(id).is_ok()) {
-            *held = left.min(*held);
-            left -= *held;
+            *held = remaining.min(*held);
+            remaining -= *held;
         }
         holders.retain(|(_, held)| *held > 0);
         holders
@@ -81,22 +81,22 @@ impl BoundedCounterEditor<'_> {
         }
         let ended = seen.ended();
         // An id with a balance of zero affects no sum, so its mark would only waste an entry.
-        let mut open = Vec::new();
-        for (id, (got, gone)) in seen.balances() {
-            if got != gone && of.binary_search(&id).is_ok() && ended.binary_search(&id).is_err() {
-                open.push(id);
+        let mut unmarked = Vec::new();
+        for (id, (credits, debits)) in seen.balances() {
+            if credits != debits && of.binary_search(&id).is_ok() && ended.binary_search(&id).is_err() {
+                unmarked.push(id);
             }
         }
         // A mark also ends its writer, so the writer marks itself only if no other id is left.
-        if open.len() > 1 {
-            open.retain(|id| *id != own);
+        if unmarked.len() > 1 {
+            unmarked.retain(|id| *id != own);
         }
         let line = |id| Line { of: own, to: Some(id) };
         // Totals only grow, so a line with an earlier transfer cannot be a mark.
-        open.retain(|id| seen.totals(line(*id)) == (0, 0));
-        let Some(id) = open.pop() else { return false };
+        unmarked.retain(|id| seen.totals(line(*id)) == (0, 0));
+        let Some(id) = unmarked.pop() else { return false };
         // `grow` skips a transfer of zero, so add the record directly.
         self.scratch.records.borrow_mut().add(Record { line: line(id), totals: (0, 0), dot: self.tx.mint() });
-        !open.is_empty()
+        !unmarked.is_empty()
     }
 }

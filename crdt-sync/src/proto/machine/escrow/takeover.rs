@@ -111,45 +111,52 @@ impl Machine {
         let Some(inherited) = &mut self.escrow.inherited else { return };
         inherited.awaits_release = false;
         let ids = inherited.of.clone();
-        let places = self.places_of(&ids);
-        for fitting in self.in_updates(&places) {
-            self.inherit_at(fitting.iter().map(|place| &place[..]).collect(), now);
+        let counter_paths = self.places_of(&ids);
+        for batch in self.in_updates(&counter_paths) {
+            self.inherit_at(batch.iter().map(|path| &path[..]).collect(), now);
         }
     }
 
     /// Takes over the rights of these counters. Writes nothing if the list is empty.
-    pub(super) fn inherit_at(&mut self, places: Vec<&[u8]>, now: Now) {
+    pub(super) fn inherit_at(&mut self, counter_paths: Vec<&[u8]>, now: Now) {
         // A node that was rejected as a duplicate has returned its rights to the transfer id, and must leave them there.
         // `begin_write` fails only on a frozen node. The rights then stay with the predecessors.
-        let has_none = places.is_empty() || self.escrow.inherited.is_none() || self.escrow.is_double;
-        if has_none || self.begin_write(now).is_err() {
+        let must_skip = counter_paths.is_empty() || self.escrow.inherited.is_none() || self.escrow.is_double;
+        if must_skip || self.begin_write(now).is_err() {
             return;
         }
-        let Some(own) = self.state.replica() else { return };
+        let Some(own_id) = self.state.replica() else { return };
         let Some(inherited) = &mut self.escrow.inherited else { return };
         let (doc, _) = self.state.writing();
-        let InheritedRights { of, transfer_id, awaits_release, .. } = &mut **inherited;
+        let InheritedRights { of: predecessor_ids, transfer_id: transfer_writer, awaits_release, .. } =
+            &mut **inherited;
         // A store restored from a backup lacks the ids of later incarnations, which may have taken over the same rights.
         // The roster can still have these ids.
-        let mut all: Vec<ReplicaId> =
-            self.roster.own_ids().filter(|id| *id != own).chain(of.clone()).collect();
-        all.sort_unstable();
-        all.dedup();
-        let drawn = doc.edit_rights(transfer_id, &places, &self.config.update_limits(), &mut |_, rights| {
-            // Take the smaller sum. If the sum with the roster's ids is smaller, a later incarnation has used some of the
-            // rights. If it is larger, the surplus is stranded, and moves only after an operator has confirmed that.
-            let is_taken = all.len() > of.len() && rights.together(&all) < rights.together(of);
-            // Held units can become rights of a predecessor later, so the takeover must run again.
-            *awaits_release |= rights.held_back() > 0;
-            rights.inherit(if is_taken { &all } else { of }, own);
-        });
+        let mut known_ids: Vec<ReplicaId> =
+            self.roster.own_ids().filter(|id| *id != own_id).chain(predecessor_ids.clone()).collect();
+        known_ids.sort_unstable();
+        known_ids.dedup();
+        let drawn = doc.edit_rights(
+            transfer_writer,
+            &counter_paths,
+            &self.config.update_limits(),
+            &mut |_, rights| {
+                // Take the smaller sum. If the sum with the roster's ids is smaller, a later incarnation has used some of the
+                // rights. If it is larger, the surplus is stranded, and moves only after an operator has confirmed that.
+                let was_used_later = known_ids.len() > predecessor_ids.len()
+                    && rights.together(&known_ids) < rights.together(predecessor_ids);
+                // Held units can become rights of a predecessor later, so the takeover must run again.
+                *awaits_release |= rights.held_back() > 0;
+                rights.inherit(if was_used_later { &known_ids } else { predecessor_ids }, own_id);
+            },
+        );
         // Ignoring an error cannot duplicate rights: a failed write moves nothing, and no id is marked while the sum is
         // positive. The node retries when a subtraction lacks rights. Store errors do not surface here.
         if let Ok(Some(_)) = self.finish_write(drawn, now) {
             self.await_durable();
         }
         if let Some(mut inherited) = self.escrow.inherited.take() {
-            self.mark_inherited(&inherited.of, &mut inherited.transfer_id, &places, now);
+            self.mark_inherited(&inherited.of, &mut inherited.transfer_id, &counter_paths, now);
             self.escrow.inherited = Some(inherited);
         }
     }
@@ -158,14 +165,24 @@ impl Machine {
     ///
     /// The caller has sized the batch for one transfer per counter, and a mark is no larger than a transfer. So each update
     /// writes at most one mark per counter. Marks change no balance, so peers may receive them before they are durable.
-    fn mark_inherited(&mut self, ids: &[ReplicaId], transfer_id: &mut Replica, places: &[&[u8]], now: Now) {
+    fn mark_inherited(
+        &mut self,
+        ids: &[ReplicaId],
+        transfer_writer: &mut Replica,
+        counter_paths: &[&[u8]],
+        now: Now,
+    ) {
         let mut has_more = true;
         while std::mem::take(&mut has_more) {
             let (doc, _) = self.state.writing();
-            let drawn =
-                doc.edit_rights(transfer_id, places, &self.config.update_limits(), &mut |_, rights| {
+            let drawn = doc.edit_rights(
+                transfer_writer,
+                counter_paths,
+                &self.config.update_limits(),
+                &mut |_, rights| {
                     has_more |= rights.mark_inherited(ids);
-                });
+                },
+            );
             // Stop after an error, because the same write would fail forever. A missing mark affects only the reported
             // rights of old ids, and not the rights that a node can spend.
             has_more &= self.finish_write(drawn, now).is_ok();
@@ -212,35 +229,35 @@ impl Machine {
         }
     }
 
-    /// Moves the rights of `ids` to this node. `ids` must be sorted, and must contain the id of `transfer_id`.
+    /// Moves the rights of `ids` to this node. `ids` must be sorted, and must contain the id of `transfer_writer`.
     ///
     /// Returns the updates with the transfers, or `None` if the node is frozen or a write fails. Earlier batches stay
     /// applied then. A retry is safe, because their sums are zero.
     pub(super) fn take_over_retired(
         &mut self,
         ids: &[ReplicaId],
-        transfer_id: &mut Replica,
+        transfer_writer: &mut Replica,
         now: Now,
     ) -> Option<CausalContext> {
         let doc = self.state.doc();
-        let mut places: Vec<CounterPath> = ids.iter().flat_map(|id| doc.rights_of(*id)).collect();
-        places.sort_unstable();
-        places.dedup();
+        let mut counter_paths: Vec<CounterPath> = ids.iter().flat_map(|id| doc.rights_of(*id)).collect();
+        counter_paths.sort_unstable();
+        counter_paths.dedup();
         let mut moved = CausalContext::default();
-        for fitting in self.in_updates(&places) {
+        for batch in self.in_updates(&counter_paths) {
             self.begin_write(now).ok()?;
-            let own = self.state.replica()?;
+            let own_id = self.state.replica()?;
             let (doc, _) = self.state.writing();
-            let fitting: Vec<&[u8]> = fitting.iter().map(|place| &place[..]).collect();
+            let batch: Vec<&[u8]> = batch.iter().map(|path| &path[..]).collect();
             let drawn =
-                doc.edit_rights(transfer_id, &fitting, &self.config.update_limits(), &mut |_, rights| {
-                    rights.inherit(ids, own);
+                doc.edit_rights(transfer_writer, &batch, &self.config.update_limits(), &mut |_, rights| {
+                    rights.inherit(ids, own_id);
                 });
             if let Some(update) = self.finish_write(drawn, now).ok()? {
                 moved.insert(update);
                 self.await_durable();
             }
-            self.mark_inherited(ids, transfer_id, &fitting, now);
+            self.mark_inherited(ids, transfer_writer, &batch, now);
         }
         Some(moved)
     }
