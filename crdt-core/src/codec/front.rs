@@ -1,5 +1,9 @@
 //! Front coding in version 2 of the envelope: entries omit the beginning that they share with the previous
 //! one.
+//!
+//! For example, `user:18` after `user:17` shares 6 bytes and has the same length. It takes two bytes:
+//! 6 * 2 + 1 = 13, and the character `8`. The encoding is canonical, because the decoder rejects a shorter prefix
+//! and a redundant length.
 
 use alloc::vec::Vec;
 use core::mem;

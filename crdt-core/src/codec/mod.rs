@@ -1,5 +1,12 @@
 //! The byte format of deltas and documents. User values are encoded in MessagePack.
 //!
+//! Every version preserves the state of a delta-state CRDT: the live entries with their dots, and the causal
+//! context. That includes entries that this build cannot read. If a decoder dropped such an entry but kept its
+//! dot, other replicas would merge the result as a removal.
+//!
+//! The formats are specific to this crate. They combine standard techniques: varints (LEB128), zigzag and delta
+//! encoding, run-length encoding, front coding, and tagged fields as in Protocol Buffers.
+//!
 //! # Format, version 1
 //! ```text
 //! version   1 byte, 0x01
@@ -12,6 +19,8 @@
 //! - The gap to the run before, minus the one number that must lie between them. For the first run, this is
 //!   its first number minus one.
 //! - The length of the run, minus one.
+//!
+//! For example, the sequence numbers 1, 2, 3, 7 and 8 form two runs, with the bytes `2, 0, 2, 2, 1`.
 //!
 //! A run-length coded dot therefore costs two bytes or less. Equal deltas have equal bytes, no matter how
 //! they were built. Each set of dots has exactly one valid envelope. Values may differ in their bytes,

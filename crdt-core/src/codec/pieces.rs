@@ -18,6 +18,9 @@
 //!
 //! If the branch has a last key, the key is the difference from it. Otherwise it is the difference from the last
 //! number of the writer, in zigzag, times two, plus one if the key is negative.
+//!
+//! The *way* is the stack of branches from the root to the current piece. Each piece encodes only the change of
+//! that stack: popping one branch and pushing two gives 1 * 4 + 2 = 6.
 
 use alloc::vec::Vec;
 
@@ -76,7 +79,8 @@ impl Level {
         self.last.unwrap_or_else(|| writers.last.get(self.owner).map_or(0, |last| *last as i64))
     }
 
-    /// Notes a piece on this branch by the writer at this position.
+    /// Makes the last key of a piece the base for later differences. The encoder and the decoder must both
+    /// call it after each piece, or they disagree on the keys that follow.
     pub(super) fn pass(&mut self, piece: &Piece, writer: usize, writers: &mut Writers) {
         let last = piece.end() - 1;
         self.last = Some(last);
@@ -90,7 +94,8 @@ pub(super) fn encode(sequence: &Sequence, writers: &mut Writers, out: &mut Write
     let mut pieces: Vec<Piece> = Vec::new();
     for piece in sequence.order.pieces() {
         match pieces.last_mut() {
-            // A leaf has ended between them.
+            // Rejoin pieces that a leaf boundary splits in memory. The bytes must not depend on that layout,
+            // and `check_order` rejects such a split.
             Some(last) if last.joins(&piece) => last.len += piece.len,
             _ => pieces.push(piece),
         }
@@ -203,7 +208,7 @@ pub(super) fn decode<'a>(input: &mut Reader<'a>, writers: &mut Writers) -> Resul
         let link = branches.nodes().link(level.branch);
         let (writer, key) = decode_key(input, level, link.owner, writers)?;
         let piece = piece_of(key, input.number()?)?;
-        // Each character has a byte, after all pieces.
+        // Each character takes at least one byte after the pieces, so a forged length is rejected early.
         characters = characters.checked_add(piece.len as usize).ok_or(DecodeError::Truncated)?;
         if characters > input.len() {
             return Err(DecodeError::Truncated);
@@ -311,6 +316,8 @@ fn is_key(key: i64) -> bool {
     (1..=Dot::MAX_SEQ).contains(&key.unsigned_abs())
 }
 
+/// Checks that pieces are maximal and strictly ascending. `decode` builds the text without sorting, so
+/// another order would diverge from a replica that merged the same characters one by one.
 fn check_order(nodes: Nodes<'_>, last: &Piece, next: &Piece) -> Result<(), DecodeError> {
     if last.joins(next) {
         return Err(malformed("characters with consecutive keys are in one piece"));

@@ -1,4 +1,8 @@
-//! Reads documents with texts.
+//! Decodes version 4.
+//!
+//! The type of this build may have no text at an encoded path, for example in a field of a newer schema.
+//! Dropping that text would turn its dots into removals. So its characters are re-encoded as entries of
+//! version 1, whose decoder preserves unknown fields and unreadable keys.
 
 use alloc::vec::Vec;
 use core::{fmt, mem};
@@ -90,7 +94,7 @@ impl<'a> NewText<'a, '_> {
 /// Characters of consecutive dots: the position of the replica, and the first and the last number.
 type Run = (u32, u64, u64);
 
-/// Characters whose place this build does not know. They become entries of their own.
+/// The characters of texts at paths that this build does not know, as one entry each.
 #[derive(Default)]
 struct Strays {
     entries: Vec<(Dot, Vec<u8>)>,
@@ -116,6 +120,8 @@ impl<T: Wire> Doc<T> {
         if let Some(strays) = strays {
             doc.merge(Delta::decode(&strays, &Limits { max_bytes: usize::MAX, ..*limits })?);
         }
+        // This must follow the merge. `rest` includes the dots of the unknown characters, and a merge ignores
+        // entries whose dots are already in the causal context.
         doc.see(rest.clone());
         doc.check_type().map(|()| doc)
     }
@@ -156,8 +162,11 @@ fn read_texts(
     let mut writers = Writers::new(others.iter().map(|(id, _)| *id).collect());
     let mut runs = Vec::new();
     let mut strays = Strays::default();
+    // `decode_head` has checked `entries` against the limit, so this cannot underflow.
     let mut left = limits.max_entries - entries;
     let mut before = &[][..];
+    // Each unknown character gets a copy of its whole path. Without a budget, a long key above a long text
+    // would take memory quadratic in the size of the input.
     let max_bytes = limits.max_copied(allowance(input.len())).min(limits.max_bytes as u64);
     let texts = input.count()?;
     if texts == 0 {
@@ -167,6 +176,7 @@ fn read_texts(
         let start = input.rest();
         let (steps, path) = skip_path(input)?;
         let whole = &start[..start.len() - input.len()];
+        // The strict order also excludes two texts at the same path.
         if whole <= before {
             return Err(DecodeError::Malformed { rule: "texts are in the order of their paths" });
         }
@@ -199,7 +209,8 @@ fn skip_path<'a>(input: &mut Reader<'a>) -> Result<(usize, Reader<'a>), DecodeEr
     Ok((steps.into(), input.at(&start[..start.len() - input.len()])))
 }
 
-/// Checks that the dots of all characters are different, and none of them is in an entry of its own.
+/// Checks that no two characters share a dot, and that all their dots are in `rest`, which excludes the dots
+/// of ordinary entries. The index of a document holds only one entry per dot.
 fn check_runs(runs: &mut [Run], writers: &Writers, rest: &CausalContext) -> Result<(), DecodeError> {
     sort::ascending(runs);
     let is_seen = |(writer, first, last): &Run| {

@@ -1,4 +1,6 @@
-//! Writes documents with texts.
+//! Encodes a document in version 4: the header, the texts, then all other entries.
+//!
+//! The parent module has the invariant and an example.
 
 use alloc::vec::Vec;
 use core::{fmt, mem};
@@ -18,10 +20,11 @@ use crate::sequence::Sequence;
 /// Collects the texts of a document: see [`Wire::texts`].
 #[derive(Default)]
 pub struct Texts<'a> {
-    /// How many steps lead from the root to the current value, and their bytes.
+    /// The number of fields and keys from the root to the current value. The format has one byte for it.
     steps: u8,
+    /// The encoding of these steps.
     path: Vec<u8>,
-    /// Each text with its path.
+    /// Each non-empty text with its encoded path, which begins with the number of steps.
     found: Vec<(Vec<u8>, &'a Sequence)>,
 }
 
@@ -58,11 +61,13 @@ impl<'a> Texts<'a> {
         let mut bytes = Writer::checked();
         bytes.checked_value(key)?;
         let mut step = Writer::with_capacity(bytes.len() + 2);
+        // The length lets a decoder skip the key without knowing its type.
         step.number(bytes.len() as u64 * 2 + KEY);
         step.raw(bytes.bytes());
         self.within(&step.into_bytes(), inner)
     }
 
+    /// Calls `inner` with `step` appended to the current path.
     fn within(
         &mut self,
         step: &[u8],
@@ -77,7 +82,7 @@ impl<'a> Texts<'a> {
         result
     }
 
-    /// Adds the text at the current path.
+    /// Adds the text at the current path. It must not be empty, because the decoder rejects an empty text.
     pub(crate) fn add(&mut self, text: &'a Sequence) {
         let mut path = Vec::with_capacity(self.path.len() + 1);
         path.push(self.steps);
@@ -87,8 +92,9 @@ impl<'a> Texts<'a> {
 }
 
 impl<T: Wire> Doc<T> {
-    /// Encodes a document in version 4, or returns `None` if no text in it has characters. The document must not
-    /// have unreadable entries.
+    /// Encodes a document in version 4, or returns `None` if no text in it has characters. The document must
+    /// not have unreadable or partly read entries: this function encodes only the view, and would lose their
+    /// original bytes.
     pub(in crate::codec) fn encode_texts(&self) -> Result<Option<Vec<u8>>, EncodeError> {
         let mut texts = Texts::default();
         self.texts(&mut texts)?;
@@ -96,7 +102,11 @@ impl<T: Wire> Doc<T> {
         if texts.is_empty() {
             return Ok(None);
         }
+        // 1. Sort by encoded path, so that the bytes do not depend on the iteration order of a map. The
+        // decoder rejects any other order.
         texts.sort_unstable_by(|(one, _), (two, _)| one.cmp(two));
+        // 2. Find the live dots that no text contains. `is_character` must agree with `texts`. Otherwise a
+        // dot is encoded twice, or is omitted and then decoded as removed.
         let context = self.context();
         let mut others = CausalContext::default();
         self.try_for_each_slot(|at, dot, slot| {
@@ -105,13 +115,19 @@ impl<T: Wire> Doc<T> {
             }
             Ok::<_, EncodeError>(())
         })?;
+        // 3. Write the header. Live characters are listed together with the removed dots, so deletions in a
+        // text do not fragment the runs. The last argument is only a capacity hint.
         let mut out = encode_head(TEXTS, &others, &context.difference(&others), self.live_len() / 8);
+        // 4. Write the texts. Pieces refer to replicas by index, so these ids must equal those in the header.
+        // All texts share `writers`, because delta encoding continues from one text to the next.
         let mut writers = Writers::new(context.iter().map(|(id, _)| id).collect());
         out.number(texts.len() as u64);
         for (path, text) in texts {
             out.raw(&path);
             pieces::encode(text, &mut writers, &mut out);
         }
+        // 5. Write the other entries. The decoder expects the layout of version 3, even if no two entries
+        // share a key.
         Groups::of(self).unwrap_or_else(|| Groups::none(others.len() as usize)).encode(self, &mut out)?;
         Ok(Some(out.into_bytes()))
     }

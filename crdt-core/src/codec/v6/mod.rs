@@ -1,6 +1,22 @@
 //! Version 6 of the envelope: a tree in which each key and each branch stands once.
 //!
 //! The [parent module](super) describes the bytes. A *route* is the list of fields, keys and items that lead to an entry.
+//!
+//! The tree is a trie of routes, written in preorder. For example, the entries A1 and A2 under the key "a" of
+//! field 1 become four parts. Each begins with `n * 16 + kind * 2 + is_last`:
+//!
+//! ```text
+//! 11          field 1, last child
+//! 23 a1 61      key of 2 bytes, last child
+//! 48 ...          entry A1: n is 4, twice the zigzag encoding of the difference +1
+//! 49 ...          entry A2, last child
+//! ```
+//!
+//! The decoder enforces two invariants:
+//!
+//! - **A dot has at most one entry.** The header does not list the live dots, so the parser must track them.
+//! - **Copies of routes are linear in the size of untrusted input.** Each entry above costs 64 + 64 + 2 = 130
+//!   bytes of a *copy budget*. Without it, a key of 1 MiB above 10,000 entries would expand to about 10 GiB.
 
 mod read;
 mod route;
@@ -20,7 +36,7 @@ use super::DecodeError;
 
 /// The first byte of version 6.
 pub(super) const V6: u8 = 6;
-/// A path with this many steps is written as the stem.
+/// The deepest path becomes the stem if it has at least this many steps.
 pub(super) const DEEP: usize = 32;
 
 /// The kinds of parts.
@@ -33,22 +49,24 @@ const TEXT: u8 = 5;
 const PLACES: u8 = 6;
 const NAME: u8 = 7;
 
-/// Names of items from this one on get numbers.
+/// Item names of at least this value enter a dictionary, so that later parts can refer to them by index.
 const LONG_NAME: u64 = 1 << 10;
 
-/// Shorter keys get numbers.
+/// Keys of fewer bytes enter a dictionary, so that a `KNOWN_KEY` can refer to them by index.
 const SHORT_KEY: usize = 64;
 
-/// Each entry and each piece gets a copy of its route. A step counts this much beside the bytes of a key.
+/// The cost of one step of a route in the copy budget, in addition to the bytes of its key.
 const STEP_BYTES: u64 = 64;
-/// The copies may take this much, and the next amount for each byte of the input.
+/// The copy budget is this amount plus `BYTES_PER_BYTE` per byte of input. Both are part of the format,
+/// because the encoder computes its padding from them.
 const FREE_BYTES: u64 = 16 << 20;
 const BYTES_PER_BYTE: u64 = 256;
 
-/// In a document, the characters of an unknown text share their bytes. After this many of a piece, as many count as one.
+/// A document stores the common bytes of unknown characters once. So only this many characters of a piece are
+/// charged in full, and the cost of each later one is divided by this number.
 const SHARERS: u64 = 8;
 
-/// Returns how many bytes of copies a decoder makes for an input of this length.
+/// Returns the copy budget in bytes for an input of this length.
 pub(super) fn allowance(input: usize) -> u64 {
     FREE_BYTES.saturating_add((input as u64).saturating_mul(BYTES_PER_BYTE))
 }

@@ -1,4 +1,5 @@
-//! Reads a tree.
+//! Decodes version 6. `Parser` validates the tree and enforces the limits. It passes each leaf with its route
+//! to the type, which builds the entry.
 
 use alloc::vec::Vec;
 use core::mem;
@@ -56,6 +57,7 @@ impl<T: Wire> Doc<T> {
         })?;
         doc.index_late(late);
         doc.see(dead);
+        // `encode_like` needs these bytes to save the unknown characters as pieces again.
         if has_unknown_texts {
             doc.source_mut().v6_bytes = Some(bytes.into());
         }
@@ -127,6 +129,8 @@ fn read<T: Wire>(
         let found = match T::decode_part(route) {
             Ok(entry) => Found::Read(entry),
             Err(error @ DecodeError::Value { .. }) => {
+                // An unreadable or partly read entry must keep all its bytes. The failed attempt has consumed
+                // steps, so rewind the route first.
                 route.steps = steps;
                 route.has_field = false;
                 let whole = route.spell()?;
@@ -141,7 +145,8 @@ fn read<T: Wire>(
     Ok((dead, has_unknown_texts))
 }
 
-/// Dots of one replica from `first` up to `next`. No entry has one from there up to `limit`.
+/// The consecutive dots `first..next` of the replica at index `place`. The run must end before `limit`, the
+/// next sequence number that an earlier entry has used.
 #[derive(Clone, Copy, Default)]
 struct Run {
     place: usize,
@@ -218,10 +223,13 @@ impl<'a, 'b> Parser<'a, 'b> {
         if !parser.stem.is_empty() || parser.input.rest().iter().any(|byte| *byte != 0) {
             return Err(malformed("a sequence uses the stem, and only zeros follow the end"));
         }
+        // The encoder may list live dots too, if that takes fewer runs.
         let dead = listed.iter().zip(&parser.live).map(|(listed, live)| listed.difference(live));
         Ok(parser.writers.ids.iter().copied().zip(dead).filter(|(_, dead)| !dead.is_empty()).collect())
     }
 
+    /// Reads the tree in preorder. It does not recurse, so deeply nested input cannot overflow the stack
+    /// here.
     fn parts(&mut self) -> Result<(), DecodeError> {
         // For each step of the route, whether it is the last part of its parent.
         let mut lasts = Vec::new();
@@ -234,6 +242,8 @@ impl<'a, 'b> Parser<'a, 'b> {
             match kind {
                 ENTRY => {
                     let dot = self.dot(number)?;
+                    // Front coding adds at most 63 bytes to an entry, so its expansion is linear without a
+                    // budget.
                     unfold(&mut self.input, &mut entry, &mut { usize::MAX })?;
                     self.emit(dot, &Leaf::Entry(&entry))?;
                 }
@@ -350,7 +360,7 @@ impl<'a, 'b> Parser<'a, 'b> {
         Ok(Some((Dot::new(self.writers.ids[place], seq), stamp)))
     }
 
-    /// Notes the dots of an entry. The entries of a record have consecutive ones, and cost one search together.
+    /// Records the dots of an entry, and rejects duplicates. Consecutive entries share one search.
     fn note_live(&mut self, place: usize, first: u64, last: u64) -> Result<(), DecodeError> {
         if (place, first) != (self.run.place, self.run.next) {
             self.end_run();
@@ -378,6 +388,8 @@ impl<'a, 'b> Parser<'a, 'b> {
         if self.offer(Dot::new(id, seq), leaf, false)? {
             return Ok(());
         }
+        // The type cannot decode a whole run here, for example in an unknown field. Retry with one entry per
+        // character. Each counts towards `max_entries` and the copy budget.
         if let Leaf::Characters(path, is_back, characters) = leaf {
             for (at, one) in (0..).zip(characters.as_str(&mut [0; 4]).chars()) {
                 let leaf = Leaf::Characters(path.clone(), *is_back, Characters::one(one));
@@ -391,7 +403,7 @@ impl<'a, 'b> Parser<'a, 'b> {
         Ok(())
     }
 
-    /// Returns false if the type needs single characters.
+    /// Passes a leaf to the callback. Returns false if the caller must split it into single characters.
     fn offer(&mut self, dot: Dot, leaf: &Leaf<'_>, is_shared: bool) -> Result<bool, DecodeError> {
         self.entries = self.entries.checked_sub(1).ok_or(DecodeError::TooLarge { limit: "max_entries" })?;
         let steps = &*self.route;
@@ -429,7 +441,8 @@ fn cost(hop: Hop<'_>) -> u64 {
 struct Way {
     levels: Vec<Level>,
     steps: Vec<Step>,
-    /// The paths of some full segments at its beginning.
+    /// Cached prefixes of the path, one per full segment. Pieces share them, so a deep path is not copied for
+    /// each piece.
     segments: Vec<Path>,
     /// The path of the previous piece.
     path: Option<Path>,

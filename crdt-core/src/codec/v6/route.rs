@@ -20,8 +20,9 @@ pub struct Route<'a> {
     pub(super) steps: &'a [Hop<'a>],
     pub(super) leaf: &'a Leaf<'a>,
     pub(super) dot: Dot,
-    /// Has the depth that is left.
+    /// Carries the remaining nesting depth and the strictness. Its bytes are not read.
     pub(super) input: Reader<'a>,
+    /// Whether a field was entered. Only the outermost field of an entry omits its length.
     pub(super) has_field: bool,
     /// How many bytes the decoder may still copy.
     pub(super) room: u64,
@@ -117,6 +118,7 @@ impl<'a> Route<'a> {
         let entry = T::decode_entry(&mut input)?;
         self.is_unknown_character = matches!(self.leaf, Leaf::Characters(..)) && T::opaque(&entry).is_some();
         if self.is_unknown_character && self.is_shared {
+            // `spell` has charged the full size. Refund the share that the document does not store again.
             self.room += (bytes.len() as u64 + STEP_BYTES) / SHARERS * (SHARERS - 1);
         }
         input.finish().map(|()| entry)
@@ -132,6 +134,8 @@ impl<'a> Route<'a> {
             Leaf::Characters(path, is_back, characters) => {
                 self.needs_singles = characters.len() > 1;
                 if self.needs_singles {
+                    // An entry of version 2 holds one character. This error only aborts the attempt:
+                    // `Parser::offer` sees the flag and discards it.
                     return Err(DecodeError::Truncated);
                 }
                 encode_path(path, *is_back, &mut out);

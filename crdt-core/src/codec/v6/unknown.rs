@@ -1,4 +1,14 @@
-//! Writes the texts of unknown fields as texts again, by the tree from which they were loaded.
+//! Keeps the texts in unknown fields compact when an older build saves a document.
+//!
+//! A build holds such a text as one opaque entry per character, and cannot tell these from other unknown
+//! entries. The ordinary encoder would write each one separately. So the document retains the bytes that it was
+//! loaded from, and this module looks up the characters there by dot.
+//!
+//! Invariant: only the document decides which dots are live. The loaded bytes supply the content of a dot, which
+//! cannot be stale because entries are immutable (I2).
+//!
+//! For example, the loaded bytes have "hello" as one piece, A1 to A5. Later merges remove A3 and add A6. The
+//! output has the pieces "he" (A1, A2) and "lo" (A4, A5), and A6 as an opaque entry.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -14,12 +24,14 @@ use crate::sequence::Path;
 use crate::sort;
 use crate::view::{Characters, runs};
 
-/// Characters with consecutive dots, and their place.
+/// Characters with consecutive dots. `route` locates their text, and `path` their branch in that text.
 struct Piece {
     first: Dot,
     route: Vec<Step>,
     path: Path,
+    /// Whether their keys are negative, so that the text shows them in descending order of dots.
     is_back: bool,
+    /// In the order of their dots, so the offset of a dot from `first` is an index.
     characters: Vec<char>,
 }
 
@@ -31,14 +43,17 @@ enum Step {
 }
 
 impl<T: Wire> Doc<T> {
-    /// Encodes the document in version 6. `loaded` is a tree that was decoded before. Its characters are still valid, as
-    /// far as they live (I2).
+    /// Encodes the document in version 6, with the characters that occur in `loaded` as pieces. `loaded` must
+    /// have passed `decode_v6`. The document must have live entries, and none that is unreadable or partly
+    /// read.
     pub(in crate::codec) fn encode_like(&self, loaded: &[u8]) -> Result<Vec<u8>, EncodeError> {
         let pieces = pieces_of(loaded);
         let mut tree = Tree::new();
         self.try_for_each_run(|(dot, entry)| {
             let span = runs::span::<T>(entry);
             let tree = tree.begin(*dot, span);
+            // An opaque entry has one dot, so a longer run belongs to a known text. A single known character
+            // may match too, which is harmless: both branches encode the same entry.
             if span == 1 && add_character(&pieces, *dot, tree).is_some() {
                 Ok(())
             } else {
@@ -52,7 +67,9 @@ impl<T: Wire> Doc<T> {
 /// Returns the pieces of all texts in a tree, ascending by dot.
 fn pieces_of(tree: &[u8]) -> Vec<Piece> {
     let mut pieces = Vec::new();
-    // This cannot fail, because the tree was decoded before.
+    // This cannot fail. `Doc::decode_v6` retains the bytes only after the same parser has accepted them,
+    // `KEPT` lifts every limit, and the callback returns no error. A missing piece would only cost space,
+    // because `encode_like` falls back to the opaque entry.
     let _ = Parser::parse(tree, &KEPT, Purpose::Check, &mut |route| {
         let Leaf::Characters(path, is_back, characters) = route.leaf else { return Ok(()) };
         let steps = route.steps.iter().map(|hop| match *hop {
@@ -65,15 +82,19 @@ fn pieces_of(tree: &[u8]) -> Vec<Piece> {
         pieces.push(Piece { first: route.dot, route: steps.collect(), path, is_back: *is_back, characters });
         Ok(())
     });
+    // The tree is ordered by route, but `add_character` needs a binary search by dot.
     sort::by_key(&mut pieces, |piece| piece.first);
     pieces
 }
 
-/// Adds the character of a dot to a tree, if a piece has it.
+/// Adds the character of a dot to a tree, which joins adjacent characters into pieces again. Returns `None`
+/// if no piece contains the dot.
 fn add_character(pieces: &[Piece], dot: Dot, to: &mut Tree) -> Option<()> {
+    // Pieces do not overlap, so only the last one that starts at or before the dot can contain it.
     let before = &pieces[..pieces.partition_point(|piece| piece.first <= dot)];
     let piece = before.last().filter(|piece| piece.first.replica == dot.replica)?;
     let character = piece.characters.get(usize::try_from(dot.seq - piece.first.seq).ok()?)?;
+    // No lookup may fail from here on. After `None`, the caller expects the route to be still at the root.
     for step in &piece.route {
         match step {
             Step::Field(tag) => _ = to.field(*tag),

@@ -46,7 +46,8 @@ pub struct Tree {
     at: u32,
     has_field: bool,
     route_bytes: u64,
-    /// The cost of all routes for a decoder.
+    /// The cost of all routes in the copy budget. It must be at least the sum that `Parser::emit` charges, or
+    /// the padding is too short and the decoder rejects valid data.
     copied: u64,
     /// About how many bytes the entries and the keys take.
     content: usize,
@@ -54,6 +55,7 @@ pub struct Tree {
     has_positions: bool,
 }
 
+/// A node of the trie. The links are indices into `parts`: its first and last child, and its next sibling.
 struct Part {
     label: Label,
     parent: u32,
@@ -68,7 +70,7 @@ enum Label {
     Key(Range<usize>),
     Item(Dot),
     Entry(Dot, Range<usize>),
-    /// The kind. `first` of the part is the number of its elements.
+    /// `TEXT` or `PLACES`. The part has no children, and its `first` is an index into `sequences`.
     Sequence(u8),
 }
 
@@ -224,6 +226,8 @@ impl Tree {
         let start = elements.text.len();
         elements.text.push_str(characters.as_str(&mut [0; 4]));
         let end = elements.text.len();
+        // Dots arrive in ascending order, so negative keys descend and extend a piece at its front. The
+        // decoder copies a route once per piece, so only a new piece is charged.
         match elements.pieces.last_mut() {
             Some((last, Content::Text(bytes)))
                 if if piece.key < 0 { piece.joins(last) } else { last.joins(&piece) } =>

@@ -24,6 +24,7 @@ use crate::sort;
 impl Tree {
     /// Returns the bytes of a delta with these entries and removed dots.
     pub(in crate::codec) fn finish(mut self, dead: &CausalContext) -> Vec<u8> {
+        // Free the lookup table before the output is allocated, to lower the peak memory.
         self.table = HashTable::new();
         let mut seen = mem::take(&mut self.live);
         seen.union_with(dead);
@@ -57,7 +58,8 @@ impl Tree {
         let mut to = Output { tree: &self, out, writers, stem, keys, names, dot: (0, 0), entry: &[] };
         to.children(NONE);
         let mut bytes = to.out.into_bytes();
-        // Padding pays for long routes with many small entries, which a decoder would refuse otherwise.
+        // The decoder's copy budget grows with the input, so pad until it covers all routes. For example, 17
+        // MiB of copies exceed the free 16 MiB by 1 MiB, and need an input of 4,096 bytes.
         let least = self.copied.saturating_sub(FREE_BYTES).div_ceil(BYTES_PER_BYTE);
         bytes.resize(bytes.len().max(usize::try_from(least).unwrap_or_default()), 0);
         bytes
@@ -82,7 +84,8 @@ impl Tree {
     }
 }
 
-/// The bytes of the parts, and the values that later ones refer to.
+/// The output, with the dictionaries and previous values for delta encoding. `Parser` rebuilds this state
+/// from the bytes, so both must update it at the same points.
 struct Output<'a> {
     tree: &'a Tree,
     out: Writer,
