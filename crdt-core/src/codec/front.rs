@@ -52,7 +52,7 @@ impl Folder {
 
 /// Writes an entry as its difference from the previous one.
 pub(super) fn fold(before: &[u8], next: &[u8], out: &mut Writer) {
-    let shared = alike(before, next).min(MAX_SHARED);
+    let shared = common_prefix_len(before, next).min(MAX_SHARED);
     let (_, rest) = next.split_at(shared);
     let same_length = before.len() == next.len();
     out.number((shared as u64) << 1 | u64::from(same_length));
@@ -64,18 +64,18 @@ pub(super) fn fold(before: &[u8], next: &[u8], out: &mut Writer) {
 
 /// Returns the number of equal bytes at the beginning of two entries. It stops counting soon after
 /// `MAX_SHARED`.
-fn alike(one: &[u8], two: &[u8]) -> usize {
+fn common_prefix_len(one: &[u8], two: &[u8]) -> usize {
     let words = one.as_chunks::<8>().0.iter().zip(two.as_chunks::<8>().0).take(MAX_SHARED / 8 + 1);
-    let mut alike = 0;
+    let mut prefix_len = 0;
     for (one, two) in words {
         let differ = u64::from_le_bytes(*one) ^ u64::from_le_bytes(*two);
-        alike += (differ.trailing_zeros() / 8) as usize;
+        prefix_len += (differ.trailing_zeros() / 8) as usize;
         if differ != 0 {
-            return alike;
+            return prefix_len;
         }
     }
-    let rest = one[alike..].iter().zip(&two[alike..]);
-    alike + rest.take(7).take_while(|(one, two)| one == two).count()
+    let rest = one[prefix_len..].iter().zip(&two[prefix_len..]);
+    prefix_len + rest.take(7).take_while(|(one, two)| one == two).count()
 }
 
 /// Replaces the previous entry with the next one and returns the number of shared bytes. The length of each

@@ -96,7 +96,7 @@ type Run = (u32, u64, u64);
 
 /// The characters of texts at paths that this build does not know, as one entry each.
 #[derive(Default)]
-struct Strays {
+struct UnknownCharacters {
     entries: Vec<(Dot, Vec<u8>)>,
     bytes: usize,
 }
@@ -111,14 +111,14 @@ impl<T: Wire> Doc<T> {
         rest: &CausalContext,
     ) -> Result<Self, DecodeError> {
         let mut filling = Filling::<T>::new(others, entries);
-        let strays = read_texts(&mut input, limits, (others, entries), rest, &mut |runs, text| {
+        let unknown = read_texts(&mut input, limits, (others, entries), rest, &mut |runs, text| {
             filling.put_runs(runs, |root, at, each| root.put_text(at, text, each))
         })?;
         let mut into = IntoDoc::new(filling);
         decode_entries(GROUPED, &mut input, others, limits.max_bytes, &mut into)?;
         let mut doc = into.finish();
-        if let Some(strays) = strays {
-            doc.merge(Delta::decode(&strays, &Limits { max_bytes: usize::MAX, ..*limits })?);
+        if let Some(unknown) = unknown {
+            doc.merge(Delta::decode(&unknown, &Limits { max_bytes: usize::MAX, ..*limits })?);
         }
         // This must follow the merge. `rest` includes the dots of the unknown characters, and a merge ignores
         // entries whose dots are already in the causal context.
@@ -139,12 +139,12 @@ impl<T: Wire> Delta<T> {
         if T::HAS_TEXTS {
             return Doc::<T>::decode_texts(input, limits, (others, entries), rest).map(|doc| doc.to_delta());
         }
-        let strays = read_texts(&mut input, limits, (others, entries), rest, &mut |_, _| false)?;
+        let unknown = read_texts(&mut input, limits, (others, entries), rest, &mut |_, _| false)?;
         let mut into = IntoDelta::new(others, entries, CausalContext::default());
         decode_entries(GROUPED, &mut input, others, limits.max_bytes, &mut into)?;
         let mut delta = into.finish(Arrival::Unordered);
-        if let Some(strays) = strays {
-            delta.merge(Self::decode(&strays, &Limits { max_bytes: usize::MAX, ..*limits })?);
+        if let Some(unknown) = unknown {
+            delta.merge(Self::decode(&unknown, &Limits { max_bytes: usize::MAX, ..*limits })?);
         }
         delta.dead = rest.difference(&delta.live());
         unread::check_type(delta.unreadable(), delta.entries.is_empty()).map(|()| delta)
@@ -161,10 +161,10 @@ fn read_texts(
 ) -> Result<Option<Vec<u8>>, DecodeError> {
     let mut writers = Writers::new(others.iter().map(|(id, _)| *id).collect());
     let mut runs = Vec::new();
-    let mut strays = Strays::default();
+    let mut unknown = UnknownCharacters::default();
     // `decode_head` has checked `entries` against the limit, so this cannot underflow.
-    let mut left = limits.max_entries - entries;
-    let mut before = &[][..];
+    let mut entries_left = limits.max_entries - entries;
+    let mut previous_path = &[][..];
     // Each unknown character gets a copy of its whole path. Without a budget, a long key above a long text
     // would take memory quadratic in the size of the input.
     let max_bytes = limits.max_copied(allowance(input.len())).min(limits.max_bytes as u64);
@@ -175,25 +175,25 @@ fn read_texts(
     for _ in 0..texts {
         let start = input.rest();
         let (steps, path) = skip_path(input)?;
-        let whole = &start[..start.len() - input.len()];
+        let path_bytes = &start[..start.len() - input.len()];
         // The strict order also excludes two texts at the same path.
-        if whole <= before {
+        if path_bytes <= previous_path {
             return Err(DecodeError::Malformed { rule: "texts are in the order of their paths" });
         }
-        before = whole;
+        previous_path = path_bytes;
         let mut part = pieces::decode(input, &mut writers)?;
-        left = left
+        entries_left = entries_left
             .checked_sub(part.sequence.order.len())
             .ok_or(DecodeError::TooLarge { limit: "max_entries" })?;
         let from = runs.len();
         runs.extend(part.runs());
         let mut text = NewText { steps, path: path.clone(), part: &mut part };
         if !put(&runs[from..], &mut text) {
-            strays.add((steps, path), &part, &writers, max_bytes)?;
+            unknown.add((steps, path), &part, &writers, max_bytes)?;
         }
     }
     check_runs(&mut runs, &writers, rest)?;
-    Ok((!strays.entries.is_empty()).then(|| strays.encode()))
+    Ok((!unknown.entries.is_empty()).then(|| unknown.encode()))
 }
 
 /// Skips the path of a text. Returns the number of steps and a reader of them.
@@ -248,7 +248,7 @@ impl Part<'_> {
     }
 }
 
-impl Strays {
+impl UnknownCharacters {
     /// Adds the characters of a text, each as an entry of version 1.
     fn add(
         &mut self,

@@ -46,7 +46,7 @@ impl<'a> Texts<'a> {
     ) -> Result<(), EncodeError> {
         let mut step = Writer::default();
         step.number(u64::from(tag) * 2 + FIELD);
-        self.within(&step.into_bytes(), inner)
+        self.with_step(&step.into_bytes(), inner)
     }
 
     /// Collects the texts under a key of a map.
@@ -64,21 +64,21 @@ impl<'a> Texts<'a> {
         // The length lets a decoder skip the key without knowing its type.
         step.number(bytes.len() as u64 * 2 + KEY);
         step.raw(bytes.bytes());
-        self.within(&step.into_bytes(), inner)
+        self.with_step(&step.into_bytes(), inner)
     }
 
     /// Calls `inner` with `step` appended to the current path.
-    fn within(
+    fn with_step(
         &mut self,
         step: &[u8],
         inner: impl FnOnce(&mut Self) -> Result<(), EncodeError>,
     ) -> Result<(), EncodeError> {
-        let before = self.path.len();
+        let parent_len = self.path.len();
         self.path.extend_from_slice(step);
         self.steps += 1;
         let result = inner(self);
         self.steps -= 1;
-        self.path.truncate(before);
+        self.path.truncate(parent_len);
         result
     }
 
@@ -108,16 +108,16 @@ impl<T: Wire> Doc<T> {
         // 2. Find the live dots that no text contains. `is_character` must agree with `texts`. Otherwise a
         // dot is encoded twice, or is omitted and then decoded as removed.
         let context = self.context();
-        let mut others = CausalContext::default();
+        let mut entry_dots = CausalContext::default();
         self.try_for_each_slot(|at, dot, slot| {
             if !T::is_character(slot) {
-                others.insert(at.ids().dot(dot));
+                entry_dots.insert(at.ids().dot(dot));
             }
             Ok::<_, EncodeError>(())
         })?;
         // 3. Write the header. Live characters are listed together with the removed dots, so deletions in a
         // text do not fragment the runs. The last argument is only a capacity hint.
-        let mut out = encode_head(TEXTS, &others, &context.difference(&others), self.live_len() / 8);
+        let mut out = encode_head(TEXTS, &entry_dots, &context.difference(&entry_dots), self.live_len() / 8);
         // 4. Write the texts. Pieces refer to replicas by index, so these ids must equal those in the header.
         // All texts share `writers`, because delta encoding continues from one text to the next.
         let mut writers = Writers::new(context.iter().map(|(id, _)| id).collect());
@@ -128,7 +128,7 @@ impl<T: Wire> Doc<T> {
         }
         // 5. Write the other entries. The decoder expects the layout of version 3, even if no two entries
         // share a key.
-        Groups::of(self).unwrap_or_else(|| Groups::none(others.len() as usize)).encode(self, &mut out)?;
+        Groups::of(self).unwrap_or_else(|| Groups::none(entry_dots.len() as usize)).encode(self, &mut out)?;
         Ok(Some(out.into_bytes()))
     }
 }
