@@ -70,7 +70,7 @@ fn pieces_of(tree: &[u8]) -> Vec<Piece> {
     // This cannot fail. `Doc::decode_v6` retains the bytes only after the same parser has accepted them,
     // `KEPT` lifts every limit, and the callback returns no error. A missing piece would only cost space,
     // because `encode_like` falls back to the opaque entry.
-    let _ = Parser::parse(tree, &KEPT, Purpose::Check, &mut |route| {
+    let parsed = Parser::parse(tree, &KEPT, Purpose::Check, &mut |route| {
         let Leaf::Characters(path, is_back, characters) = route.leaf else { return Ok(()) };
         let steps = route.steps.iter().map(|hop| match *hop {
             Hop::Field(tag) => Step::Field(tag),
@@ -82,6 +82,7 @@ fn pieces_of(tree: &[u8]) -> Vec<Piece> {
         pieces.push(Piece { first: route.dot, route: steps.collect(), path, is_back: *is_back, characters });
         Ok(())
     });
+    debug_assert!(parsed.is_ok(), "a tree that was decoded before must parse again");
     // The tree is ordered by route, but `add_character` needs a binary search by dot.
     sort::by_key(&mut pieces, |piece| piece.first);
     pieces
