@@ -1,23 +1,24 @@
-//! The inside of the program `crdt-host`, which holds replicated JSON documents and serves them over HTTP.
+//! Internals of the `crdt-host` server, which stores replicated JSON documents and serves them over HTTP.
 //!
-//! This library gets no new public items. To build an own server, use `crdt-sync` and `crdt-web`. Other programs with
-//! a node can use [`certificates`], [`figures`], [`health`] and [`signals`] too.
+//! No new public items will be added to this library. To build a custom server, use `crdt-sync` and `crdt-web`.
+//! Other programs that embed a node can also use [`certificates`], [`figures`] (Prometheus metrics), [`health`]
+//! and [`signals`].
 
 // The layers. Each one uses only those above it.
 // - `equality`: the equality of JSON values in schemas and patches
 // - `file`: reads text files, and replaces a small file safely
 // - `prefix`: finds prefixes that are probably a mistake
-// - `signals`: signals of the operating system
-// - `figures`: metrics in the format of Prometheus
-// - `health`: the state of a node as text and JSON
-// - `certificates`: the certificates for the links between hosts
+// - `signals`: operating system signals
+// - `figures`: Prometheus metrics
+// - `health`: node status as text and JSON
+// - `certificates`: the certificates for connections between hosts
 // - `tls`: the certificate for HTTPS
-// - `pace`: tells a slow transfer from a dead one
+// - `pace`: distinguishes a slow transfer from a stalled one
 // - `client`: requests to another server
-// - `placement`: the file that says which hosts hold which names
-// - `access`: access tokens, and the rights that they give
-// - `jwt`: signed tokens
-// - `rules`: the rules of the application, with JSON Schema
+// - `placement`: the file that assigns document names to hosts
+// - `access`: access tokens and their permissions
+// - `jwt`: authentication with JWTs
+// - `rules`: validation rules, with JSON Schema
 // - `documents`: the documents of a host, by name
 // - `query`: queries across documents, on a copy in SQLite
 // - `http`: the HTTP interface

@@ -1,25 +1,25 @@
-//! Replicas in browsers.
+//! Offline-first CRDT replicas for browsers.
 //!
-//! A page holds the whole document, and not a remote view of it. Reads and edits need no network. A WebSocket to any
-//! node carries the [protocol of the cluster](crdt_sync::proto), and IndexedDB keeps the document between visits.
+//! A browser client (a *page* in the API) holds a full replica of the document, so reads and edits need no
+//! network. It runs the cluster's [replication protocol](crdt_sync::proto) over a WebSocket to any node, and
+//! persists the document in IndexedDB between visits.
 //!
-//! Most pages use the npm package that is built from this crate, and no Rust.
-//! Its guide is `docs/browser/guide.md`. Use this
-//! crate directly for documents that are Rust structs. [`Client`] has no I/O and works on all targets. On
-//! `wasm32-unknown-unknown`, the macro `replica!` exports it to JavaScript.
+//! Most web applications need no Rust: they use the npm package built from this crate, whose guide is
+//! `docs/browser/guide.md`. Use this crate directly if your documents are Rust structs. [`Client`] does no I/O
+//! and works on all targets. On `wasm32-unknown-unknown`, the `replica!` macro exports it to JavaScript.
 //!
 //! | name | purpose |
 //! |---|---|
 //! | `replica!` | exports a struct to JavaScript |
-//! | [`Client`] | the replica of a page |
-//! | [`Change`] | a write for the page's storage |
-//! | [`OpenError`] | the reason why a replica did not open |
-//! | `server::serve` | links a WebSocket to a node, with the feature `server` |
-//! | `server::serve_checked` | the same for pages that nobody trusts |
-//! | `server::serve_many` | the same for several documents on one socket |
-//! | `server::Guest` | an admitted page, with its document and access |
-//! | `server::Admitted` | such a page with the checks for its changes |
-//! | `server::Refusal` | the answer to a page that is not admitted |
+//! | [`Client`] | a browser client's replica |
+//! | [`Change`] | a write to apply to the client's storage |
+//! | [`OpenError`] | the error from opening a replica |
+//! | `server::serve` | connects a WebSocket to a node; needs the `server` feature |
+//! | `server::serve_checked` | the same for untrusted clients, whose changes it validates |
+//! | `server::serve_many` | the same for several documents, multiplexed over one socket |
+//! | `server::Guest` | an authorised client, with its document and permissions |
+//! | `server::Admitted` | an authorised client, with the validation checks for its changes |
+//! | `server::Refusal` | the response to a rejected client |
 
 mod client;
 #[cfg(target_arch = "wasm32")]

@@ -1,4 +1,6 @@
-//! `#[derive(Crdt)]` for structs whose fields are CRDTs. `crdt_core` re-exports it as `crdt_core::Crdt`.
+//! The procedural macro `#[derive(Crdt)]`, which composes a CRDT from a struct whose fields are CRDTs.
+//!
+//! `crdt_core` re-exports and documents it as `crdt_core::Crdt`.
 
 mod expand;
 mod parse;
