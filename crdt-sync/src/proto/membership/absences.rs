@@ -1,4 +1,4 @@
-//! Decides when a node retires a member by itself, with [`retire_after`](crate::proto::Config::retire_after).
+//! Decides when a node retires a member automatically, with [`retire_after`](crate::proto::Config::retire_after).
 //!
 //! A node cannot tell a dead member from a partitioned one, and a retirement is final. So at most one side of a partition may
 //! act (I55):
@@ -10,33 +10,44 @@
 //! | the smaller side gets some new or restarted members | it needs most of the *witnesses*, whose incarnations ran at the last frame of the absent member; without them, more than two thirds of all |
 //! | members without stores depart, and restart on both sides | a member that has ever departed counts only as a witness |
 //! | the member list still shows the other side as present | only a link counts, and only one after the deadline |
-//! | all links return after an outage, one after the other | the time runs only while most voters are present |
-//! | the node itself was frozen, and its links only look alive | the time starts again after a gap between two looks |
+//! | all links return after an outage, one after the other | the timeout runs only while a majority of voters are present |
+//! | the node itself was frozen, and its links only look alive | the timeout restarts after a gap between two checks |
 //!
 //! A rolling deployment would leave the former pods as the majority. So a graceful shutdown becomes final when a new member
 //! *replaces* the stopped one: it joins after the shutdown, and half of the earlier voters acknowledge a roster with its name.
 //! The stopped member is one of these voters, so no two sides can have such a half. Only a node that saw the member run can
 //! decide this. It marks the member in the member list, so a later node without that mark errs towards more voters.
+//!
+//! # Example
+//!
+//! A partition splits five voters into `a, b` and `c, d, e`. The second side has 3 of 5 witnesses, so it
+//! retires `a` and `b` after the timeout. Meanwhile, three new members join the first side, which then has 5
+//! of 8 voters on its own roster. It still retires no member: it has only 2 of 5 witnesses, and 5 of 8 is
+//! less than two thirds.
+//!
+//! The rule resembles the keep-majority strategy of Akka's split brain resolver, except that the minority
+//! keeps running. It is not consensus, because each node counts on its own roster. With five new members, the
+//! first side would have 7 of 10 voters, and would act too. `docs/running/members.md` lists the limits.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The pause between two looks.
+/// The pause between two checks.
 const LOOK: Duration = Duration::from_secs(1);
 
-/// A look that is later by this much shows that the process was paused.
+/// A check that is later by this much shows that the process was paused.
 const PROCESS_PAUSE: Duration = Duration::from_secs(5);
 
 /// The present state of a member on the roster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::proto) enum Contact {
     Linked {
-        /// Whether it has sent a frame since the last look.
+        /// Whether it has sent a frame since the last check.
         is_heard: bool,
         /// Whether it has acknowledged the present roster.
         has_roster: bool,
     },
-    /// It has no link to this node, and nobody misses it.
+    /// It has no link to this node, and no node has marked it as unreachable.
     Listed,
     /// It has shut down gracefully, and may restart.
     Stopped,
@@ -45,7 +56,7 @@ pub(in crate::proto) enum Contact {
     Absent,
 }
 
-/// The facts about a member at one look.
+/// The facts about a member at one check.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::proto) struct Observation {
     pub(in crate::proto) contact: Contact,
@@ -60,19 +71,19 @@ pub(in crate::proto) struct Absences {
     members: BTreeMap<String, Record>,
     /// The absent members that this node cannot retire, because too few members are present.
     pub(in crate::proto) blocked: Vec<String>,
-    /// The time since which most voters are present.
+    /// The time since which a majority of voters are present.
     majority_since: Duration,
-    /// The time of the next look, after the first one.
+    /// The time of the next check, after the first one.
     next: Option<Duration>,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Record {
     last: Observation,
-    /// The first looks that found the member on the roster, and in its present incarnation.
+    /// The first checks that found the member on the roster, and in its present incarnation.
     joined: Duration,
     started: Duration,
-    /// The last looks at which it was present, linked, and heard.
+    /// The last checks at which it was present, was connected, and had sent a frame.
     present: Option<Duration>,
     linked: Option<Duration>,
     heard: Option<Duration>,
@@ -92,7 +103,7 @@ impl Absences {
         self.next.unwrap_or_default()
     }
 
-    /// Takes the other members of the roster, without the retired and departed ones.
+    /// Records one observation of each other member on the roster, except the retired and departed ones.
     pub(in crate::proto) fn look<'a>(
         &mut self,
         others: impl Iterator<Item = (&'a str, Observation)>,
@@ -107,6 +118,7 @@ impl Absences {
             self.members.insert(name.to_owned(), record);
         }
         let voters = self.count(|_| true);
+        // Subtract this node, which `count` always includes.
         let lost = self.count(|member| member.present.is_some() && !member.is_present()) - 1;
         for member in self.members.values_mut() {
             if member.is_present() {
@@ -123,7 +135,7 @@ impl Absences {
 
     /// Takes the vote from one stopped member whose successor is acknowledged, and returns its name.
     ///
-    /// A node with few links cannot ask most voters, so it relies on the member list.
+    /// A node with few links cannot ask a majority of voters, so it relies on the member list.
     pub(in crate::proto) fn replace_next(&mut self, few_links: bool) -> Option<String> {
         let acknowledged = self.count(|member| match member.last.contact {
             Contact::Linked { has_roster, .. } => has_roster,
@@ -140,10 +152,11 @@ impl Absences {
         Some(name)
     }
 
-    /// Returns the retirements that the look at `now` allows. `has_returned` is that fact of an [`Observation`] for this node.
+    /// Returns the retirements that the check at `now` allows. `has_returned` is that fact of an [`Observation`] for this node.
     pub(in crate::proto) fn judge(&mut self, limit: Duration, has_returned: bool, now: Duration) -> Verdict {
         let has_majority = self.is_majority(Record::is_present);
         let due = self.next.replace(now.saturating_add(LOOK));
+        // Restart all timeouts, because an absence proves nothing while this node is in a minority or paused.
         if !has_majority || due.is_none_or(|due| now > due.saturating_add(PROCESS_PAUSE)) {
             self.majority_since = now;
         }
@@ -155,6 +168,7 @@ impl Absences {
             if has_majority && deadline > now {
                 continue;
             }
+            // The member list can be stale, so a supporter must have been connected at or after the deadline.
             let is_proven = |member: &Record| member.is_present() && member.linked >= Some(deadline);
             if !has_majority || !self.may_retire(absent, has_returned, Record::is_present) {
                 self.blocked.push(name.clone());
@@ -176,7 +190,7 @@ impl Absences {
         self.with_successor().next().is_some()
     }
 
-    /// Returns the number of other members at the last look.
+    /// Returns the number of other members at the last check.
     pub(in crate::proto) fn others(&self) -> usize {
         self.members.len()
     }
@@ -192,9 +206,13 @@ impl Absences {
 
     /// Returns whether this node and its supporters are enough to retire a member.
     fn may_retire(&self, absent: &Record, has_returned: bool, supports: impl Fn(&Record) -> bool) -> bool {
+        // Compare with the last frame, not with the disconnect. A link outlives the start of a partition
+        // until it times out, and members that join in between must not become witnesses.
         let witnesses = self.count(|member| supports(member) && Some(member.started) <= absent.heard);
         let earlier = self.count(|member| Some(member.joined) <= absent.heard);
         let has_witnesses = absent.heard.is_some() && 2 * witnesses > earlier;
+        // Without enough witnesses, the supporters must outnumber the other voters by more than two to one. A
+        // member that once departed is excluded, because the other side may not count it as a voter.
         let missing = self.count(|_| true) - self.count(&supports);
         let known =
             self.count(|member| supports(member) && !member.last.has_returned) - usize::from(has_returned);
@@ -205,7 +223,7 @@ impl Absences {
         2 * self.count(supports) > self.count(|_| true)
     }
 
-    /// Counts some voters, and this node.
+    /// Counts the voters that match, plus this node, which always counts.
     fn count(&self, counts: impl Fn(&Record) -> bool) -> usize {
         1 + self.members.values().filter(|member| member.is_voter() && counts(member)).count()
     }
@@ -245,7 +263,7 @@ impl Record {
 mod tests {
     use super::*;
 
-    /// Returns the members that a node retires after a cut at second 10. The links across it end at second 20.
+    /// Returns the members that a node retires after a partition at second 10. The links across it end at second 20.
     fn retired(near: &[&str], far: &[&str], new: &[&str]) -> Vec<String> {
         let mut absences = Absences::default();
         let mut retired = Vec::new();

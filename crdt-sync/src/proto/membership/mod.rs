@@ -5,10 +5,10 @@
 //! - `rings`: the neighbours of a node with few links
 //! - `member`: a member as the application sees it
 //! - `dial_plan`: when to dial members, and when to end spare links
-//! - `absences`: when a node retires an absent member by itself
-//! - `list`: members with their addresses; it may forget
-//! - `roster`: members with their replica ids; it forgets nobody
-//! - `stability`: the agreement of all members
+//! - `absences`: when a node retires an absent member automatically
+//! - `list`: members with their addresses; it may drop unreachable ones
+//! - `roster`: members with their replica ids; it only grows
+//! - `stability`: causal stability, which garbage collection requires
 
 pub(super) mod absences;
 #[cfg(any(feature = "quic", feature = "sim"))]

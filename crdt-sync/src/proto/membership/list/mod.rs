@@ -1,17 +1,25 @@
 //! The member list: the names of all nodes in the cluster, with their addresses.
 //!
-//! Each node keeps one line for each name. Nodes exchange lines over their links, and the greater of two
-//! lines of one name stays. Nodes that have received the same lines therefore have equal tables. The order of
-//! the lines does not matter, and no clock or replica id is involved. A node uses the table to dial other
-//! members. The table never refuses a link and deletes no data.
+//! Each node keeps one row for each name. Nodes exchange rows over their links, and the greater of two
+//! rows of one name stays. Nodes that have received the same rows therefore have equal tables. The order of
+//! the rows does not matter, and no clock or replica id is involved. A node uses the table to dial other
+//! members.
 //!
-//! The version of a line works like the incarnation number of SWIM (Das, Gupta and Motivala 2002). Any node may mark a
+//! The version of a row works like the incarnation number of SWIM (Das, Gupta and Motivala 2002). Any node may mark a
 //! member as missed, and only that member refutes the mark, with a higher version. The differences:
 //!
-//! - There are no probes. A member is missed if a link to it stays lost, or ends with a shutdown.
+//! - There are no probes. A member is missed if a link to it stays lost, or ends with a graceful shutdown.
 //! - No verdict is final. A missed member can return at any time, unless an operator retires it.
-//! - Lines travel on reliable links, and peers compare a hash of their tables. SWIM adds them to its probes.
+//! - Rows travel on reliable links, and peers compare a hash of their tables. SWIM adds them to its probes.
 //! - A restarted member learns its last version from its peers.
+//!
+//! *Missed* is the public name for unreachable. For example, `a` loses its link to `b`, whose row is `(3,
+//! Here)`. After `missed_after`, `a` gossips `(3, Missed)`, which is greater. `b` receives that row through
+//! `c`, and refutes it with `(4, Here)`. `a` does not mark `b` again until they have reconnected, so one
+//! broken link does not make the row flap.
+//!
+//! **The invariant (I29): the list never rejects a connection or deletes data.** So it may drop members, and
+//! may mark a running one as missed. Garbage collection takes its participants from the roster instead.
 
 mod exchange;
 mod overlay;
@@ -33,38 +41,39 @@ use crate::proto::peer_id::{ByPeer, PeerId};
 
 /// The largest number of addresses for one member.
 const MAX_ADDRESSES: usize = 4;
-/// Greater turns are ignored. A member could not correct a line with the greatest possible turn.
+/// Greater versions are ignored. A member could not correct a row with the greatest possible version.
 const MAX_VERSION: u64 = 1 << 48;
 /// A missed member is forgotten after this time, unless it is one of the last [`KEPT_UNREACHABLE`].
 const FORGET_AFTER: Duration = Duration::from_secs(3600);
-/// This many missed members stay in the table however long they are away. Parts of a small cluster can be
+/// This many missed members stay in the table however long they are unreachable. Parts of a small cluster can be
 /// disconnected for weeks.
 const KEPT_UNREACHABLE: usize = 64;
-/// A new member has this many times longer to be reached than a member that was linked before.
+/// Multiplies the failure timeout for a member that was never connected, or if this node suspects its own
+/// network.
 const NEW_PATIENCE: u32 = 6;
 /// A node that had at least this many links assumes a fault of its own if it loses most of them at once.
 const MANY_LINKS: usize = 4;
 
-/// The entry of one name. The greater line wins. Its fields are compared in their order here.
+/// The entry of one name. The greater row wins. Its fields are compared in their order here.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Row {
-    /// Only the member itself raises its turn: at a start, when its addresses change, and when it reads that
+    /// Only the member itself raises its version: at a restart, when its addresses change, and when it reads that
     /// it is missed.
     version: u64,
     mark: Mark,
-    /// A random value from each start of the member. It is zero in a line that a peer wrote for a node
+    /// A random value from each incarnation of the member. It is zero in a row that a peer wrote for a node
     /// without a table.
     start: [u8; 4],
     addresses: Vec<String>,
 }
 
-/// The state of a member in its line. Within one version, the more exact news wins.
+/// The state of a member in its row. Within one version, the later, more specific variant wins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Mark {
     Here,
-    /// Its link stays lost, so it may run behind a cut.
+    /// Its link stays lost, so it may run behind a network partition.
     Missed,
-    /// It has closed a link with a shutdown.
+    /// It has closed a link with a graceful shutdown.
     Stopped,
     /// It has stopped, and a new member has [replaced](super::absences) it.
     Replaced,
@@ -72,11 +81,11 @@ enum Mark {
     Departed,
 }
 
-/// A line, with local information about the member.
+/// A row, with local information about the member.
 #[derive(Debug)]
 struct Known {
     row: Row,
-    /// The part of the line in the hash of the table.
+    /// The part of the row in the hash of the table.
     hash: u64,
     /// The number of links to the member.
     links: usize,
@@ -91,9 +100,9 @@ struct Known {
     is_silent: bool,
     /// The time when this node learned that the member is missed.
     unreachable: Option<Duration>,
-    /// Whether the line is [from the store](recalled).
+    /// Whether the row is [from the store](recalled).
     is_recalled: bool,
-    /// The peer from which this node has the line, while it has had no link of its own to the member.
+    /// The peer from which this node has the row, while it has had no link of its own to the member.
     informant: Option<String>,
 }
 
@@ -112,11 +121,11 @@ struct Link {
     seen_at: Option<String>,
     /// Whether to send the peer the hash of the table, and the address at which this node sees it.
     greet: bool,
-    /// The names whose lines to send to the peer.
+    /// The names whose rows to send to the peer.
     rows: BTreeSet<String>,
     /// Whether the peer has links to most members.
     is_in_mesh: bool,
-    /// The names whose lines wait for the [turn](relay) of the peer.
+    /// The names whose rows wait for the [turn](relay) of the peer.
     deferred: BTreeSet<String>,
     comparison: Comparison,
 }
@@ -129,20 +138,20 @@ pub(in crate::proto) struct Members {
     /// Its listening addresses, if others can use them.
     listens: Vec<String>,
     rows: BTreeMap<String, Known>,
-    /// The sum of the hashes of all lines.
+    /// The sum of the hashes of all rows.
     sum: u64,
     /// The other members, if this node has few links.
     rings: Rings,
-    /// Retired members. They have no line.
+    /// Retired members. They have no row.
     retired: BTreeSet<String>,
     links: ByPeer<Link>,
     /// Members to which this node needs a link for another reason, and the time until when.
     sought: BTreeMap<String, Duration>,
     /// The last peer that got the hash of the table in turn.
     compared: PeerId,
-    /// The greatest turn that other nodes have sent for this node.
+    /// The greatest version that other nodes have sent for this node.
     claimed: u64,
-    /// The earliest time at which this node may raise its turn again.
+    /// The earliest time at which this node may raise its version again.
     next_version: Duration,
     /// The time at which silent members from the store count as missed.
     recall_deadline: Option<Duration>,
@@ -151,13 +160,13 @@ pub(in crate::proto) struct Members {
     /// Members that are new, missed, reachable again or at another address. The engine has not reported them
     /// yet.
     news: Vec<Member>,
-    /// The schedule of calls, if a driver dials members.
+    /// The dial schedule, if a driver dials members.
     #[cfg(any(feature = "quic", feature = "sim"))]
     pub(in crate::proto) calls: Option<Box<Calls>>,
 }
 
 impl Members {
-    /// Creates the table of a node. `start` is the random value of this start.
+    /// Creates the table of a node. `start` is the random value of this incarnation.
     pub(in crate::proto) fn new(config: &Config, start: [u8; 4]) -> Self {
         let mut rows = BTreeMap::new();
         if CAN_BE_MEMBER && !config.name.is_empty() {
@@ -209,12 +218,12 @@ impl Members {
         }
     }
 
-    /// Returns the random value of the last known start of a member.
+    /// Returns the random value of the last known incarnation of a member.
     pub(in crate::proto) fn incarnation(&self, name: &str) -> Option<[u8; 4]> {
         self.rows.get(name).map(|known| known.row.start)
     }
 
-    /// Returns the same, if the member itself has written its line.
+    /// Returns the same, if the member itself has written its row.
     pub(in crate::proto) fn known_incarnation(&self, name: &str) -> Option<[u8; 4]> {
         self.incarnation(name).filter(|start| *start != [0; 4])
     }
@@ -240,7 +249,7 @@ impl Members {
         self.is_kept() && self.rows.iter().all(is_linked)
     }
 
-    /// Removes a member for good.
+    /// Removes a member permanently.
     pub(in crate::proto) fn retire(&mut self, name: &str) {
         self.remove(name);
         self.retired.insert(name.to_owned());
@@ -253,12 +262,12 @@ impl Members {
         }
     }
 
-    /// Returns the members whose lines have changed since the last call.
+    /// Returns the members whose rows have changed since the last call.
     pub(in crate::proto) fn take_news(&mut self) -> Vec<Member> {
         std::mem::take(&mut self.news)
     }
 
-    /// Handles the hello of a peer. `speaks` says whether the peer has a table.
+    /// Handles the hello of a peer. `is_supported` says whether the peer has a table.
     pub(in crate::proto) fn greeted(
         &mut self,
         peer: PeerId,
@@ -295,7 +304,7 @@ impl Members {
         }
     }
 
-    /// Writes the line of a peer that keeps no table.
+    /// Writes the row of a peer that keeps no table.
     fn write_for(&mut self, peer: PeerId, now: Duration, config: &Config) {
         let Some(Link { name: Some(name), is_supported: false, address: Some(address), .. }) =
             self.links.get(&peer)
@@ -323,7 +332,7 @@ impl Members {
         }
     }
 
-    /// Marks a peer as missed at once, because it has closed its link with a shutdown.
+    /// Marks a peer as missed at once, because it has closed its link with a graceful shutdown.
     #[cfg(any(feature = "quic", feature = "sim"))]
     pub(in crate::proto) fn stopped(
         &mut self,
@@ -333,7 +342,7 @@ impl Members {
         config: &Config,
     ) {
         let Some(name) = self.links.get(&peer).and_then(|link| link.name.clone()) else { return };
-        // A second link belongs to the next start.
+        // A second link belongs to the next incarnation.
         let Some(known) = self.rows.get_mut(&name).filter(|known| known.links == 1) else { return };
         known.is_reported = true;
         let mark = if has_departed { Mark::Departed } else { Mark::Stopped };
@@ -368,7 +377,7 @@ impl Members {
         addresses
     }
 
-    /// Corrects the line of this node if it is wrong. The rate is limited, because two processes with the
+    /// Corrects the row of this node if it is wrong. The rate is limited, because two processes with the
     /// same name would correct each other forever.
     fn renew(&mut self, now: Duration, config: &Config) {
         let mut addresses = self.addresses(config);
@@ -391,7 +400,7 @@ impl Members {
         self.spread(&name, None, now);
     }
 
-    /// Hashes a changed line, and sends it to all peers that have a table, except the one that it came from.
+    /// Hashes a changed row, and sends it to all peers that have a table, except the one that it came from.
     fn spread(&mut self, name: &str, from: Option<PeerId>, now: Duration) {
         if let Some(known) = self.rows.get_mut(name) {
             if known.is_recalled {
@@ -416,7 +425,7 @@ impl Members {
         }
     }
 
-    /// Stores a line if it is greater than the known line of this name. Returns whether it was stored.
+    /// Stores a row if it is greater than the known row of this name. Returns whether it was stored.
     fn merge(
         &mut self,
         name: String,
@@ -428,6 +437,8 @@ impl Members {
         if self.retired.contains(&name) {
             return false;
         }
+        // A node never adopts a peer's row about itself. It refutes a greater one, which is a mark or comes
+        // from another incarnation.
         if name == self.own {
             let own = self.rows.get(&name).map(|known| &known.row);
             if own.is_some_and(|own| row > *own) {
@@ -453,7 +464,8 @@ impl Members {
             }
             known.row = row;
         } else {
-            // If this node has forgotten a missed member, peers do not bring it back.
+            // Ignore an unknown missed member. Otherwise peers would keep restoring rows that the others have
+            // dropped.
             if row.is_missed() && !row.awaits_retirement(config) || !self.has_room(config) {
                 return false;
             }
@@ -478,7 +490,7 @@ impl Members {
         self.rows.insert(name, Known { links, was_linked: links > 0, lost, ..Known::new(row) });
     }
 
-    /// Announces a new line to the application and to the peers.
+    /// Announces a new row to the application and to the peers.
     fn changed(&mut self, name: &str, from: Option<PeerId>, now: Duration, config: &Config) {
         if let Some(known) = self.rows.get_mut(name) {
             known.unreachable = known.row.is_missed().then_some(known.unreachable.unwrap_or(now));
@@ -531,20 +543,24 @@ impl Members {
         self.forget_unreachable(now, config);
     }
 
+    /// The failure detector: marks a member as missed if its link stays down beyond the timeout.
     fn mark_unreachable(&mut self, now: Duration, config: &Config) {
         let unreported = self.rows.values().filter(|known| !known.is_reported);
         let lost = unreported.filter(|known| known.lost.is_some_and(|lost| lost <= now)).count();
         let linked = self.rows.values().filter(|known| known.links > 0).count();
-        // After the loss of most links, this node probably has the fault. But most members can also have stopped.
+        // A node that loses most links is probably partitioned itself, and would mark healthy members. It
+        // extends the timeout instead of disabling it, because most members may really have stopped.
         let is_suspect = lost + linked >= MANY_LINKS && lost > linked;
         let patience = config.missed_after * if is_suspect { NEW_PATIENCE } else { 1 };
         let mut trusted = BTreeSet::new();
         if is_suspect && linked < MANY_LINKS {
             self.call_at(now.saturating_add(config.missed_after));
+            // An isolated node marks no member, because it would gossip those marks when it rejoins.
             if linked == 0 {
                 return;
             }
-            // A device that reaches only its server leaves the other devices to that server.
+            // A device that reaches only its server relies on that server to detect failures of other
+            // devices.
             trusted.extend(self.links.values().filter_map(|link| link.name.as_ref()));
         }
         let mut unreachable = Vec::new();
@@ -593,7 +609,7 @@ impl Row {
         self.mark != Mark::Here
     }
 
-    /// Returns whether the [retirement](super::absences) of the member needs this line. Later members then get it too.
+    /// Returns whether the [retirement](super::absences) of the member needs this row. Later members then get it too.
     fn awaits_retirement(&self, config: &Config) -> bool {
         matches!(self.mark, Mark::Stopped | Mark::Replaced) && config.retire_after.is_some()
     }

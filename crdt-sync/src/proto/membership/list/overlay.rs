@@ -1,4 +1,7 @@
-//! The members to which a node keeps links if it has [few](Config::few_links).
+//! The overlay network: the members to which a node connects if it has [few links](Config::few_links).
+//!
+//! Like HyParView, a node keeps a small set of symmetric connections. But it knows all members, and computes
+//! its neighbours from hash rings (`rings.rs`) instead of sampling them at random.
 
 use std::collections::BTreeSet;
 use std::ops::{Bound, RangeBounds};
@@ -24,7 +27,7 @@ impl Members {
 
     /// Returns the links that neither side needs. Links to nodes that link to all members are never among them.
     ///
-    /// While a neighbour has no link yet, all links stay, unless the node has many. The others may be its only ones.
+    /// While a neighbour has no link yet, all links stay, unless the node has many. Closing them could isolate it.
     pub(in crate::proto) fn spare(&self, least: usize, config: &Config) -> Vec<PeerId> {
         if !config.few_links {
             return Vec::new();
@@ -65,12 +68,12 @@ impl Members {
         self.sought.remove(name);
     }
 
-    /// Returns whether no member misses this one.
+    /// Returns whether the member is listed, and not marked as unreachable.
     pub(in crate::proto) fn is_here(&self, name: &str) -> bool {
         self.rows.get(name).is_some_and(|known| !known.row.is_missed())
     }
 
-    /// Returns the members that nobody misses, in the order of their names.
+    /// Returns the members that are not marked as unreachable, sorted by name.
     pub(in crate::proto) fn here(&self) -> impl Iterator<Item = &str> {
         self.rows.iter().filter(|(_, known)| !known.row.is_missed()).map(|(name, _)| name.as_str())
     }
@@ -85,11 +88,12 @@ impl Members {
         self.rings.neighbours(least, |name| self.rows.get(name).is_some_and(Known::answers))
     }
 
-    /// Notes which neighbours have no link. Only they can be missed by this node.
+    /// Starts the failure timeout of each unconnected neighbour. Other members are not monitored, because
+    /// having no link to them is normal.
     pub(super) fn watch_neighbours(&mut self, now: Duration, config: &Config) {
         self.sought.retain(|_, until| now < *until);
         let near: BTreeSet<String> = self.neighbours(0).into_iter().map(str::to_owned).collect();
-        // A substitute is then linked before the neighbour is missed.
+        // Shorter than the failure timeout, so that a substitute connects before the neighbour is marked.
         let interval = config.missed_after / 4;
         for (name, known) in self.rows.iter_mut().filter(|(_, known)| known.lost.is_some()) {
             if known.links > 0 || !near.contains(name) {
@@ -107,7 +111,7 @@ impl Members {
         self.call_at(now.saturating_add(interval));
     }
 
-    /// Sends the hash of the table to one peer after the other. This finds a line that was lost.
+    /// Anti-entropy: sends the hash of the table to the next peer in round-robin order, to detect a lost row.
     fn compare_next(&mut self) {
         let speaking = |(_, link): &(&PeerId, &mut Link)| link.is_supported;
         let after = (Bound::Excluded(self.compared), Bound::Unbounded);
@@ -126,7 +130,7 @@ impl Members {
 }
 
 impl Known {
-    /// Whether the member has a link, or nothing speaks against one.
+    /// Returns whether the member is connected or presumed reachable.
     fn answers(&self) -> bool {
         self.links > 0 || !self.row.is_missed() && !self.is_silent
     }

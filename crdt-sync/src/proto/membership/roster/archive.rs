@@ -1,8 +1,13 @@
-//! The lines of former members, which have departed or are retired. They stay on the roster, but regular work skips them.
+//! The rows of former members, which have departed or are retired. They stay on the roster, but regular work skips them.
 //!
-//! If two rosters differ, each side sends its lines. In place of a large archive, it sends only a [`Summary`]. The side with the
-//! smaller archive then *pulls*: it sends a checksum for each bucket of lines, and gets the buckets that differ. A node pulls
+//! If two rosters differ, each side sends its rows. In place of a large archive, it sends only a [`Summary`]. The side with the
+//! smaller archive then *pulls*: it sends a checksum for each bucket of rows, and gets the buckets that differ. A node pulls
 //! from one peer at a time, so a new node receives the archive once, and not on each link.
+//!
+//! The buckets work like a Merkle tree with one level. For example, a node with 10,000 archived rows sends
+//! 100 checksums of 8 bytes. If it lacks one row, it receives one bucket of about 100 rows.
+//!
+//! Each row is either in `active` or counted in the summary. `put` maintains this invariant and the hash.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,16 +19,16 @@ use crate::proto::membership::name_set::NameSet;
 use crate::proto::peer_id::PeerId;
 use crate::proto::wire::{Reader, Writer};
 
-/// Up to this many lines cost less than the round trip of a pull.
+/// Up to this many rows cost less than the round trip of a pull.
 const SMALL_ARCHIVE: u64 = 128;
 const MAX_BUCKETS: usize = 1_024;
 /// After this time, a pull no longer keeps the node from pulling elsewhere, because its source may hang.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// An index of the lines of a roster. Most rosters of named documents never need one.
+/// An index of the rows of a roster. Most rosters of named documents never need one.
 #[derive(Debug, Default)]
 pub(super) struct Archive {
-    /// Copies of the lines that are not archived.
+    /// Copies of the rows that are not archived.
     pub(super) active: BTreeMap<String, Row>,
     summary: Summary,
     /// The other members that have departed, and are not retired.
@@ -31,7 +36,7 @@ pub(super) struct Archive {
     retired: Arc<NameSet>,
 }
 
-/// The number of archived lines, and the sum of their hashes.
+/// The number of archived rows, and the sum of their hashes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Summary {
     count: u64,
@@ -41,10 +46,10 @@ struct Summary {
 /// The exchange of archives with one peer.
 #[derive(Debug, Default)]
 pub(super) struct ArchiveSync {
-    /// Whether a frame has shown that the peer runs 0.1.6 or earlier, and so needs each line.
+    /// Whether a frame has shown that the peer runs 0.1.6 or earlier, and so needs each row.
     pub(super) is_legacy: bool,
     owes_summary: bool,
-    /// Whether the queued lines end the response to a pull.
+    /// Whether the queued rows end the response to a pull.
     owes_end: bool,
     /// The last summary of the peer, until a pull has used it.
     theirs: Option<Summary>,
@@ -57,9 +62,11 @@ pub(super) struct ArchiveSync {
 enum Pull {
     #[default]
     Idle,
+    /// The request is waiting to be sent.
     Due,
     /// The archive had this sum at the request.
     Open(u64),
+    /// Like `Open`, but timed out, so a pull from another peer may start.
     Overdue(u64),
 }
 
@@ -78,14 +85,14 @@ impl ArchiveSync {
 }
 
 impl Row {
-    /// The successor of a retired member still needs its line until the rights have moved.
+    /// The successor of a retired member still needs its row until the rights have moved.
     pub(super) fn is_archived(&self) -> bool {
         self.retired_rights.as_ref().map_or(self.has_departed(), |rights| rights.is_settled)
     }
 }
 
 impl Roster {
-    /// Returns the lines that are not archived.
+    /// Returns the rows that are not archived.
     pub(super) fn active(&self) -> &BTreeMap<String, Row> {
         self.archive.as_ref().map_or(&self.rows, |archive| &archive.active)
     }
@@ -99,7 +106,7 @@ impl Roster {
         self.archive.as_ref().map(|archive| archive.retired.clone()).unwrap_or_default()
     }
 
-    /// Replaces a line, and updates the hash and the index.
+    /// Replaces a row, and updates the hash and the index.
     pub(super) fn put(&mut self, name: &str, row: Row) {
         let old = self.rows.get(name);
         let old_hash = old.map_or(0, |old| old.hash(name));
@@ -126,7 +133,7 @@ impl Roster {
         debug_assert_eq!(self.active().len() + self.summary().count as usize, self.rows.len());
     }
 
-    /// Queues all that a peer with another roster may lack.
+    /// Queues all rows that a peer with another roster may lack.
     pub(super) fn send_all(&mut self, peer: PeerId) {
         let Some(link) = self.links.get(&peer) else { return };
         let is_whole = link.archive.is_legacy || self.summary().count <= SMALL_ARCHIVE;
@@ -136,7 +143,7 @@ impl Roster {
         link.archive.owes_summary |= !is_whole;
     }
 
-    /// Writes the part of a frame that follows its last lines.
+    /// Writes the part of a frame that follows its last rows.
     pub(super) fn write_archive_part(&mut self, peer: PeerId, to: &mut Writer) {
         let summary = self.summary();
         let is_due = self.links.get(&peer).is_some_and(|link| link.archive.pull == Pull::Due);
@@ -189,7 +196,7 @@ impl Roster {
         Ok(())
     }
 
-    /// Ends the pull on this link. Pulled lines are not forwarded, so the peers get a new summary.
+    /// Ends the pull on this link. Pulled rows are not forwarded, so the peers get a new summary.
     pub(super) fn end_pull(&mut self, peer: PeerId) {
         let pull = self.links.get_mut(&peer).map(|link| std::mem::take(&mut link.archive.pull));
         if matches!(pull, Some(Pull::Open(sum) | Pull::Overdue(sum)) if sum != self.summary().sum) {
@@ -213,8 +220,11 @@ impl Roster {
         self.plan_pull();
     }
 
+    /// Schedules a pull from a peer that may have further rows, unless a pull is due or open.
     pub(super) fn plan_pull(&mut self) {
         let own = self.summary();
+        // If different archives have equal sizes, both sides pull. Otherwise neither would, and they would
+        // not converge.
         let has_more = |theirs: Summary| theirs != own && theirs.count >= own.count;
         let source = self
             .links
@@ -248,7 +258,7 @@ impl Roster {
         sums
     }
 
-    /// Returns the name, the bucket and the hash of each archived line.
+    /// Returns the name, the bucket and the hash of each archived row.
     fn hashed(&self, buckets: usize) -> impl Iterator<Item = (&String, usize, u64)> {
         self.rows.iter().filter(|(_, row)| row.is_archived()).map(move |(name, row)| {
             let hash = row.hash(name);

@@ -1,8 +1,25 @@
-//! The roster: all members that the cluster ever had, until an operator retires them.
+//! The roster, or membership list: all members that the cluster ever had.
 //!
-//! The [member list](super::list) forgets members that are away for long. The roster does not, because a
-//! member that returns can bring data that no other node has. Nodes exchange their rosters over their links. Two
-//! rosters merge into one with the content of both, in any order. The store keeps the roster.
+//! **The invariant (I34): the roster only grows, and a retirement is final.** The [member list](super::list)
+//! drops members that stay unreachable. The roster must not, because a member that rejoins can bring writes
+//! that no other node has, so stability rounds have to wait for it. The store persists the roster.
+//!
+//! The roster is itself a state-based CRDT, so a change needs no consensus. Its names form a two-phase set
+//! (Shapiro, Preguiça, Baquero and Zawirski 2011), in which a retired row is the tombstone. Each row also has
+//! a versioned set of the replica ids under which the member holds escrow rights. Peers send each other
+//! changed rows, and compare a hash for anti-entropy.
+//!
+//! For example, `a` and `b` concurrently retire `c`. Each names itself as the successor (`heir`), which takes
+//! over the rights of `c`:
+//!
+//! | row of `c` | version | ids | successor |
+//! |---|---|---|---|
+//! | on `a` | 1 | 7 | `a` |
+//! | on `b` | 2 | 7, 9 | `b` |
+//! | merged | 2 | 7, 9 | `a`, the lower name |
+//!
+//! The rights move only after a stability round, which requires equal rosters. So `b` does not take them too,
+//! and `a` does not overlook id 9.
 
 mod addresses;
 mod archive;
@@ -34,16 +51,16 @@ use crate::proto::peer_id::{ByPeer, PeerId};
 use crate::proto::wire::rows::{self, Rows};
 use crate::proto::wire::{Reader, Writer};
 
-/// The largest number of replica ids in one set of a line. A store lists fewer starts.
+/// The largest number of replica ids in one set of a row. A store lists fewer incarnations.
 const MAX_IDS: usize = 256;
 /// The roster has room for this many names besides `max_members`, because former members stay on it.
 const FORMER_MEMBERS: usize = 250_000;
-/// Greater turns are ignored. A member could not correct a line with the greatest possible turn.
+/// Greater versions are ignored. A member could not correct a row with the greatest possible version.
 const MAX_VERSION: u64 = 1 << 48;
-/// The version of a line rises by this much when its ids move to another name. So no older line brings them back.
+/// The version of a row rises by this much when its ids move to another name. So no older row brings them back.
 const MOVED: u64 = 1 << 20;
 
-/// A line with this name says that the roster came from a backup without its cluster, or from a single host with
+/// A row with this name says that the roster came from a backup without its cluster, or from a single host with
 /// another name. No member can have the name.
 const RESTORED: &str = "(restored-as-new)";
 
@@ -57,9 +74,9 @@ const IS_COMPLETE: u8 = 4;
 const HASH: u8 = 8;
 /// Guests may have written, see [`connected_guest`](crate::proto::Engine::connected_guest).
 const HAS_GUESTS: u8 = 16;
-/// The sender pulls the lines of former members. Version 0.1.6 and earlier ones ignore this flag.
+/// The sender pulls the rows of former members. Version 0.1.6 and earlier ones ignore this flag.
 const PULLS_ARCHIVE: u8 = 32;
-/// A part about these lines ends the frame.
+/// A part about these rows ends the frame.
 const ARCHIVE_PART: u8 = 64;
 
 /// One member.
@@ -78,7 +95,7 @@ struct Row {
 struct RetiredRights {
     /// The member that takes over the rights.
     heir: String,
-    /// The replica ids under which heirs move the rights. Their balance is negative.
+    /// The replica ids under which successors move the rights. Their balance is negative.
     transfer_ids: BTreeSet<ReplicaId>,
     /// Whether all rights were moved.
     is_settled: bool,
@@ -87,7 +104,7 @@ struct RetiredRights {
 /// The exchange with one peer.
 #[derive(Debug, Default)]
 struct Link {
-    /// The names whose lines to send.
+    /// The names whose rows to send.
     rows: BTreeSet<String>,
     /// Whether to send the hash of the roster.
     greets: bool,
@@ -119,13 +136,14 @@ pub(in crate::proto) struct Roster {
     addresses: Addresses,
     lags: BTreeMap<String, StoredLag>,
     links: ByPeer<Link>,
-    /// The sum of the hashes of all lines.
+    /// The wrapping sum of all row hashes. It is independent of the merge order, and a change rehashes only
+    /// its row.
     sum: u64,
     /// Whether the store lacks a change. It may be writing an earlier one.
     is_unsaved: bool,
     is_saving: bool,
     /// The shape of the document's type at its last write or checked link. It is stored with the roster, because the first
-    /// release refuses unknown data in a state.
+    /// release rejects unknown data in a state.
     shape: Box<[u8]>,
     /// Whether the store lacks that shape. This does not make a batch urgent.
     is_shape_unsaved: bool,
@@ -188,7 +206,8 @@ impl Roster {
         rows.map(|(name, _)| name.clone()).collect()
     }
 
-    /// A full roster ignores further names. It never shrinks, so no stability round can miss such a member.
+    /// Returns whether the roster ignores further names. A full roster blocks stability rounds and never
+    /// shrinks, so no round can overlook an ignored member.
     fn is_full(&self, config: &Config) -> bool {
         self.rows.len() >= config.max_members.saturating_add(FORMER_MEMBERS)
     }
@@ -216,7 +235,7 @@ impl Roster {
         self.sum ^ u64::from(self.facts)
     }
 
-    /// Retires a member. This node becomes its heir.
+    /// Retires a member. This node becomes its successor.
     pub(in crate::proto) fn retire(&mut self, name: &str, config: &Config) {
         let retired_rights =
             RetiredRights { heir: self.own.clone(), transfer_ids: BTreeSet::new(), is_settled: false };
@@ -229,7 +248,7 @@ impl Roster {
         }
     }
 
-    /// Changes the line of this node, so that each running stability round begins again.
+    /// Changes the row of this node, so that each running stability round begins again.
     pub(in crate::proto) fn touch(&mut self, config: &Config) {
         let own = self.own.clone();
         if let Some(row) = self.rows.get(&own) {
@@ -259,7 +278,7 @@ impl Roster {
         std::mem::take(&mut self.retired)
     }
 
-    /// Sets the replica ids under which this start has rights.
+    /// Sets the replica ids under which this incarnation has rights.
     pub(in crate::proto) fn list(&mut self, ids: &[ReplicaId], config: &Config) {
         let own = self.own.clone();
         let Some(row) = self.rows.get(&own).filter(|row| !ids.iter().all(|id| row.ids.contains(id))) else {
@@ -267,7 +286,7 @@ impl Roster {
         };
         let mut new =
             Row { version: row.version + 1, ids: ids.iter().copied().collect(), retired_rights: None };
-        // Ids of starts whose store was lost stay on the list. Their rights return when the member is retired.
+        // Ids of incarnations whose store was lost stay on the list. Their rights return when the member is retired.
         if new.ids.len() + row.ids.len() <= MAX_IDS {
             new.ids.extend(&row.ids);
         }
@@ -323,7 +342,7 @@ impl Roster {
         retirements
     }
 
-    /// Returns the member that takes over these rights. If the heir is retired too, its own heir does.
+    /// Returns the member that takes over these rights. If the successor is retired too, its own successor does.
     fn heir<'a>(&'a self, retired_rights: &'a RetiredRights) -> Option<&'a String> {
         let mut heir = &retired_rights.heir;
         for _ in 0..self.rows.len() {
@@ -332,7 +351,8 @@ impl Roster {
                 None => return Some(heir),
             }
         }
-        // Members have retired each other.
+        // The successors form a cycle, because members have retired each other. Nodes with equal rosters all
+        // pick the lowest name that is not retired.
         self.rows.iter().find(|(_, row)| row.retired_rights.is_none()).map(|(name, _)| name)
     }
 
@@ -362,7 +382,8 @@ impl Roster {
         }
     }
 
-    /// Merges a line into the roster.
+    /// Merges a row, and queues the result for the peers that may lack it. `from` is `None` for a local
+    /// change.
     fn join(&mut self, name: &str, mut row: Row, mut from: Option<PeerId>, config: &Config) {
         let old = self.rows.get(name);
         if old.is_none() && self.is_full(config) {
@@ -380,21 +401,22 @@ impl Roster {
             let is_related = is_own && !row.ids.is_disjoint(&old.ids);
             row = old.clone().joined(row);
             if from.is_some() && received.adds_to(old) {
-                // An empty or restored store can raise its version without the ids of other starts.
+                // An empty or restored store can raise its version without the ids of other incarnations.
                 row.ids.extend(received.ids.union(&old.ids));
             }
             if is_related {
-                // This start has listed all ids that its store knows.
+                // This incarnation has listed all ids that its store knows. So further ids in an overlapping
+                // row indicate a copy of the store, which could spend the same rights.
                 self.clones.running.extend(row.ids.difference(&old.ids));
             }
             if is_own && !row.ids.is_superset(&old.ids) {
-                // Peers know a line of an earlier start. It must not hide the ids of this one.
+                // Peers know a row of an earlier incarnation. It must not hide the ids of this one.
                 row.version += 1;
                 let all: BTreeSet<ReplicaId> = row.ids.union(&old.ids).copied().collect();
                 row.ids = if all.len() <= MAX_IDS { all } else { old.ids.clone() };
             }
             if is_own && row.has_departed() && !old.has_departed() {
-                // An earlier start has departed.
+                // An earlier incarnation has departed. Refute that, or stability rounds would skip this node.
                 row.version += DEPARTED;
             }
             if row == *old {
@@ -414,6 +436,8 @@ impl Roster {
         if row.retired_rights.is_some() && !self.is_retired(name) {
             self.retired.push(name.to_owned());
         }
+        // Pulled rows are not forwarded, or a new node would send the whole archive to each peer. Legacy
+        // peers cannot pull, so they still get each row.
         let source = from.and_then(|peer| self.links.get(&peer));
         let is_pulled = row.is_archived() && source.is_some_and(|link| link.archive.is_pulling());
         self.put(name, row);
@@ -425,6 +449,7 @@ impl Roster {
         }
     }
 
+    /// Merges the cluster-wide flags. They are never cleared, so a bitwise OR converges.
     fn learn(&mut self, facts: u8) {
         let facts = self.facts | facts & (IS_OLD | IS_COMPLETE | HAS_GUESTS);
         if self.facts != facts {
@@ -436,6 +461,8 @@ impl Roster {
         }
     }
 
+    /// Marks the roster as unsaved, and invalidates all comparisons, so that no stability round uses a stale
+    /// match.
     fn changed(&mut self) {
         self.is_unsaved = true;
         for link in self.links.values_mut() {
@@ -451,14 +478,14 @@ impl Roster {
 ///           16 guests may have written, 32 the sender pulls archives, 64 a part about the archive follows
 /// hash      8 bytes, if there is one
 /// former    count, other names under which the sender's store ran
-/// lines     as in the module `lines`, each with: name, turn, ids, mark (0 here, 1 retired, 3 retired and
-///           settled), and for a retired member its heir and the ids of its bridges
+/// rows      as in the module `rows`, each with: name, version, ids, mark (0 here, 1 retired, 3 retired and
+///           settled), and for a retired member its successor and the transfer ids
 /// archive   whether the response to a pull ends here; whether a summary follows, its count and its sum (8 bytes);
 ///           count and sums (8 bytes each) of the buckets of a pull
 /// ```
-/// Ids are a count and 16 bytes each. Later versions may add bytes at the end of a line.
+/// Ids are a count and 16 bytes each. Later versions may add bytes at the end of a row.
 impl Roster {
-    /// Handles the hello of a peer. `speaks` says whether the peer keeps a roster.
+    /// Handles the hello of a peer. `is_supported` says whether the peer keeps a roster.
     pub(in crate::proto) fn greeted(
         &mut self,
         peer: PeerId,
@@ -473,7 +500,7 @@ impl Roster {
         self.join(name, Row::default(), None, config);
         self.set_departed(name, false, config);
         if is_supported {
-            // This member may be retired before the nodes have compared their rosters. Its heir needs the ids.
+            // This member may be retired before the nodes have compared their rosters. Its successor needs the ids.
             let has_rights = self.rows.get(&self.own).is_some_and(|row| !row.ids.is_empty());
             let mut rows = BTreeSet::new();
             if has_rights {
@@ -540,7 +567,7 @@ impl Roster {
                 rows.push(row.encode(&name));
             }
         }
-        // The peer compares the hash when it has all lines.
+        // The hash follows the last row. Earlier, the peer would see a mismatch that the queued rows resolve.
         let is_last = link.rows.is_empty();
         let greets = is_last && (link.greets || link.asks);
         let asks = is_last && std::mem::take(&mut link.asks);
@@ -560,7 +587,7 @@ impl Roster {
         Some(body.finish())
     }
 
-    /// Reads a frame body from a peer. Returns whether it brought anything.
+    /// Reads a frame body from a peer. Returns whether the roster has changed.
     ///
     /// # Errors
     /// If the store of the peer belonged to a retired member.
@@ -597,7 +624,7 @@ impl Roster {
         Ok(self.hash() != before)
     }
 
-    /// Compares the hash of a peer's roster. If it differs, answers once for each state of this roster, or if the peer asks.
+    /// Compares the hash of a peer's roster. If it differs, responds once for each state of this roster, or if the peer asks.
     fn compare(&mut self, peer: PeerId, theirs: u64, asks: bool) {
         let own = self.hash();
         let Some(link) = self.links.get_mut(&peer) else { return };
@@ -628,7 +655,8 @@ impl Link {
 }
 
 impl Row {
-    /// Returns the line with the content of both. The order of several calls does not matter.
+    /// Returns the join of two rows, which is commutative, associative and idempotent. A retirement wins
+    /// regardless of the version, so a retired member cannot refute it.
     fn joined(mut self, other: Self) -> Self {
         if other.version > self.version {
             self.version = other.version;
@@ -648,11 +676,11 @@ impl Row {
         self
     }
 
-    /// Returns whether the ids of both lines belong to the member, and fit into one line.
+    /// Returns whether the ids of both rows belong to the member, and fit into one row.
     fn adds_to(&self, other: &Self) -> bool {
         let (older, newer) =
             if self.ids_version() < other.ids_version() { (self, other) } else { (other, self) };
-        // Version 0.1.2 marks moved ids only by an empty line.
+        // Version 0.1.2 marks moved ids only by an empty row.
         let has_moved = newer.ids.is_empty() || newer.ids_version() - older.ids_version() >= MOVED;
         self.ids.len() + other.ids.len() <= MAX_IDS && (!has_moved || !self.ids.is_disjoint(&other.ids))
     }
@@ -679,7 +707,7 @@ impl Row {
         to.finish()
     }
 
-    /// Reads a line. Returns `None` if no member writes such a line.
+    /// Reads a row. Returns `None` if no member writes such a row.
     fn decode(from: &mut Reader<'_>) -> Result<Option<(String, Self)>, FrameError> {
         let name = from.str()?;
         let version = from.number()?;
