@@ -33,7 +33,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The pause between two checks.
-const LOOK: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A check that is later by this much shows that the process was paused.
 const PROCESS_PAUSE: Duration = Duration::from_secs(5);
@@ -155,7 +155,7 @@ impl Absences {
     /// Returns the retirements that the check at `now` allows. `has_returned` is that fact of an [`Observation`] for this node.
     pub(in crate::proto) fn judge(&mut self, limit: Duration, has_returned: bool, now: Duration) -> Verdict {
         let has_majority = self.is_majority(Record::is_present);
-        let due = self.next.replace(now.saturating_add(LOOK));
+        let due = self.next.replace(now.saturating_add(CHECK_INTERVAL));
         // Restart all timeouts, because an absence proves nothing while this node is in a minority or paused.
         if !has_majority || due.is_none_or(|due| now > due.saturating_add(PROCESS_PAUSE)) {
             self.majority_since = now;
@@ -214,9 +214,9 @@ impl Absences {
         // Without enough witnesses, the supporters must outnumber the other voters by more than two to one. A
         // member that once departed is excluded, because the other side may not count it as a voter.
         let missing = self.count(|_| true) - self.count(&supports);
-        let known =
+        let never_departed =
             self.count(|member| supports(member) && !member.last.has_returned) - usize::from(has_returned);
-        self.is_majority(&supports) && (has_witnesses || known > 2 * missing)
+        self.is_majority(&supports) && (has_witnesses || never_departed > 2 * missing)
     }
 
     fn is_majority(&self, supports: impl Fn(&Record) -> bool) -> bool {
@@ -278,8 +278,8 @@ mod tests {
                 .map(|name| (*name, Contact::Linked { is_heard: true, has_roster: true }))
                 .chain(far.iter().map(|name| (*name, across)));
             let observe = |contact| Observation { contact, incarnation: None, has_returned: false };
-            absences.look(others.map(|(name, contact)| (name, observe(contact))), second * LOOK);
-            retired = absences.judge(30 * LOOK, false, second * LOOK).retired;
+            absences.look(others.map(|(name, contact)| (name, observe(contact))), second * CHECK_INTERVAL);
+            retired = absences.judge(30 * CHECK_INTERVAL, false, second * CHECK_INTERVAL).retired;
         }
         retired
     }

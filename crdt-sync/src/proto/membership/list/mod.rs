@@ -50,7 +50,7 @@ const FORGET_AFTER: Duration = Duration::from_secs(3600);
 const KEPT_UNREACHABLE: usize = 64;
 /// Multiplies the failure timeout for a member that was never connected, or if this node suspects its own
 /// network.
-const NEW_PATIENCE: u32 = 6;
+const GRACE_FACTOR: u32 = 6;
 /// A node that had at least this many links assumes a fault of its own if it loses most of them at once.
 const MANY_LINKS: usize = 4;
 
@@ -480,7 +480,7 @@ impl Members {
         // The nodes that were linked to the member may all be gone. This node must then notice that the
         // member is missing. If it has few links, only neighbours do.
         let is_watched = links == 0 && !config.few_links;
-        let lost = is_watched.then(|| now.saturating_add(config.missed_after * NEW_PATIENCE));
+        let lost = is_watched.then(|| now.saturating_add(config.missed_after * GRACE_FACTOR));
         if let Some(at) = lost {
             self.call_at(at.saturating_add(config.missed_after));
         }
@@ -550,10 +550,10 @@ impl Members {
         let linked = self.rows.values().filter(|known| known.links > 0).count();
         // A node that loses most links is probably partitioned itself, and would mark healthy members. It
         // extends the timeout instead of disabling it, because most members may really have stopped.
-        let is_suspect = lost + linked >= MANY_LINKS && lost > linked;
-        let patience = config.missed_after * if is_suspect { NEW_PATIENCE } else { 1 };
+        let suspects_self = lost + linked >= MANY_LINKS && lost > linked;
+        let timeout = config.missed_after * if suspects_self { GRACE_FACTOR } else { 1 };
         let mut trusted = BTreeSet::new();
-        if is_suspect && linked < MANY_LINKS {
+        if suspects_self && linked < MANY_LINKS {
             self.call_at(now.saturating_add(config.missed_after));
             // An isolated node marks no member, because it would gossip those marks when it rejoins.
             if linked == 0 {
@@ -571,7 +571,7 @@ impl Members {
             }
             let Some(lost) = known.lost else { continue };
             let is_new = config.few_links && !known.was_linked;
-            let due = lost.saturating_add(if is_new { patience * NEW_PATIENCE } else { patience });
+            let due = lost.saturating_add(if is_new { timeout * GRACE_FACTOR } else { timeout });
             if due > now {
                 self.due = Some(self.due.map_or(due, |at| at.min(due)));
                 continue;

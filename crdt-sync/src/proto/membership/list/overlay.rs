@@ -12,7 +12,7 @@ use crate::proto::config::Config;
 use crate::proto::peer_id::PeerId;
 
 /// How long a link stays that was [sought](Members::seek).
-const SOUGHT: Duration = Duration::from_secs(30);
+const SEEK_TTL: Duration = Duration::from_secs(30);
 
 impl Members {
     /// Returns the members to which this node should have links. With few links, these are its neighbours, further
@@ -56,7 +56,7 @@ impl Members {
 
     /// Makes this node link to a member for a while.
     pub(in crate::proto) fn seek(&mut self, name: &str, now: Duration) {
-        self.sought.insert(name.to_owned(), now.saturating_add(SOUGHT));
+        self.sought.insert(name.to_owned(), now.saturating_add(SEEK_TTL));
     }
 
     pub(in crate::proto) fn is_sought(&self, name: &str) -> bool {
@@ -113,15 +113,15 @@ impl Members {
 
     /// Anti-entropy: sends the hash of the table to the next peer in round-robin order, to detect a lost row.
     fn compare_next(&mut self) {
-        let speaking = |(_, link): &(&PeerId, &mut Link)| link.is_supported;
+        let has_table = |(_, link): &(&PeerId, &mut Link)| link.is_supported;
         let after = (Bound::Excluded(self.compared), Bound::Unbounded);
         let next = self
             .links
             .iter_mut()
             .filter(|(peer, _)| after.contains(*peer))
-            .find(speaking)
+            .find(has_table)
             .map(|(peer, _)| *peer);
-        let next = next.or_else(|| self.links.iter_mut().find(speaking).map(|(peer, _)| *peer));
+        let next = next.or_else(|| self.links.iter_mut().find(has_table).map(|(peer, _)| *peer));
         if let Some(link) = next.and_then(|peer| self.links.get_mut(&peer)) {
             link.greet = true;
         }

@@ -23,7 +23,7 @@ use crate::proto::wire::{Reader, Writer};
 const SMALL_ARCHIVE: u64 = 128;
 const MAX_BUCKETS: usize = 1_024;
 /// After this time, a pull no longer keeps the node from pulling elsewhere, because its source may hang.
-const PATIENCE: Duration = Duration::from_secs(5);
+const PULL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// An index of the rows of a roster. Most rosters of named documents never need one.
 #[derive(Debug, Default)]
@@ -212,7 +212,7 @@ impl Roster {
     pub(in crate::proto) fn check_pull(&mut self, now: Duration) {
         for link in self.links.values_mut().map(|link| &mut link.archive) {
             if let Pull::Open(sum) = link.pull
-                && *link.pull_seen_at.get_or_insert(now) + PATIENCE <= now
+                && *link.pull_seen_at.get_or_insert(now) + PULL_TIMEOUT <= now
             {
                 link.pull = Pull::Overdue(sum);
             }

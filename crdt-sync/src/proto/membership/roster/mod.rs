@@ -523,8 +523,8 @@ impl Roster {
 
     /// Returns whether the peer can take part in a stability round. Up to version 0.1.6, its roster ends at `max_members`.
     pub(in crate::proto) fn can_agree(&self, peer: PeerId, config: &Config) -> bool {
-        let is_cut = |link: &Link| link.archive.is_legacy && self.rows.len() >= config.max_members;
-        self.links.get(&peer).is_some_and(|link| !is_cut(link))
+        let is_truncated = |link: &Link| link.archive.is_legacy && self.rows.len() >= config.max_members;
+        self.links.get(&peer).is_some_and(|link| !is_truncated(link))
     }
 
     /// Returns whether the peer had the same roster at the last comparison, or keeps none.
@@ -721,13 +721,13 @@ impl Row {
                 is_settled: mark & 2 != 0,
             }),
         };
-        let is_sound = is_text(name)
+        let is_valid = is_text(name)
             && version < MAX_VERSION
             && ids.len() <= MAX_IDS
             && retired_rights.as_ref().is_none_or(|retired_rights| {
                 is_text(&retired_rights.heir) && retired_rights.transfer_ids.len() <= MAX_IDS
             });
-        if !is_sound {
+        if !is_valid {
             return Ok(None);
         }
         Ok(Some((name.to_owned(), Self { version, ids, retired_rights })))
