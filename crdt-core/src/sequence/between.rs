@@ -7,9 +7,9 @@ use super::branches::{DEEP, END, Link, Nodes, ROOT, START, Spot};
 use super::order::Around;
 
 /// Branches at a border alternate at depths that are multiples of this.
-const PERIOD: u32 = 32;
+const BORDER_PERIOD: u32 = 32;
 /// The distance between the ranks of the two sides of a border.
-const ROOM: i32 = 1 << 30;
+const BORDER_RANK_GAP: i32 = 1 << 30;
 
 /// A new element, or several with consecutive numbers.
 #[derive(Clone, Copy, Debug)]
@@ -135,11 +135,11 @@ impl Nodes<'_> {
         let right = self.on_main(right);
         let common = self.common(left, right);
         if let Some((a, b)) = self.step(left.branch, common).zip(self.step(right.branch, common)) {
-            let is_period = self.depth(a).is_multiple_of(PERIOD);
+            let is_period = self.depth(a).is_multiple_of(BORDER_PERIOD);
             let a = self.link(a);
             let b = self.link(b);
             let distance = i64::from(b.rank) - i64::from(a.rank);
-            if is_period && a.after == b.after && distance > i64::from(ROOM / 2) {
+            if is_period && a.after == b.after && distance > i64::from(BORDER_RANK_GAP / 2) {
                 return Some(Link {
                     rank: if distance % 2 == 0 { a.rank + 1 } else { b.rank - 1 },
                     owner,
@@ -147,15 +147,15 @@ impl Nodes<'_> {
                 });
             }
         }
-        [(left, ROOM), (right, -ROOM - 1)].into_iter().find_map(|(seed, room)| {
+        [(left, BORDER_RANK_GAP), (right, -BORDER_RANK_GAP - 1)].into_iter().find_map(|(seed, room)| {
             let old = self.link(seed.branch);
-            let may_begin =
-                self.depth(seed.branch).is_multiple_of(PERIOD) && old.rank.unsigned_abs() < ROOM as u32 / 2;
+            let may_begin = self.depth(seed.branch).is_multiple_of(BORDER_PERIOD)
+                && old.rank.unsigned_abs() < BORDER_RANK_GAP as u32 / 2;
             if !may_begin {
                 return None;
             }
             let link = Link { rank: old.rank + room, owner, ..old };
-            (self.is_behind(link, left) && self.is_ahead(link, right)).then_some(link)
+            (self.sorts_after(link, left) && self.sorts_before(link, right)).then_some(link)
         })
     }
 
@@ -163,10 +163,10 @@ impl Nodes<'_> {
         let Rules { owner, is_fresh, deep } = rules;
         let on = |parent, after, rank| Link { parent, after, rank, owner };
         // A writer that saw more of a branch stands nearer to it. So a word that continues after a restart stays whole.
-        let limit = i64::from(ROOM / 4);
-        let seen = |spot: Spot| if is_fresh { (-spot.key).clamp(-limit, limit) as i32 } else { 0 };
+        let limit = i64::from(BORDER_RANK_GAP / 4);
+        let rank_near = |spot: Spot| if is_fresh { (-spot.key).clamp(-limit, limit) as i32 } else { 0 };
         let left = left.map_or(Spot { branch: ROOT, key: 0 }, |left| self.on_main(left));
-        let at_end = on(left.branch, END, seen(left));
+        let at_end = on(left.branch, END, rank_near(left));
         let Some(right) = right.map(|right| self.on_main(right)) else {
             return if left.branch == ROOT { on(ROOT, 0, 0) } else { self.flattened(at_end, None, deep[0]) };
         };
@@ -184,7 +184,7 @@ impl Nodes<'_> {
         } else if self.depth(right.branch) >= deep[1] && down.rank > i32::MIN {
             Link { rank: down.rank - 1, owner, ..down }
         } else {
-            on(right.branch, START, seen(right))
+            on(right.branch, START, rank_near(right))
         }
     }
 
@@ -196,11 +196,11 @@ impl Nodes<'_> {
         let common = right.map_or(ROOT, |right| self.common(Spot { branch: at_end.parent, key: 0 }, right));
         let Some(old) = self.step(at_end.parent, common).map(|step| self.link(step)) else { return at_end };
         let beside = old.rank.checked_add(1).map(|rank| Link { rank, owner: at_end.owner, ..old });
-        beside.filter(|beside| right.is_none_or(|right| self.is_ahead(*beside, right))).unwrap_or(at_end)
+        beside.filter(|beside| right.is_none_or(|right| self.sorts_before(*beside, right))).unwrap_or(at_end)
     }
 
     /// Returns whether a new branch comes after a left neighbour. One of the two neighbours is under its parent.
-    fn is_behind(&self, link: Link, left: Spot) -> bool {
+    fn sorts_after(&self, link: Link, left: Spot) -> bool {
         match self.step(left.branch, link.parent) {
             Some(step) => Self::compare_links(self.link(step), link).is_lt(),
             None => left.branch != link.parent || left.key <= link.after,
@@ -208,7 +208,7 @@ impl Nodes<'_> {
     }
 
     /// Returns the same for a right neighbour: whether the branch comes before it.
-    fn is_ahead(&self, link: Link, right: Spot) -> bool {
+    fn sorts_before(&self, link: Link, right: Spot) -> bool {
         match self.step(right.branch, link.parent) {
             Some(step) => Self::compare_links(link, self.link(step)).is_lt(),
             None => right.branch != link.parent || link.after < right.key,

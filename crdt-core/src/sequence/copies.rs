@@ -19,7 +19,7 @@ pub(super) const MARK: i32 = i32::MIN;
 /// A piece at this depth comes back without the two steps, so that paths stay short. Its anchors do not follow.
 pub(super) const DEEPEST: u32 = 64;
 /// An anchor looks for a copy among this many pieces behind it. Concurrent insertions can stand between.
-const NEAR: usize = 32;
+const MAX_SCANNED_PIECES: usize = 32;
 
 /// The removed elements that another undo has brought back already.
 pub(crate) struct Restored {
@@ -137,7 +137,7 @@ impl Sequence {
             }
             // A whole copy comes back beside itself, as another copy of its original.
             let sources = [Some(spot), nodes.original(spot)];
-            let copy = self.order.pieces_from(gap).take(NEAR).find_map(|piece| {
+            let copy = self.order.pieces_from(gap).take(MAX_SCANNED_PIECES).find_map(|piece| {
                 let mut copies =
                     sources.iter().filter_map(|source| nodes.copy_toward((*source)?, piece.branch));
                 copies.find(|copy| nodes.compare(spot, *copy).is_lt())

@@ -171,7 +171,7 @@ impl Draft {
         characters: &[char],
     ) -> (u64, bool) {
         let seq = tx.mint_run(len as u64);
-        if self.go_on(base, tx.replica(), at, (seq, len)) {
+        if self.try_continue_branch(base, tx.replica(), at, (seq, len)) {
             return (seq, false);
         }
         let (gap, around) = match &self.seen {
@@ -228,7 +228,13 @@ impl Draft {
     }
 
     /// Inserts new elements behind the last insertion, if they continue its branch. Returns false otherwise.
-    fn go_on(&mut self, base: &Sequence, writer: ReplicaId, at: usize, (seq, len): (u64, usize)) -> bool {
+    fn try_continue_branch(
+        &mut self,
+        base: &Sequence,
+        writer: ReplicaId,
+        at: usize,
+        (seq, len): (u64, usize),
+    ) -> bool {
         let key = seq as i64;
         let keys = (key, key + len as i64 - 1);
         match &mut self.seen {

@@ -19,7 +19,7 @@ impl Order {
         let leaf = &mut self.leaves[at as usize];
         if !text.is_empty() {
             let byte = leaf.byte_at(before + offset);
-            put_in(&mut leaf.text, byte, text);
+            insert_bytes(&mut leaf.text, byte, text);
         }
         let width = Width::of(new.len, text);
         leaf.width += width;
@@ -58,7 +58,7 @@ impl Order {
         }
         let is_full = pieces.len() > PIECES || leaf.text.len() > BYTES;
         self.last = Gap { leaf: at, piece: place, offset, before };
-        self.widen(at, |old| *old += width);
+        self.update_widths(at, |old| *old += width);
         if is_full {
             self.split(at);
         }
@@ -103,7 +103,7 @@ impl Order {
         }
         let pieces = leaf.pieces.len();
         self.last = near;
-        self.widen(at, |old| *old = old.less(width));
+        self.update_widths(at, |old| *old = old.less(width));
         if pieces > PIECES {
             self.split(at);
         } else if pieces == 0 {
@@ -115,7 +115,7 @@ impl Order {
     }
 
     /// Changes the width of a leaf in all nodes above it.
-    fn widen(&mut self, leaf: u32, change: impl Fn(&mut Width)) {
+    fn update_widths(&mut self, leaf: u32, change: impl Fn(&mut Width)) {
         change(&mut self.width);
         let mut kid = leaf;
         let mut at = self.leaves[leaf as usize].up;
@@ -242,12 +242,12 @@ impl Order {
         if let Some(next) = self.leaves.get_mut(next as usize) {
             next.prev = prev;
         }
-        self.forget(at);
+        self.free_leaf(at);
         self.drop_kid(up, at);
         self.last = Gap { leaf: if prev == NIL { next } else { prev }, piece: 0, offset: 0, before: 0 };
     }
 
-    fn forget(&mut self, leaf: u32) {
+    fn free_leaf(&mut self, leaf: u32) {
         let leaf_at = &mut self.leaves[leaf as usize];
         leaf_at.pieces = Vec::new();
         leaf_at.text = Vec::new();
@@ -296,7 +296,7 @@ impl Order {
         let inner = &mut self.inners[up as usize];
         let place = inner.place(at);
         inner.widths[place] += width;
-        self.forget(next_at);
+        self.free_leaf(next_at);
         self.drop_kid(up, next_at);
     }
 }
@@ -324,7 +324,7 @@ fn make_room<T>(items: &mut Vec<T>, more: usize, step: usize) {
     }
 }
 
-fn put_in(text: &mut Vec<u8>, at: usize, new: &[u8]) {
+fn insert_bytes(text: &mut Vec<u8>, at: usize, new: &[u8]) {
     make_room(text, new.len(), BYTES / 8);
     if let [one] = new {
         return text.insert(at, *one);
