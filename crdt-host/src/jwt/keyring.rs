@@ -27,7 +27,7 @@ pub(super) struct Keyring {
     /// It signals only a change of the keys.
     pub(super) keys: watch::Sender<Keys>,
     /// One reading runs at a time. The value is the earliest time at which a token can cause the next one.
-    reading: Arc<Mutex<Instant>>,
+    fetch_lock: Arc<Mutex<Instant>>,
     reload: Notify,
 }
 
@@ -89,13 +89,13 @@ impl Keyring {
         source: Option<Source>,
         algorithm: Option<Algorithm>,
     ) -> Result<Self, String> {
-        let reading = Arc::new(Mutex::new(Instant::now()));
+        let fetch_lock = Arc::new(Mutex::new(Instant::now()));
         let keyring = Self {
             secret_file,
             source,
             algorithm,
             keys: watch::Sender::default(),
-            reading,
+            fetch_lock,
             reload: Notify::new(),
         };
         keyring.read_secret()?;
@@ -122,8 +122,8 @@ impl Keyring {
 
     /// Reads the JWKS now. Keeps the old keys if the source gives no JWKS.
     pub(super) async fn refresh(&self) -> Result<(), String> {
-        let mut next = self.reading.lock().await;
-        let result = self.read_set().await;
+        let mut next = self.fetch_lock.lock().await;
+        let result = self.fetch_jwks().await;
         if result.is_err() {
             *next = Instant::now() + PAUSE;
         }
@@ -133,19 +133,19 @@ impl Keyring {
     /// Reads the JWKS for a token with an unknown key, unless that is too early. Waits for a reading that is running.
     pub(super) async fn search(self: &Arc<Self>) {
         let keys = self.keys.subscribe();
-        let mut next = self.reading.clone().lock_owned().await;
+        let mut next = self.fetch_lock.clone().lock_owned().await;
         if self.source.is_none() || keys.has_changed().unwrap_or(false) || Instant::now() < *next {
             return;
         }
         let keyring = self.clone();
         // A client that leaves must not cancel the reading for all others.
-        let reading = tokio::spawn(async move {
-            let result = keyring.read_set().await;
+        let fetch_task = tokio::spawn(async move {
+            let result = keyring.fetch_jwks().await;
             *next = Instant::now() + PAUSE;
             result
         });
         // The error is in the keys and in the log.
-        let _ = reading.await;
+        let _ = fetch_task.await;
     }
 
     /// Returns whether the JWKS can have keys that the host could not read.
@@ -155,18 +155,18 @@ impl Keyring {
 
     fn read_secret(&self) -> Result<(), String> {
         let Some(path) = &self.secret_file else { return Ok(()) };
-        let reading = Reading { algorithm: self.algorithm, is_public: false };
+        let parser = Reading { algorithm: self.algorithm, is_public: false };
         // The path can be the secret itself, by mistake.
         let file =
             read_file(path).map_err(|error| format!("cannot read the file of --jwt-secret-file: {error}"))?;
-        let forms = reading
+        let forms = parser
             .secrets(&file)
             .map_err(|error| format!("--jwt-secret-file {}: {error}", path.display()))?;
         self.keys.send_modify(|keys| keys.secret = forms);
         Ok(())
     }
 
-    async fn read_set(&self) -> Result<(), String> {
+    async fn fetch_jwks(&self) -> Result<(), String> {
         let Some(source) = &self.source else { return Ok(()) };
         let result = self.accept(source.read().await);
         let error = result.clone().err();
@@ -185,9 +185,9 @@ impl Keyring {
     /// Takes the keys of a JWKS. A key that has left it is withdrawn, even if the result is an error.
     fn accept(&self, content: Result<Vec<u8>, String>) -> Result<(), String> {
         let Some(source) = &self.source else { return Ok(()) };
-        let reading =
+        let parser =
             Reading { algorithm: self.algorithm, is_public: matches!(source, Source::Address { .. }) };
-        let read = content.and_then(|json| reading.set(&json));
+        let read = content.and_then(|json| parser.set(&json));
         let mut result = Ok(());
         self.keys.send_if_modified(|keys| {
             keys.is_current = read.is_ok();
