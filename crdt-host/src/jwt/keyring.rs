@@ -1,4 +1,4 @@
-//! The present keys, and their renewal.
+//! Caches the keys that verify tokens, and refreshes them. A *fetch* loads the JWKS from its file or URL.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -13,9 +13,10 @@ use super::source::{Source, read_file};
 
 /// A token without `kid` is tried with each key, so their number has a limit.
 const MAX_KEYS: usize = 100;
-/// The interval between two readings of the JWKS. A withdrawn key works this long.
+/// The interval between two fetches of the JWKS. A withdrawn key works this long.
 const REFRESH: Duration = Duration::from_secs(300);
-/// The pause after a failed reading, and after one that a token has caused. Anybody can send a token with an unknown key.
+/// The pause after a failed fetch, and after one that a token has caused. Anybody can send a token with an unknown
+/// key, so without this rate limit a client could make the host flood the identity provider.
 const PAUSE: Duration = Duration::from_secs(5);
 
 /// The keys of the secret's file and of the JWKS.
@@ -26,7 +27,7 @@ pub(super) struct Keyring {
     algorithm: Option<Algorithm>,
     /// It signals only a change of the keys.
     pub(super) keys: watch::Sender<Keys>,
-    /// One reading runs at a time. The value is the earliest time at which a token can cause the next one.
+    /// One fetch runs at a time. The value is the earliest time at which a token can cause the next one.
     fetch_lock: Arc<Mutex<Instant>>,
     reload: Notify,
 }
@@ -36,11 +37,11 @@ pub(super) struct Keyring {
 pub(super) struct Keys {
     /// The forms of the one secret.
     secret: Vec<Key>,
-    /// `None` until the first successful reading.
+    /// `None` until the first successful fetch.
     set: Option<Vec<Key>>,
-    /// Whether the last reading gave a JWKS.
+    /// Whether the last fetch gave a JWKS.
     is_current: bool,
-    /// The error of the last reading of the JWKS.
+    /// The error of the last fetch of the JWKS.
     error: Option<String>,
 }
 
@@ -115,12 +116,12 @@ impl Keyring {
     pub(super) async fn maintain(&self) {
         loop {
             let pause = if self.refresh().await.is_ok() { REFRESH } else { PAUSE };
-            // Both results lead to the next reading.
+            // Both results lead to the next fetch.
             let _ = timeout(pause, self.reload.notified()).await;
         }
     }
 
-    /// Reads the JWKS now. Keeps the old keys if the source gives no JWKS.
+    /// Fetches the JWKS now. Keeps the old keys if the source gives no JWKS.
     pub(super) async fn refresh(&self) -> Result<(), String> {
         let mut next = self.fetch_lock.lock().await;
         let result = self.fetch_jwks().await;
@@ -130,7 +131,7 @@ impl Keyring {
         result
     }
 
-    /// Reads the JWKS for a token with an unknown key, unless that is too early. Waits for a reading that is running.
+    /// Fetches the JWKS for a token with an unknown key, unless that is too early. Waits for a fetch that is running.
     pub(super) async fn search(self: &Arc<Self>) {
         let keys = self.keys.subscribe();
         let mut next = self.fetch_lock.clone().lock_owned().await;
@@ -138,7 +139,7 @@ impl Keyring {
             return;
         }
         let keyring = self.clone();
-        // A client that leaves must not cancel the reading for all others.
+        // A client that leaves must not cancel the fetch for all others.
         let fetch_task = tokio::spawn(async move {
             let result = keyring.fetch_jwks().await;
             *next = Instant::now() + PAUSE;
