@@ -1,12 +1,28 @@
-//! Chooses the position of a new element.
+//! Allocates the position of a new element.
 //!
-//! The rules have two aims. Concurrent words at one place must not mix, and paths must stay short. They can change
-//! without a new format (I32).
+//! **Invariant:** the new positions sort strictly between the two neighbours. All other rules are heuristics with
+//! two aims: concurrent words at one index must not interleave, and paths must stay short. Only the writer runs
+//! them, so they can change without a new format. But the first edit of an empty sequence must keep its positions,
+//! because the id of initial content is a hash of its bytes (I32).
+//!
+//! For example, replica A has typed "cat" with the keys 1 to 3. The next dot of A is 4, and that of B is 1:
+//!
+//! | next insertion | branch | key |
+//! |---|---|---|
+//! | A appends | the same | 4 |
+//! | A prepends | the same | -4 |
+//! | A inserts after "c" | a child after key 1, with rank 0 | 4 |
+//! | B appends | a child at `END`, with rank -3 | 1 |
+//!
+//! B attaches at `END` and not after key 3, so it does not split the word if A concurrently extends it to "cats".
+//!
+//! From the depth `DEEP` on, a writer prefers an ancestor or a sibling to a further level. Inside a word, that limit
+//! is higher, because the shorter path could let concurrent text into the word.
 
 use super::branches::{DEEP, END, Link, Nodes, ROOT, START, Spot};
 use super::order::Around;
 
-/// Branches at a border alternate at depths that are multiples of this.
+/// `at_border` creates siblings only at depths that are multiples of this.
 const BORDER_PERIOD: u32 = 32;
 /// The distance between the ranks of the two sides of a border.
 const BORDER_RANK_GAP: i32 = 1 << 30;
@@ -33,7 +49,7 @@ pub(crate) struct Target {
 pub(crate) enum Insertion<'a> {
     /// New elements. The function returns for the left and the right side whether they continue a word there.
     Fresh(&'a dyn Fn() -> [bool; 2]),
-    /// Elements that an undo brings back. They must stand directly behind the left neighbour (I41).
+    /// Elements that an undo restores. They must sort directly after the left neighbour (I41).
     Restored,
 }
 
@@ -50,7 +66,7 @@ impl Nodes<'_> {
     /// Finds a position between two neighbours. Nothing else limits it.
     ///
     /// `removed` returns a removed position between them, if any. The new elements come before it. So a
-    /// corrected word comes before text that another replica adds behind the old word.
+    /// corrected word comes before text that another replica adds after the old word.
     pub(crate) fn between(
         &self,
         around: Around,
@@ -77,20 +93,20 @@ impl Nodes<'_> {
                 return Target { link, key: first };
             }
         }
-        // 1. Continue a branch of this writer.
+        // 1. Continue a branch of this writer. Forward typing then adds no level, and stays contiguous.
         if let Some(link) =
             left.and_then(|left| self.own_branch(left, around, (first, last), rules, rules.deep[0]))
         {
             return Target { link, key: first };
         }
-        // 2. Continue it backwards.
+        // 2. Continue one backwards. Negated sequence numbers descend, so repeated prepending adds no level either.
         let deep = if is_fresh { rules.deep[1] } else { u32::MAX };
         if let Some(link) =
             right.and_then(|right| self.own_branch(right, around, (-last, -first), rules, deep))
         {
             return Target { link, key: -last };
         }
-        // 3. Begin a branch.
+        // 3. Begin a branch. It has the writer's tag, so concurrent writers get separate subtrees.
         Target { link: self.new_link(left, removed().or(right), rules), key: first }
     }
 
@@ -128,8 +144,9 @@ impl Nodes<'_> {
         found
     }
 
-    /// Returns a sibling branch at a border from which two parts grow in turn. Each insertion there would otherwise add a
-    /// level. Two siblings with distant ranks leave room for many more between them.
+    /// Returns a sibling branch at a *border*: a gap into which the left and the right side grow alternately, as when
+    /// a program always inserts in the middle. Each insertion there would otherwise add a level. Two siblings with
+    /// distant ranks leave room for many more between them.
     fn at_border(&self, (left, right): (Spot, Spot), owner: u32) -> Option<Link> {
         let left = self.on_main(left);
         let right = self.on_main(right);
@@ -139,6 +156,7 @@ impl Nodes<'_> {
             let a = self.link(a);
             let b = self.link(b);
             let distance = i64::from(b.rank) - i64::from(a.rank);
+            // Each new sibling reduces the distance by one, so its parity alternates between the two sides.
             if is_period && a.after == b.after && distance > i64::from(BORDER_RANK_GAP / 2) {
                 return Some(Link {
                     rank: if distance % 2 == 0 { a.rank + 1 } else { b.rank - 1 },
@@ -147,6 +165,7 @@ impl Nodes<'_> {
                 });
             }
         }
+        // No such pair exists yet. Try to start one with a distant sibling of either neighbour.
         [(left, BORDER_RANK_GAP), (right, -BORDER_RANK_GAP - 1)].into_iter().find_map(|(seed, room)| {
             let old = self.link(seed.branch);
             let may_begin = self.depth(seed.branch).is_multiple_of(BORDER_PERIOD)
@@ -159,10 +178,12 @@ impl Nodes<'_> {
         })
     }
 
+    /// Returns the attachment point of a new branch between two positions. `None` is an end of the sequence.
     fn new_link(&self, left: Option<Spot>, right: Option<Spot>, rules: Rules) -> Link {
         let Rules { owner, is_fresh, deep } = rules;
         let on = |parent, after, rank| Link { parent, after, rank, owner };
-        // A writer that saw more of a branch stands nearer to it. So a word that continues after a restart stays whole.
+        // A writer that saw more of a branch gets a rank nearer to it. A restarted writer has a new replica id and needs
+        // a new branch, and this rank keeps the rest of its word next to the beginning.
         let limit = i64::from(BORDER_RANK_GAP / 4);
         let rank_near = |spot: Spot| if is_fresh { (-spot.key).clamp(-limit, limit) as i32 } else { 0 };
         let left = left.map_or(Spot { branch: ROOT, key: 0 }, |left| self.on_main(left));
@@ -176,6 +197,8 @@ impl Nodes<'_> {
                 is_fresh && self.link(left.branch).owner == owner && right.key.abs() > left.key.abs();
             return on(left.branch, if is_newer { right.key - 1 } else { left.key }, 0);
         }
+        // If `right` is outside the subtree of the left branch, the end of that subtree is between the neighbours.
+        // Otherwise the new branch must precede `down`, the child that leads to `right`, or be inside it.
         let Some(down) = self.step(right.branch, left.branch).map(|step| self.link(step)) else {
             return self.flattened(at_end, Some(right), deep[0]);
         };
@@ -207,7 +230,7 @@ impl Nodes<'_> {
         }
     }
 
-    /// Returns the same for a right neighbour: whether the branch comes before it.
+    /// Returns whether a new branch comes before a right neighbour. One of the two neighbours is under its parent.
     fn sorts_before(&self, link: Link, right: Spot) -> bool {
         match self.step(right.branch, link.parent) {
             Some(step) => Self::compare_links(link, self.link(step)).is_lt(),

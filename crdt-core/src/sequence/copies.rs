@@ -1,9 +1,13 @@
-//! Elements that an undo brings back, and the way of an anchor to them.
+//! Elements that an undo restores, and how an anchor finds them.
 //!
-//! The *copy* of a piece has new dots, and so new keys. Its path names the old keys in two steps:
+//! A removed dot never becomes live again. So an undo inserts a *copy* of a piece, with new dots and new keys. Its
+//! path encodes the old keys in two steps, so that anchors can follow and a second undo can skip the piece (I41):
 //!
-//! 1. A branch without elements stands after the last old key, with the rank [`MARK`].
-//! 2. The branch of the copy stands on that one. It stands after its own last key, and its rank is its length.
+//! 1. A branch without elements is attached after the last old key, with the rank [`MARK`].
+//! 2. The branch of the copy is its child. Its `after` is the last new key, and its rank is the length.
+//!
+//! For example, the keys 5 to 7 are restored as 20 to 22. The steps are `(after 7, rank MARK)` and
+//! `(after 22, rank 3)`. An anchor at key 6 is one before the last old key, so it resolves to key 21.
 //!
 //! These are ordinary steps, so the order of positions needs no rule for them.
 
@@ -14,11 +18,11 @@ use super::{Path, Sequence};
 use crate::clock::Intervals;
 use crate::dot::Dot;
 
-/// The rank of the first step. It is the lowest rank, so a copy stands directly behind the old piece (I41).
+/// The rank of the first step. It is the lowest rank, so a copy sorts directly after the old piece (I41).
 pub(super) const MARK: i32 = i32::MIN;
 /// A piece at this depth comes back without the two steps, so that paths stay short. Its anchors do not follow.
 pub(super) const DEEPEST: u32 = 64;
-/// An anchor looks for a copy among this many pieces behind it. Concurrent insertions can stand between.
+/// An anchor looks for a copy among this many pieces after it, because concurrent insertions can lie between.
 const MAX_SCANNED_PIECES: usize = 32;
 
 /// The removed elements that another undo has brought back already.
@@ -121,7 +125,8 @@ impl Nodes<'_> {
     }
 }
 
-/// Converts a key among the `len` keys up to `from` into the same one up to `to`.
+/// Maps a key from the range of `len` keys that ends at `from` to the range that ends at `to`. Returns `None` if
+/// the key is outside. The arithmetic is checked, because the numbers can come from a peer.
 fn shift(key: i64, from: i64, to: i64, len: i32) -> Option<i64> {
     let distance = from.checked_sub(key).filter(|distance| (0..i64::from(len)).contains(distance))?;
     to.checked_sub(distance)
@@ -135,11 +140,12 @@ impl Sequence {
             if self.order.around(gap).right == Some(spot) {
                 return spot;
             }
-            // A whole copy comes back beside itself, as another copy of its original.
+            // If a whole copy is removed and restored, the result is its sibling: another copy of the same original.
             let sources = [Some(spot), nodes.original(spot)];
             let copy = self.order.pieces_from(gap).take(MAX_SCANNED_PIECES).find_map(|piece| {
                 let mut copies =
                     sources.iter().filter_map(|source| nodes.copy_toward((*source)?, piece.branch));
+                // Accept only later positions. Otherwise the loop could revisit a copy and never end.
                 copies.find(|copy| nodes.compare(spot, *copy).is_lt())
             });
             match copy {

@@ -1,4 +1,7 @@
-//! The place of the last change. The next change is usually there.
+//! Caches the location of the last change, so that typing and backspacing need no search of the B-tree.
+//!
+//! Each change of the order must update or clear the cursor. With a stale `index` or `limit`, the next insertion
+//! could land on the wrong side of another element.
 
 use super::branches::{Nodes, Piece, Spot};
 use super::order::Order;
@@ -6,7 +9,7 @@ use super::path::Path;
 use super::{Sequence, Writer};
 use crate::dot::ReplicaId;
 
-/// A place behind an element. It is no part of the state.
+/// The gap after an element. It is local, and no part of the replicated state.
 #[derive(Clone)]
 pub(super) struct Cursor {
     /// How many elements are before it.
@@ -18,7 +21,7 @@ pub(super) struct Cursor {
 }
 
 impl Cursor {
-    /// Returns the cursor behind the last change of an index, or `None` if no element is before it.
+    /// Returns the cursor after the last change of an index, or `None` if no element is before it.
     pub(super) fn new(order: &Order, nodes: Nodes<'_>) -> Option<Self> {
         let left = order.last_left()?;
         let gap = order.last_gap();
@@ -26,7 +29,7 @@ impl Cursor {
         Some(Self { index: order.index_of(gap), left, limit })
     }
 
-    /// Returns the cursor behind new elements. `right` is the next element.
+    /// Returns the cursor after new elements. `right` is the next element.
     pub(super) fn behind(new: Piece, index: usize, right: Option<Spot>, nodes: Nodes<'_>) -> Self {
         Self { index, left: new.at(new.len - 1), limit: limit(nodes, new.branch, right) }
     }
@@ -47,7 +50,7 @@ impl Cursor {
         (self.index == index).then_some(self.left)
     }
 
-    /// Inserts new elements, and moves behind them. Returns false if their place is elsewhere.
+    /// Inserts new elements, and moves after them. Returns false if their place is elsewhere.
     pub(super) fn insert(&mut self, order: &mut Order, new: Piece, text: &[u8]) -> bool {
         if new.branch != self.left.branch || !self.takes(new.key, new.end() - 1) {
             return false;
@@ -60,7 +63,7 @@ impl Cursor {
     }
 
     /// Removes the element before the cursor. Returns `None` if the order index does not know its place. Otherwise
-    /// returns whether the cursor is still behind an element of the same branch.
+    /// returns whether the cursor is still after an element of the same branch.
     pub(super) fn remove(&mut self, order: &mut Order) -> Option<bool> {
         let gap = order.gap_after(self.left)?;
         order.remove(gap.before_last(), 1);

@@ -1,15 +1,40 @@
-//! Sequences: elements at positions. Texts and lists are sequences.
+//! The sequence CRDT under texts and lists: a set of elements, sorted by immutable position identifiers.
 //!
-//! A *position* is a branch and a key. It never changes, and two positions compare without the rest of the
-//! sequence. So a removed element leaves nothing behind, and entries can come and go in any order.
+//! **Invariant:** a position never changes, and two positions compare without the rest of the sequence. So replicas
+//! with the same live elements show the same order, in whichever order the entries arrived. A removed element needs
+//! no tombstone.
+//!
+//! A *position* (`Spot`) is a *branch* of a tree and a *key* on that branch. The key is the sequence number of the
+//! element's dot, negated if the branch grows backwards. Dots are unique, so positions are too. An entry carries
+//! the whole *path* from the root to its branch. The root has no elements. Four rules define the order:
 //!
 //! 1. Elements of one branch ascend by key.
-//! 2. A branch has a parent branch and stands after one of its keys. The element with this key need not
-//!    exist.
-//! 3. Branches after one key ascend by rank, then by the tag of the replica that writes there.
-//! 4. The elements of a branch and of its descendants are not mixed with others.
+//! 2. A branch is attached after one key of its parent. The element with this key need not exist.
+//! 3. Branches after one key ascend by rank, then by *tag*, which is a hash of the writer's replica id (I33).
+//! 4. The elements of a branch and of its descendants are contiguous. This keeps concurrent words from interleaving.
 //!
-//! The root has no elements. A key is the number of the element's own dot, so positions are unique.
+//! # Example
+//!
+//! Replica A types "cat" with its dots 1 to 3. Replica B then inserts "he" after the "c" with its dots 1 and 2, while
+//! A appends "s". Both converge to "cheats":
+//!
+//! ```text
+//! root
+//! └─ (after 0, rank 0, tag A)      1:c ─┬───────── 2:a  3:t  4:s
+//!    └─ (after 1, rank 0, tag B)        └ 1:h  2:e
+//!
+//! position of "e": path (0, 0, A) (1, 0, B), key 2
+//! ```
+//!
+//! If A removes the "c", the branch of B still sorts between the keys 1 and 2, so the text is "heats".
+//!
+//! # Relation to published algorithms
+//!
+//! As in Logoot (Weiss, Urso, Molli 2009), positions are variable-length paths with a total order. As in LogootSplit
+//! (André et al. 2013), a run of characters shares one path and differs only in a final number. RGA and YATA instead
+//! refer to neighbouring elements, which must therefore stay as tombstones. The cost here is that nested insertions
+//! lengthen paths. The allocation strategy in `between.rs` is this crate's own, and its non-interleaving is tested,
+//! not proved.
 
 mod between;
 mod branches;
@@ -135,6 +160,8 @@ impl Sequence {
             let nodes = self.branches.nodes();
             let gap = self.order.find(nodes, piece.at(0));
             let Around { left, right } = self.order.around(gap);
+            // Entries arrive in any order, so an element that was inserted into this run can be here already. The
+            // run is split there, or the index would no longer be sorted.
             let room = match right.map(|right| nodes.side(right, &piece)) {
                 Some(Side::Inside(room)) => room.max(1),
                 _ => piece.len,
@@ -168,6 +195,7 @@ impl Sequence {
             debug_assert_eq!(removed.at(0), rest.at(0), "a live element is found at its position");
             rest = rest.from(removed.len);
         }
+        // The last reference passes to the hint. Otherwise the hint could name a freed and reused branch.
         self.branches.release_all_but_one(piece.branch, piece.len);
         self.remember(piece.at(0));
     }
@@ -202,7 +230,7 @@ impl Sequence {
         self.removed.push(spot);
     }
 
-    /// Drops the hints between a new element and the one before it. The writer has gone on behind that removal.
+    /// Drops the hints between a new element and its left neighbour, because typing has continued past them.
     fn forget_removed(&mut self, left: Option<Spot>, new: Spot) {
         for at in (0..self.removed.len()).rev() {
             let nodes = self.branches.nodes();
@@ -271,7 +299,8 @@ impl Sequence {
         self.find_spot(new.nodes_on(&self.branches), spot)
     }
 
-    /// Does the same for the [copy](copies) of the element, if an undo has brought it back.
+    /// Returns the number of elements before this one, and whether it exists. If an undo has restored the element,
+    /// the result is that of its [copy](copies).
     pub(crate) fn find_anchor(&self, element: &Element) -> (usize, bool) {
         let mut new = Branches::on(&self.branches);
         let spot = element.locate(&mut new, &self.branches);
@@ -293,7 +322,7 @@ fn dot_at(nodes: Nodes<'_>, spot: Spot) -> LocalDot {
 
 /// Returns the key of an element with this dot. `is_back` says whether the branch grows backwards.
 pub(crate) fn key_of(dot: LocalDot, is_back: bool) -> i64 {
-    // A decoder refuses numbers above 2^62, and no replica writes that many entries.
+    // A decoder rejects numbers above 2^62, and no replica writes that many entries.
     let key = dot.seq() as i64;
     if is_back { -key } else { key }
 }

@@ -14,8 +14,8 @@ pub(crate) const SEGMENT: usize = 32;
 
 /// The steps from the root to a branch.
 ///
-/// A path is a chain of segments, and deep paths share their full segments. So a path takes constant time and memory
-/// beside another one that begins alike.
+/// A path is a chain of segments, and deep paths share their full segments. So a path whose prefix already exists
+/// takes constant time and memory.
 #[derive(Clone)]
 pub(crate) struct Path(Arc<Segment>);
 
@@ -116,7 +116,7 @@ impl fmt::Debug for Path {
     }
 }
 
-/// A loop, because a long chain would overflow the stack.
+/// Drops the chain iteratively, because recursion over a long chain would overflow the stack.
 impl Drop for Segment {
     fn drop(&mut self) {
         while let Some(mut last) = self.before.take().and_then(|path| Arc::into_inner(path.0)) {
@@ -129,7 +129,7 @@ impl Drop for Segment {
 /// id, and never 0.
 ///
 /// Two replicas with equal tags share branches. The ids of their dots then decide the order. Equal tags can
-/// only mix concurrent text of the two replicas.
+/// only interleave concurrent text of the two replicas.
 pub(crate) fn tag_of(id: ReplicaId) -> u32 {
     const FNV_OFFSET_BASIS: u32 = 0x811c_9dc5;
     const FNV_PRIME: u32 = 0x0100_0193;

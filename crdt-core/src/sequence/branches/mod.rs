@@ -1,4 +1,11 @@
-//! Branches, and the order of positions. A position is a key on a branch.
+//! The tree of branches, and the total order of positions. A position is a key on a branch.
+//!
+//! Paths are interned here, so an element needs only a branch number and a key. These numbers are local and are
+//! reused. The order must never depend on them, or replicas would diverge.
+//!
+//! Branches are reference-counted. A branch keeps its ancestors alive, because comparisons read the whole path.
+//! Freeing an unused branch is safe without causal stability: a late entry carries its path, which creates the
+//! branch again.
 
 mod paths;
 
@@ -16,9 +23,9 @@ use crate::dot::ReplicaId;
 use crate::few::push_from_one;
 use crate::view::LocalDot;
 
-/// A branch that stands here stands before all elements of its parent.
+/// The value of `Link::after` for a branch that sorts before all elements of its parent.
 pub(crate) const START: i64 = i64::MIN;
-/// A branch that stands here stands after all elements of its parent, later ones too.
+/// The value of `Link::after` for a branch that sorts after all elements of its parent, including future ones.
 pub(crate) const END: i64 = i64::MAX;
 /// The root. All other branches descend from it, and it has no elements.
 pub(crate) const ROOT: u32 = 0;
@@ -37,7 +44,7 @@ pub(crate) struct Spot {
     pub(crate) key: i64,
 }
 
-/// Where a branch stands: after the element `after` of its parent, among others there by rank, then by tag.
+/// The attachment point of a branch: after the key `after` of its parent. Ties are broken by rank, then by tag.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Link {
     pub(crate) parent: u32,
@@ -66,12 +73,14 @@ impl Writer {
 pub(crate) struct Branch {
     pub(crate) link: Link,
     pub(crate) depth: u32,
-    /// A branch nearer to the root. These jumps reach any ancestor in logarithmic time.
+    /// A skew-binary jump pointer to an ancestor (Myers 1983). Any ancestor is reached in logarithmic time, so a
+    /// deep path does not make each comparison linear.
     jump: u32,
-    /// Elements, child branches and twins. A branch without any is freed.
+    /// The reference count: elements, child branches, twins, removal hints and callers that hold the branch.
     users: u32,
-    /// The branch itself. Replicas with equal tags share a branch: all but one of them have a *twin* of it for
-    /// their elements, with the same link. Child branches stand on the branch itself.
+    /// The number of the *main* branch with this link, usually this one. If the tags of replicas collide, each
+    /// further replica gets a *twin* with the same link, so that a position still identifies one dot (I33). Children
+    /// are always attached to the main branch.
     main: u32,
     /// `None` until the branch gets its first element.
     pub(crate) writer: Option<Writer>,
@@ -176,12 +185,12 @@ impl Nodes<'_> {
         at.main == branch && at.depth < DEEP
     }
 
-    /// The branch itself, for a twin.
+    /// Returns the main branch of a twin. Any other branch is its own main branch.
     pub(crate) fn main(&self, branch: u32) -> u32 {
         self.get(branch).main
     }
 
-    /// Returns the branch on the path to `from` that stands on `on`, if there is one. Neither is a twin.
+    /// Returns the child of `on` on the path to `from`, if `from` descends from `on`. Neither may be a twin.
     pub(crate) fn step(&self, from: u32, on: u32) -> Option<u32> {
         let step = self.ancestor(from, self.depth(on) + 1)?;
         (self.link(step).parent == on).then_some(step)
@@ -201,7 +210,8 @@ impl Nodes<'_> {
         (one.after, one.rank, one.owner).cmp(&(two.after, two.rank, two.owner))
     }
 
-    /// The order of all positions: step by step from the root.
+    /// Compares two positions by the first step at which their paths differ. All replicas and releases must agree
+    /// on this order, or they would show the same entries as different texts.
     pub(crate) fn compare(&self, one: Spot, two: Spot) -> Ordering {
         if one.branch == two.branch {
             return one.key.cmp(&two.key);
@@ -209,6 +219,7 @@ impl Nodes<'_> {
         let a = self.main(one.branch);
         let b = self.main(two.branch);
         if a == b {
+            // Twins can have equal keys, so the full replica id breaks the tie.
             let id = |spot: Spot| self.get(spot.branch).writer.map(|writer| writer.id);
             return one.key.cmp(&two.key).then_with(|| id(one).cmp(&id(two)));
         }
@@ -369,6 +380,8 @@ impl Branches {
         let nodes = base.map_or_else(|| self.nodes(), |base| self.nodes_on(base));
         let parent = nodes.get(link.parent);
         let near = nodes.get(parent.jump);
+        // Two consecutive jumps of equal length combine into one. So the length depends only on the depth, and
+        // `fork` can move two branches up in lockstep.
         let is_even = parent.depth + nodes.depth(near.jump) == 2 * near.depth;
         let jump = if is_even { near.jump } else { link.parent };
         let depth = parent.depth + 1;
@@ -408,24 +421,24 @@ impl Branches {
         }
     }
 
-    /// Counts one more element or branch on a branch. An edit counts only for its own branches.
+    /// Adds a reference to a branch. An edit counts only for its own branches, because it cannot change the document.
     pub(crate) fn hold(&mut self, branch: u32) {
         self.hold_for(branch, 1);
     }
 
-    /// Counts more elements or branches on a branch.
+    /// Adds several references to a branch.
     pub(crate) fn hold_for(&mut self, branch: u32, users: u32) {
         if branch >= self.first {
             self.list[(branch - self.first) as usize].users += users;
         }
     }
 
-    /// Counts down for all but one of these elements.
+    /// Drops the references of all these elements except one, so the branch stays allocated.
     pub(crate) fn release_all_but_one(&mut self, branch: u32, elements: u32) {
         self.list[branch as usize].users -= elements - 1;
     }
 
-    /// Counts one less, and frees the branches that nothing stands on any more.
+    /// Drops a reference. Frees the branch if it was the last one, and likewise each ancestor that becomes unused.
     pub(crate) fn release(&mut self, mut branch: u32) {
         loop {
             let at = &mut self.list[branch as usize];

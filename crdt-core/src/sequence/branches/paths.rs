@@ -1,4 +1,4 @@
-//! From branches to paths, and back.
+//! Converts between local branch numbers and the paths that entries carry.
 
 use alloc::vec::Vec;
 
@@ -9,8 +9,8 @@ use super::{Branches, Link, Nodes, ROOT, Writer};
 use crate::few::Few;
 use crate::sequence::path::{OWN, Path, Pinned, SEGMENT, Step, tag_of};
 
-/// The branches at the ends of full segments that were followed, by the address of the segment. So the entries of a
-/// delta cost each shared step once (I5).
+/// A cache from the address of a full segment to the branch at its end. The entries of a delta then pay for each
+/// shared step once, and not once per entry (I5).
 #[derive(Clone, Default)]
 pub(super) struct Followed(HashMap<usize, End, RandomState>);
 
@@ -19,6 +19,7 @@ struct End {
     branch: u32,
     /// The address of the branch's own path. Another one shows that the branch was freed.
     own: usize,
+    /// Keeps both addresses from being reused by other paths, which would cause a false cache hit.
     _pinned: [Pinned; 2],
 }
 
@@ -60,6 +61,7 @@ impl Branches {
             return near;
         }
         let tag = tag_of(writer.id);
+        // A segment with `OWN` leads to a different branch for each writer, so it must bypass the cache.
         let has_tags = path.own() == tag;
         let mut at = ROOT;
         let mut unknown = Vec::new();
@@ -105,7 +107,8 @@ impl Branches {
     fn remember(&mut self, segment: &Path, branch: u32) {
         let (Some(table), Some(own)) = (&mut self.table, &self.list[branch as usize].path) else { return };
         let ends = &mut table.followed.0;
-        // Most segments are gone with their deltas. To follow the others again costs as much as these entries did.
+        // Most segments are dropped with their deltas, so the cache would grow without limit. Refilling it costs no
+        // more than these entries did.
         if ends.len() > self.list.len() {
             ends.clear();
         }

@@ -1,4 +1,10 @@
-//! A sequence as an edit sees it: that of the document with the changes so far.
+//! A sequence as an edit sees it: an overlay of uncommitted changes on the sequence of the document, the *base*.
+//!
+//! An edit must read its own writes, but never changes the base (I6). The draft refers to index ranges of the base,
+//! and copies no elements. For example, after replacing the elements `3..5` of ten by one new element, it has three
+//! parts: base `0..3`, the new element, and base `5..10`.
+//!
+//! A single replacement needs no order index. For anything else, the caller first *opens* the draft, which builds one.
 
 mod undo;
 
@@ -91,7 +97,7 @@ impl Draft {
         matches!(self.seen, Seen::All) && (tx.sees_all() || base.order.len() == 0)
     }
 
-    /// Returns whether the draft is ready for use.
+    /// Returns whether the draft has its order index.
     pub(crate) fn is_open(&self) -> bool {
         matches!(self.seen, Seen::Parts(_))
     }
@@ -101,7 +107,7 @@ impl Draft {
         if let Seen::One { from, .. } = self.seen { Some(from) } else { None }
     }
 
-    /// Makes the draft ready for use. If the edit has a limited view, `is_seen` selects its elements.
+    /// Builds the order index of the draft. If the edit has a limited view, `is_seen` selects its elements.
     pub(crate) fn open(&mut self, base: &Sequence, tx: &Tx<'_>, is_seen: impl Fn(Spot) -> bool) {
         let order = match self.seen {
             Seen::All => {
@@ -121,7 +127,7 @@ impl Draft {
         self.seen = Seen::Parts(Box::new(order));
     }
 
-    /// Returns whether a draft that is not ready for use can replace this range of elements.
+    /// Returns whether a draft that is not open can replace this range of elements.
     pub(crate) fn takes(&self, base: &Sequence, tx: &Tx<'_>, from: usize, to: usize) -> bool {
         match self.seen {
             Seen::All => self.is_untouched(base, tx),
@@ -131,8 +137,7 @@ impl Draft {
         }
     }
 
-    /// Returns how many elements there are, with the changes so far, if the draft can tell before it is ready
-    /// for use.
+    /// Returns the number of elements with the changes so far, or `None` if the draft must be opened to tell.
     pub(crate) fn known_len(&self, base: &Sequence, tx: &Tx<'_>) -> Option<usize> {
         let all = base.order.len();
         match &self.seen {
@@ -160,7 +165,7 @@ impl Draft {
     }
 
     /// Inserts new elements before the one at `at`. Returns the number of the first dot, and whether the numbers
-    /// descend. The draft is ready for use, or [takes](Draft::takes) the range from `at` to `at`.
+    /// descend. The draft is open, or [takes](Draft::takes) the range from `at` to `at`.
     ///
     /// `characters` are those of all new elements, and end with these. A list has none.
     pub(crate) fn insert(
@@ -318,7 +323,7 @@ impl Draft {
     }
 
     /// Removes a range of elements. Calls `each` for each run of their dots, with the first dot and the last number. The
-    /// draft is ready for use, or [takes](Draft::takes) the range.
+    /// draft is open, or [takes](Draft::takes) the range.
     pub(crate) fn remove(
         &mut self,
         base: &Sequence,

@@ -1,4 +1,8 @@
-//! The places of elements that an undo removes or brings back.
+//! Positions for the elements that an undo removes or restores.
+//!
+//! A restored element sorts directly after its old position, and before each later position that an undo may still
+//! restore (I41). For example, a user removes "b" and then "a" from "ab". The first undo must put the new "a" before
+//! the old position of "b". Otherwise the second undo would produce "ba".
 
 use alloc::vec::Vec;
 use core::ops::Range;
@@ -25,7 +29,7 @@ pub(crate) struct Stretch {
     index: usize,
 }
 
-/// The draft is ready for use in all these methods.
+/// All these methods require an open draft.
 impl Draft {
     /// Inserts a new element in place of the removed one at `last`. It comes before all positions in `old` that are
     /// after that one. With `is_copy`, its path names the old position.
@@ -83,7 +87,7 @@ impl Draft {
         let rank = i32::try_from(new.len).ok()?;
         let copy_on = |parent| Link { parent, after: new.seq + new.len - 1, rank, owner: new.owner };
         let nodes = self.nodes(base);
-        // A whole copy comes back beside itself. Undo and redo in turn would otherwise deepen the path each time.
+        // A whole copy is restored as its own sibling. Alternating undo and redo would otherwise deepen the path each time.
         let whole =
             nodes.copy_steps(last.branch).filter(|(_, old)| (old.after, old.rank) == (last.key, rank));
         let mark = Link { parent: nodes.main(last.branch), after: last.key, rank: MARK, owner: new.owner };
@@ -143,7 +147,7 @@ impl Draft {
         ranges
     }
 
-    /// Finds the characters that are back since `removed` went. `is_known` selects the dots that are no news.
+    /// Finds the characters of `removed` that another undo has restored. Ignores copies whose dots satisfy `is_known`.
     pub(crate) fn restored(
         &mut self,
         base: &Sequence,

@@ -133,7 +133,7 @@ impl Order {
     fn split(&mut self, at: u32) {
         let leaf = &mut self.leaves[at as usize];
         let last = self.last.before + self.last.offset;
-        // A writer at the end of a leaf goes on behind it, so that the leaf stays full.
+        // After an append, split near the end. An even split would leave all leaves half empty during sequential typing.
         let is_at_end = last == leaf.width.len;
         let half = if is_at_end { leaf.pieces.len() - 1 } else { leaf.pieces.len() / 2 };
         let mut before = leaf.pieces[..half].iter().map(|piece| piece.len).sum::<u32>();
@@ -273,6 +273,8 @@ impl Order {
         let leaf = &self.leaves[at as usize];
         let next_at = leaf.next;
         let Some(next) = self.leaves.get(next_at as usize) else { return };
+        // Only siblings merge, so no width changes above their parent. The result is at most half full, so that the
+        // next insertion does not split it again.
         if next.up != leaf.up
             || leaf.pieces.len() + next.pieces.len() > PIECES / 2
             || leaf.text.len() + next.text.len() > BYTES / 2

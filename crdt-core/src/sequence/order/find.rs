@@ -43,7 +43,7 @@ impl Order {
         Gap { leaf, piece, offset: at - before, before }
     }
 
-    /// Returns the position of the element with this number, which is in.
+    /// Returns the position of the element at an index, which must be in bounds.
     pub(crate) fn at(&self, index: usize) -> Spot {
         let gap = self.gap(index + 1);
         self.leaves[gap.leaf as usize].pieces[gap.piece].at(gap.offset - 1)
@@ -150,7 +150,7 @@ impl Order {
         self.find_near(nodes, spot).unwrap_or_else(|| self.find_far(nodes, spot))
     }
 
-    /// Looks at the place of the last change.
+    /// Searches the piece of the last change and its neighbours, because edits are usually close together.
     fn find_near(&self, nodes: Nodes<'_>, spot: Spot) -> Option<Gap> {
         let Gap { leaf: at, piece: place, before, .. } = self.last;
         let leaf = self.leaves.get(at as usize)?;
@@ -186,6 +186,7 @@ impl Order {
         }
     }
 
+    /// Searches from the root, with a binary search over the first pieces of the children at each level.
     fn find_far(&self, nodes: Nodes<'_>, spot: Spot) -> Gap {
         let is_before =
             |piece: Option<&Piece>| piece.is_some_and(|piece| nodes.side(spot, piece) == Side::Before);

@@ -1,7 +1,15 @@
-//! The order index: pieces in their order, in a B-tree that is searched by index or by position.
+//! The order index: a counted B-tree of the live elements, which is searched by index or by position.
 //!
-//! A leaf has pieces and, in a text, their characters. Inner nodes have the widths of their children. A small
-//! sequence is one leaf.
+//! A leaf has *pieces*, which are runs of consecutive keys on one branch, and in a text their characters. Inner nodes
+//! have the *widths* of their children, which count the elements below. For example, with the widths 40, 25 and 30,
+//! element 50 is element 10 of the second child. A small sequence is one leaf.
+//!
+//! Searches rely on three invariants:
+//!
+//! - Each width equals the sum over its subtree.
+//! - No leaf is empty, unless it is the only one. Inner nodes have no separator keys, so a search by position reads
+//!   the first piece of a subtree.
+//! - In a document, pieces ascend by position. The caller ensures that, because `insert` accepts any gap.
 
 #[cfg(feature = "codec")]
 mod build;
@@ -39,6 +47,7 @@ pub(crate) struct Width {
 impl Width {
     /// Returns the width of a part of a text.
     fn of(len: u32, text: &[u8]) -> Self {
+        // Exactly the four-byte characters of UTF-8 need a surrogate pair, and only their first byte is this large.
         Self { len, wide: text.iter().filter(|byte| **byte >= 0xf0).count() as u32 }
     }
 
@@ -261,7 +270,7 @@ impl Inner {
     }
 }
 
-/// The element after a gap, and the one before it.
+/// The left and the right neighbour of a gap. `None` is an end of the sequence.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Around {
     pub(crate) left: Option<Spot>,
