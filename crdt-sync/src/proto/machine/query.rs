@@ -1,4 +1,7 @@
-//! Queries about the state of the machine.
+//! Read-only queries about the machine, and the read barrier `catch_up`.
+//!
+//! Only `catch_up` and `catch_up_with` have side effects. They queue a request for the version vector of each selected
+//! member, and mark its link as urgent. The caller must send the machine's output and poll again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::Hasher;

@@ -123,9 +123,13 @@ pub(in crate::proto) struct Unfinished {
 /// The result of a received frame.
 #[derive(Debug, PartialEq, Eq)]
 pub(in crate::proto) enum Step {
-    /// The frame belongs to another transfer, is a duplicate, or has a piece that is too short to count as useful.
+    /// The caller has nothing to do, and must not count the frame as new data. This covers two cases:
+    ///
+    /// - The frame was ignored, because it is a duplicate or belongs to another transfer.
+    /// - The frame was accepted, but its piece is shorter than `MIN_PIECE_BYTES` and does not end the chunk. The
+    ///   piece is buffered, and the index and the deadline advance, as for `Part`.
     Nothing,
-    /// The piece is valid, and the chunk is not complete yet.
+    /// The piece was buffered and counts as new data. The chunk is not complete yet.
     Part,
     /// The chunk is complete.
     Chunk(Vec<u8>),
