@@ -30,7 +30,7 @@
 //!
 //! # Relation to published algorithms
 //!
-//! As in Logoot (Weiss, Urso, Molli 2009), positions are variable-length paths with a total order. As in LogootSplit
+//! As in Logoot (Weiss, Urso, Molli 2009), positions are variable-length paths with a total order. As in `LogootSplit`
 //! (André et al. 2013), a run of characters shares one path and differs only in a final number. RGA and YATA instead
 //! refer to neighbouring elements, which must therefore stay as tombstones. The cost here is that nested insertions
 //! lengthen paths. The allocation strategy in `between.rs` is this crate's own, and its non-interleaving is tested,
