@@ -38,16 +38,19 @@ pub(crate) fn run(settings: &Settings) -> Result<(), String> {
             .listen(settings.listen)
             .identity(identity)
             .peers(&settings.peers)
-            .allow_from(&settings.allow)
-            .reuse_replica_ids();
+            .allow_from(&settings.allow);
+        let is_service = settings.service || signals::has_no_input();
+        // The handoff can delay a start by two seconds, which only a long-running service earns back.
+        if is_service {
+            node = node.reuse_replica_ids();
+        }
         if let Some(dir) = &settings.data {
             fs::create_dir_all(dir).map_err(|error| format!("{}: {error}", dir.display()))?;
             let file = dir.join(format!("{}.redb", settings.name));
             node = node.store(RedbStore::open(file).map_err(text)?);
         }
         let node = node.start().await.map_err(text)?;
-        let session =
-            Session { node: &node, settings, is_service: settings.service || signals::has_no_input() };
+        let session = Session { node: &node, settings, is_service };
         let ended = session.run(pages, signals).await;
         if !node.shutdown().await {
             let _ = session.print("* stopped before every linked node and the file had everything\n");
