@@ -196,21 +196,20 @@ fn with_ledger(count: usize, seed: u64, history: impl FnOnce(&mut Ledger<'_>)) {
     history(&mut Ledger::new(&mut hosts, count, seed));
 }
 
-fn play(count: usize, outage: Outage, (accounts, note_bytes): (usize, usize), seed: u64) {
-    with_ledger(count, seed, |ledger| {
-        ledger.diverge(outage, accounts, note_bytes);
-        if let Err(Broken(promise, details)) = ledger.serve().and_then(|()| ledger.check_final_credits()) {
-            panic!("\nbroken: {promise}: {details}, after {outage:?} among {count} hosts, seed {seed}");
-        }
-    });
-}
-
 #[test]
 fn random_catch_ups_confirm_no_write_on_stale_data() {
     for seed in super::seeds().filter(|seed| seed % 10 == 0) {
         let number = seed as usize / 10;
-        let size = [(16, 10), (100, 1_500), (40, 500)][number % 3];
-        play([2, 3, 2, 4, 2][number % 5], OUTAGES[number % 4], size, seed);
+        let (accounts, note_bytes) = [(16, 10), (100, 1_500), (40, 500)][number % 3];
+        let count = [2, 3, 2, 4, 2][number % 5];
+        let outage = OUTAGES[number % 4];
+        with_ledger(count, seed, |ledger| {
+            ledger.diverge(outage, accounts, note_bytes);
+            if let Err(Broken(promise, details)) = ledger.serve().and_then(|()| ledger.check_final_credits())
+            {
+                panic!("\nbroken: {promise}: {details}, after {outage:?} among {count} hosts, seed {seed}");
+            }
+        });
     }
 }
 
