@@ -182,6 +182,17 @@ impl<'a> Ledger<'a> {
         None
     }
 
+    /// Returns the credit on host 0 at the first frame or timer after which a conditional write may run.
+    fn first_confirmed_credit(&mut self, name: &str) -> Option<i64> {
+        let hosts = &mut self.client.hosts;
+        let end = hosts.elapsed() + Duration::from_secs(120);
+        let mut lookup = Lookup::new(name, Dependence::Condition);
+        while hosts.look_up(0, &mut lookup).is_err() {
+            assert!(hosts.step(end), "{name} does not arrive");
+        }
+        self.credit(0, name)
+    }
+
     /// Returns whether host 1 gets the changes of all documents within the five seconds that a backup waits.
     fn exports(&mut self) -> bool {
         let hosts = &mut self.client.hosts;
@@ -211,6 +222,45 @@ fn random_catch_ups_confirm_no_write_on_stale_data() {
             }
         });
     }
+}
+
+#[test]
+fn written_history_of_tombstones_that_follow_their_digests() {
+    with_ledger(2, 0, |ledger| {
+        let names: Vec<String> = (0..1_500).map(|at| format!("logins/{at}")).collect();
+        for name in &names {
+            ledger.write(1, name, Some(1));
+        }
+        ledger.client.wait(8_000);
+        ledger.client.hosts.cut(0, 1);
+        for name in &names {
+            ledger.write(1, name, None);
+        }
+        ledger.throttle(128_000);
+        ledger.client.wait(0);
+        for name in &names {
+            assert_eq!(ledger.first_confirmed_credit(name), None, "\nbroken: P4: a deletion is missed");
+        }
+    });
+}
+
+#[test]
+fn written_history_of_a_long_update_on_an_open_substream_during_a_pause() {
+    with_ledger(2, 0, |ledger| {
+        ledger.write(1, "large", Some(1));
+        ledger.client.wait(800);
+        ledger.throttle(128_000);
+        ledger.client.hosts.freeze(0);
+        // Writes keep the substream open.
+        for credit in 2..8 {
+            ledger.write(1, "large", Some(credit));
+            ledger.client.wait(1_000);
+        }
+        ledger.note_bytes = 200_000;
+        ledger.write(1, "large", Some(100));
+        ledger.client.hosts.thaw(0);
+        assert_eq!(ledger.first_confirmed_credit("large"), Some(100), "\nbroken: P4: an old vector counts");
+    });
 }
 
 #[test]
