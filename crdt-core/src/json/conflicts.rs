@@ -1,4 +1,4 @@
-//! Values that were written but do not show.
+//! Conflicts: stored values that a concurrent change has hidden.
 
 use alloc::format;
 use alloc::string::String;
@@ -16,11 +16,11 @@ use crate::sort;
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[non_exhaustive]
 pub struct Conflict {
-    /// The place, as a JSON Pointer. It ends with `/-` for an item that is no longer in its list.
+    /// The path, as a JSON Pointer. It ends with `/-` for an item that is no longer in its list.
     pub at: String,
     /// The value that lost.
     pub value: Value,
-    /// The change that it lost against.
+    /// The reason why the value lost.
     pub reason: Reason,
 }
 
@@ -29,25 +29,25 @@ pub struct Conflict {
 #[serde(rename_all = "lowercase")]
 #[non_exhaustive]
 pub enum Reason {
-    /// Another value was written in the same place.
+    /// Another value was written at the same path.
     Overwritten,
     /// The value is an edit inside something that was removed.
     Removed,
-    /// A request of [`once`](super::JsonEditor::once) changed a stock on two replicas. The value is the amount that counts
-    /// once too often.
+    /// A request of [`once`](super::JsonEditor::once) changed a bounded counter on two replicas. The value is the
+    /// amount that was counted twice.
     Repeated,
-    /// Different requests ran with one [key](super::JsonEditor::run_once). The place is the root. The value lists the times
-    /// of the runs, in milliseconds since 1970. All count, except on `crdt-host`, where the first one replaces like changes of
-    /// the others.
+    /// Different requests ran with one [idempotency key](super::JsonEditor::run_once). The path is the root. The value
+    /// lists the execution times, in milliseconds since 1970. All requests take effect, except on `crdt-host`, where
+    /// the first one replaces equivalent changes of the others.
     Reused,
-    /// Replicas subtracted from a counter, because they did not know the stock in this place. The value is their negative sum.
-    /// It is taken from the stock, but these units may be oversold.
+    /// Replicas subtracted from a plain counter, because they had not seen the bounded counter at this path. The value
+    /// is their negative sum. The bounded counter is charged for it, but these units may be oversold.
     Unchecked,
 }
 
 impl Json {
     /// Returns the values that lost against concurrent changes, here and below. The next
-    /// [`set`](super::JsonEditor::set) of their place or one above it removes them.
+    /// [`set`](super::JsonEditor::set) of their node or of an ancestor removes them.
     #[must_use]
     pub fn conflicts(&self) -> Vec<Conflict> {
         let mut found = Vec::new();
@@ -55,8 +55,8 @@ impl Json {
         found
     }
 
-    /// Returns the [conflicts](Json::conflicts) at or below a [pointer](Json::pointer), also if the value there was removed.
-    /// Their places begin at this node.
+    /// Returns the [conflicts](Json::conflicts) at or below a [pointer](Json::pointer), even if the value there was
+    /// removed. Their paths are relative to this node.
     #[must_use]
     pub fn conflicts_at(&self, pointer: &str) -> Vec<Conflict> {
         let mut found = Vec::new();
@@ -106,7 +106,7 @@ impl Json {
             }
         } else if self.kind() == Some(Kind::Stock) {
             for (_, receipts) in self.indexed_notes(RECEIPT) {
-                // Beside a counter, the receipts are those of the counter.
+                // If the node also has a plain counter, the receipts belong to that counter.
                 if self.unchecked().is_some() {
                     break;
                 }
@@ -125,9 +125,10 @@ impl Json {
         !self.is_plain() || self.held().inner.iter().len() > 1
     }
 
-    /// Returns the values that do not show, because another one was written in the same place at the same time.
-    /// The next [`set`](super::JsonEditor::set) of this place removes them.
+    /// Returns the siblings: values that a concurrent write to this node hides. The next
+    /// [`set`](super::JsonEditor::set) of this node removes them.
     #[must_use]
+    #[doc(alias = "siblings")]
     pub fn others(&self) -> Vec<Value> {
         let shown = self.kind();
         let atoms: Vec<&Atom> = self.held().inner.iter().map(|written| &written.value).collect();
@@ -169,7 +170,8 @@ impl Json {
         distinct
     }
 
-    /// Returns the content of one kind with all leftovers in it, if there is any.
+    /// Returns the content of one kind, including edits inside removed values. Returns `None` if there is no such
+    /// content.
     fn fragment(&self, kind: Kind) -> Option<Value> {
         if self.is_plain() {
             return None;
@@ -196,7 +198,7 @@ impl Json {
         }
     }
 
-    /// Returns the value that shows, or else the first fragment.
+    /// Returns the visible value, or else the hidden content of the first kind that has any.
     fn value_or_fragment(&self) -> Option<Value> {
         match self.kind() {
             Some(_) => Some(self.value()),

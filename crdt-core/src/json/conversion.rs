@@ -1,10 +1,11 @@
-//! Plain strings that become texts once, however many replicas edit them first.
+//! Idempotent conversion of plain strings to texts, so that concurrent first edits do not duplicate the string.
 //!
-//! An edit writes only under its own replica id, so two first edits would each copy the string. A *conversion* is a change of its
-//! own. Like [initial content](Delta::initial), it has its hash as its replica id. So all replicas write the same characters, and a
-//! host that checks changes takes them from any user.
+//! An edit writes only under the local replica id, so two first edits would each copy the string. A *conversion* is a
+//! separate change. Like [initial content](Delta::initial), it uses its content hash as its replica id. So all replicas
+//! write the same characters, and a host that validates changes accepts them from any user.
 //!
-//! Pages and hosts cancel an edit that [has copied strings](JsonEditor::copied_strings), write their conversions, and run it again.
+//! Browser clients and hosts cancel an edit that [has copied strings](JsonEditor::copied_strings), write the
+//! conversions, and run the edit again.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
@@ -26,11 +27,11 @@ use crate::replica::Replica;
 /// The change that makes one plain string a text.
 #[derive(Clone, Debug)]
 pub struct Conversion {
-    /// The entry of the string.
+    /// The dot of the string.
     pub string: Dot,
-    /// The entry that replaces it in the register.
+    /// The dot of the register entry that replaces the string.
     pub kind: Dot,
-    /// That entry and the characters. They are equal on all replicas.
+    /// The new register entry and the characters, which are identical on all replicas.
     pub text: Delta<Json>,
     /// Removes the string and the values that it hides. Those can differ between replicas, so the hash leaves them out.
     pub removal: Delta<Json>,
@@ -48,7 +49,7 @@ impl Conversion {
 /// # First edits of a plain string
 impl Doc<Json> {
     /// Returns a delta that makes the plain string at a [pointer](Json::pointer) a text. Merge and send it before the first
-    /// [edit](JsonEditor::text), or pass it to `Node::import`. Pages and `crdt-host` do that themselves.
+    /// [edit](JsonEditor::text), or pass it to `Node::import`. Browser clients and `crdt-host` do that automatically.
     ///
     /// If several replicas convert one string, the text has it once. Each converted string adds a replica id to the document.
     /// The delta is empty for an empty string, and for any other value.
@@ -73,7 +74,7 @@ impl Doc<Json> {
         conversion.map(|conversion| conversion.to_delta()).unwrap_or_default()
     }
 
-    /// Returns the conversion of the string with this dot, which must be the first value of its place.
+    /// Returns the conversion of the string with this dot, which must be the winning value of its register.
     #[doc(hidden)]
     #[must_use]
     pub fn conversion(&self, string: Dot) -> Option<Conversion> {
@@ -87,6 +88,7 @@ impl Doc<Json> {
             return None;
         }
         let write = |id| text_beside((string, entry), id, strengthened(*stamp), plain);
+        // The id is a hash of the content, so build the text once with a placeholder id.
         let id = write(ReplicaId::from_u128(0)).content_id().ok()?;
         let kind = Dot::new(id, 1);
         if self.last_seen(id) == 0 {
@@ -108,11 +110,11 @@ impl Doc<Json> {
 }
 
 impl Ledger {
-    /// Makes the host the writer of each [conversion](Doc::text_conversion) in a change that replaces a string of a member.
-    /// It then gets no receipt and uses no quota. `bytes` is the size of the offer.
+    /// Attributes each [conversion](Doc::text_conversion) of a member's string in `change` to the host. Such a
+    /// conversion gets no receipt and uses no quota. `bytes` is the size of the submitted change.
     ///
-    /// The string decides all of its content, and is converted once. The string of a guest is left out, because a guest could
-    /// write and convert strings without end.
+    /// This is safe because the string determines the whole conversion, and is converted only once. Strings from client
+    /// replicas are excluded, because a client could write and convert an unlimited number of them.
     #[doc(hidden)]
     pub fn adopt_conversions(&mut self, doc: &Doc<Json>, change: &mut Screened<Json>, mut bytes: usize) {
         let mut adopted = BTreeSet::new();
@@ -120,7 +122,7 @@ impl Ledger {
             Doc::<Json>::new().offered(&change.removed).writes().zip(change.removed.first_dots())
         {
             let Content::Value(Value::String(string)) = write.content else { continue };
-            // A small offer must not make the host convert large strings.
+            // A small change must not make the host convert large strings.
             if !self.is_of_guest(doc.look(), dot.replica)
                 && let Some(left) = bytes.checked_sub(string.len())
             {
@@ -132,7 +134,8 @@ impl Ledger {
     }
 }
 
-/// Returns a text in the place of an entry. It is written in an empty document, so that no other content changes its hash.
+/// Returns a delta with a text at the path of `target`. The text is built in an empty document, so that no other
+/// content changes its hash.
 fn text_beside(place: (Dot, &JsonEntry), id: ReplicaId, stamp: Stamp, content: &str) -> Delta<Json> {
     let Ok(((), mut text)) = Doc::<Json>::new().stage(&mut Replica::new(id), |root: JsonEditor<'_>| {
         root.value.inner.write(Stamped { stamp, value: Atom::Text });
@@ -145,7 +148,7 @@ fn text_beside(place: (Dot, &JsonEntry), id: ReplicaId, stamp: Stamp, content: &
     text
 }
 
-/// Gives an entry of the root the path of another entry.
+/// Returns a copy of the root-level `entry`, moved to the path of `target`.
 fn moved_to((dot, place): (Dot, &JsonEntry), entry: &JsonEntry) -> JsonEntry {
     let child = |below: &ChildEntry| ChildEntry(Box::new(moved_to((dot, &below.0), entry)));
     match place {

@@ -1,8 +1,10 @@
 //! Counters that can be set.
 //!
-//! A number is its latest *start* plus the additions that no `set` has seen. A start is a plain integer, or a note together
-//! with an increment of the same amount. So version 0.1.1, which reads only increments, shows the same number unless two
-//! starts are concurrent.
+//! A counter's value is its latest *start value* plus the additions that no `set` has seen. For example, `set(10)` and
+//! a concurrent `add(1)` give 11.
+//!
+//! A start value is a plain integer, or a metadata note together with an increment of the same amount. So version
+//! 0.1.1, which reads only increments, shows the same number unless two start values are concurrent.
 
 use alloc::vec::Vec;
 
@@ -14,8 +16,8 @@ use crate::counter::PnCounter;
 use crate::register::{Latest, Stamped};
 use crate::view::{Change, Crdt, Place};
 
-/// Returns the latest start, minus the increments of all starts. Only documents that hide fragments take a plain integer for a
-/// start, because stored ones must keep their values.
+/// Returns the latest start value, minus the increments of all start values. A plain integer counts as a start value
+/// only if the document hides fragments, because older stored documents must keep their values.
 fn offset(atoms: &[&Stamped<Atom>], starts: &[&Note], hides_fragments: bool) -> i128 {
     let atoms = if hides_fragments { atoms } else { &[] };
     let plain = atoms.iter().filter_map(|atom| Some((atom.stamp, atom.value.integer()?)));
@@ -24,13 +26,13 @@ fn offset(atoms: &[&Stamped<Atom>], starts: &[&Note], hides_fragments: bool) -> 
         - noted.map(|(_, start)| start).sum::<i128>()
 }
 
-/// Returns the amount of the further runs of one addition.
+/// Returns the total that duplicate executions of one addition have contributed.
 fn repeated<'a>(receipts: impl Iterator<Item = &'a Note>) -> i128 {
     receipts.skip(1).map(notes::number).sum()
 }
 
 impl Json {
-    /// Returns the number of a counter.
+    /// Returns the value of a counter.
     pub(super) fn count(&self) -> i128 {
         let added = self.parts().and_then(|parts| parts.count.get()).map_or(0, PnCounter::value);
         let atoms: Vec<_> = self.held().inner.iter().collect();
@@ -42,19 +44,20 @@ impl Json {
 }
 
 impl JsonEditor<'_> {
-    /// Adds to a counter or a [stock](Kind::Stock). The amount can be negative. A plain integer becomes a counter, and so does
-    /// a place without a value.
+    /// Adds to a counter or a [bounded counter](Kind::Stock). The amount can be negative. A plain integer becomes a
+    /// counter, and so does a node without a value.
     ///
     /// # Errors
-    /// If this place has a value of another kind. If a stock has too few units, or this replica lacks the rights to them.
+    /// If this node has a value of another kind. If a bounded counter has too few units, or this replica lacks the
+    /// escrow rights to them.
     pub fn add(&self, amount: i64) -> Result<(), Error> {
         let plain = self.value.inner.read(|seen| Some((seen.first()?.stamp, seen.first()?.value.integer()?)));
         match (self.kind(), plain, self.declared_kind()) {
             (Some(Kind::Stock), ..) | (None, _, Some(Kind::Stock)) => return self.add_to_stock(amount),
-            // Each replica would make a stock of all units.
+            // Do not convert the value: each replica would create a bounded counter with rights to all units.
             (Some(found), _, Some(needed @ Kind::Stock)) => return Err(Error::Kind { found, needed }),
             (Some(Kind::Value), Some((stamp, start)), _) => {
-                // With the old stamp, a concurrent write wins as it would against the integer.
+                // Keep the old timestamp, so that a concurrent write wins as it would against the integer.
                 self.start_at(stamp, start);
                 self.step(amount.into());
             }
@@ -71,7 +74,7 @@ impl JsonEditor<'_> {
         Ok(())
     }
 
-    /// Marks an amount of a request with a key, so that reads recognise its second run.
+    /// Records the amount that an idempotent request has added, so that reads can detect a duplicate execution.
     pub(super) fn write_receipt(&self, amount: i128) {
         // An amount of zero needs no receipt, but uses up its step too.
         if let Some(step) = self.next_step()
@@ -82,7 +85,7 @@ impl JsonEditor<'_> {
         }
     }
 
-    /// Makes this place a counter with this number. Additions that this replica has not seen count on top of it.
+    /// Makes this node a counter with this value. Additions that this replica has not seen count on top of it.
     pub(super) fn assign_count(&self, number: i128) {
         if self.kind() != Some(Kind::Counter) || self.count() != number {
             return self.start_at(self.stamp(), number);
@@ -107,7 +110,7 @@ impl JsonEditor<'_> {
         if amount < 0 { count.sub(size) } else { count.add(size) }
     }
 
-    /// Returns the number of a counter.
+    /// Returns the value of a counter, including the changes of this edit.
     pub(super) fn count(&self) -> i128 {
         let receipts = self.base.into_iter().flat_map(|base| base.indexed_notes(RECEIPT));
         let repeated: i128 =
@@ -118,9 +121,9 @@ impl JsonEditor<'_> {
         self.count.open().value().saturating_add(offset - repeated)
     }
 
-    /// Removes the starts and the receipts, which describe the increments.
+    /// Removes the start values and the receipts, which describe the increments.
     pub(super) fn remove_number_notes(&self) {
-        // The root of a map has no receipts, and many other notes.
+        // Avoid the scan if possible: a root map has no receipts, but many other notes.
         if !self.count.is_untouched() || !self.stocks.is_untouched() {
             self.remove_notes(|topic| *topic == START || notes::subject(*topic) == RECEIPT);
         } else if !self.notes.is_untouched() {
@@ -128,7 +131,7 @@ impl JsonEditor<'_> {
         }
     }
 
-    /// Takes back starts. Other notes stay, because they record past requests.
+    /// Undoes changes to the start value. Other notes stay, because they record past requests.
     pub(super) fn take_back_start(&self, change: &Change<'_, Notes>) {
         let change = change.part(|notes| notes.get(&START));
         if !change.is_empty() {

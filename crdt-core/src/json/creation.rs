@@ -1,7 +1,8 @@
-//! Creations of a document, which lose against edits and against earlier creations.
+//! Document creation. Initial values lose against edits and against earlier creations.
 //!
-//! A replica that lacks a document cannot know whether another one has it. So the values of a creation get a *weak* stamp. It
-//! lies in 1970 and falls with time, so the ordinary merge of every version gives the right order.
+//! A replica that lacks a document cannot know whether another one has it. So the values of a creation get a *weak*
+//! timestamp, which lies in 1970 and decreases with time. The ordinary last-writer-wins merge of every version then
+//! gives the right order.
 
 use super::node::notes::{self, CLAIM, RUN, Topic};
 use super::{Json, JsonEditor, Step};
@@ -9,23 +10,25 @@ use crate::clock::Stamp;
 use crate::doc::Doc;
 use crate::dot::ReplicaId;
 
-/// Weak stamps are below this one, and above its half.
+/// Weak timestamps are in `WEAK_END / 2..WEAK_END`.
 const WEAK: u64 = 1 << 48;
-/// The claim of each creation with a text. Its note [`RUN`] has the number of the first dot.
+/// The idempotency claim that all creations with a text share. Its [`RUN`] note has the sequence number of the first
+/// dot.
 pub(super) const CREATION: Topic = notes::request_topic(CLAIM, (0, 0));
 
-/// Returns the weak stamp for a time.
+/// Returns the weak timestamp for a time.
 pub(super) fn weak(time: Stamp) -> Stamp {
     Stamp::from_bits(WEAK - 1 - time.millis().min(WEAK / 2 - 1))
 }
 
-/// Returns the stamp, or one that wins against all creations if it is weak.
+/// Replaces a weak timestamp with one that wins against all creations. Other timestamps are unchanged.
 pub(super) fn strengthened(stamp: Stamp) -> Stamp {
     if (WEAK / 2..WEAK).contains(&stamp.to_bits()) { Stamp::from_bits(WEAK) } else { stamp }
 }
 
 impl Doc<Json> {
-    /// Returns whether an earlier creation than that of `writer` has put this text here. It can have been edited since.
+    /// Returns whether a creation earlier than `writer`'s wrote this text at `path`. The text may have been edited
+    /// since.
     pub(super) fn has_original(&self, path: &[Step<'_>], text: &str, writer: ReplicaId) -> bool {
         let node = self.stored_below(path);
         let notes = node.and_then(|node| node.note_place(notes::original_topic(text)));
@@ -42,17 +45,18 @@ impl JsonEditor<'_> {
         self.tx.json.creation.set(Some((weak(self.tx.stamp(None)), self.tx.next_seq())));
     }
 
+    /// Records the initial content of a text during a creation, so that duplicates can be detected.
     pub(super) fn note_original(&self, text: &str) {
         if self.tx.json.creation.get().is_some() && !text.is_empty() {
             self.tx.json.has_text.set(true);
-            // The repair of a request with a key must keep the same copy.
+            // Use the timestamp of an idempotent request, because its deduplication must keep the same copy.
             let stamp = self.tx.run.get().map_or_else(|| self.tx.stamp(None), |run| run.stamp);
             self.write_note(notes::original_topic(text), stamp, 0);
         }
     }
 
-    /// Makes all creations runs of one request if they have a text, so that [`repair_repeats`](crate::Doc::repair_repeats)
-    /// removes its copies. Without a creation, it does nothing.
+    /// Ends a creation. All creations with a text count as executions of one request, so that
+    /// [`repair_repeats`](crate::Doc::repair_repeats) removes duplicate texts. Does nothing outside a creation.
     #[doc(hidden)]
     pub fn end_creation(&self) {
         if let Some((_, first)) = self.tx.json.creation.take()

@@ -1,15 +1,15 @@
-//! Errors of edits whose shape is chosen at run time.
+//! Errors of JSON edits.
 
 use alloc::string::String;
 use core::fmt;
 
 use super::{Kind, MAX_DEPTH, MAX_KEY_BYTES, MAX_STRING_BYTES};
 
-/// The reason why a [`JsonEditor`](super::JsonEditor) refuses a call. The failed call wrote nothing.
+/// The reason why a [`JsonEditor`](super::JsonEditor) rejects a call. The failed call wrote nothing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Error {
-    /// The value at this place has another kind. Remove it first if you want to replace it.
+    /// The existing value has another kind. Remove it first if you want to replace it.
     Kind {
         /// The kind of the value.
         found: Kind,
@@ -18,7 +18,7 @@ pub enum Error {
     },
     /// There is no value at this path.
     Absent {
-        /// The part of the path that leads nowhere.
+        /// The first path segment that was not found.
         step: String,
     },
     /// A list is shorter than the index requires.
@@ -36,14 +36,14 @@ pub enum Error {
     LongKey,
     /// A plain string exceeds [`MAX_STRING_BYTES`].
     LongString,
-    /// A Rust value has no form in JSON, or a JSON value does not fit a Rust type.
+    /// JSON cannot represent a Rust value, or a JSON value does not fit a Rust type.
     Mismatch {
-        /// The place in the value, as a JSON Pointer.
+        /// The path within the value, as a JSON Pointer.
         at: String,
         /// The description of the mismatch.
         cause: String,
     },
-    /// A value does not fit the [kind](super::Kinds) that was declared for its place.
+    /// A value does not fit the [kind](super::Kinds) that was declared for its path.
     Declared {
         /// The declared kind.
         kind: Kind,
@@ -53,27 +53,28 @@ pub enum Error {
         /// The step.
         step: String,
     },
-    /// A value would replace a [stock](Kind::Stock). Only `add` changes a stock.
+    /// A value would replace a [bounded counter](Kind::Stock). Only `add` changes a bounded counter.
     Stock {
-        /// The number of the stock.
+        /// The current value of the counter.
         units: u64,
     },
-    /// A stock has too few units.
+    /// A bounded counter has too few units.
     SoldOut {
-        /// The units that the call takes.
+        /// The requested units.
         asked: u64,
-        /// The number of the stock.
+        /// The current value of the counter.
         units: u64,
     },
-    /// A stock has enough units, but other replicas hold the rights to them, or their [delivery](super::JsonEditor::run_once)
-    /// waits for an agreement. A node asks its peers, so try again when the document has changed.
+    /// A bounded counter has enough units, but other replicas hold the escrow rights to them, or their
+    /// [addition](super::JsonEditor::run_once) is not causally stable yet. A node requests rights from its peers, so
+    /// retry when the document has changed.
     Rights {
-        /// The units that the call takes.
+        /// The requested units.
         asked: u64,
-        /// The units that this replica may take.
+        /// The units that this replica may spend.
         held: u64,
     },
-    /// The key of a [request](super::JsonEditor::run_once) was used for another one.
+    /// The idempotency key of a [request](super::JsonEditor::run_once) was already used for a different request.
     KeyReused,
 }
 

@@ -1,12 +1,13 @@
-//! Requests that count once, however often they are sent.
+//! Idempotency keys: a request takes effect once, however often it is retried.
 //!
-//! A request leaves a *claim* on its key at the root, so a replica that has the claim does not run it again. Replicas that
-//! have not met can each make a *run*. The one with the earliest claim is the first run, on all replicas.
+//! A request stores a *claim* on its key at the root, so a replica that has the claim does not execute it again.
+//! Replicas that have not synchronized can each execute the request. Each execution is a *run*. All replicas treat the
+//! run with the earliest claim as the first.
 //!
 //! | change of a later run | counts once because |
 //! |---|---|
-//! | addition to a counter | it has a receipt, and reads subtract the copies (`counter.rs`) |
-//! | change of a stock | the same, and delivered units are held until an agreement (`stock.rs`) |
+//! | addition to a counter | it has a receipt, and reads subtract the duplicates (`counter.rs`) |
+//! | change of a bounded counter | likewise, and added units are locked until causally stable (`stock.rs`) |
 //! | inserted item | all runs give it the same id (`edit/items.rs`) |
 //! | value, characters | [`Doc::repair_repeats`] removes them |
 
@@ -26,23 +27,24 @@ use crate::register::Latest;
 use crate::sort;
 use crate::view::{KeyedRun, LocalDot, Place};
 
-/// By default, a document keeps the keys of this time.
+/// The default retention time of idempotency keys.
 const KEPT_MILLIS: u64 = 10 * 60_000;
-/// It also keeps this number of the latest keys.
+/// This many of the latest keys are retained regardless of their age.
 const KEPT_KEYS: usize = 256;
-/// It keeps [lasting](Request::lasting) keys for this time, but at most about this number.
+/// The retention time of [lasting](Request::lasting) keys.
 const LASTING_MILLIS: u64 = 7 * 24 * 3_600_000;
+/// The approximate maximum number of lasting keys.
 const LASTING_KEYS: usize = 10_000;
-/// The least and the most requests between two sweeps of old keys, on average.
+/// The lower and upper bound on the average number of requests between two sweeps of expired keys.
 const SWEEP: (usize, usize) = (64, 2048);
 
 /// A request with an idempotency key, for [`JsonEditor::run_once`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Request {
     key: (u64, u64),
-    /// The hash that a run writes, and another one that also stands for this request.
+    /// The content hash that a run writes, and an alternative hash that also matches this request.
     hashes: [u64; 2],
-    /// Whether delivered units are held until an agreement.
+    /// Whether units added to a bounded counter are locked until they are causally stable.
     holds_units: bool,
     is_lasting: bool,
     kept_millis: u64,
@@ -69,8 +71,8 @@ impl Request {
         }
     }
 
-    /// Lets the document keep the key for seven days, as long as it is among the last 10,000 such keys. Use it for a key that
-    /// comes back late, such as the id of a payment.
+    /// Retains the key for seven days, as long as it is among the last 10,000 such keys. Use it for a request that can
+    /// be retried much later, such as a payment.
     #[must_use]
     pub fn lasting(self) -> Self {
         Self { is_lasting: true, ..self }
@@ -102,22 +104,24 @@ impl Request {
 impl JsonEditor<'_> {
     /// Runs `changes`, unless the document has the request already. Returns whether they ran. Call it at the root.
     ///
-    /// Two replicas can both run the request before they meet. Afterwards:
+    /// Two replicas can both run the request before they synchronize. After the merge:
     ///
     /// | change | result |
     /// |---|---|
     /// | [addition](JsonEditor::add) to a counter, [insertion](JsonEditor::insert) into a list | counts once |
-    /// | creation, delivery or sale of a [stock](Kind::Stock) | counts once |
+    /// | creation, increment or decrement of a [bounded counter](Kind::Stock) | counts once |
     /// | a value | the second run does not replace newer values, after [`Doc::repair_repeats`] |
     /// | characters of a text | appear once after that repair, unless one copy was edited |
     ///
-    /// The second run still counts if the first one was removed, or its counter was set, before the replicas met. Two
-    /// different requests with one key both count, and are a [conflict](super::Reason::Reused). Nodes of `crdt-sync` wait for
-    /// the runs of all members, but not for those of guests: an addition that a guest brings late can count twice.
+    /// The second run still counts if the first one was removed, or its counter was set, before the replicas
+    /// synchronized. Two different requests with one key both count, and are a [conflict](super::Reason::Reused). Nodes
+    /// of `crdt-sync` wait for the runs of all members, but not for those of client replicas: an addition that a client
+    /// sends late can count twice.
     ///
-    /// Delivered units show at once. They are *held* until all replicas have them, because two runs could otherwise both sell
-    /// them. Until then a sale that needs them gives [`Error::Rights`]. Nodes of `crdt-sync` release them, and make the
-    /// repair if the whole document is a [`Json`]. Without nodes, [`collect_tombstones`](Doc::collect_tombstones) releases them.
+    /// Units added to a bounded counter are visible at once. They are locked until all replicas have them, because two
+    /// runs could otherwise both spend them. Until then a decrement that needs them gives [`Error::Rights`]. Nodes of
+    /// `crdt-sync` release them, and run the repair if the whole document is a [`Json`]. Without nodes,
+    /// [`collect_tombstones`](Doc::collect_tombstones) releases them.
     ///
     /// A document keeps the keys of the last ten minutes, and at least the last 256. See also [`Request::lasting`].
     ///
@@ -159,9 +163,9 @@ impl JsonEditor<'_> {
     /// Begins a request that must count once. Returns `false` if the document has it already: then write nothing.
     ///
     /// Call it at the root, before the changes of the request. `key` is unique for each intent of a user, and `request`
-    /// describes the changes. If two replicas run the request before they meet, its [additions](JsonEditor::add) to counters
-    /// and its [insertions](JsonEditor::insert) into lists count once afterwards. Its other changes happen twice.
-    /// [`run_once`](JsonEditor::run_once) also covers stock, values and texts.
+    /// describes the changes. If two replicas run the request concurrently, its [additions](JsonEditor::add) to
+    /// counters and its [insertions](JsonEditor::insert) into lists count once after the merge. Its other changes
+    /// happen twice. [`run_once`](JsonEditor::run_once) also covers bounded counters, values and texts.
     ///
     /// ```
     /// use crdt_core::{Doc, Json, Replica};
@@ -193,7 +197,7 @@ impl JsonEditor<'_> {
         let stamp = self.tx.stamp(None);
         let (high, low) = request.key;
         let [hash, _] = request.hashes;
-        // A sweep reads all notes, so it gets rarer as they grow.
+        // A sweep reads all notes, so sweep less often as their number grows.
         let gap = (self.base.map_or(0, Json::notes_len) / 8).clamp(SWEEP.0, SWEEP.1);
         if low % gap as u64 == 0 {
             self.forget_keys(stamp, request.kept_millis);
@@ -212,20 +216,20 @@ impl JsonEditor<'_> {
 
     /// Uses the rules of version 0.1.4 in this edit. Call it first, and only on a host whose members all have them.
     ///
-    /// Requests with one key are then runs of one request, even if their contents differ. Delivered units are not held, but
-    /// divided among the keepers.
+    /// Requests with one key are then runs of one request, even if their contents differ. Units added to a bounded
+    /// counter are not locked, but divided among the replica hosts.
     #[doc(hidden)]
     pub fn use_rules_of_0_1_4(&self) {
         self.tx.json.is_upgraded.set(true);
     }
 
-    /// Returns a stamp with which the first run wins, if the runs of this request can differ.
+    /// Returns a timestamp that makes the first run win, if the runs of this request can differ.
     pub(super) fn stamp_of_run(&self) -> Option<Stamp> {
         let run = self.tx.run.get()?;
         self.tx.json.is_upgraded.get().then(|| weak(run.stamp))
     }
 
-    /// Keeps a part of the answer to a request that has just run, for [`Json::answer`].
+    /// Stores a part of the response to a request that has just run, for [`Json::answer`].
     #[doc(hidden)]
     pub fn keep_answer(&self, request: &Request, answer: u128) {
         let stamp = self.note(request.topic(CLAIM)).first().map(|claim| claim.stamp).unwrap_or_default();
@@ -234,14 +238,14 @@ impl JsonEditor<'_> {
         }
     }
 
-    /// Returns a name for the next addition or insertion that is equal in each run of a request.
+    /// Returns an id for the next addition or insertion. All runs of a request get the same sequence of ids.
     pub(super) fn next_step(&self) -> Option<u64> {
         let run = self.tx.run.get()?;
         self.tx.run.set(Some(KeyedRun { step: notes::hash_of(&[run.step]), ..run }));
         Some(run.step)
     }
 
-    /// Notes that the run writes something that [`Doc::repair_repeats`] may have to remove.
+    /// Records that the run writes data that [`Doc::repair_repeats`] may have to remove.
     pub(super) fn note_values(&self) {
         let Some(run) = self.tx.run.get() else { return };
         let before =
@@ -250,11 +254,11 @@ impl JsonEditor<'_> {
         self.tx.run.set(Some(KeyedRun { replaced, ..run }));
     }
 
-    /// Removes the notes of old requests. A key with a conflict stays.
+    /// Removes the notes of expired requests. A key with a conflict stays.
     fn forget_keys(&self, now: Stamp, kept_millis: u64) {
         let Some(base) = self.base else { return };
 
-        // The age counts from a stored key, so a clock that jumps ahead does not end the keys of the last minutes.
+        // Measure the age from a stored key, so that a clock that jumps ahead does not expire recent keys.
         let Some(time) = base.oldest_kept_millis(CLAIM, KEPT_KEYS).min(Some(now.millis())) else { return };
         let lasting_end = time
             .saturating_sub(LASTING_MILLIS)
@@ -274,13 +278,13 @@ impl JsonEditor<'_> {
             }
         }
         sort::by_key(&mut dots, |dot| (dot.seq(), self.tx.ids().id(dot.replica())));
-        // The limit keeps the update small, and removes more notes than come until the next sweep.
+        // The limit keeps the update small, but still exceeds the number of notes added before the next sweep.
         for dot in dots.into_iter().take(16 * SWEEP.1) {
             self.tx.supersede(dot);
         }
     }
 
-    /// Ends the conflicts of keys. Each then stands for its first request.
+    /// Resolves the conflicts of reused keys in favour of each key's first request.
     pub(super) fn accept_reused_keys(&self) {
         for (topic, claims) in self.base.into_iter().flat_map(Json::reused_keys) {
             let first = claims.iter().next_back().map(Claim::of);
@@ -304,7 +308,7 @@ impl Json {
         if is_same_request { Ok(true) } else { Err(Error::KeyReused) }
     }
 
-    /// Returns the answer that the first run of a request has stored with [`keep_answer`](JsonEditor::keep_answer).
+    /// Returns the response that the first run of a request has stored with [`keep_answer`](JsonEditor::keep_answer).
     #[doc(hidden)]
     #[must_use]
     pub fn answer(&self, request: &Request) -> Option<u128> {
@@ -345,7 +349,7 @@ fn latest_millis(place: &Place<Note, Latest>) -> u64 {
     place.first().map_or(0, |note| note.stamp.millis())
 }
 
-/// Returns a value that is equal for those claims of a key that are runs of one request.
+/// Returns a grouping key: two claims on one idempotency key are runs of the same request if this value is equal.
 fn request_of(claim: &Note) -> Option<u64> {
     let claim = Claim::of(claim);
     match claim.identity {
@@ -358,10 +362,11 @@ fn request_of(claim: &Note) -> Option<u64> {
 #[derive(Default)]
 struct Run {
     entries: Delta<Json>,
-    /// A value with a stamp up to these bits may be one that the run has replaced, although it is still in this document.
+    /// The run may have replaced any value with a timestamp up to this one, even if that value is still in this
+    /// document.
     doubtful: Option<u64>,
-    /// The time of the earliest other run of the request. A value of the first run is later only if it has replaced one
-    /// from a clock that is ahead. It then counts as a value of a later run.
+    /// The time of the earliest other run of the request. A value of the first run is later than this only if it
+    /// replaced a value from a clock that is ahead. It then counts as a value of a later run.
     rival_ms: Option<u64>,
     /// The writer, if the run is the creation of the document.
     creator: Option<ReplicaId>,
@@ -372,14 +377,18 @@ type Inserted<'a> = BTreeMap<Vec<Step<'a>>, (String, CausalContext)>;
 
 /// # Repeated requests
 impl Doc<Json> {
-    /// Returns a delta that removes the surplus writes of repeated [requests](JsonEditor::run_once). Merge and
-    /// send it like any other delta. It repairs about `most` places, so call it until it is empty. Nodes do that themselves.
+    /// Returns a delta that removes the duplicate writes of retried [requests](JsonEditor::run_once). Merge and send it
+    /// like any other delta. It repairs about `limit` values, so call it until it is empty. Nodes do that
+    /// automatically.
     ///
-    /// It removes a value of a later run that hides another value, and characters that an earlier run has inserted too. Any
-    /// number of replicas may repair at once, because none removes the oldest value of a place.
+    /// The delta removes a value of a later run that hides another value, and characters that an earlier run has
+    /// inserted too. Any number of replicas may repair concurrently, because none removes the oldest value of a
+    /// register.
     ///
-    /// Deltas can arrive in any order, so a hidden value may be replaced already. It counts if it is newer than all that the
-    /// run has replaced, or if the run is in `stable`: see [`collect_tombstones`](Doc::collect_tombstones). `stable` can be empty.
+    /// Deltas can arrive in any order, so a hidden value may already have been replaced. It is therefore considered
+    /// only if it is newer than every value that the run replaced, or if the run is in `stable`: see
+    /// [`collect_tombstones`](Doc::collect_tombstones). `stable` can be empty.
+    #[doc(alias = "deduplicate")]
     pub fn repair_repeats(&self, stable: &CausalContext, most: usize) -> Delta<Json> {
         let mut dead = CausalContext::default();
         for (topic, claims) in self.indexed_notes(CLAIM) {
@@ -409,6 +418,7 @@ impl Doc<Json> {
         Delta::new(Vec::new(), dead)
     }
 
+    /// Collects the run that begins at `claim`. Returns `None` if no `RUN` note ends it.
     fn run_of(&self, topic: Topic, claim: LocalDot, stable: &CausalContext) -> Option<Run> {
         let ends = self.note_place(notes::with_subject(topic, RUN))?;
         let is_own = |dot: &LocalDot| dot.replica() == claim.replica() && dot.seq() > claim.seq();
@@ -421,7 +431,7 @@ impl Doc<Json> {
         let claim = self.ids().dot(claim);
         let mut dots = CausalContext::default();
         let (first, doubtful) = match topic {
-            // The stamps of its values decide already.
+            // Weak timestamps already order the values of creations, so none needs removal.
             CREATION => (notes::magnitude(note).clamp(1, claim.seq), Some(u64::MAX)),
             _ => (claim.seq, (!stable.contains(claim)).then_some(notes::magnitude(note))),
         };
@@ -434,7 +444,7 @@ impl Doc<Json> {
         })
     }
 
-    /// Adds the entries of a run that must go to `dead`, and returns its characters.
+    /// Adds the duplicate entries of a run to `dead`, and returns the text that the run inserted.
     fn repair_run<'a>(
         &self,
         run: &'a Run,
@@ -471,8 +481,8 @@ impl Doc<Json> {
         inserted
     }
 
-    /// Returns whether a run has copied a plain string into a text that also has characters of its shared conversion. Version
-    /// 0.1.5 does that. Its run is then the surplus one, even if it was the first.
+    /// Returns whether a run has copied a plain string into a text that also has characters of its shared conversion.
+    /// Version 0.1.5 does that. Its run is then the duplicate, even if it was the first.
     fn has_copied(&self, run: &Run, path: &[Step<'_>]) -> bool {
         let Some(register) = self.stored_below(path).map(|node| &node.held().inner) else { return false };
         let values = || register.dots().map(|dot| self.ids().dot(dot)).zip(register.iter());
@@ -496,7 +506,8 @@ impl Doc<Json> {
         !self.entries_of(&dots).entries.is_empty()
     }
 
-    /// Returns whether the value with this dot is a repeat, and wins against a different one that its run has not replaced.
+    /// Returns whether the value with this dot comes from a retry, and hides a different value that its run has not
+    /// replaced.
     fn hides_other(&self, path: &[Step<'_>], dot: Dot, run: &Run, is_first: bool) -> bool {
         let Some(node) = self.stored_below(path) else {
             return false;

@@ -1,4 +1,4 @@
-//! The kinds that a writer declares for places.
+//! Declarations of how the values at given paths merge.
 
 use alloc::borrow::ToOwned;
 use alloc::format;
@@ -12,21 +12,22 @@ use serde::de::{Deserialize, Deserializer};
 use super::path::{self, Selector};
 use super::{Error, Kind, Value};
 
-/// The kinds of new values, by their places. Pass them to [`JsonEditor::with_kinds`](super::JsonEditor::with_kinds).
+/// The kinds of new values, by path. Pass them to [`JsonEditor::with_kinds`](super::JsonEditor::with_kinds).
 ///
-/// JSON does not say how a value should merge. `[17, 23]` can be a point or two product numbers, and a string can be a name or
-/// a shared text. A step `*` in a pointer stands for each key and each list item. In a list, an index stands for the item that
-/// has it during the edit, `-` for each item that the edit adds at the end, and `id=7` for each item with this field.
+/// JSON does not specify how a value should merge. `[17, 23]` can be a point or two product numbers, and a string can
+/// be a name or a shared text. A step `*` in a pointer matches every key and list item. In a list, an index matches the
+/// item at that index during the edit, `-` matches each item that the edit appends, and `id=7` each item with this
+/// field.
 ///
 /// | in JSON | a value there |
 /// |---|---|
 /// | `"whole"` | is replaced as a whole, also if it is an array or an object |
 /// | `"text"` | is a [text](Kind::Text) |
 /// | `"counter"` | is a [counter](Kind::Counter) |
-/// | `"stock"` | is a [stock](Kind::Stock) |
+/// | `"stock"` | is a [bounded counter](Kind::Stock) |
 /// | `{"id": "sku"}` | is a list whose items are identified by the field `sku` instead of `id` |
 ///
-/// A place keeps its kind without a further declaration. Each writer must repeat the id field of a list.
+/// A value keeps its kind without further declarations. However, each writer must declare the id field of a list.
 ///
 /// ```
 /// use crdt_core::json::{Kind, Kinds, Value};
@@ -43,7 +44,7 @@ use super::{Error, Kind, Value};
 #[derive(Clone, Debug, Default)]
 pub struct Kinds {
     rules: Vec<Arc<Rule>>,
-    /// The number of steps that lead to the place of these rules.
+    /// The number of steps from the root of the declarations to the current node.
     depth: usize,
     /// For a list item, the rules whose step to it is `FIELD=VALUE`. `rules` has those that [match](Self::select).
     by_field: Vec<Arc<Rule>>,
@@ -55,12 +56,12 @@ struct Rule {
     kind: Kind,
     /// For a list, the field that identifies its items.
     id: Option<String>,
-    /// Of the rules for one place, one with the highest rank counts.
+    /// The priority. If several rules match a path, one with the highest rank applies.
     rank: u8,
 }
 
 impl Kinds {
-    /// Declares the kind of the places at a pointer. [`Kind::Value`] means that they are replaced as a whole.
+    /// Declares the kind of the values that match a pointer. [`Kind::Value`] means that they are replaced as a whole.
     ///
     /// # Errors
     /// If the pointer is invalid.
@@ -81,7 +82,8 @@ impl Kinds {
         }))
     }
 
-    /// Adds other declarations for the same place. They count where both have one.
+    /// Adds the declarations of `other`, which must be relative to the same node. They take precedence if both match a
+    /// path.
     #[must_use]
     pub fn overridden_by(self, other: &Self) -> Self {
         let raise = self.rules.iter().map(|rule| rule.rank.saturating_add(1)).max().unwrap_or(0);
@@ -92,7 +94,7 @@ impl Kinds {
         raised.fold(self, Self::add)
     }
 
-    /// Returns whether some place has this kind.
+    /// Returns whether any declaration has this kind.
     #[must_use]
     pub fn contains(&self, kind: Kind) -> bool {
         self.rules.iter().any(|rule| rule.kind == kind)
@@ -127,7 +129,7 @@ impl Kinds {
         rules.cloned().collect()
     }
 
-    /// Decides again which of the steps `FIELD=VALUE` lead to this list item.
+    /// Re-evaluates which `FIELD=VALUE` steps match this list item.
     pub(super) fn select(&mut self, matches: &dyn Fn(&Selector<'_>) -> bool) {
         if self.by_field.is_empty() {
             return;
@@ -139,7 +141,7 @@ impl Kinds {
         self.rules.extend(self.by_field.iter().filter(applies).cloned());
     }
 
-    /// Returns the next step of each declaration below this place.
+    /// Returns the next step of each declaration below the current node.
     pub fn next_steps(&self) -> impl Iterator<Item = &str> + '_ {
         self.rules.iter().filter_map(|rule| Some(rule.steps.get(self.depth)?.as_str()))
     }
@@ -148,20 +150,20 @@ impl Kinds {
         self.rules.is_empty() && self.by_field.is_empty()
     }
 
-    /// Returns the rule of this place with the fewest `*`.
+    /// Returns the rule for the current node: that with the highest rank, and then with the fewest wildcards.
     fn here(&self) -> Option<&Rule> {
         let here = self.rules.iter().filter(|rule| rule.steps.len() == self.depth);
         let stars = |rule: &Rule| rule.steps.iter().filter(|step| *step == "*").count();
         here.min_by_key(|rule| (Reverse(rule.rank), stars(rule))).map(|rule| &**rule)
     }
 
-    /// Returns the declared kind of this place.
+    /// Returns the declared kind of the current node.
     #[must_use]
     pub fn kind(&self) -> Option<Kind> {
         Some(self.here()?.kind)
     }
 
-    /// Returns how many of these keys lead to a place that is declared as whole.
+    /// Returns how many of these keys lead to a value that is declared as whole.
     pub(super) fn steps_to_whole(mut self, keys: &[String]) -> Option<usize> {
         let mut depth = 0;
         while self.kind() != Some(Kind::Value) {
@@ -176,7 +178,8 @@ impl Kinds {
         self.here().and_then(|rule| rule.id.as_deref()).unwrap_or("id")
     }
 
-    /// Checks that a value fits the kinds. `null` fits all. A list does not show which items are new, so `-` is left out.
+    /// Checks that a value fits the kinds. `null` fits all. Rules with `-` are ignored, because a plain list does not
+    /// show which items are new.
     pub(super) fn check(&self, value: &Value) -> Result<(), Error> {
         let integer = if let Value::Number(number) = value { number.as_integer() } else { None };
         match (self.kind(), value) {
@@ -200,7 +203,7 @@ impl Kinds {
     }
 }
 
-/// From an object whose keys are pointers.
+/// Deserializes from an object whose keys are pointers.
 impl<'de> Deserialize<'de> for Kinds {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
         let Value::Map(rules) = Value::deserialize(from)? else {

@@ -2,8 +2,8 @@
 //!
 //! [`Json`] is the type, [`Value`] is a plain JSON value, and [`JsonEditor`] makes the changes.
 
-// `node/` stores the entries, `edit/` writes them, and `value/` has plain JSON. `changes/` describes merges, and `offers/`
-// checks changes before their merge. The other modules have the rules of their names.
+// `node/` stores the entries, `edit/` writes them, and `value/` has plain JSON. `changes/` describes the effect of a
+// merge, and `offers/` validates changes before they merge. Each other module implements one feature.
 
 mod changes;
 mod conflicts;
@@ -84,20 +84,20 @@ pub const MAX_STRING_BYTES: usize = 1 << 24;
 /// | list | [`List`](crate::List) | array |
 /// | text | [`Text`] | string |
 /// | counter | [`PnCounter`](crate::PnCounter) | number |
-/// | stock | [`BoundedCounter`](crate::BoundedCounter) | number |
+/// | stock (bounded counter) | [`BoundedCounter`](crate::BoundedCounter) | number |
 /// | plain value | [`LwwRegister`](crate::LwwRegister) | `null`, boolean, number, string |
 ///
-/// | at the same time | result |
+/// | concurrent changes | result |
 /// |---|---|
-/// | changes in different places | both |
+/// | changes at different paths | both apply |
 /// | two maps under one new key | one map with the keys of both |
-/// | two plain values in one place | the later one shows, the other is in [`others`](Json::others) |
-/// | values of different kinds in one place | the later one shows, the other is in [`others`](Json::others) |
-/// | a new stock, and any other value in its place | the stock shows; subtractions from a counter there are taken from it |
-/// | a plain value replaces a map, and an edit in that map | the plain value shows, and the edit is in [`others`](Json::others) |
+/// | two plain values at one path | the later one wins, the other is in [`others`](Json::others) |
+/// | values of different kinds at one path | the later one wins, the other is in [`others`](Json::others) |
+/// | a new bounded counter, and any other value at its path | the bounded counter wins, and is charged for subtractions from a counter there |
+/// | a plain value replaces a map, and an edit in that map | the plain value wins, and the edit is in [`others`](Json::others) |
 /// | a removal, and an edit inside the removed value | the value is removed, and the edit is in [`conflicts`](Json::conflicts) |
 /// | a removal, and a write of the whole value | the written value stays |
-/// | a new value in the place of a removed one, and an edit inside the old one | the edit shows in the new value; `set`, or a `remove` first, drops an edit that had arrived before |
+/// | a new value at the path of a removed one, and an edit inside the old one | the edit appears in the new value; `set`, or a `remove` first, drops an edit that had arrived before |
 /// | a list is removed, and an item is inserted | the list stays, with only that item |
 /// | one list item is written by two calls of `set` | one item |
 /// | a counter is set twice | the later number, plus the additions that neither call has seen |
@@ -132,7 +132,8 @@ pub const MAX_STRING_BYTES: usize = 1 << 24;
 /// # Texts and strings
 /// A string in a JSON value becomes a plain value, which is replaced as a whole. [`text`](JsonEditor::text) makes it a text, in
 /// which several users can type. From then on, `set` with a string changes only the words that differ. In the same way,
-/// [`add`](JsonEditor::add) makes an integer a counter. [`Kinds`] declare texts, counters and stock in advance.
+/// [`add`](JsonEditor::add) makes an integer a counter. [`Kinds`] declare texts, counters and bounded counters in
+/// advance.
 ///
 /// # Limits
 /// Values nest up to [`MAX_DEPTH`] levels. Keys have up to [`MAX_KEY_BYTES`], and plain strings up to
@@ -155,14 +156,15 @@ pub enum Kind {
     Text,
     /// A counter.
     Counter,
-    /// A counter that never falls below zero. [`Kinds`] declare it.
+    /// A bounded counter, which never falls below zero. Declare it with [`Kinds`].
     Stock,
 }
 
 impl Kind {
     const CONTAINERS: [Self; 4] = [Self::Map, Self::List, Self::Text, Self::Counter];
 
-    /// Returns the kind that a node shows. `first` is the latest value of its register, and `has` tells its content.
+    /// Returns the visible kind of a node. `first` is the latest value of its register, and `has_content` returns
+    /// whether the node stores content of a kind.
     fn shown(first: Option<&Atom>, hides_fragments: bool, has: &dyn Fn(Self) -> bool) -> Option<Self> {
         match first {
             Some(atom) if hides_fragments && atom.integer().is_some() && has(Self::Counter) => {
@@ -190,7 +192,7 @@ impl fmt::Display for Kind {
 }
 
 impl Json {
-    /// Returns the kind of the value that shows. Returns `None` if there is no value, as in a new document.
+    /// Returns the kind of the visible value, or `None` if there is no value, as in a new document.
     #[must_use]
     pub fn kind(&self) -> Option<Kind> {
         Kind::shown(self.held().inner.first().map(|first| &first.value), self.hides_fragments(), &|kind| {
@@ -198,7 +200,7 @@ impl Json {
         })
     }
 
-    /// Returns whether there is content of this kind, even if another kind shows.
+    /// Returns whether there is content of this kind, even if another kind is visible.
     fn has(&self, kind: Kind) -> bool {
         match kind {
             Kind::Map => self.has_fields(),
@@ -237,18 +239,19 @@ impl Json {
         }
     }
 
-    /// Returns the text if this is a [text](Kind::Text), for example to keep the place of a caret.
+    /// Returns the text if this is a [text](Kind::Text), for example to track the position of a caret.
     #[must_use]
     pub fn as_text(&self) -> Option<&Text> {
         let text = self.parts().and_then(|parts| parts.text.get());
         (self.kind() == Some(Kind::Text)).then(|| text.unwrap_or(Text::empty()))
     }
 
+    /// Returns this node if its visible value is of this kind.
     fn showing(&self, kind: Kind) -> Option<&Self> {
         (self.kind() == Some(kind)).then_some(self)
     }
 
-    /// Returns a copy of the value as plain JSON. A place without a value is `null`.
+    /// Returns a copy of the value as plain JSON. A node without a value is `null`.
     #[must_use]
     pub fn value(&self) -> Value {
         match self.kind() {
@@ -260,7 +263,7 @@ impl Json {
         }
     }
 
-    /// Returns the content of a container, even if another kind shows.
+    /// Returns the content of a container, even if another kind is visible.
     fn content(&self, kind: Kind) -> Value {
         match kind {
             Kind::Value => Value::Null,
@@ -289,7 +292,7 @@ impl fmt::Debug for Json {
     }
 }
 
-/// As the value that shows. Keys are sorted.
+/// Serializes the visible value, with sorted keys.
 impl Serialize for Json {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
         match self.kind() {

@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 use super::node::register::Atom;
 use super::{Error, Number, Value};
 
-/// Returns the steps of a path.
+/// Splits a pointer into its unescaped steps.
 #[doc(hidden)]
 pub fn steps(pointer: &str) -> Result<Vec<String>, Error> {
     if pointer.is_empty() {
@@ -16,7 +16,7 @@ pub fn steps(pointer: &str) -> Result<Vec<String>, Error> {
     pointer.strip_prefix('/').ok_or(Error::Pointer)?.split('/').map(unescape_step).collect()
 }
 
-/// Returns the key that a step stands for.
+/// Unescapes one step: `~0` becomes `~`, and `~1` becomes `/`.
 #[doc(hidden)]
 pub fn unescape_step(step: &str) -> Result<String, Error> {
     let mut parts = step.split('~');
@@ -33,7 +33,7 @@ pub fn unescape_step(step: &str) -> Result<String, Error> {
     Ok(key)
 }
 
-/// Returns the index that a step stands for, if it is one. An index has no leading zero.
+/// Parses a step as a list index. An index has no leading zero.
 #[doc(hidden)]
 #[must_use]
 pub fn index(step: &str) -> Option<usize> {
@@ -41,7 +41,7 @@ pub fn index(step: &str) -> Option<usize> {
     if is_index { step.parse().ok() } else { None }
 }
 
-/// Returns the step for a key.
+/// Escapes a key for use as a step.
 #[doc(hidden)]
 #[must_use]
 pub fn escape_key(key: &str) -> String {
@@ -92,7 +92,7 @@ impl<'a> Selector<'a> {
     }
 }
 
-/// Returns whether a string, a number or a boolean has this text in a step.
+/// Returns whether `value` is a string, a number or a boolean whose unquoted text equals `text`.
 pub(super) fn is_written_as(value: &Value, text: &str) -> bool {
     match value {
         Value::String(string) => string == text,

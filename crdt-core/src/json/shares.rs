@@ -1,12 +1,15 @@
-//! The division of a delivery among the keepers of its document, without an agreement.
+//! Divides the escrow rights to a *delivery*, an addition to a bounded counter, among the replica hosts of its
+//! document. The usual case needs no stability round.
 //!
-//! All runs of a delivery have one name, so each keeper takes one share of it, wherever the request runs. A share is an
-//! ordinary transfer, and a sale reads none of these notes.
+//! All executions of a delivery have the same id, so each host takes one share of it, wherever the request runs. A
+//! share is an ordinary escrow transfer, so a subtraction reads none of these notes.
 //!
-//! - Of n units and k keepers, the one with the rank r takes (n − r) / k, rounded up. A longer list gives nobody more.
-//! - A keeper takes nothing if another one has used a different list. The host ensures that it has seen such a share.
-//! - If units are left after an agreement (I35), a member *bids* for them, which ends the taking of shares. After the next
-//!   agreement, it knows all shares and all earlier bids. The lowest bid gets the rest.
+//! - With n units and k hosts, the host of rank r takes (n − r) / k, rounded up. For example, three hosts take 4, 3 and
+//!   3 of 10 units. A longer host list never increases a share.
+//! - A host takes nothing if another one has used a different host list. The caller ensures that it has seen such a
+//!   share.
+//! - If units remain after a stability round (I35), a member *bids* for them, and no further shares are taken. After
+//!   the next round, it knows all shares and all earlier bids. The lowest bid gets the remainder.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -21,10 +24,10 @@ use crate::dot::ReplicaId;
 use crate::replica::Replica;
 use crate::view::Crdt;
 
-/// The list of a member that may take no share.
+/// The list hash of a member that may not take a share.
 const NO_LIST: u32 = 0;
 
-/// A member that takes units of deliveries.
+/// A member that takes shares of deliveries, with its list of the participating members.
 #[derive(Clone, Debug)]
 pub struct Taker {
     id: ReplicaId,
@@ -39,6 +42,7 @@ impl Taker {
         Self { id, name: hash(name), members: members.iter().map(|name| hash(name)).collect() }
     }
 
+    /// Returns an order-independent hash of the member list, or `NO_LIST` if this member is not on it.
     fn list(&self) -> u32 {
         let sum = self.members.iter().copied().fold(0, u64::wrapping_add);
         if self.members.contains(&self.name) { sum as u32 | 1 } else { NO_LIST }
@@ -63,7 +67,7 @@ impl Taker {
         {
             return 0;
         }
-        // With a fixed order, one keeper would get each delivery of a single unit.
+        // Shuffle the ranks for each delivery. Otherwise the same host would get every delivery of a single unit.
         let order = |name: u64| notes::hash_of(&[document, delivery.id, name]);
         let rank = self.members.iter().filter(|name| order(**name) < order(self.name)).count();
         delivery
@@ -79,7 +83,7 @@ fn hash(name: &str) -> u64 {
     notes::hash(|hasher| hasher.write(name.as_bytes()))
 }
 
-/// An open delivery.
+/// A delivery whose units are still being divided.
 struct Delivery<'a> {
     node: &'a Json,
     /// The key of its notes [`OPEN`] and [`UNITS`].
@@ -103,8 +107,9 @@ impl Delivery<'_> {
         })
     }
 
+    /// Returns the units that no member has taken yet.
     fn rest(&self) -> u64 {
-        // A backup can bring a further run of a closed delivery.
+        // A restored backup can add another execution of a delivery that is already closed.
         let runs = self.node.notes_on(self.key.topic(UNITS)).count();
         if runs > self.node.notes_on(self.key.topic(OPEN)).count() {
             return 0;
@@ -118,14 +123,14 @@ impl Delivery<'_> {
 }
 
 impl Json {
-    /// Returns whether a stock here or below has a delivery that waits for an agreement.
+    /// Returns whether a bounded counter in this subtree has a delivery that waits for causal stability.
     #[doc(hidden)]
     #[must_use]
     pub fn has_open_deliveries(&self) -> bool {
         self.has_delivery(&|_| true)
     }
 
-    /// Returns whether a member has not answered a delivery yet, not even with an empty share.
+    /// Returns whether a member has yet to respond to a delivery. An empty share counts as a response.
     #[doc(hidden)]
     #[must_use]
     pub fn awaits_share_of(&self, member: &str) -> bool {
@@ -166,7 +171,7 @@ impl Json {
 }
 
 impl JsonEditor<'_> {
-    /// Edits the chosen deliveries here and below, and counts them down from `left`.
+    /// Edits the deliveries in this subtree that match `filter`, and decrements `budget` for each.
     fn edit_deliveries(&self, is_chosen: Choice<'_>, edit: Edit<'_>, left: &mut usize) {
         let Some((base, parts)) = self.base.and_then(|base| Some((base, base.parts()?))) else { return };
         for delivery in base.deliveries().filter(is_chosen).take(*left) {
@@ -190,9 +195,11 @@ impl JsonEditor<'_> {
     }
 }
 
-/// Each of these deltas covers at most `most` deliveries. Merge it before the next call, and store it before it is sent.
+/// Each of these deltas covers at most `limit` deliveries. Merge it before the next call, and store it before it is
+/// sent.
 impl Doc<Json> {
-    /// Returns a delta with the shares of a member, whose list has the keepers of the document with this name.
+    /// Returns a delta in which a member takes its shares. The taker's list must be the replica hosts of the document
+    /// `name`.
     #[doc(hidden)]
     pub fn take_shares(&self, taker: &Taker, name: &str, most: usize) -> Delta<Json> {
         self.stage_deliveries(taker, most, &|delivery| taker.is_due(delivery), &|json, delivery| {
@@ -202,7 +209,8 @@ impl Doc<Json> {
         })
     }
 
-    /// Returns a delta that closes deliveries, or bids for their rest. The members on the taker's list have agreed on `stable`.
+    /// Returns a delta that closes deliveries, or bids for their remainder. `stable` must be causally stable among the
+    /// members on the taker's list.
     #[doc(hidden)]
     pub fn close_deliveries(&self, taker: &Taker, stable: &CausalContext, most: usize) -> Delta<Json> {
         let is_due = |delivery: &Delivery<'_>| self.is_due_to_close(delivery, taker, stable);
@@ -219,7 +227,7 @@ impl Doc<Json> {
         })
     }
 
-    /// Returns whether a member must close a delivery now, or bid for its rest.
+    /// Returns whether a member must close a delivery now, or bid for its remainder.
     fn is_due_to_close(&self, delivery: &Delivery<'_>, taker: &Taker, stable: &CausalContext) -> bool {
         let is_stable = |topic| {
             let mut dots = delivery.node.note_place(topic).into_iter().flat_map(|place| place.dots());
@@ -232,7 +240,7 @@ impl Doc<Json> {
             return true;
         }
         match taker.lowest_bid(delivery) {
-            // Before its bid is stable, a member could miss a lower one, and both would take the rest.
+            // Before its bid is stable, a member could miss a lower one, and both would take the remainder.
             Some(bid) => bid.member == taker.name && is_stable(bid.topic()),
             None => taker.list() != NO_LIST,
         }
@@ -245,7 +253,8 @@ impl Doc<Json> {
         is_chosen: Choice<'_>,
         edit: Edit<'_>,
     ) -> Delta<Json> {
-        // Only the owner of an id uses its complement, and has all its dots (I7).
+        // Write under the bitwise complement of the taker's id. No other replica uses that id, so the taker has all its
+        // dots (I7).
         let mut payer = Replica::new(ReplicaId::from_u128(!taker.id.as_u128()));
         let Ok(((), delta)) = self.stage(&mut payer, |json| {
             json.edit_deliveries(is_chosen, edit, &mut most);

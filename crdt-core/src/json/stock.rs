@@ -1,19 +1,23 @@
-//! Stocks: numbers in a JSON document that never fall below zero.
+//! Bounded counters (`Kind::Stock`): numbers in a JSON document that never fall below zero.
 //!
-//! A stock is a bounded counter, in which a replica may *sell* (subtract) only the units to which it has the rights. An
-//! addition is a *delivery*. The register of the node has the id of the counter. If replicas create a stock at the same
-//! time, it has several counters, and they add up.
+//! A replica may *sell* (subtract) only the units to which it has the escrow rights. An addition is a *delivery*. The
+//! register of the node has the id of the counter. If replicas create the value concurrently, the node has several
+//! counters, and its value, the *stock*, is their sum.
 //!
-//! A request with an idempotency key can *run* on several replicas before they meet, and must still count once. Each run
-//! changes the counter as any other edit does, and leaves a [note](super::node::notes) for each of its *steps*. A step has
-//! the same name in each run. Reads *correct* the counters from these notes:
+//! A request with an idempotency key can *run* on several replicas before they synchronize, and must still count once.
+//! Each run changes the counter as any other edit does, and leaves a [note](super::node::notes) for each of its
+//! operations, or *steps*. A step has the same id in each run. Reads *correct* the counters from these notes:
 //!
 //! - Only the first run counts. A later one is *void*: its delivery gives no units, and the units of its sale return to its
 //!   writer.
-//! - No replica may sell the units of a delivery that can still become void. There are two ways to ensure that:
-//!   - On hosts, the units go into a *pool*, from which the keepers of the document take their [shares](super::shares).
-//!   - Elsewhere, and beside version 0.1.3, they are *held*: they show, but their writer can neither sell them nor give them
-//!     away. The hold goes after an agreement (I35), when all runs are known. Any number of members may make that removal.
+//! - No replica may sell the units of a delivery that can still become void.
+//!
+//! There are two ways to enforce the second rule:
+//!
+//! - On hosts, the units go into a *pool*, from which the document's replica hosts take their [shares](super::shares).
+//! - Elsewhere, and in a cluster with version 0.1.3, a *hold* locks them: they are visible, but their writer can
+//!   neither sell nor transfer them. The hold is removed once it is causally stable (I35), when all runs are known. Any
+//!   number of members may remove it.
 
 use alloc::vec::Vec;
 
@@ -28,9 +32,9 @@ use crate::doc::{Delta, Doc};
 use crate::dot::ReplicaId;
 use crate::view::{Crdt, KeyedRun, LocalDot, Place};
 
-/// The stamp of the notes of a delivery into the pool. The order of its runs does not matter.
+/// The timestamp of the notes of a pooled delivery. It is constant, because the order of the runs does not matter.
 const POOLED: Stamp = Stamp::from_bits(0);
-/// The name of the request that creates a document. All replicas use it, so equal creations are one delivery.
+/// The id of the request that creates a document. All replicas use it, so equal creations are one delivery.
 const CREATED: u64 = 0;
 /// The error for a number of units that is negative, or exceeds 64 bits.
 const OUT_OF_RANGE: Error = Error::Declared { kind: Kind::Stock };
@@ -51,7 +55,7 @@ impl<'a> JsonEditor<'a> {
         }
     }
 
-    /// Sells units, or delivers them to this replica. The pool takes no part in it.
+    /// Sells units, or delivers them directly to this replica, bypassing the pool.
     fn change_units(&self, amount: i64) -> Result<(), Error> {
         let counters = self.counters();
         let units = amount.unsigned_abs();
@@ -72,9 +76,9 @@ impl<'a> JsonEditor<'a> {
         Ok(())
     }
 
-    /// Takes units from the counters in their order, and returns the id of the first counter. A refused sale takes none.
+    /// Takes units from the counters in order, and returns the id of the first counter. A rejected sale takes none.
     fn sell(&self, counters: &[Counter<'_>], asked: u64) -> Result<u64, Error> {
-        // `SoldOut` says that the whole stock is too small, and `Rights` that only this replica's part is.
+        // `SoldOut` means that the total is too small, and `Rights` that only this replica's share is.
         let units = saturate(self.units().unsigned_abs());
         let first = match counters.first() {
             Some(first) if units >= asked => first,
@@ -87,8 +91,9 @@ impl<'a> JsonEditor<'a> {
         let mut rest = asked;
         for counter in counters.iter().map(Counter::edit) {
             let taken = saturate(counter.rights()).min(rest);
-            // If rights are lacking, this exceeds the rights in each counter. A refused subtraction writes nothing, and
-            // makes a node ask its peers for rights. It must ask in each counter, because any one can have the units.
+            // With a shortfall, this exceeds the rights in each counter. A rejected subtraction writes nothing, and
+            // makes the node request rights from its peers. It must do so for each counter, because any one can have
+            // the units.
             _ = counter.sub(taken + lacking);
             rest -= taken;
         }
@@ -99,7 +104,8 @@ impl<'a> JsonEditor<'a> {
         Ok(first.id)
     }
 
-    /// Notes that a step of a request has changed the counter with this id, and holds the units of a delivery.
+    /// Records that a step of a request has changed the counter with this id. For a delivery, also puts a hold on the
+    /// units.
     fn note_units(&self, step: u64, counter: u64, amount: i128) {
         if amount == 0 {
             return;
@@ -107,8 +113,8 @@ impl<'a> JsonEditor<'a> {
         let Some(run) = self.tx.run.get() else { return };
         let key = self.unused_units_key(UnitsKey { step, units: amount.unsigned_abs() as u64 });
         let movement = if amount < 0 { Movement::Sale } else { Movement::Delivery };
-        // With the stamp of the claim, all steps have the same first run. Otherwise the sale of one run could count
-        // together with the delivery of another one.
+        // Use the timestamp of the claim, so that all steps have the same first run. Otherwise the sale of one run
+        // could count together with the delivery of another one.
         let note = Units { movement, counter }.stamped(run.stamp);
         self.note(key.topic(UNITS)).write(note.clone());
 
@@ -119,7 +125,7 @@ impl<'a> JsonEditor<'a> {
         }
     }
 
-    /// Creates a stock for `set`.
+    /// Creates a bounded counter for `set`.
     pub(super) fn assign_stock(&self, units: i128) -> Result<(), Error> {
         if let Some(request) = self.pooling_request() {
             let units = u64::try_from(units).map_err(|_| OUT_OF_RANGE)?;
@@ -135,11 +141,11 @@ impl<'a> JsonEditor<'a> {
         Ok(())
     }
 
-    /// Replaces the value here by a new stock, and returns the id of its counter. This replica has all its rights.
+    /// Replaces this value by a new bounded counter, and returns its id. This replica gets all escrow rights.
     fn create_stock(&self, units: i128) -> Result<u64, Error> {
         let units = u64::try_from(units).map_err(|_| OUT_OF_RANGE)?;
         self.remove_content_except(Kind::Value);
-        // The id comes from a new dot, so the stock inherits no rights from an earlier one in this place.
+        // The id comes from a new dot, so the counter inherits no rights from an earlier one at this path.
         let writer = self.tx.replica().as_u128();
         let id = Atom::marked_id(notes::hash_of(&[(writer >> 64) as u64, writer as u64, self.tx.next_seq()]));
         self.write(Atom::Stock(id));
@@ -147,17 +153,18 @@ impl<'a> JsonEditor<'a> {
         Ok(id)
     }
 
-    /// Handles a `set` of an existing stock. It accepts only the present number, and ends the conflicts of the stock.
+    /// Handles a `set` of an existing bounded counter. It accepts only the current value, and resolves the conflicts of
+    /// the node.
     pub(super) fn assign_units(&self, number: Option<i128>) -> Result<(), Error> {
         let units = self.units();
         if number != Some(units) {
             return Err(Error::Stock { units: u64::try_from(units).unwrap_or(u64::MAX) });
         }
-        // Concurrent stocks stay in the register, because their counters are part of the number.
+        // Concurrently created counters stay in the register, because they are part of the value.
         self.value.inner.retain(|written| written.value.kind() == Kind::Stock);
         match self.base.zip(self.unchecked()) {
             None => self.remove_number_notes(),
-            // Unchecked sales must go on counting, so a note ends their conflict instead of a removal.
+            // Unchecked sales must keep counting, so resolve their conflict with a note instead of removing them.
             Some((base, sum)) if base.has_accepted(sum) => {}
             Some((_, sum)) => self.write_note(ACCEPTED, self.tx.stamp(None), sum),
         }
@@ -177,7 +184,7 @@ impl<'a> JsonEditor<'a> {
         self.remove_notes(|topic| subjects.contains(&notes::subject(*topic)));
     }
 
-    /// Returns the number of a stock.
+    /// Returns the value of a bounded counter, including the changes of this edit.
     pub(super) fn units(&self) -> i128 {
         balance(self.counters().iter().map(|counter| counter.edit().totals()), self.unchecked().unwrap_or(0))
     }
@@ -197,13 +204,13 @@ impl<'a> JsonEditor<'a> {
         ids.into_iter().map(|id| self.counter(id)).collect()
     }
 
-    /// Returns the [unchecked](Json::unchecked) sum from before the edit, unless the edit has removed its counter.
+    /// Returns the [unchecked](Json::unchecked_sum) sum from before the edit, unless the edit has removed its counter.
     fn unchecked(&self) -> Option<i128> {
         let base = self.base?;
         if self.has(Kind::Counter) { base.unchecked() } else { None }
     }
 
-    /// Returns the present run of a request with a key, if it leaves the notes from which reads correct a stock.
+    /// Returns the current run of an idempotent request, if it writes the notes from which reads correct the counters.
     fn correctable_run(&self) -> Option<KeyedRun> {
         self.tx.run.get().filter(|run| run.holds_units)
     }
@@ -223,12 +230,13 @@ impl Counter<'_> {
     }
 }
 
-/// The delivery of the present request into the pool of one stock. All additions of the request to that stock join it.
+/// The current request's delivery into the pool of one stock. It accumulates all additions of the request to that
+/// stock.
 #[derive(Clone, Copy)]
 pub(super) struct PooledDelivery {
-    /// The name of the request.
+    /// The id of the request.
     request: u64,
-    /// The name of the step that has begun the delivery.
+    /// The id of the step that began the delivery.
     step: u64,
     /// The id of the counter whose pool has the units.
     counter: u64,
@@ -237,7 +245,7 @@ pub(super) struct PooledDelivery {
 
 // Deliveries into the pool
 impl JsonEditor<'_> {
-    /// Returns the name of the present request, if its deliveries go into the pool.
+    /// Returns the id of the current request, if its deliveries go into the pool.
     fn pooling_request(&self) -> Option<u64> {
         // A member without the rules of version 0.1.4 would take no share.
         if !self.tx.json.is_upgraded.get() {
@@ -249,7 +257,8 @@ impl JsonEditor<'_> {
 
     /// Adds units to the delivery that a request has begun here, or begins one.
     fn deliver_to_pool(&self, request: u64, begun: Option<PooledDelivery>, units: u64) -> Result<(), Error> {
-        // Each addition uses up a step, even if it joins a delivery. So later steps have the same names in each run.
+        // Each addition consumes a step, even if it joins a delivery, so that later steps have the same ids in each
+        // run.
         let step = match self.next_step() {
             Some(step) if request != CREATED => step,
             _ => creating_step(CREATED),
@@ -285,24 +294,25 @@ impl JsonEditor<'_> {
             // The ordinary sale reports that the stock is sold out.
             return self.change_units(amount);
         }
-        // Only the excess needs rights of this replica. Its sale comes first, so a refusal leaves the delivery as it is.
+        // Only the excess needs this replica's rights. Sell it first, so that a rejection leaves the delivery
+        // unchanged.
         if asked > delivery.units {
             self.change_units(amount.saturating_add_unsigned(delivery.units))?;
         }
-        // The request delivers fewer units. Otherwise the keepers would take the sold ones too.
+        // Shrink the delivery. Otherwise the replica hosts would also take shares of the sold units.
         self.resize_delivery(delivery, delivery.units.saturating_sub(asked));
         Ok(())
     }
 
-    /// Gives the delivery of this request another number of units.
+    /// Changes the number of units in this request's delivery.
     fn resize_delivery(&self, delivery: PooledDelivery, units: u64) {
         if units == delivery.units {
             return;
         }
         self.stocks.open().entry(&delivery.counter).pool(delivery.units, units);
 
-        // The number of units is part of the key, so the notes move to another topic. `UNITS` makes later runs void, and
-        // `OPEN` lets the keepers take their shares.
+        // The number of units is part of the key, so the notes move to another topic. `UNITS` makes later runs void,
+        // and `OPEN` lets the replica hosts take their shares.
         let old_key = self.unused_units_key(UnitsKey { step: delivery.step, units: delivery.units });
         let new_key = self.unused_units_key(UnitsKey { step: delivery.step, units });
         let value = Units { movement: Movement::Delivery, counter: delivery.counter };
@@ -318,7 +328,7 @@ impl JsonEditor<'_> {
 
 // Reads
 impl Json {
-    /// Returns the number of a stock.
+    /// Returns the value of a bounded counter.
     pub(super) fn units(&self) -> i128 {
         let counters = self.parts().and_then(|parts| parts.stocks.get());
         // Only the counters that the register names count. Others are leftovers of a removed stock.
@@ -348,7 +358,7 @@ impl Json {
                 if change.counter != counter {
                     continue;
                 }
-                // The writer of a pooled delivery has got no rights from it, so the pool must give the units back.
+                // The writer of a pooled delivery received no rights from it, so the units are deducted from the pool.
                 let owner = if run.stamp == POOLED { POOL } else { index.writer(dot) };
                 corrections.push(match change.movement {
                     Movement::Sale => Correction::VoidSale(owner, units),
@@ -373,7 +383,8 @@ impl Json {
         }
     }
 
-    /// Calls `each` for the counters of this node in which a replica has rights, or will have them after its holds.
+    /// Calls `each` for the counters of this node in which a replica has rights, or will have them once its holds are
+    /// released.
     pub(super) fn stocks_of(&self, holder: ReplicaId, each: &mut dyn FnMut(JsonEntry)) {
         let Some(counters) = self.parts().and_then(|parts| parts.stocks.get()) else { return };
         for (id, counter) in counters.iter() {
@@ -383,13 +394,15 @@ impl Json {
         }
     }
 
-    /// Returns whether a stock with the [mark](Atom::marked_id) shows here. It wins against each concurrent value.
+    /// Returns whether the visible value is a bounded counter with the [mark](Atom::marked_id), which wins against
+    /// every concurrent value.
     pub(super) fn is_marked_stock(&self) -> bool {
         self.held().inner.first().is_some_and(|first| first.value.is_marked_stock())
     }
 
-    /// Returns the sum of the additions that replicas made to a plain counter here, because they did not know the marked
-    /// stock. No rights have limited them, so they are *unchecked*. Returns `None` if there is no such counter.
+    /// Returns the sum that replicas added to a plain counter here, because they had not seen the marked bounded
+    /// counter. No escrow rights limited these changes, so they are *unchecked*. Returns `None` if there is no such
+    /// counter.
     pub(super) fn unchecked(&self) -> Option<i128> {
         if !self.is_marked_stock() || !self.has(Kind::Counter) {
             return None;
@@ -410,12 +423,12 @@ impl Json {
         Some(added.saturating_sub(starts + repeated))
     }
 
-    /// Returns whether a `set` has ended the conflict of this [unchecked](Self::unchecked) sum.
+    /// Returns whether a `set` has resolved the conflict of this [unchecked](Self::unchecked_sum) sum.
     pub(super) fn has_accepted(&self, sum: i128) -> bool {
         self.notes_on(ACCEPTED).any(|note| notes::number(note) == sum)
     }
 
-    /// Returns whether a stock here or below has units that wait for an agreement.
+    /// Returns whether a bounded counter in this subtree has units that are locked until they are causally stable.
     #[doc(hidden)]
     #[must_use]
     pub fn has_held_units(&self) -> bool {
@@ -442,14 +455,15 @@ impl Json {
 }
 
 impl Doc<Json> {
-    /// Returns the part of [`collect_tombstones`](Doc::collect_tombstones) that releases held units, with about `most` dots.
+    /// Returns the part of [`collect_tombstones`](Doc::collect_tombstones) that releases held units, with about `limit`
+    /// dots.
     #[doc(hidden)]
     pub fn release_units(&self, stable: &CausalContext, most: usize) -> Delta<Json> {
         let mut released = Vec::new();
         self.for_each_held_delivery(&mut |holds| {
             let holds: Vec<_> = holds.map(|dot| self.ids().dot(dot)).collect();
-            // The holds of a delivery go together, and only when all members have each of its runs. Otherwise a writer
-            // could sell units before it learns that its run is void.
+            // Release the holds of a delivery together, and only when all members have each of its runs. Otherwise a
+            // writer could sell units before it learns that its run is void.
             if released.len() < most && holds.iter().all(|dot| stable.contains(*dot)) {
                 released.extend(holds);
             }
@@ -459,15 +473,15 @@ impl Doc<Json> {
     }
 }
 
-/// Returns the name of the step in which a request creates a stock with `set`.
+/// Returns the id of the step in which a request creates a bounded counter with `set`.
 ///
-/// It is none of the [numbered steps](JsonEditor::next_step), because another run may find the stock and write nothing. The
-/// later steps of the two runs would then have different names.
+/// It is not one of the [numbered steps](JsonEditor::next_step), because another run may find an existing counter and
+/// write nothing. The later steps of the two runs would then have different ids.
 fn creating_step(request: u64) -> u64 {
     !request
 }
 
-/// Returns the ids of the counters that these values of a register name, ascending and each once.
+/// Returns the counter ids in these register values, sorted and deduplicated.
 fn counter_ids<'a>(atoms: impl Iterator<Item = &'a Atom>) -> Vec<u64> {
     let mut ids: Vec<u64> =
         atoms.filter_map(|atom| if let Atom::Stock(id) = atom { Some(*id) } else { None }).collect();
@@ -477,11 +491,11 @@ fn counter_ids<'a>(atoms: impl Iterator<Item = &'a Atom>) -> Vec<u64> {
     ids
 }
 
-/// Returns the number of a stock from the delivered and the sold units of each counter, and from its
-/// [unchecked](Json::unchecked) sum.
+/// Computes the value of a stock from the delivered and sold units of each counter, and from its
+/// [unchecked](Json::unchecked_sum) sum.
 fn balance(totals: impl Iterator<Item = (u128, u128)>, unchecked: i128) -> i128 {
-    // Only the difference of the sums stops at zero. One counter is negative if it has sold a share of a delivery that counts
-    // in another one.
+    // Clamp only the overall difference at zero. A single counter is negative if it has sold a share of a delivery that
+    // counts in another one.
     let mut delivered = 0u128;
     let mut sold = 0u128;
     for (counter_delivered, counter_sold) in totals {

@@ -8,7 +8,7 @@ use core::fmt;
 use super::{Error, Json, JsonEditor, Kind, Value};
 use crate::tree::Tree;
 
-/// Pages cannot tell larger integers apart.
+/// JavaScript's `Number.MAX_SAFE_INTEGER`. Browser clients cannot distinguish larger integers.
 const MAX_INTEGER: u64 = (1 << 53) - 1;
 
 /// The field `id` of a record in a [tree](Json::tree). Integers are lower than strings.
@@ -28,7 +28,8 @@ pub enum TreeError {
     Absent(TreeId),
     /// The new parent is the node or one of its descendants. Nothing was written.
     Cycle,
-    /// An index is out of range, or the document refuses a write. Return it from `try_update`, which cancels the update.
+    /// An index is out of range, or the document rejects a write. Return it from `try_update`, which cancels the
+    /// update.
     Edit(Error),
 }
 
@@ -89,12 +90,13 @@ impl JsonEditor<'_> {
         for (id, parent) in writes {
             self.item(position(self, &id)?)?.set_at("/parent", parent.map_or(Value::Null, Value::from))?;
         }
+        // Siblings are ordered by list index, so the record must end up between its new neighbours.
         let least = before.last().map_or(Ok(from), |id| position(self, id))?;
         let most = after.first().map_or(Ok(usize::MAX), |id| position(self, id))?;
         if most < from {
             self.move_item(from, most)?;
         }
-        // Hidden records with this id move too, because the first one counts.
+        // Hidden duplicates with this id move too, because the first record determines the order.
         let mut to = least;
         for at in (from..least).rev() {
             if id_in(&self.item(at)?, "id").as_ref() == Some(&id) {
@@ -105,7 +107,8 @@ impl JsonEditor<'_> {
         Ok(())
     }
 
-    /// Removes a node of the [tree](Json::tree) with its descendants. A child that is added concurrently shows at the top.
+    /// Removes a node of the [tree](Json::tree) with its descendants. A child that is added concurrently appears at the
+    /// top level.
     ///
     /// # Errors
     /// If the id is unknown.
@@ -124,7 +127,7 @@ impl JsonEditor<'_> {
 }
 
 impl TreeId {
-    /// Returns the id that a value stands for. As in JavaScript, `1.0` is the integer 1.
+    /// Converts a value to an id. As in JavaScript, `1.0` is the integer 1.
     #[must_use]
     pub fn from_value(value: &Value) -> Option<Self> {
         match value {

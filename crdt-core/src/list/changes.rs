@@ -7,7 +7,7 @@ use super::List;
 use crate::dot::Dot;
 use crate::sort;
 
-/// One difference between two states of a [`List`], as a component that shows the list applies it.
+/// One difference between two states of a [`List`], as a splice that a UI component can apply.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct ListChange {
@@ -23,7 +23,7 @@ impl<V> List<V> {
     /// Returns the changes that turned an older state of this list into this one, for a component that applies them
     /// one after another. Keep a copy of the list that the component shows, and call this method after each merge.
     ///
-    /// A moved item is removed at one place and inserted at another, with the same [id](List::id). Changes inside an
+    /// A moved item is removed at one index and inserted at another, with the same [id](List::id). Changes inside an
     /// item are not listed. The cost grows with the items between the first difference and the last.
     ///
     /// ```
@@ -63,7 +63,8 @@ impl<V> List<V> {
     }
 }
 
-/// Returns the largest number of items that have kept their order: their old and their new indices.
+/// Returns the old and new indices of the longest common subsequence. Ids are unique, so it is the longest increasing
+/// subsequence of the old indices.
 fn staying(old: &[Dot], new: &[Dot]) -> Vec<(usize, usize)> {
     let places: BTreeMap<Dot, usize> = old.iter().enumerate().map(|(at, id)| (*id, at)).collect();
     let common: Vec<(usize, usize)> =

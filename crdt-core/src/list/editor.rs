@@ -14,7 +14,7 @@ use crate::few::push_from_one;
 use crate::sequence::{Draft, EMPTY, Element, Part, Restored, Sequence, Spot};
 use crate::view::{Crdt, Frozen, LocalDot, Reset, Tx};
 
-/// The first new places of an edit are found by a scan, so that a short list needs no tree.
+/// The first this many new positions of an edit are found by a linear scan, so that a small edit needs no map.
 const SCANNED: usize = 8;
 
 /// The changes of a [`List`] in the current edit.
@@ -24,23 +24,26 @@ pub struct ListScratch<V: Crdt> {
     values: Frozen<Dot, V::Scratch>,
 }
 
+/// The insertions, moves and removals of the current edit.
 #[derive(Default)]
 struct Places {
     draft: Draft,
-    /// The new places, by their number.
+    /// The new positions, in the order of their creation.
     new: Vec<New>,
-    /// The number of the last new place of each item, unless it is among the [`SCANNED`] ones.
+    /// The index in `new` of each item's latest position, unless that is below [`LINEAR_SCAN_LIMIT`].
     last: BTreeMap<Dot, usize>,
-    /// The stamp of all named items that the edit adds. So of two equal edits, one decides the whole order.
+    /// The timestamp of all named items that the edit adds. They share it, so that one of two equal concurrent edits
+    /// decides the whole order.
     #[cfg(feature = "derive")]
     stamp: Option<Stamp>,
-    /// Who writes.
+    /// The replica that makes the edit.
     me: Option<ReplicaId>,
 }
 
+/// An insertion or a move of the current edit.
 struct New {
     item: Dot,
-    /// None for an insertion.
+    /// The timestamp of a move, or `None` for an insertion.
     stamp: Option<Stamp>,
     is_gone: bool,
     /// Whether the item has been neither moved nor removed since.
@@ -98,7 +101,7 @@ impl<'a, V: Crdt> ListEditor<'a, V> {
         Self { base, scratch, tx }
     }
 
-    /// Inserts an item before the one at this index, and gives its editor.
+    /// Inserts an item before the one at this index, and returns its editor.
     ///
     /// The item is in the list even if nothing is written to it.
     ///
@@ -128,20 +131,20 @@ impl<'a, V: Crdt> ListEditor<'a, V> {
         self.item(item)
     }
 
-    /// Returns whether the item at an index leaves the list with its content, because it has no insertion.
+    /// Returns whether the item at an index has no insertion entry, and so disappears when its content is removed.
     #[cfg(feature = "derive")]
     pub(crate) fn needs_content(&self, at: usize) -> bool {
         self.id(at).is_some_and(|item| item.is_name() || self.is_restored(item))
     }
 
-    /// Returns whether a move stands for the removed insertion of an item, as after an undo that kept its id.
+    /// Returns whether a move replaces the removed insertion of an item, as after an undo that kept its id.
     pub(super) fn is_restored(&self, item: Dot) -> bool {
         V::KEEPS_CONTENT
             && !item.is_name()
             && self.stored(item).is_some_and(|(_, item)| item.inserted.is_none() && !item.moves.is_empty())
     }
 
-    /// Appends an item at the end, and gives its editor. It takes no value: write `list.push().set(value)`.
+    /// Appends an item, and returns its editor. It takes no value: write `list.push().set(value)`.
     pub fn push(&self) -> V::Editor<'a> {
         self.insert(self.len())
     }
@@ -202,8 +205,8 @@ impl<'a, V: Crdt> ListEditor<'a, V> {
         });
     }
 
-    /// Removes an item, with all content that this replica has seen. Concurrent content of others stays, at the
-    /// end of the list.
+    /// Removes an item, with all content that this replica has seen. Content that other replicas write concurrently
+    /// stays, at the end of the list.
     ///
     /// # Panics
     /// If the index is not below the length.
@@ -226,13 +229,13 @@ impl<'a, V: Crdt> ListEditor<'a, V> {
         }
     }
 
-    /// Takes an item out of the list, and keeps its content.
+    /// Removes the position entries of the item at an index, but keeps its content. Returns its id.
     pub(super) fn withdraw(&self, at: usize) -> Dot {
         let item = self.with(|places| {
             let item = self.item_at(places, at);
             places.draft.remove(self.sequence(), at, at + 1, |_, _| ());
             self.supersede_moves(places, item);
-            // An insertion of this edit has the number of the item.
+            // If this edit inserted the item, cancel that insertion. Its dot is the item's id.
             if item.replica == self.tx.replica()
                 && let Some(number) = places.draft.number(item.seq)
             {
@@ -247,14 +250,14 @@ impl<'a, V: Crdt> ListEditor<'a, V> {
         item
     }
 
-    /// Takes an item out of the order. [`put_down`](Self::put_down) has to follow.
+    /// Temporarily takes an item out of the order. The caller must then call [`reattach`](Self::reattach).
     pub(super) fn lift(&self, item: Dot) {
         if let Some(at) = self.index_of(item) {
             self.with(|places| places.draft.remove(self.sequence(), at, at + 1, |_, _| ()));
         }
     }
 
-    /// Moves an item that was [lifted](Self::lift) to an old place. Returns the dot of the move.
+    /// Moves a [detached](Self::detach) item to its former position `target`. Returns the dot of the move.
     pub(super) fn put_down(&self, item: Dot, (place, old): (Spot, &[Spot])) -> Dot {
         let base = self.sequence();
         let tx = self.tx;
@@ -264,7 +267,7 @@ impl<'a, V: Crdt> ListEditor<'a, V> {
         Dot::new(self.tx.replica(), seq)
     }
 
-    /// Inserts an item at an old place. Returns its id.
+    /// Inserts a new item at the former position `target`. Returns its id.
     pub(super) fn insert_at(&self, (place, old): (Spot, &[Spot])) -> Dot {
         self.with(|places| {
             let (seq, _) = places.draft.insert_again(self.sequence(), self.tx, (place, old), true);
@@ -274,7 +277,7 @@ impl<'a, V: Crdt> ListEditor<'a, V> {
         })
     }
 
-    /// Finds the positions of elements that may have been removed. Returns them with `others` in their order.
+    /// Finds the positions of elements that may have been removed. Returns them merged with `others`, sorted.
     pub(super) fn locate(&self, elements: impl Iterator<Item = Element>, mut others: Vec<Spot>) -> Vec<Spot> {
         self.with(|places| {
             others.extend(places.draft.locate(self.sequence(), elements));
@@ -283,8 +286,8 @@ impl<'a, V: Crdt> ListEditor<'a, V> {
         })
     }
 
-    /// Returns for each removed insertion whether another undo has brought its item back. `is_known` selects the items that
-    /// are no news.
+    /// Returns, for each removed insertion, whether another undo has restored its item. Ignores the items that satisfy
+    /// `is_known`.
     pub(super) fn are_back(&self, removed: &[Spot], is_known: &dyn Fn(Dot) -> bool) -> Vec<bool> {
         let items = self.base.into_iter().flat_map(|base| base.items.all.heads());
         let news = items.filter(|(_, id, _)| !is_known(**id));
@@ -296,7 +299,7 @@ impl<'a, V: Crdt> ListEditor<'a, V> {
         })
     }
 
-    /// Returns where the items were inserted, as far as they have been moved since.
+    /// Returns the insertion positions of the items that have since moved, and of those that this edit has inserted.
     pub(super) fn insertions(&self) -> Vec<Spot> {
         let items = self.base.into_iter().flat_map(|base| base.items.all.heads());
         let moved = items.filter(|(_, _, item)| item.inserted != item.shown);
@@ -408,8 +411,8 @@ impl<'a, V: Crdt> ListEditor<'a, V> {
         })
     }
 
-    /// Returns the first index for which `is_it` holds. It skips each item that the edit has not opened, and whose stored value
-    /// fails `may_be`.
+    /// Returns the first index that satisfies `matches`. It skips each item that the edit has not opened, and whose
+    /// stored value fails `prefilter`.
     #[cfg(feature = "derive")]
     pub(crate) fn position(
         &self,
@@ -452,13 +455,14 @@ impl<'a, V: Crdt> ListEditor<'a, V> {
         self.base.map_or(&EMPTY, |base| &base.items.sequence)
     }
 
-    /// Returns the item in the document.
+    /// Returns the slot and the state of an item from before the edit.
     pub(super) fn stored(&self, item: Dot) -> Option<(u32, &'a Item<V>)> {
         self.base?.items.all.find(&item)
     }
 
-    /// Moves an item, which is nowhere at the moment, to a place that `insert` makes. Returns the number of the dot.
+    /// Moves a detached item to the position that `insert` creates. Returns the sequence number of the move.
     fn place(&self, places: &mut Places, item: Dot, insert: impl FnOnce(&mut Draft) -> (u64, bool)) -> u64 {
+        // The new timestamp must exceed those of all known moves, so that this move wins.
         let stored = self.stored(item).and_then(|(_, item)| item.moves.keys().next_back());
         let here = places.last_of(item).and_then(|number| places.new[number].stamp);
         let stamp = self.tx.stamp(stored.map(|(stamp, _)| *stamp).max(here));
@@ -468,7 +472,7 @@ impl<'a, V: Crdt> ListEditor<'a, V> {
         seq
     }
 
-    /// Takes away the moves of an item that the edit sees. Where it was inserted stays: that makes it an item.
+    /// Removes the observed moves of an item. Its insertion stays, because that entry keeps the item in the list.
     fn supersede_moves(&self, places: &mut Places, item: Dot) {
         if let Some((_, item)) = self.stored(item) {
             for spot in item.moves.values() {
@@ -485,7 +489,8 @@ impl<'a, V: Crdt> ListEditor<'a, V> {
         }
     }
 
-    /// Panics unless an index is below the length plus `extra`. The check is outside of closures, which hide their caller.
+    /// Panics unless an index is below the length plus `extra`. Call it outside closures, because `track_caller` does
+    /// not pass through them.
     #[track_caller]
     fn check(&self, at: usize, extra: usize) {
         let len = self.len();
@@ -500,7 +505,7 @@ impl<'a, V: Crdt> ListEditor<'a, V> {
         }
     }
 
-    /// Reads or changes the places, which are open.
+    /// Opens the draft if necessary, and calls `change` with the pending order.
     fn with<R>(&self, change: impl FnOnce(&mut Places) -> R) -> R {
         let mut places = self.scratch.places.borrow_mut();
         if !places.draft.is_open() {
@@ -512,7 +517,8 @@ impl<'a, V: Crdt> ListEditor<'a, V> {
         change(&mut places)
     }
 
-    /// Returns whether the edit is to see an item: it was there, or has content that was.
+    /// Returns whether an item is visible to the edit: the edit has observed its insertion or, if it has none, some of
+    /// its content.
     fn sees(&self, slot: u32) -> bool {
         let Some(base) = self.base else { return false };
         if self.tx.sees_all() {
@@ -534,7 +540,7 @@ impl Places {
         push_from_one(&mut self.new, New { item, stamp, is_gone: false, is_last: true });
     }
 
-    /// Returns the number of the last new place of an item.
+    /// Returns the index in `new` of an item's latest position.
     fn last_of(&self, item: Dot) -> Option<usize> {
         if let Some(number) = self.last.get(&item) {
             return Some(*number);

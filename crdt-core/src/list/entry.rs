@@ -10,7 +10,7 @@ pub struct ListEntry<E>(pub(super) Kind<E>);
 
 #[derive(Clone, PartialEq, Debug)]
 pub(super) enum Kind<E> {
-    /// The item with the id of this entry's dot stands here, unless it was moved.
+    /// Inserts an item, whose id is the dot of this entry. A move overrides the position.
     Insertion(Position),
     /// An item was moved here.
     Move {
@@ -18,20 +18,22 @@ pub(super) enum Kind<E> {
         stamp: Stamp,
         to: Position,
     },
+    /// An entry of the item's own CRDT.
     Content {
         item: ItemRef,
         entry: E,
     },
 }
 
+/// The position of an insertion or a move. Its key comes from the dot of the entry.
 #[derive(Clone, PartialEq, Debug)]
 pub(super) struct Position {
     pub(super) path: Path,
-    /// Whether the key is the negative number of the dot.
+    /// Whether the branch grows backwards, so that the key is the negated sequence number of the dot.
     pub(super) is_back: bool,
 }
 
-/// The id of an item as an entry carries it: without the replica, if that is the one of the entry's dot.
+/// The id of an item inside an entry. It omits the replica if that is the entry's writer.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(super) struct ItemRef {
     pub(super) replica: Option<ReplicaId>,
@@ -43,7 +45,7 @@ impl ItemRef {
         Self { replica: (item.replica != writer).then_some(item.replica), seq: item.seq }
     }
 
-    /// For entries that say where something is, and have no dot.
+    /// Creates a reference that always includes the replica, for entries that only serve as a path and have no dot.
     pub(super) fn in_full(item: Dot) -> Self {
         Self { replica: Some(item.replica), seq: item.seq }
     }
@@ -79,10 +81,10 @@ impl<E> ListEntry<E> {
     }
 }
 
-/// Where a [`List`](super::List) keeps an entry.
+/// The storage location of an entry in a [`List`](super::List).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ListSlot<S> {
-    /// Where the item is.
+    /// The slot of the item.
     pub(crate) item: u32,
     pub(crate) part: Part<S>,
 }

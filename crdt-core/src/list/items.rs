@@ -15,12 +15,12 @@ pub(super) struct Item<V> {
     pub(super) value: V,
     /// The position of its insertion. `None` if it was removed, even if other replicas still write to it.
     pub(super) inserted: Option<Spot>,
-    /// The positions of concurrent moves. The last one counts.
+    /// The positions of concurrent moves. The last one wins.
     pub(super) moves: Moves,
     /// Its visible position, if it is visible.
     pub(super) shown: Option<Spot>,
-    /// Whether it shows after all others, because one replica wrote to it while another one removed it with
-    /// its position.
+    /// Whether the item is placed after all others, because one replica wrote to it while another one removed its
+    /// position.
     pub(super) is_at_end: bool,
 }
 
@@ -35,11 +35,11 @@ pub(super) struct Items<V> {
     pub(super) all: Keyed<Dot, Item<V>>,
     /// Entries of unknown fields, by the slot of their item.
     pub(super) unknown: Unknown,
-    /// The item and the stamp of each live move, by its dot.
+    /// The item slot and the timestamp of each live move, by its dot.
     pub(super) moves: HashMap<Dot, (u32, Stamp), RandomState>,
-    /// The items that show, in their order.
+    /// The positions of the visible items, in order.
     pub(super) sequence: Sequence,
-    /// The number of items that have [gained](Crdt::GAINS_RIGHTS) rights.
+    /// The number of items that have [gained](Crdt::GAINS_RIGHTS) escrow rights.
     pub(super) with_rights: u32,
 }
 
@@ -96,7 +96,7 @@ impl<V: Crdt> Items<V> {
         let has_content = !item.value.is_empty() || self.unknown.shows(slot, V::HAS_REQUIRED, None);
         let place = item.moves.values().next_back().copied().or(item.inserted);
         let is_over = place.is_none() && item.value.is_bottom() && !self.unknown.holds(slot);
-        // A move alone keeps no item that was removed.
+        // A move alone does not keep a removed item visible.
         let shows = item.inserted.is_some() || has_content;
         let is_at_end = shows && place.is_none();
         let place = if shows { place } else { None };

@@ -1,4 +1,4 @@
-//! The list of any type, with items that move.
+//! A movable list CRDT whose items can be of any replicated type.
 
 mod changes;
 mod editor;
@@ -34,14 +34,14 @@ use items::{Item, Items};
 
 /// A list whose items are replicated types: texts, registers, structs, lists. Items can move.
 ///
-/// | at the same time | result |
+/// | concurrent changes | result |
 /// |---|---|
-/// | two insertions at one place | both items, one after the other |
+/// | two insertions at one index | both items, one after the other |
 /// | edits of one item | both, as the item's type merges them |
 /// | a move and an edit of one item | the item is moved, with the edit |
-/// | two moves of one item | the item is in the list once, where the later stamp puts it |
+/// | two moves of one item | the item is in the list once, and the move with the later timestamp wins |
 /// | `remove(at)` and a move | the item is removed |
-/// | `remove(at)` and an edit | the item stays, at the end of the list, with what the edit wrote alone |
+/// | `remove(at)` and an edit | the item stays, at the end of the list, with only the content that the edit wrote |
 ///
 /// Methods panic like those of `Vec` if an index is out of range. A panic in an update changes no document.
 ///
@@ -59,8 +59,8 @@ use items::{Item, Items};
 /// ```
 ///
 /// # Indices of a screen
-/// An index that was right a moment ago can be wrong after a merge. Keep the [`id`](List::id) of an item. It stays
-/// the same when the item moves. Within an update, ask the editor for its [`index_of`](ListEditor::index_of).
+/// A merge can invalidate an index, so a user interface should keep the [`id`](List::id) of an item. The id stays the
+/// same when the item moves. Within an update, convert it with the editor's [`index_of`](ListEditor::index_of).
 #[doc(alias("sequence", "array", "vec", "movable list", "kanban"))]
 #[derive(Clone)]
 pub struct List<V> {
@@ -144,7 +144,7 @@ impl<V> Index<usize> for List<V> {
     /// Returns the item at an index.
     ///
     /// # Panics
-    /// If the index is not below the length. [`get`](List::get) returns nothing then.
+    /// If the index is out of bounds. [`get`](List::get) returns `None` instead.
     #[track_caller]
     fn index(&self, at: usize) -> &V {
         let len = self.len();
@@ -159,7 +159,7 @@ impl<V: fmt::Debug> fmt::Debug for List<V> {
     }
 }
 
-/// As a list of the items.
+/// Serializes as a sequence of the items.
 impl<V: serde::Serialize> serde::Serialize for List<V> {
     fn serialize<S: serde::Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
         to.collect_seq(self.iter())
@@ -168,25 +168,25 @@ impl<V: serde::Serialize> serde::Serialize for List<V> {
 
 impl<V: Crdt> List<V> {
     /// Returns the ids and the content of the [leftovers](Crdt::is_leftover): edits of items that another replica
-    /// removed at the same time. The order depends on the history of this replica.
+    /// removed concurrently. The order depends on the history of this replica.
     pub fn leftovers(&self) -> impl Iterator<Item = (Dot, &V)> + '_ {
         let hidden = self.items.all.heads().filter(|(_, _, item)| item.is_leftover());
         hidden.map(|(_, id, item)| (*id, &item.value))
     }
 
-    /// Returns the value of an item, even if it does not show.
+    /// Returns the value of an item, even if it is hidden.
     #[cfg(feature = "derive")]
     pub(crate) fn stored(&self, item: Dot) -> Option<&V> {
         Some(&self.items.all.find(&item)?.1.value)
     }
 
-    /// Returns whether an item has its insertion. It then shows even without content.
+    /// Returns whether an item's insertion entry is live. The item is then visible even without content.
     #[cfg(feature = "derive")]
     pub(crate) fn is_inserted(&self, item: Dot) -> bool {
         self.items.all.find(&item).is_some_and(|(_, item)| item.inserted.is_some())
     }
 
-    /// Changes the value of every item, also of those that do not show.
+    /// Changes the value of every item, including hidden ones.
     #[cfg(feature = "derive")]
     pub(crate) fn change_all(&mut self, at: &At<'_>, change: &dyn Fn(&mut V, &mut At<'_>)) {
         let slots: Vec<u32> = self.items.all.heads().map(|(slot, ..)| slot).collect();
@@ -196,7 +196,7 @@ impl<V: Crdt> List<V> {
         }
     }
 
-    /// Changes the value in `slot`, with its surroundings.
+    /// Calls `change` with the value in `slot` and its context, and updates the count of items with escrow rights.
     fn change<R>(&mut self, slot: u32, at: &At<'_>, change: impl FnOnce(&mut V, &mut At<'_>) -> R) -> R {
         let Items { all, unknown, with_rights, .. } = &mut self.items;
         let value = &mut all.payload_mut(slot).value;
@@ -210,8 +210,8 @@ impl<V: Crdt> List<V> {
         Look { unknown: &self.items.unknown, holder: slot, ..at }
     }
 
-    /// Takes in where an item was inserted or moved. The entry holds its branch, whether the item shows there or
-    /// not.
+    /// Interns the position of an insertion or a move. Returns it with its packed branch, as in `Part::Position`. The
+    /// entry keeps a reference to the branch, whether or not the item is visible there.
     fn put(&mut self, at: &At<'_>, dot: LocalDot, place: &Position) -> (Spot, u32) {
         let writer = Writer { place: dot.replica(), id: at.ids().id(dot.replica()) };
         let branch = self.items.sequence.follow(&place.path, writer);
@@ -223,7 +223,7 @@ impl<V: Crdt> List<V> {
         Position { path: self.items.sequence.nodes().path(branch >> 1), is_back: branch & 1 == 1 }
     }
 
-    /// Returns the moves of an item, the one that counts last.
+    /// Returns the dots of an item's concurrent moves. The last one wins.
     fn moves(&self, slot: u32) -> impl DoubleEndedIterator<Item = LocalDot> + '_ {
         self.items.all.get(slot).1.moves.values().map(|spot| self.items.sequence.dot(*spot))
     }
@@ -413,7 +413,7 @@ impl<V: Crdt> Crdt for List<V> {
         match part {
             Part::Content(slot) => self.items.all.get(item).1.value.contest(dot, slot),
             Part::Position(branch) => {
-                // Equal writes place a named item twice, which is no conflict.
+                // Equal concurrent writes give a named item two positions, which is not a conflict.
                 let (id, Item { moves, .. }) = self.items.all.get(item);
                 let is_contested = moves.len() > 1 && !id.is_name() && self.is_move(dot, branch);
                 if is_contested { self.moves(item).next_back() } else { None }
@@ -470,7 +470,7 @@ impl<V: Crdt> Crdt for List<V> {
                 )?;
             }
         }
-        // A name is no dot of any replica. All writers share it, like the key of a map.
+        // A name is not the dot of any replica. All writers share it, like the key of a map.
         if item.is_name() { Ok(()) } else { of.names(item) }
     }
 

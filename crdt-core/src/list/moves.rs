@@ -7,10 +7,10 @@ use crate::clock::Stamp;
 use crate::dot::Dot;
 use crate::sequence::Spot;
 
-/// The order of a move among the others.
+/// The last-writer-wins order of moves: by timestamp, then by dot.
 type Rank = (Stamp, Dot);
 
-/// Positions by the stamps and dots of their moves. Most items have no move or one, and need no tree.
+/// The target positions of moves, sorted by rank. Most items have at most one move, and need no map.
 #[derive(Clone, Default)]
 pub(super) struct Moves(Option<Box<Sorted>>);
 
@@ -36,7 +36,7 @@ impl Moves {
         }
     }
 
-    /// Removes a move that is here.
+    /// Removes a move, which must be present.
     pub(super) fn remove(&mut self, rank: Rank) {
         let Some(Sorted::Many(all)) = self.0.as_deref_mut() else { return self.0 = None };
         all.remove(&rank);
@@ -45,7 +45,7 @@ impl Moves {
         }
     }
 
-    /// Iterates over the moves. The last one counts.
+    /// Iterates over the moves by ascending rank. The last one wins.
     pub(super) fn iter(&self) -> impl DoubleEndedIterator<Item = (&Rank, &Spot)> {
         let (one, many) = match self.0.as_deref() {
             None => (None, None),

@@ -1,4 +1,5 @@
-//! The entries of a list that one writer has only appended to. Such a list needs no sequence to know its order.
+//! Support for compact JSON lists. If only one writer has appended to a list, the dots alone give its order, so it
+//! needs no sequence.
 
 use super::List;
 use super::entry::{ItemRef, Kind, ListEntry, ListSlot, Part, Position};
@@ -8,7 +9,7 @@ use crate::few::Few;
 use crate::sequence::{OWN, Path, Spot, Step, Writer};
 use crate::view::Crdt;
 
-/// The branch on which a writer begins an empty list. Its places ascend by their dots.
+/// The branch on which a writer begins an empty list. Its positions ascend by dot.
 const FIRST: Step = Step { after: 0, rank: 0, owner: OWN };
 
 fn first_path() -> Path {
@@ -16,7 +17,8 @@ fn first_path() -> Path {
 }
 
 impl<E> ListEntry<E> {
-    /// Returns the stamp of a place on the first branch: of an insertion, which has the default, or of a named item.
+    /// Returns the timestamp of this entry if it is a *simple position*: an insertion, or the move of a named item,
+    /// that appends to the first branch. An insertion has the default timestamp.
     pub(crate) fn simple_place(&self, dot: Dot) -> Option<Stamp> {
         let (place, stamp) = match &self.0 {
             Kind::Insertion(place) => (place, Stamp::default()),
@@ -27,7 +29,7 @@ impl<E> ListEntry<E> {
         (is_first && !place.is_back && !dot.is_name()).then_some(stamp)
     }
 
-    /// The inverse of [`simple_place`](Self::simple_place).
+    /// The inverse of [`simple_position_stamp`](Self::simple_position_stamp).
     pub(crate) fn of_simple_place(item: Dot, stamp: Stamp) -> Self {
         let to = Position { path: first_path(), is_back: false };
         Self(if item.is_name() {
@@ -37,7 +39,7 @@ impl<E> ListEntry<E> {
         })
     }
 
-    /// Returns the entry with this dot for content of an item.
+    /// Creates a content entry for an item. `dot` is the dot of that entry.
     pub(crate) fn of_content(item: Dot, dot: Dot, entry: E) -> Self {
         Self(Kind::Content { item: ItemRef::new(item, dot.replica), entry })
     }
@@ -48,8 +50,9 @@ impl<E> ListEntry<E> {
 }
 
 impl<V: Crdt> List<V> {
-    /// Adds an item with all its content, which has no rights. `place` has the writer, the number and the stamp of a
-    /// [simple place](ListEntry::simple_place). Returns the slot of that place.
+    /// Adds an item with all its content, which must have no escrow rights. `position` has the writer, the sequence
+    /// number and the timestamp of a [simple position](ListEntry::simple_position_stamp). Returns the slot of that
+    /// position.
     pub(crate) fn adopt(
         &mut self,
         id: Dot,

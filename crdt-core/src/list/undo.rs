@@ -1,8 +1,9 @@
-//! Changes of a list that an undo takes back.
+//! Undo for lists.
 //!
-//! The id of an inserted item is the dot of its insertion, which cannot come back. So a removed item returns as a move and
-//! content under the old id, where concurrent edits find it. Such an item would vanish with its content. If ordinary edits can
-//! empty it, as they can a text, it gets a new insertion and a new id instead.
+//! The id of an inserted item is the dot of its insertion, and a removed dot never becomes live again. So an undo
+//! restores a removed item as a move plus content under the old id, to which concurrent edits still apply. Such an item
+//! disappears if its content does. So if ordinary edits can empty it, as with a text, it gets a new insertion and a new
+//! id instead.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -15,16 +16,17 @@ use crate::sequence::{Element, Spot};
 use crate::sort;
 use crate::view::{Change, Crdt, Presence, Standing};
 
-/// The effect of a change on one item, in the order of [`Change::views`].
+/// The effect of a change on one item, in the order of [`Change::views`]: index 0 has the added entries, and index 1
+/// the removed ones.
 type Part<'a, V> = [Option<&'a Item<V>>; 4];
 
-/// An item that goes back to an old place.
+/// A planned move of an item back to a former position.
 struct Return {
     item: Dot,
     place: Spot,
-    /// The moves to this place.
+    /// The dots of the superseded moves that this one replaces.
     moves: Vec<Dot>,
-    /// Whether the place is that of an item without a position, at the end of the list.
+    /// Whether the target is at the end of the list, where items without a position are.
     is_at_end: bool,
 }
 
@@ -35,9 +37,9 @@ impl Return {
 }
 
 impl<V: Crdt> ListEditor<'_, V> {
-    /// Takes back insertions, removals and moves of items, and changes of their content.
+    /// Undoes insertions, removals and moves of items, and changes of their content.
     ///
-    /// An item that others have written to stays. A move stays if others have moved the item since.
+    /// An item stays if other users have written to it. A move is not undone if other users have moved the item since.
     pub(super) fn take_back(&self, change: &Change<'_, List<V>>) {
         let mut lost = Vec::new();
         let mut returns = Vec::new();
@@ -68,12 +70,13 @@ impl<V: Crdt> ListEditor<'_, V> {
                     lost.push((item, part));
                 }
             } else if was_removed || change.has_emptied() || is_withdrawn(part) {
-                // The item has no insertion. It shows again through its content, under the same id.
+                // The item has no insertion. Its content makes it visible again, under the same id.
                 V::take_back(&self.item(item), &content);
                 if part[1].is_some() && !V::reads_empty(&self.item(item)) {
                     returns.extend(self.way_back(item, part, change));
                 }
             } else {
+                // The item stays removed, so only undo the additions.
                 V::take_back(&self.item(item), &content.without_removed());
             }
         }
@@ -91,7 +94,7 @@ impl<V: Crdt> ListEditor<'_, V> {
         self.stored(item).is_some_and(|(_, stored)| stored.inserted.is_none())
     }
 
-    /// Returns the parts of a change, without the removed items that are back under another id.
+    /// Returns the changes per item, except for removed items that another undo has restored under a new id.
     fn open_parts<'a>(&self, change: &Change<'a, List<V>>) -> impl Iterator<Item = (Dot, Part<'a, V>)> {
         let parts = parts(change);
         let places: Vec<Spot> = parts
@@ -123,7 +126,7 @@ impl<V: Crdt> ListEditor<'_, V> {
         }
     }
 
-    /// Returns all places to which this undo and further ones can bring items back, in their order.
+    /// Returns all positions to which this undo and later ones can restore items, sorted.
     fn old_places(&self, change: &Change<'_, List<V>>, returns: &[Return]) -> Vec<Spot> {
         let lists = [change.removed(), change.waiting()].into_iter().flatten();
         let removed = lists.flat_map(|list| {
@@ -132,13 +135,14 @@ impl<V: Crdt> ListEditor<'_, V> {
             spots.map(|spot| Element::new(list.items.sequence.nodes(), *spot))
         });
         let mut others = self.insertions();
-        // The next key can be the place of another item at the end.
+        // The next key can be the position of another item at the end.
         let at_end = returns.iter().filter(|back| back.is_at_end);
         others.extend(at_end.map(|back| Spot { key: back.place.key + 1, ..back.place }));
         self.locate(removed, others)
     }
 
-    /// Inserts a removed item where it was inserted. It gets a new id. Returns its way to where it was moved.
+    /// Reinserts a removed item at its original position, with a new id. If it had been moved, returns the move to
+    /// repeat.
     fn insert_again(
         &self,
         (old, part): (Dot, Part<'_, V>),
@@ -153,7 +157,8 @@ impl<V: Crdt> ListEditor<'_, V> {
         self.moved(item, part, change)
     }
 
-    /// Returns the old position of an item that shows, if the change moved or removed it and no replica has moved it since.
+    /// Plans the move of a visible item to its former position, if the change moved or removed it and no replica has
+    /// moved it since.
     fn return_of(&self, item: Dot, part: Part<'_, V>, change: &Change<'_, List<V>>) -> Option<Return> {
         let (_, stored) = self.stored(item)?;
         let own = || part[0].into_iter().flat_map(|added| added.moves.keys());
@@ -168,7 +173,7 @@ impl<V: Crdt> ListEditor<'_, V> {
         if !own().any(|(_, dot)| *dot == last.1) {
             return None;
         }
-        // Without an insertion, the concurrent move of the undo that restored the item has its place.
+        // Without an insertion, use the concurrent move of the undo that restored the item.
         let first = stored.inserted.or(stored.moves.values().nth_back(1).copied());
         if let Some(back) = self.way_back(item, part, change) {
             return Some(back);
@@ -176,7 +181,7 @@ impl<V: Crdt> ListEditor<'_, V> {
         Some(first.map_or_else(|| self.to_end(item), |place| Return::to(item, place)))
     }
 
-    /// Returns the way of a removed item to its last place. Returns `None` if the item still has that place.
+    /// Plans the move of a removed item to its last position. Returns `None` if the item still has that position.
     fn way_back(&self, item: Dot, part: Part<'_, V>, change: &Change<'_, List<V>>) -> Option<Return> {
         if let Some(moved) = self.moved(item, part, change) {
             return Some(moved);
@@ -195,20 +200,20 @@ impl<V: Crdt> ListEditor<'_, V> {
         Return { is_at_end: true, ..Return::to(item, place) }
     }
 
-    /// Returns the way of an item to the place of the last move that the change superseded.
+    /// Plans the move of an item to the target of the last move that the change superseded.
     fn moved(&self, item: Dot, part: Part<'_, V>, change: &Change<'_, List<V>>) -> Option<Return> {
         let moves = &part[1]?.moves;
         let place = self.place_of(*moves.values().next_back()?, &change.removed()?.items);
         Some(Return { moves: moves.keys().map(|(_, dot)| *dot).collect(), ..Return::to(item, place) })
     }
 
-    /// Returns a place of another list as one of this list.
+    /// Translates a position of another list into the branch numbers of this one.
     fn place_of(&self, spot: Spot, items: &Items<V>) -> Spot {
         self.locate([Element::new(items.sequence.nodes(), spot)].into_iter(), Vec::new())[0]
     }
 }
 
-/// Returns the standing of an entry. Its item is a container.
+/// Implements `Crdt::standing`. An item counts as the container of its entries.
 pub(super) fn standing<V: Crdt>(list: Option<&List<V>>, entry: &ListEntry<V::Entry>, dot: Dot) -> Standing {
     let item = list.and_then(|list| list.items.all.find(&entry.item(dot))).map(|(_, item)| item);
     let presence = match item.filter(|item| item.shown.is_some()) {
@@ -232,13 +237,14 @@ fn is_created<V>(needs_move: bool, part: Part<'_, V>, change: &Change<'_, List<V
         || added.moves.values().any(|spot| change.is_first(list.items.sequence.dot(*spot), had_no_place))
 }
 
-/// Returns whether the change took an item without an insertion out of the list, such as a [named](Dot::is_name) one. It then
-/// removed its move. This needs no [observed](crate::UndoStep::observe) step.
+/// Returns whether the change removed an item that has no insertion, such as a [named](Dot::is_name) one, by removing
+/// its move. This needs no [observed](crate::UndoStep::observe) step.
 fn is_withdrawn<V>([added, removed, ..]: Part<'_, V>) -> bool {
     has_moves(removed) && !has_moves(added)
 }
 
-/// Returns the insertion that the change removed. One beside an added move was only [passed on](Change::pass_insertion).
+/// Returns the insertion that the change removed. If the change also added a move, the insertion was only [passed
+/// on](Change::pass_insertion).
 fn removed_insertion<V>([added, removed, ..]: Part<'_, V>) -> Option<Spot> {
     if has_moves(added) { None } else { removed?.inserted }
 }
@@ -251,7 +257,7 @@ fn value<V>(item: Option<&Item<V>>) -> Option<&V> {
     item.map(|item| &item.value)
 }
 
-/// Returns the parts of a change by the ids of their items.
+/// Splits a change by item id.
 fn parts<'a, V: Crdt>(change: &Change<'a, List<V>>) -> BTreeMap<Dot, Part<'a, V>> {
     let lists = [change.added(), change.removed()].into_iter().flatten();
     let ids = lists.flat_map(|list| list.items.all.heads()).map(|(_, id, _)| *id);

@@ -1,4 +1,4 @@
-//! Lists as bytes.
+//! The wire format of list entries.
 //!
 //! ```text
 //! kind      0 insertion, 1 move, 2 content; plus 3 if the item's id has another replica than the dot
@@ -96,7 +96,7 @@ impl<V: Wire> Wire for List<V> {
                 decode_place(input).map(drop)
             }
             Head::Content(item) => {
-                // The id as a text, since it is a step like the key of a map.
+                // Trace the id as a string, because it is a path segment like the key of a map.
                 let mut step = Writer::default();
                 let id =
                     item.replica.map_or_else(|| format!("{}", item.seq), |id| format!("{:?}", item.of(id)));
@@ -125,7 +125,7 @@ impl<V: Wire> Wire for List<V> {
     }
 }
 
-/// The beginning of an entry, before its place or content.
+/// The header of an entry, which precedes its position or content.
 enum Head {
     Insertion,
     Move(ItemRef),

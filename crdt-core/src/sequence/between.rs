@@ -27,7 +27,7 @@ const BORDER_PERIOD: u32 = 32;
 /// The distance between the ranks of the two sides of a border.
 const BORDER_RANK_GAP: i32 = 1 << 30;
 
-/// A new element, or several with consecutive numbers.
+/// A new element, or several with consecutive sequence numbers.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct New {
     /// The [tag](super::path::tag_of) of its writer.
@@ -58,7 +58,7 @@ pub(crate) enum Insertion<'a> {
 struct Rules {
     owner: u32,
     is_fresh: bool,
-    /// For each side, the depth from which on the writer avoids a further level.
+    /// For each side, the depth from which the writer avoids adding a level.
     deep: [u32; 2],
 }
 
@@ -110,7 +110,7 @@ impl Nodes<'_> {
         Target { link: self.new_link(left, removed().or(right), rules), key: first }
     }
 
-    /// Returns a branch of the writer on which these keys stand between the neighbours. It tries the branch of `from`.
+    /// Returns a branch of the writer on which these keys sort between the neighbours. It tries the branch of `from`.
     /// If that is deep, it prefers the ancestor that is nearest to the root.
     fn own_branch(
         &self,
@@ -198,7 +198,7 @@ impl Nodes<'_> {
             return on(left.branch, if is_newer { right.key - 1 } else { left.key }, 0);
         }
         // If `right` is outside the subtree of the left branch, the end of that subtree is between the neighbours.
-        // Otherwise the new branch must precede `down`, the child that leads to `right`, or be inside it.
+        // Otherwise the new branch must precede `child`, which leads to `right`, or be inside it.
         let Some(down) = self.step(right.branch, left.branch).map(|step| self.link(step)) else {
             return self.flattened(at_end, Some(right), deep[0]);
         };

@@ -3,10 +3,10 @@
 //! A removed dot never becomes live again. So an undo inserts a *copy* of a piece, with new dots and new keys. Its
 //! path encodes the old keys in two steps, so that anchors can follow and a second undo can skip the piece (I41):
 //!
-//! 1. A branch without elements is attached after the last old key, with the rank [`MARK`].
+//! 1. A branch without elements is attached after the last old key, with the rank [`COPY_RANK`].
 //! 2. The branch of the copy is its child. Its `after` is the last new key, and its rank is the length.
 //!
-//! For example, the keys 5 to 7 are restored as 20 to 22. The steps are `(after 7, rank MARK)` and
+//! For example, the keys 5 to 7 are restored as 20 to 22. The steps are `(after 7, rank COPY_RANK)` and
 //! `(after 22, rank 3)`. An anchor at key 6 is one before the last old key, so it resolves to key 21.
 //!
 //! These are ordinary steps, so the order of positions needs no rule for them.
@@ -20,14 +20,14 @@ use crate::dot::Dot;
 
 /// The rank of the first step. It is the lowest rank, so a copy sorts directly after the old piece (I41).
 pub(super) const MARK: i32 = i32::MIN;
-/// A piece at this depth comes back without the two steps, so that paths stay short. Its anchors do not follow.
+/// From this depth on, a piece is restored without the two steps, so that paths stay short. Its anchors do not follow.
 pub(super) const DEEPEST: u32 = 64;
 /// An anchor looks for a copy among this many pieces after it, because concurrent insertions can lie between.
 const MAX_SCANNED_PIECES: usize = 32;
 
-/// The removed elements that another undo has brought back already.
+/// The removed elements that another undo has already restored.
 pub(crate) struct Restored {
-    /// The numbers of their [origins](Nodes::origin), by branch.
+    /// The sequence numbers of their [origins](Nodes::origin), by branch.
     origins: Vec<Intervals>,
 }
 
@@ -105,7 +105,8 @@ impl Nodes<'_> {
         Some(Spot { branch: mark.parent, key: shift(spot.key, copy.after, mark.after, copy.rank)? })
     }
 
-    /// Returns where the start of a piece stood before all undos. The result ends where the elements have another history.
+    /// Maps a piece to its original positions, before all undos. The result covers only the prefix whose elements share
+    /// one history.
     fn origin(&self, mut piece: Piece) -> Piece {
         // A path from a peer can name any key.
         let is_valid = |spot: &Spot| spot.key.unsigned_abs() <= Dot::MAX_SEQ;
@@ -133,7 +134,7 @@ fn shift(key: i64, from: i64, to: i64, len: i32) -> Option<i64> {
 }
 
 impl Sequence {
-    /// Returns the last copy of a removed element. Returns the position itself if the element is there or has no copy.
+    /// Returns the latest copy of a removed element. Returns the position itself if the element is live or has no copy.
     pub(super) fn follow_copies(&self, nodes: Nodes<'_>, mut spot: Spot) -> Spot {
         loop {
             let gap = self.order.find(nodes, spot);

@@ -9,19 +9,19 @@ use super::path::Path;
 use super::{Sequence, Writer};
 use crate::dot::ReplicaId;
 
-/// The gap after an element. It is local, and no part of the replicated state.
+/// The gap after an element. It is local, and not part of the replicated state.
 #[derive(Clone)]
 pub(super) struct Cursor {
-    /// How many elements are before it.
+    /// The number of elements before the gap.
     index: usize,
-    /// The element before it.
+    /// The element before the gap.
     left: Spot,
     /// The largest key on the branch of `left` that is before the next element.
     limit: i64,
 }
 
 impl Cursor {
-    /// Returns the cursor after the last change of an index, or `None` if no element is before it.
+    /// Returns a cursor at the last change of `order`, or `None` if no element is before it.
     pub(super) fn new(order: &Order, nodes: Nodes<'_>) -> Option<Self> {
         let left = order.last_left()?;
         let gap = order.last_gap();
@@ -39,7 +39,7 @@ impl Cursor {
         first > self.left.key && last <= self.limit
     }
 
-    /// Returns the branch on which the writer of the last element continues at an index.
+    /// Returns the branch of `left`, if an insertion of these keys at `index` can extend it.
     pub(super) fn goes_on(&self, index: usize, nodes: Nodes<'_>, (first, last): (i64, i64)) -> Option<u32> {
         let branch = self.left.branch;
         (self.index == index && self.takes(first, last) && nodes.is_plain(branch)).then_some(branch)
@@ -50,7 +50,7 @@ impl Cursor {
         (self.index == index).then_some(self.left)
     }
 
-    /// Inserts new elements, and moves after them. Returns false if their place is elsewhere.
+    /// Inserts new elements, and moves the cursor after them. Returns `false` if they belong elsewhere.
     pub(super) fn insert(&mut self, order: &mut Order, new: Piece, text: &[u8]) -> bool {
         if new.branch != self.left.branch || !self.takes(new.key, new.end() - 1) {
             return false;
@@ -62,7 +62,7 @@ impl Cursor {
         true
     }
 
-    /// Removes the element before the cursor. Returns `None` if the order index does not know its place. Otherwise
+    /// Removes the element before the cursor. Returns `None` if the last change of `order` was elsewhere. Otherwise
     /// returns whether the cursor is still after an element of the same branch.
     pub(super) fn remove(&mut self, order: &mut Order) -> Option<bool> {
         let gap = order.gap_after(self.left)?;
@@ -74,7 +74,7 @@ impl Cursor {
     }
 }
 
-/// Returns the largest key on a branch that is before `right`. An element of the branch is before it.
+/// Returns the largest key on a branch that sorts before `right`. The branch must have an element before `right`.
 fn limit(nodes: Nodes<'_>, branch: u32, right: Option<Spot>) -> i64 {
     let Some(right) = right else { return i64::MAX };
     let branch = nodes.main(branch);
@@ -130,7 +130,7 @@ impl Sequence {
         Some(branch)
     }
 
-    /// Removes the element before the cursor. Returns false if this is another one.
+    /// Removes the element at `pos` if it is directly before the cursor. Returns `false` otherwise.
     pub(super) fn remove_at_cursor(&mut self, spot: Spot) -> bool {
         let cursor = self.cursor.as_mut().filter(|(cursor, _)| cursor.left == spot);
         let Some(stays) = cursor.and_then(|(cursor, _)| cursor.remove(&mut self.order)) else { return false };

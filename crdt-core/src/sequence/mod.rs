@@ -4,8 +4,8 @@
 //! with the same live elements show the same order, in whichever order the entries arrived. A removed element needs
 //! no tombstone.
 //!
-//! A *position* (`Spot`) is a *branch* of a tree and a *key* on that branch. The key is the sequence number of the
-//! element's dot, negated if the branch grows backwards. Dots are unique, so positions are too. An entry carries
+//! A *position* (`LocalPosition`) is a *branch* of a tree and a *key* on that branch. The key is the sequence number of
+//! the element's dot, negated if the branch grows backwards. Dots are unique, so positions are too. An entry carries
 //! the whole *path* from the root to its branch. The root has no elements. Four rules define the order:
 //!
 //! 1. Elements of one branch ascend by key.
@@ -77,10 +77,10 @@ const REMOVED: usize = 4;
 pub(crate) struct Sequence {
     pub(crate) branches: Branches,
     pub(crate) order: Order,
-    /// The start of each of the last removals. These are hints for insertions at the same places, and no part
-    /// of the state. See [`Nodes::between`].
+    /// The first position of each recent removal. These are local hints for insertions into the same gaps, and not part
+    /// of the replicated state. See [`Nodes::between`].
     removed: Vec<Spot>,
-    /// The place of the last change, if it is known, and the path of the element before it.
+    /// The location of the last change, if it is known, and the path of the element before it.
     cursor: Option<(Cursor, Option<Path>)>,
 }
 
@@ -91,7 +91,7 @@ impl Sequence {
     pub(crate) const EMPTY: Self =
         Self { branches: Branches::EMPTY, order: Order::EMPTY, removed: Vec::new(), cursor: None };
 
-    /// Creates a sequence of these elements. `branches` counts them as its users already.
+    /// Creates a sequence of these elements. The reference counts in `branches` must already include them.
     #[cfg(feature = "codec")]
     pub(crate) fn new(branches: Branches, order: Order) -> Self {
         Self { branches, order, removed: Vec::new(), cursor: None }
@@ -117,8 +117,8 @@ impl Sequence {
         spot
     }
 
-    /// Inserts an element at its position, with its character if it has one. The element counts as a user of
-    /// its branch.
+    /// Inserts an element at its position, with its character if it has one. The element holds a reference to its
+    /// branch.
     pub(crate) fn insert(&mut self, spot: Spot, text: &[u8]) {
         self.cursor = None;
         let gap = self.order.find(self.branches.nodes(), spot);
@@ -128,8 +128,8 @@ impl Sequence {
         self.forget_removed(left, spot);
     }
 
-    /// Inserts characters at their positions. They have one path and consecutive dots from `first` on.
-    /// `near` is an index at which they probably belong. Returns their branch.
+    /// Inserts characters at their positions, and returns their branch. They have one path and consecutive dots from
+    /// `first` on. `index_hint` is an index at which they probably belong.
     pub(crate) fn write(
         &mut self,
         writer: Writer,
@@ -152,7 +152,7 @@ impl Sequence {
         branch
     }
 
-    /// Inserts elements at their positions, each with a character. Others may be between them.
+    /// Inserts a run of characters at their positions. Other elements may already be between them.
     fn insert_run(&mut self, mut piece: Piece, mut text: &str) {
         self.cursor = None;
         self.branches.hold_for(piece.branch, piece.len);
@@ -185,7 +185,7 @@ impl Sequence {
         self.move_cursor(None);
     }
 
-    /// Removes elements. Others may be between them.
+    /// Removes a run of elements. Other elements may be between them.
     pub(crate) fn remove_run(&mut self, piece: Piece) {
         self.cursor = None;
         let mut rest = piece;
@@ -211,8 +211,8 @@ impl Sequence {
         }
     }
 
-    /// Keeps a removed position as a hint. Neighbours that are removed one after the other become one hint.
-    /// The hint replaces the element as a user of the branch.
+    /// Keeps a removed position as a hint. Neighbours that are removed one after the other become one hint. The hint
+    /// takes over the element's reference to the branch.
     fn remember(&mut self, spot: Spot) {
         if let Some(last) = self.removed.last_mut() {
             let nodes = self.branches.nodes();
@@ -241,7 +241,7 @@ impl Sequence {
         }
     }
 
-    /// Returns the dot of the element at a position, with the replica's place in the id table.
+    /// Returns the dot of the element at a position, with the replica's index in the id table.
     pub(crate) fn dot(&self, spot: Spot) -> LocalDot {
         dot_at(self.nodes(), spot)
     }
@@ -320,7 +320,7 @@ fn dot_at(nodes: Nodes<'_>, spot: Spot) -> LocalDot {
     LocalDot::new(writer.place, spot.key.unsigned_abs())
 }
 
-/// Returns the key of an element with this dot. `is_back` says whether the branch grows backwards.
+/// Returns the key of an element with this dot. `is_back` is true if the branch grows backwards.
 pub(crate) fn key_of(dot: LocalDot, is_back: bool) -> i64 {
     // A decoder rejects numbers above 2^62, and no replica writes that many entries.
     let key = dot.seq() as i64;

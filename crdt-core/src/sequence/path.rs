@@ -1,4 +1,4 @@
-//! Paths: the form of positions in entries.
+//! Paths: the replica-independent representation of positions, which entries carry.
 
 use alloc::sync::{Arc, Weak};
 use alloc::vec::Vec;
@@ -22,25 +22,25 @@ pub(crate) struct Path(Arc<Segment>);
 struct Segment {
     /// The full segments before this one.
     before: Option<Path>,
-    /// The number of steps in them and in this one.
+    /// The total number of steps, including the prefix.
     depth: usize,
     /// From one step to [`SEGMENT`].
     steps: Few<Step>,
 }
 
-/// Keeps the address of a path from being used again, but not its steps.
+/// Prevents the reuse of a path's address, without keeping its steps alive.
 #[derive(Clone)]
 pub(super) struct Pinned(#[expect(dead_code, reason = "only its allocation counts")] Weak<Segment>);
 
-/// The owner of a branch if it is the writer of the entry.
+/// The placeholder owner of a branch that belongs to the entry's writer.
 pub(crate) const OWN: u32 = 0;
 
 /// One branch of a path.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Debug)]
 pub(crate) struct Step {
-    /// The key of the parent after which the branch stands.
+    /// The key of the parent after which the branch is attached.
     pub(crate) after: i64,
-    /// Its rank among the branches there.
+    /// The rank among the branches that are attached there.
     pub(crate) rank: i32,
     /// The [tag](tag_of) of the replica that owns the branch, or [`OWN`].
     pub(crate) owner: u32,
@@ -70,7 +70,7 @@ impl Path {
         steps.map(move |step| Step { owner: if step.owner == own { OWN } else { step.owner }, ..*step })
     }
 
-    /// Returns the owner that stands for the entry's writer: its tag, or [`OWN`]. Only paths with tags mean the same
+    /// Returns the owner value that denotes the entry's writer: its tag, or [`OWN`]. Only paths with tags mean the same
     /// for all writers.
     pub(super) fn own(&self) -> u32 {
         self.0.steps.last().map_or(OWN, |step| step.owner)

@@ -1,4 +1,4 @@
-//! Stable places in a text.
+//! Anchors: stable positions in a text.
 
 use alloc::vec::Vec;
 
@@ -9,7 +9,7 @@ use super::{Text, check};
 use crate::dot::{Dot, ReplicaId};
 use crate::sequence::{Element, Nodes, Path, Spot, Step};
 
-/// Which neighbour an [`Anchor`] stays with.
+/// The neighbouring character that an [`Anchor`] is attached to.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub enum Side {
     /// The anchor stays before the character that follows it. Text that is inserted at the anchor comes before it.
@@ -18,11 +18,11 @@ pub enum Side {
     After,
 }
 
-/// A place between two characters that stays the same while others write: for a caret, a selection or a comment.
+/// A position between two characters that is stable under concurrent edits: for a caret, a selection or a comment.
 ///
-/// An anchor is plain data. It can be stored and sent, and means the same at every replica that has the character
-/// it stays with. If that character is removed, the anchor stays where the character was. If an undo brings the
-/// character back, the anchor is at the character again.
+/// An anchor is plain data. It can be stored and sent, and means the same at every replica that has the character it is
+/// attached to. If that character is removed, the anchor stays where the character was. If an undo restores the
+/// character, the anchor follows it.
 ///
 /// ```
 /// use crdt_core::{Doc, Replica, Side, Text};
@@ -36,14 +36,15 @@ pub enum Side {
 /// assert_eq!(text.index_of(&caret), 5);
 /// ```
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
+#[doc(alias = "relative position")]
 pub struct Anchor {
-    /// None at the start and at the end of the text, by the side.
+    /// The attached character. `None` is the start of the text with `Side::After`, and its end with `Side::Before`.
     element: Option<Element>,
     side: Side,
 }
 
 impl Side {
-    /// Returns the element that an anchor at `at` stays with.
+    /// Returns the index of the character that an anchor at `at` attaches to.
     pub(super) fn index(self, at: usize, len: usize) -> Option<usize> {
         match self {
             Self::Before => (at < len).then_some(at),
@@ -57,8 +58,8 @@ impl Anchor {
         Self { element: spot.map(|spot| Element::new(nodes, spot)), side }
     }
 
-    /// The index in a text of this length. `find` says how many characters are before an element, and whether it is
-    /// there.
+    /// Returns the anchor's index in a text of this length. `find` returns the number of characters before an element,
+    /// and whether the element exists.
     pub(super) fn resolve(&self, len: usize, find: impl FnOnce(&Element) -> (usize, bool)) -> usize {
         match (&self.element, self.side) {
             (None, Side::Before) => len,
@@ -73,7 +74,7 @@ impl Anchor {
 }
 
 impl Text {
-    /// Returns a stable place at this index. It stays with one of its neighbours when other text changes.
+    /// Returns a stable position at this index. It stays with one of its neighbours when other text changes.
     ///
     /// At the start of the text, [`Side::After`] stays at the start. At the end, [`Side::Before`] stays at the end.
     ///
@@ -88,14 +89,14 @@ impl Text {
         Anchor::new(sequence.nodes(), spot, side)
     }
 
-    /// Returns the index at which an anchor is now.
+    /// Returns the current index of an anchor.
     #[must_use]
     pub fn index_of(&self, anchor: &Anchor) -> usize {
         anchor.resolve(self.len(), |element| self.sequence().find_anchor(element))
     }
 }
 
-/// Side, then replica, key and path of the element.
+/// The serialized anchor: the side, then the replica, key and path of the element.
 type Plain = (Side, Option<(ReplicaId, i64, Vec<(i64, i32, u32)>)>);
 
 impl Serialize for Anchor {

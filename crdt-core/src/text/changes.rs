@@ -24,7 +24,7 @@ pub struct TextChange {
     pub removed_utf16: usize,
 }
 
-/// Neighbours with consecutive keys, by the replica that wrote them.
+/// Adjacent characters from one writer, with consecutive keys.
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct Run {
     writer: ReplicaId,
@@ -45,9 +45,8 @@ impl Text {
     /// after the other. Keep a copy of the text that the component shows, and call this method after each
     /// merge.
     ///
-    /// It compares the dots of characters, not the characters. So a caret in the component stays at its
-    /// place. The cost grows with the number of runs written at once, and with the characters between the
-    /// first and the last difference.
+    /// It compares the dots of characters, not their values, so a caret in the component keeps its position. The cost
+    /// grows with the number of runs in the text, and with the characters between the first and the last difference.
     ///
     /// ```
     /// use crdt_core::{Doc, Replica, Text};
@@ -111,7 +110,7 @@ fn runs(sequence: &Sequence) -> Vec<Run> {
         let writer = nodes.get(piece.branch).writer.map_or(ReplicaId::from_u128(0), |writer| writer.id);
         let run = Run { writer, key: piece.key, len: piece.len as usize };
         match runs.last_mut() {
-            // Join runs that the order index has cut, so that equal runs compare as equal.
+            // Join runs that the order index has split, so that equal runs compare as equal.
             Some(last) if last.writer == writer && last.key + last.len as i64 == run.key => {
                 last.len += run.len
             }
@@ -147,7 +146,7 @@ fn dots(runs: &[Run]) -> CausalContext {
     dots
 }
 
-/// Returns the characters of runs, one by one.
+/// Splits runs into runs of one character each.
 fn singles(runs: &[Run]) -> impl Iterator<Item = Run> + '_ {
     runs.iter().flat_map(|run| (0..run.len as i64).map(|at| Run { key: run.key + at, len: 1, ..*run }))
 }

@@ -20,7 +20,7 @@ pub struct TextScratch {
 #[derive(Default)]
 pub(super) struct Changes {
     pub(super) draft: Draft,
-    /// The new characters, by their number.
+    /// The new characters, indexed by their creation number in the draft.
     characters: Few<char>,
     /// Whether one of them takes two units in UTF-16.
     has_wide: bool,
@@ -87,7 +87,7 @@ impl fmt::Debug for TextScratch {
 
 /// Changes a [`Text`](super::Text) within one update. It reads the text with the changes so far.
 ///
-/// An edit costs a logarithm of the text and of the changes before it.
+/// An edit takes time logarithmic in the length of the text and in the number of earlier changes.
 pub struct TextEditor<'a> {
     pub(super) base: &'a Sequence,
     scratch: &'a TextScratch,
@@ -130,12 +130,12 @@ impl<'a> TextEditor<'a> {
         self.push_str(character.encode_utf8(&mut [0; 4]));
     }
 
-    /// Removes all characters. Text that another replica inserts at the same time stays.
+    /// Removes all characters. Text that another replica inserts concurrently stays.
     pub fn clear(&self) {
         self.remove(..);
     }
 
-    /// Removes a range of characters. Text that another replica inserts there at the same time stays.
+    /// Removes a range of characters. Text that another replica inserts there concurrently stays.
     ///
     /// # Panics
     /// If the range exceeds the text.
@@ -235,7 +235,7 @@ impl<'a> TextEditor<'a> {
 
     /// Returns the number of UTF-16 units before an index.
     ///
-    /// If the text has characters of two units, the cost grows with the earlier changes of the update.
+    /// If the text has surrogate pairs, the cost grows with the earlier changes of the update.
     ///
     /// # Panics
     /// If the index exceeds the length.
@@ -256,7 +256,7 @@ impl<'a> TextEditor<'a> {
     /// Returns the index after this many UTF-16 units. Returns `None` beyond the end of the text, and between
     /// the two units of one character.
     ///
-    /// If the text has characters of two units, the cost grows with the earlier changes of the update.
+    /// If the text has surrogate pairs, the cost grows with the earlier changes of the update.
     #[must_use]
     pub fn utf16_to_char(&self, units: usize) -> Option<usize> {
         if !self.has_wide() {
@@ -301,8 +301,7 @@ impl<'a> TextEditor<'a> {
         characters[first..first + count].iter().filter(|character| character.len_utf16() == 2).count()
     }
 
-    /// Returns a stable place for a caret or the end of a selection. See
-    /// [`Text::anchor`](super::Text::anchor).
+    /// Returns a stable position for a caret or the end of a selection. See [`Text::anchor`](super::Text::anchor).
     ///
     /// # Panics
     /// If the index exceeds the length.
@@ -325,14 +324,14 @@ impl<'a> TextEditor<'a> {
         })
     }
 
-    /// Reads the changes, which are open.
+    /// Opens the draft if necessary, and calls `read` with the pending changes.
     pub(super) fn with<R>(&self, read: impl FnOnce(&mut Changes) -> R) -> R {
         let mut changes = self.scratch.changes.borrow_mut();
         self.open(&mut changes);
         read(&mut changes)
     }
 
-    /// Changes this range of characters. The changes are open unless this is simple.
+    /// Calls `change` to edit this range of characters. The draft is opened only if a single splice is not enough.
     fn change(&self, from: usize, to: usize, change: impl FnOnce(&mut Changes)) {
         let mut changes = self.scratch.changes.borrow_mut();
         if !changes.draft.takes(self.base, self.tx, from, to) {

@@ -1,4 +1,4 @@
-//! Text that several people write at once.
+//! The text CRDT, for collaborative editing.
 
 mod anchor;
 mod changes;
@@ -27,13 +27,13 @@ use crate::view::{At, Change, Characters, Crdt, Flaw, LocalDot, Look, Positioned
 
 /// A text that every replica can edit at any character.
 ///
-/// | at the same time | result |
+/// | concurrent changes | result |
 /// |---|---|
-/// | insertions at different places | both |
-/// | insertions at one place | both, one after the other: words do not mix |
-/// | an insertion and a removal around it | the new text stays, the old is gone |
-/// | two removals of one character | it is gone |
-/// | a correction of a word, and text added behind it | the correction stays in the word |
+/// | insertions at different indices | both apply |
+/// | insertions at one index | both, one after the other: words do not interleave |
+/// | an insertion and a removal around it | the new text stays, and the old text is removed |
+/// | two removals of one character | the character is removed |
+/// | a correction of a word, and text added after it | the correction stays in the word |
 ///
 /// All indices count characters (`char`). A visible symbol can consist of several. Browsers count UTF-16 units:
 /// see [`utf16_to_char`](Text::utf16_to_char). Methods panic like those of `String` if an index or the end of a
@@ -55,19 +55,20 @@ use crate::view::{At, Change, Characters, Crdt, Flaw, LocalDot, Look, Positioned
 /// ```
 ///
 /// # Indices of a screen
-/// An index that was right a moment ago can be wrong after a merge. Keep an [`Anchor`], and convert it within
-/// the update. An editor component can keep a copy of the text and apply the [changes](Text::changes_since).
+/// A merge can invalidate an index, so a user interface should keep an [`Anchor`], and convert it within the update. An
+/// editor component can keep a copy of the text and apply the [changes](Text::changes_since).
 ///
 /// # Cost
-/// An edit costs a logarithm of the text. A removed character leaves nothing behind except its dot in the causal
-/// context.
+/// An edit takes time logarithmic in the length of the text. A removed character leaves no tombstone, only its dot in
+/// the causal context.
 ///
-/// Text that is inserted in the middle of the last insertion, again and again, takes a few bytes more each time.
-/// In an [`OrMap`](crate::OrMap) a key without text is absent. A struct with a flag keeps it.
+/// Repeated insertions into the middle of the previous insertion take a few more bytes each time.
+///
+/// In an [`OrMap`](crate::OrMap), a key with an empty text is absent. To keep the key, use a struct with a flag.
 #[doc(alias("string", "sequence", "RGA", "rich text"))]
 #[derive(Clone, Default)]
 pub struct Text {
-    /// None before the first character, so that an empty text takes little room.
+    /// `None` until the first insertion, so that an empty text needs no allocation.
     sequence: Option<Box<Sequence>>,
 }
 
@@ -82,7 +83,7 @@ impl Text {
         self.sequence.as_deref().unwrap_or(&EMPTY)
     }
 
-    /// Returns the indices from the first character of an entry to behind its last one. They need not be in the text.
+    /// Returns the index range that the characters of an entry span. They may have been removed.
     #[cfg(feature = "derive")]
     pub(crate) fn range_of(&self, dot: crate::dot::Dot, entry: &TextEntry) -> core::ops::Range<usize> {
         let piece =
@@ -242,7 +243,7 @@ impl PartialEq<String> for Text {
     }
 }
 
-/// As a string.
+/// Serializes as a string.
 impl serde::Serialize for Text {
     fn serialize<S: serde::Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
         to.collect_str(self)
@@ -255,13 +256,13 @@ pub struct TextEntry {
     path: Path,
     /// One character, except within deltas, where an entry can stand for a run.
     characters: Characters,
-    /// Whether the key is the negative number of the dot.
+    /// Whether the branch grows backwards, so that the key is the negated sequence number of the dot.
     is_back: bool,
     /// The index at which the writer inserted the character, if it is known here. It saves a search, and is not sent.
     near: Near,
 }
 
-/// An index of up to 24 bits. Larger indices are [`Near::UNKNOWN`].
+/// An index of up to 24 bits. Larger indices are [`IndexHint::UNKNOWN`].
 #[derive(Clone, Copy)]
 struct Near([u8; 3]);
 
@@ -307,7 +308,7 @@ impl fmt::Debug for TextEntry {
     }
 }
 
-/// Where a [`Text`] keeps an entry.
+/// The storage location of an entry in a [`Text`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct TextSlot {
     /// The branch times two, plus one if the key is negative.
@@ -323,9 +324,9 @@ impl TextSlot {
         self.branch & 1 == 1
     }
 
-    /// Returns the characters under `count` dots from `first` on.
+    /// Returns the piece of `count` consecutive dots, starting at `first`.
     fn piece(self, first: LocalDot, count: u64) -> Piece {
-        // A text has less than 2^32 characters.
+        // The cast is lossless, because a text has fewer than 2^32 characters.
         Piece::of_dots(self.branch >> 1, self.is_back(), first, count as u32)
     }
 }

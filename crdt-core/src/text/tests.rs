@@ -1,4 +1,4 @@
-//! Compares random histories with an order that is computed from plain positions.
+//! Model-based tests: compares random histories with a naive reference order of positions.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -10,7 +10,7 @@ use crate::dot::{Dot, ReplicaId};
 use crate::replica::Replica;
 use crate::sequence::tag_of;
 
-/// Numbers that look random, the same in each run.
+/// A seeded linear congruential generator.
 struct Dice(u64);
 
 impl Dice {
@@ -20,7 +20,8 @@ impl Dice {
     }
 }
 
-/// A position: on each branch the key after which the next one stands, with its rank and tag; then the element.
+/// A position in the reference model: the attachment key, rank and tag of each branch, then the element's key and
+/// replica.
 type Plain = (Vec<(i64, i32, u32)>, i64, ReplicaId);
 
 fn plain(dot: Dot, entry: &TextEntry) -> Plain {
@@ -33,7 +34,7 @@ fn plain(dot: Dot, entry: &TextEntry) -> Plain {
     (steps.collect(), if entry.is_back { -key } else { key }, dot.replica)
 }
 
-/// The order of the specification, without an index, a jump or a cache.
+/// The specified order of positions, without an index, jump pointers or caches.
 fn compare((one, key, id): &Plain, (two, other_key, other_id): &Plain) -> Ordering {
     let same = one.iter().zip(two).take_while(|(one, two)| one == two).count();
     match (one.get(same), two.get(same)) {
@@ -63,7 +64,7 @@ fn expected(entries: &BTreeMap<Dot, TextEntry>) -> String {
     all.into_iter().map(|(_, character)| character).collect()
 }
 
-/// One to four edits, which the same edits of a list of characters have to equal.
+/// Makes one to four random edits, and checks each against a plain vector of characters.
 fn edit(dice: &mut Dice, doc: &mut Doc<Text>, me: &mut Replica, is_exact: bool) -> Delta<Text> {
     let mut model: Vec<char> = doc.to_string().chars().collect();
     let delta = doc.update(me, |text| {
@@ -117,7 +118,7 @@ fn play(seed: u64, ids: &[ReplicaId], steps: usize, is_exact: bool) {
         let at = dice.below(ids.len());
         match dice.below(4) {
             0 => {
-                // Late, twice, joined to others: in any order.
+                // Deliver deltas late, repeatedly, merged with others and in any order.
                 for _ in 0..dice.below(6) {
                     let Some(some) = sent.get(dice.below(sent.len().max(1))) else { break };
                     let mut delta = some.clone();
@@ -185,24 +186,24 @@ fn replicas_with_one_tag_share_branches_and_still_agree() {
     assert_eq!(tag_of(pair[0]), tag_of(pair[1]));
     for seed in 0..150 {
         let ids = [pair[0], ReplicaId::from_u128(9), pair[1]];
-        // No place is left between two elements with equal keys on one branch: new text comes after both.
+        // There is no position between two elements with equal keys on one branch, so new text comes after both.
         play(seed, &ids, 40, false);
     }
 }
 
-/// The program of Ann has loaded the document again, and keeps her `Replica`.
+/// Ann's program reloads the document, but keeps her `Replica`.
 #[test]
 fn a_writer_goes_on_where_a_loaded_document_has_only_text_of_others() {
     let [mut ann, mut bob] = [1, 2].map(|id| Replica::new(ReplicaId::from_u128(id)));
     let mut doc = Doc::<Text>::default();
     let _ = doc.update(&mut bob, |text| text.push_str("xyabcdefgh"));
     let _ = doc.update(&mut ann, |text| text.insert(1, "1"));
-    // Bob's character stands on the branch of Ann's.
+    // Bob's character is in the subtree of Ann's branch.
     let _ = doc.update(&mut bob, |text| text.replace(1..2, "2"));
     let mut doc = Doc::<Text>::decode(&doc.encode().unwrap(), &Limits::default()).unwrap();
     let _ = doc.update(&mut ann, |text| {
         text.remove(1..2);
-        // The edit remembers the last removals only, so that it forgets the first one.
+        // The edit keeps hints only for its last few removals, so these evict the first one.
         (3..7).for_each(|at| text.remove(at..=at));
         text.insert(1, "34");
         let caret = text.anchor(2, Side::After);

@@ -9,7 +9,8 @@ use crate::sequence::{Element, Piece};
 use crate::sort;
 use crate::view::LocalDot;
 
-/// Added characters at these indices of the present text, and the characters and UTF-16 units that were removed there.
+/// A range of added characters in the current text, and the numbers of characters and UTF-16 units that were removed
+/// there.
 struct Part {
     added: Range<usize>,
     removed: usize,
@@ -17,7 +18,8 @@ struct Part {
 }
 
 impl Text {
-    /// Returns the changes that have led to this text. The added entries are in it, and the others are gone.
+    /// Returns the changes that led to this text. An entry's flag is `true` if it was added, and `false` if it was
+    /// removed.
     pub(crate) fn changes_by(&self, entries: &[(Dot, TextEntry, bool)]) -> Vec<TextChange> {
         let mut parts = Vec::new();
         for (dot, entry, is_added) in entries {
@@ -48,7 +50,7 @@ impl Text {
         }
     }
 
-    /// Divides a run where other characters stand inside it.
+    /// Appends the splices of one entry. Its run is bisected wherever other characters lie inside it.
     fn divide(&self, dot: Dot, entry: &TextEntry, is_added: bool, parts: &mut Vec<Part>) {
         let len = entry.characters.len() as usize;
         let first = Piece::of_dots(0, entry.is_back, LocalDot::new(0, dot.seq), len as u32).key;

@@ -1,4 +1,4 @@
-//! Changes of a text that an undo takes back.
+//! Undo for texts.
 
 use super::{Text, TextEditor};
 use crate::dot::Dot;
@@ -6,8 +6,8 @@ use crate::sequence::{EMPTY, Restored};
 use crate::view::{Change, Renewal};
 
 impl TextEditor<'_> {
-    /// If others have written into the text, removes the characters of `added` at these indices, and
-    /// returns true. Otherwise it changes nothing.
+    /// If other users have written into the text, removes the characters of `added` whose indices satisfy `is_typed`,
+    /// and returns `true`. Otherwise it changes nothing.
     #[cfg(feature = "derive")]
     pub(crate) fn take_back_only(&self, added: &Text, is_typed: impl Fn(usize) -> bool) -> bool {
         let ranges = |sequence| self.with(|changes| changes.draft.ranges_of(self.base, sequence));
@@ -28,19 +28,19 @@ impl TextEditor<'_> {
         true
     }
 
-    /// Returns the characters that other undos have brought back since a change.
+    /// Returns the characters that other undos have restored since a change.
     pub(crate) fn restored<T>(&self, removed: &Text, change: &Change<'_, T>) -> Restored {
         self.with(|changes| changes.draft.restored(self.base, removed.sequence(), &|dot| change.knows(dot)))
     }
 
-    /// Removes the characters that the change inserted. Inserts the removed ones again at their old places.
+    /// Removes the characters that the change inserted, and reinserts the removed ones at their old positions.
     pub(super) fn take_back(&self, change: &Change<'_, Text>) {
         if let Some(added) = change.added().filter(|added| !added.is_empty()) {
             if change.keeps(added.sequence().global_dot(added.sequence().order.at(0))) {
                 return;
             }
             let ranges = self.with(|changes| changes.draft.ranges_of(self.base, added.sequence()));
-            // From the end, so that the other indices stay.
+            // Remove from the back, so that the remaining indices stay valid.
             for range in ranges.into_iter().rev() {
                 self.remove(range);
             }

@@ -1,4 +1,4 @@
-//! Texts as bytes: the path of each character, then the character in UTF-8.
+//! The wire format of text entries: the path of each character, then the character in UTF-8.
 
 use alloc::boxed::Box;
 

@@ -1,4 +1,4 @@
-//! The effect of a merge on the value that shows.
+//! Describes the effect of a merge on the visible value as a list of patches.
 
 use alloc::borrow::ToOwned;
 use alloc::format;
@@ -24,26 +24,26 @@ const TEXT_PATCH: usize = 64;
 pub enum Patch {
     /// Replaces a value, or adds a key.
     Set {
-        /// The place.
+        /// The JSON Pointer of the value.
         at: String,
         /// The new value.
         value: Value,
     },
     /// Removes a key or a list item.
     Remove {
-        /// The place.
+        /// The JSON Pointer of the key or item.
         at: String,
     },
     /// Inserts a list item. A moved item is removed and inserted.
     Insert {
-        /// The place that the item gets.
+        /// The JSON Pointer of the item after the insertion.
         at: String,
         /// The item.
         value: Value,
     },
     /// Replaces characters of a text or of a plain string.
     Text {
-        /// The place of the string.
+        /// The JSON Pointer of the string.
         at: String,
         /// The number of characters before the change.
         index: usize,
@@ -58,7 +58,8 @@ pub enum Patch {
 impl Doc<Json> {
     /// Merges a delta. Returns for each JSON Pointer the patches that turn its earlier value into the present one.
     ///
-    /// The cost follows the size of the delta and of the patches, not that of the document. A place without a value is `null`.
+    /// The cost is proportional to the size of the delta and the patches, not of the document. A missing value is
+    /// `null`.
     ///
     /// ```
     /// use crdt_core::json::Patch;
@@ -79,7 +80,7 @@ impl Doc<Json> {
             None => Err(self.value_at(pointer)),
         });
         let before: Vec<Result<Vec<Step>, Option<Value>>> = before.collect();
-        // An entry that this build cannot read shows nothing, but can keep its key or item.
+        // An entry that this build cannot decode is invisible, but can keep its key or item alive.
         let has_unreadable = delta.unreadable_len() + self.unreadable_len() > 0;
         let hid_fragments = self.hides_fragments() || self.kind().is_none();
         let changed = self.merge(delta);
@@ -118,7 +119,7 @@ fn locate<'a>(mut json: &'a Json, pointer: &str) -> Option<(Vec<Step>, &'a Json)
     Some((steps, json))
 }
 
-/// Returns a child that shows, and for a list item its index.
+/// Returns a visible child with its list index. The index of a map value is 0.
 fn child<'a>(json: &'a Json, step: &Step) -> Option<(usize, &'a Json)> {
     match step {
         Step::Key(key) => Some((0, json.get(key)?)),
@@ -130,7 +131,7 @@ fn child<'a>(json: &'a Json, step: &Step) -> Option<(usize, &'a Json)> {
 }
 
 impl Touched {
-    /// Notes the values of this node and its children before the merge.
+    /// Records the values of this node and its children before the merge.
     fn record(&mut self, json: &Json) {
         let before = match json.kind() {
             Some(Kind::Map) => Before::Map,
@@ -149,7 +150,7 @@ impl Touched {
         }
     }
 
-    /// Returns how many characters of a text stand before and after all touched ones.
+    /// Returns the lengths of the untouched prefix and suffix of a text, in characters.
     fn margins(&self, text: Option<&Text>) -> (usize, usize) {
         let Some(text) = text else { return (0, 0) };
         self.characters.iter().fold((text.len(), text.len()), |(head, tail), (dot, entry, _)| {
@@ -162,7 +163,7 @@ impl Touched {
         steps.iter().try_fold(self, |node, step| node.children.get(step))
     }
 
-    /// Adds the patches of a node that showed before the merge.
+    /// Appends the patches of a node that was visible before the merge.
     fn compare(&self, json: &Json, at: &str, patches: &mut Vec<Patch>) {
         match (self.before.as_ref().map(|(_, before)| before), json.kind()) {
             (Some(Before::Map), Some(Kind::Map)) => self.compare_keys(json, at, patches),
@@ -216,9 +217,10 @@ impl Touched {
                 present.push((index, json, stays.then_some(node)));
             }
         }
+        // Remove from the back, so that the remaining indices stay valid.
         sort::ascending(&mut gone);
         patches.extend(gone.into_iter().rev().map(|index| Patch::Remove { at: format!("{at}/{index}") }));
-        // All items before the next one are then at their new indices.
+        // Apply the rest from the front, so that all earlier items are already at their new indices.
         sort::by_key(&mut present, |(index, ..)| *index);
         for (index, json, node) in present {
             let at = format!("{at}/{index}");
@@ -248,7 +250,8 @@ fn splice(
     }
 }
 
-/// Returns the index, the number of removed characters and the new ones, between the equal beginnings and ends.
+/// Strips the common prefix and suffix. Returns the index of the change, the number of removed characters and the
+/// inserted text.
 fn difference(old: &str, new: &str) -> (usize, usize, String) {
     let equal = old.chars().zip(new.chars()).take_while(|(old, new)| old == new);
     let (index, start) = equal.fold((0, 0), |(count, bytes), (same, _)| (count + 1, bytes + same.len_utf8()));

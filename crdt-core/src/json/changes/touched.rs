@@ -1,4 +1,4 @@
-//! The places that a change concerns.
+//! The tree of paths that a change affects.
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
@@ -11,25 +11,26 @@ use crate::json::node::notes::MARKER;
 use crate::json::{Json, JsonEntry, Value};
 use crate::text::{Text, TextChange, TextEntry};
 
-/// A step to a node that names the same one after a merge.
+/// A path segment that is stable across merges: it names a list item by id, not by index.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::json) enum Step {
     Key(String),
     Item(Dot),
 }
 
-/// A place of a [`Json`] at or below which entries were added or removed: see [`Doc::touched`].
+/// A node of a [`Json`] at or below which entries were added or removed: see [`Doc::touched`].
 #[derive(Default)]
 pub struct Touched {
     pub(in crate::json) children: BTreeMap<Step, Self>,
-    /// The characters of its text, and whether they were added.
+    /// The changed text entries, each with `true` if it was added and `false` if it was removed.
     pub(in crate::json) characters: Vec<(Dot, TextEntry, bool)>,
     pub(in crate::json) is_placed: bool,
     has_marker: bool,
-    /// Its index in a list and its value before a merge, if it showed. Only patches need them.
+    /// The list index and the value before a merge, if the node was visible. Only patches need them.
     pub(in crate::json) before: Option<(usize, Before)>,
 }
 
+/// The state of a node before a merge, in as much detail as its patches need.
 #[derive(PartialEq)]
 pub(in crate::json) enum Before {
     Map,
@@ -41,9 +42,9 @@ pub(in crate::json) enum Before {
 
 /// # Changed JSON paths
 impl Doc<Json> {
-    /// Returns the places that the merges of a journal have changed.
+    /// Returns the paths that the merges of a journal have changed.
     ///
-    /// A change can also show content that was hidden below another kind. So compare the [size](Json::size) of each touched
+    /// A change can also reveal content that another kind was hiding. So compare the [size](Json::size) of each touched
     /// container with the size of your copy. If they differ, read the container again.
     ///
     /// ```
@@ -96,14 +97,14 @@ impl Touched {
         }
     }
 
-    /// Returns `false` if this document has begun or ceased to [hide fragments](Json::hides_fragments), as with its first write.
-    /// Values can then come or go that no entry names, so read the whole place.
+    /// Returns `false` if this document has started or stopped [hiding fragments](Json::hides_fragments), as with its
+    /// first write. Values can then appear or disappear without a changed entry, so read the whole node again.
     #[must_use]
     pub fn is_complete(&self) -> bool {
         !self.has_marker
     }
 
-    /// Returns the touched keys, in their order. A key may be gone.
+    /// Returns the touched keys in order, including removed ones.
     pub fn keys(&self) -> impl Iterator<Item = (&str, &Self)> + '_ {
         self.children.iter().filter_map(|(step, child)| match step {
             Step::Key(key) => Some((key.as_str(), child)),
@@ -111,7 +112,7 @@ impl Touched {
         })
     }
 
-    /// Returns the touched list items by their [ids](Json::id). An item may be gone.
+    /// Returns the touched list items by their [ids](Json::id), including removed ones.
     pub fn items(&self) -> impl Iterator<Item = (Dot, &Self)> + '_ {
         self.children.iter().filter_map(|(step, child)| match step {
             Step::Item(item) => Some((*item, child)),
@@ -119,13 +120,13 @@ impl Touched {
         })
     }
 
-    /// Returns whether this is a list item that has got or lost a position. All other items have kept their order.
+    /// Returns whether this list item was inserted, moved or removed. All other items have kept their relative order.
     #[must_use]
     pub fn is_placed(&self) -> bool {
         self.is_placed
     }
 
-    /// Returns the changes that have led to the present text of this place, in their order.
+    /// Returns the changes that led to the current text of this node, in order.
     #[must_use]
     pub fn text_changes(&self, text: &Text) -> Vec<TextChange> {
         text.changes_by(&self.characters)

@@ -1,4 +1,4 @@
-//! Reads and writes of a node with Rust values, and its items one by one.
+//! Conversions between a node and serde types, and iteration over its children.
 
 use alloc::vec::Vec;
 use core::fmt;
@@ -29,7 +29,7 @@ impl Json {
     /// ```
     ///
     /// # Errors
-    /// If the value does not fit the type. The error names the place.
+    /// If the value does not fit the type. The error includes the path.
     #[doc(alias("deserialize", "from_value", "hydrate"))]
     pub fn to_serde<T: DeserializeOwned>(&self) -> Result<T, Error> {
         self.value().to_serde()
@@ -63,7 +63,7 @@ impl Json {
     }
 }
 
-/// Prints the value that shows as JSON.
+/// Prints the visible value as JSON.
 impl fmt::Display for Json {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.value().fmt(f)
@@ -83,7 +83,7 @@ impl JsonEditor<'_> {
     /// Returns the value as any type that serde can read, with the changes so far.
     ///
     /// # Errors
-    /// If the value does not fit the type. The error names the place.
+    /// If the value does not fit the type. The error includes the path.
     pub fn to_serde<T: DeserializeOwned>(&self) -> Result<T, Error> {
         self.value().to_serde()
     }

@@ -1,4 +1,4 @@
-//! The plain strings that an edit has copied into texts. `json/conversion.rs` replaces these copies.
+//! Tracks the plain strings that an edit has copied into texts. `json/conversion.rs` replaces these copies.
 
 use alloc::vec::Vec;
 
@@ -9,7 +9,8 @@ use crate::sort;
 use crate::view::LocalDot;
 
 impl JsonEditor<'_> {
-    /// Takes the dots of the stored strings that this edit has copied, each with the number of the next dot after its copy.
+    /// Takes the dots of the stored strings that this edit has copied, each with the first sequence number after its
+    /// copy.
     #[doc(hidden)]
     #[must_use]
     pub fn copied_strings(&self) -> Vec<(Dot, u64)> {
@@ -18,21 +19,21 @@ impl JsonEditor<'_> {
         copied
     }
 
-    /// Lets the second run of an edit skip the dots of a copy. `kind` is the register entry of its conversion. New list items
-    /// then get the ids of the first run, which the handles of a page have.
+    /// Makes the rerun of an edit skip the dots that a copy used in the first run. `kind` is the register entry of the
+    /// conversion. New list items then keep their ids, to which a browser client's handles already refer.
     #[doc(hidden)]
     pub fn skip_copy(&self, kind: Dot, end: u64) {
         self.note_copy(kind, end);
     }
 
-    /// Keeps the copies sorted, because each edit of a text searches them.
+    /// Records a copy. The list stays sorted, because each text edit binary-searches it.
     pub(super) fn note_copy(&self, dot: Dot, end: u64) {
         let mut copied = self.tx.json.copied.borrow_mut();
         let at = copied.partition_point(|copy| *copy < (dot, end));
         copied.insert(at, (dot, end));
     }
 
-    /// Returns the dot of the value here, if that is a plain string with characters from before this edit.
+    /// Returns the dot of this node's value, if that is a non-empty plain string from before this edit.
     pub(super) fn stored_string(&self) -> Option<Dot> {
         let register = &self.base?.held().inner;
         let dot = register.dots().next()?;
@@ -43,13 +44,14 @@ impl JsonEditor<'_> {
         Some(self.tx.ids().dot(dot))
     }
 
+    /// Consumes the sequence numbers that `skip_copy` has registered for this text, if any.
     pub(super) fn skip_dots_of_copy(&self) {
         let shown = || Some(self.tx.ids().dot(self.base?.held().inner.dots().next()?));
         let next = self.tx.next_seq();
         let copied = self.tx.json.copied.borrow();
         let at = copied.partition_point(|(kind, end)| (Some(*kind), *end) <= (shown(), next));
         if let Some((_, end)) = copied.get(at).filter(|(kind, _)| Some(*kind) == shown()) {
-            // Removed dots leave no gap in the causal context.
+            // Allocate and remove the dots, so that the causal context has no gap.
             let first = self.tx.mint_run(end - next);
             self.tx.supersede_run(LocalDot::new(self.tx.me(), first), end - 1);
         }

@@ -1,4 +1,4 @@
-//! The differences between two sequences.
+//! Sequence diff: Myers' algorithm, with a patience diff as the fallback.
 
 use alloc::collections::BTreeMap;
 use alloc::vec;
@@ -9,9 +9,9 @@ use crate::sort;
 
 /// One search handles at most this many differences. The number also limits its memory to about 2 MiB.
 const MAX_DIFFERENCES: usize = 512;
-/// The same for comparisons that are slow.
+/// The limit on differences if element comparisons are expensive.
 const FEW_DIFFERENCES: usize = 32;
-/// One search does about this number of comparisons at most.
+/// The approximate maximum number of comparisons in one search.
 const MAX_STEPS: usize = 1 << 24;
 
 /// A range of the old sequence, and the range of the new one that replaces it.
@@ -21,7 +21,7 @@ pub(in crate::json) struct Change {
     pub(in crate::json) new: Range<usize>,
 }
 
-/// The indices of an element that stays.
+/// The old and new index of a matched element.
 type Pair = (usize, usize);
 
 /// Returns the changes from `old` to `new`, in order. Elements outside them are equal.
@@ -52,7 +52,7 @@ pub(in crate::json) fn changes<T: Ord>(old: &[T], new: &[T]) -> Vec<Change> {
     changes
 }
 
-/// Returns the alike elements that stay, or `None` if there are more than a few differences.
+/// Returns the pairs of matching elements, or `None` if there are more than `FEW_DIFFERENCES` differences.
 pub(in crate::json) fn few_pairs<T>(
     old: &[T],
     new: &[T],
@@ -62,8 +62,9 @@ pub(in crate::json) fn few_pairs<T>(
     (reached == (old.len(), new.len())).then_some(pairs)
 }
 
-/// Returns the elements that stay, for sequences with many differences.
+/// Returns the matched elements of sequences with many differences. Elements that are unique in both serve as anchors.
 fn anchored<T: Ord>(old: &[T], new: &[T]) -> Vec<Pair> {
+    // For each side: the element's number of occurrences, and its last index.
     let mut places: BTreeMap<&T, [(usize, usize); 2]> = BTreeMap::new();
     for (side, elements) in [old, new].into_iter().enumerate() {
         for (at, element) in elements.iter().enumerate() {
@@ -83,7 +84,7 @@ fn anchored<T: Ord>(old: &[T], new: &[T]) -> Vec<Pair> {
     for (x, y) in sort::longest_ascending(&unique).into_iter().chain([(old.len(), new.len())]) {
         while from.0 < x && from.1 < y {
             let (found, reached) = search(&old[from.0..x], &new[from.1..y], MAX_DIFFERENCES / 4, &T::eq);
-            // Unrelated texts have half of their elements in common: the spaces.
+            // Give up if less than 60% match. Even unrelated texts have half of their elements in common: the spaces.
             if (from.0 + reached.0, from.1 + reached.1) != (x, y)
                 && 10 * found.len() < 3 * (reached.0 + reached.1)
             {
@@ -99,7 +100,7 @@ fn anchored<T: Ord>(old: &[T], new: &[T]) -> Vec<Pair> {
     pairs
 }
 
-/// Goes as far through both sequences as this many differences allow. Returns the elements that stay, and the indices reached.
+/// Runs Myers' search for up to `max_edits` differences. Returns the matched elements and the furthest indices reached.
 fn search<T>(old: &[T], new: &[T], most: usize, alike: &dyn Fn(&T, &T) -> bool) -> (Vec<Pair>, Pair) {
     let most = most.min(old.len() + new.len());
     // The furthest index in `old` on each diagonal. Diagonal k, which is x − y, is at k + most + 1.
@@ -136,7 +137,7 @@ fn next(furthest: &[usize], diagonal: usize, range: RangeInclusive<usize>) -> (u
     if is_insertion { (furthest[diagonal + 1], true) } else { (furthest[diagonal - 1] + 1, false) }
 }
 
-/// Follows the steps back from the end, and returns the pairs of alike elements.
+/// Follows the steps back from the end, and returns the pairs of matching elements.
 fn trace(steps: &[Vec<usize>], (mut x, mut y): (usize, usize)) -> Vec<(usize, usize)> {
     let mut pairs = Vec::new();
     for (count, before) in steps.iter().enumerate().skip(1).rev() {

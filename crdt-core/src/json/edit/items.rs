@@ -1,4 +1,7 @@
-//! The items of an old list that a new one takes over, and the ids of new items.
+//! List reconciliation: matches the items of a new list to those of the old one, and chooses ids for new items.
+//!
+//! A *name* is a deterministic item id. Replicas that concurrently insert items with the same name end up with one
+//! item.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec;
@@ -12,7 +15,7 @@ use crate::json::{Error, Json, JsonEditor, Kind, Value};
 use crate::list::ListEditor;
 use crate::view::{Crdt, Reset};
 
-/// Names have this many bits. Only items that replicas add to one list at the same time can collide.
+/// The width of a name in bits. Only items that are added to one list concurrently can collide.
 const NAME_BITS: u32 = 48;
 /// The lower half of a name. A row inherits it from the item that it replaces.
 const CELL_MASK: u64 = (1 << (NAME_BITS / 2)) - 1;
@@ -20,13 +23,13 @@ const CELL_MASK: u64 = (1 << (NAME_BITS / 2)) - 1;
 /// The source of the ids that `set` gives to new items in and below a node. Later variants take fewer bytes.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::json) enum Naming {
-    /// A hash of the item's id or value. So equal writes of two replicas give one item.
+    /// A hash of the item's id or value, so that equal writes of two replicas give one item.
     #[default]
     Content,
-    /// The index. The node is in a new item whose own name stands for all its content.
+    /// The index. The node is inside a new item whose name already identifies all its content.
     Index,
-    /// The same in an item that a [request with a key](JsonEditor::once) inserts. Its values have a time in 1970, so that a second
-    /// run does not win against edits of the first one.
+    /// The index, inside an item that an [idempotent request](JsonEditor::once) inserts. Its values have a timestamp in
+    /// 1970, so that a duplicate execution does not overwrite edits made after the first one.
     Step,
     /// A dot. The node is in a new item that no other replica can write.
     Dot,
@@ -37,17 +40,18 @@ pub(in crate::json) enum Naming {
 pub(super) struct Source {
     /// The index in the old list.
     pub(super) at: usize,
-    /// Whether the order of the items changes at this one.
+    /// Whether the item moves relative to the other retained items.
     pub(super) is_moved: bool,
 }
 
-/// An item for a comparison.
+/// A list item, prepared for matching.
 pub(super) struct Item<'a> {
     value: &'a Value,
     /// The hash of its id, or of its value if it has none.
     key: u64,
     has_id: bool,
-    /// Whether it must keep its place, because a new item would lack its kinds: it is a whole value, or has a stock.
+    /// Whether the item must be updated in place, because a replacement would lose its kinds. This applies if it is a
+    /// whole value or contains a bounded counter.
     is_pinned: bool,
 }
 
@@ -62,8 +66,9 @@ impl<'a> Item<'a> {
         }
     }
 
-    /// Returns the hash that names this item in the place of an old one. An index would differ after a concurrent removal.
-    /// All successive rows of one cell give the same result, because another page may have seen only the first one.
+    /// Returns the hash that names this item when it replaces `old`. The hash uses the old id, because an index would
+    /// differ after a concurrent removal. All successive rows of one cell give the same result, because another browser
+    /// client may have seen only the first one.
     fn key_in_place_of(&self, old: Dot) -> u64 {
         let name = if old.is_name() {
             old.seq - 1
@@ -113,6 +118,7 @@ impl JsonEditor<'_> {
         let list = self.list.open();
         let item = match (self.place.naming.get(), name) {
             (Naming::Dot, _) | (_, None) => list.insert(at),
+            // Probe until the name is unused, because a list can contain equal items.
             (naming, Some((hash, repeats))) => loop {
                 let hash = if *repeats == 0 { hash } else { notes::hash_of(&[hash, 0]) };
                 let first = if naming == Naming::Content { hash >> (64 - NAME_BITS) } else { at as u64 };
@@ -153,8 +159,9 @@ impl JsonEditor<'_> {
         self.new_item(at, Some((key, &mut 0)), below).assign(&value)
     }
 
-    /// Returns whether an equal new item of another writer can be another item, such as a second blank row. A host cannot
-    /// tell that from a repeated request. Equal tags, ids and new lists count once for all writers.
+    /// Returns whether the item must stay distinct from an equal new item of another writer, such as a second blank
+    /// row. This applies only to browser clients, because a host cannot distinguish such an item from a retry. Equal
+    /// plain values, items with equal ids and the items of new lists are always deduplicated.
     fn is_own_row(&self, item: &Item<'_>) -> bool {
         if !self.tx.json.is_page.get() || !item.is_container() || item.has_id {
             return false;
@@ -162,6 +169,7 @@ impl JsonEditor<'_> {
         self.base.and_then(Json::kind) == Some(Kind::List)
     }
 
+    /// Makes the list equal to `new`. Matched items keep their ids, and thus their concurrent edits.
     pub(in crate::json) fn assign_items(&self, new: &[Value]) -> Result<(), Error> {
         let list = self.list.open();
         let kinds = self.kinds();
@@ -188,7 +196,8 @@ impl JsonEditor<'_> {
                 (Some(old), _) if values[old.at].1 && values[old.at].0 == *item.value => continue,
                 (Some(_), _) => self.item(at)?,
                 (None, Naming::Content) => {
-                    // Several new items are often default content, which each page writes.
+                    // Several new items are often default content that every browser client writes, so deduplicate
+                    // them.
                     let key = if adds_one && self.is_own_row(item) {
                         replaced[at].map(|old| item.key_in_place_of(old))
                     } else {
@@ -208,7 +217,7 @@ impl JsonEditor<'_> {
     }
 }
 
-/// Returns the id of the old item that each new one replaces: the next removed item behind the same unmoved neighbour.
+/// Returns the id of the old item that each new one replaces: the next removed item after the same unmoved neighbour.
 fn replaced<V: Reset>(list: &ListEditor<'_, V>, sources: &[Option<Source>]) -> Vec<Option<Dot>> {
     let mut is_removed = vec![true; list.len()];
     for source in sources.iter().flatten() {
@@ -229,7 +238,7 @@ fn replaced<V: Reset>(list: &ListEditor<'_, V>, sources: &[Option<Source>]) -> V
     replaced
 }
 
-/// Leaves only the items that are sources, in their new order.
+/// Removes the unmatched items, and moves the others into their new order.
 pub(super) fn reorder<V: Reset>(list: &ListEditor<'_, V>, sources: &[Option<Source>]) {
     let ids: Vec<_> = (0..list.len()).filter_map(|at| list.id(at)).collect();
     let mut is_used = vec![false; ids.len()];
@@ -243,7 +252,7 @@ pub(super) fn reorder<V: Reset>(list: &ListEditor<'_, V>, sources: &[Option<Sour
     for source in sources.iter().flatten() {
         let Some(from) = list.index_of(ids[source.at]) else { continue };
         if source.is_moved {
-            // Its own removal moves the items behind it.
+            // Taking the item out of its old position shifts the later items.
             next -= usize::from(from < next);
             list.move_to(from, next);
             next += 1;
@@ -259,6 +268,7 @@ pub(super) fn sources(old: &[Item<'_>], new: &[Item<'_>]) -> Vec<Option<Source>>
     if old.is_empty() {
         return sources;
     }
+    // Pass 1: match the items that the diff leaves unchanged.
     let keys = |items: &[Item<'_>]| items.iter().map(|item| item.key).collect::<Vec<_>>();
     let gaps = diff::changes(&keys(old), &keys(new));
     let end = Change { old: old.len()..old.len(), new: new.len()..new.len() };
@@ -271,6 +281,7 @@ pub(super) fn sources(old: &[Item<'_>], new: &[Item<'_>]) -> Vec<Option<Source>>
         at = gap.old.end;
         to = gap.new.end;
     }
+    // Pass 2: a key that is removed in one gap and added in another is a move.
     let mut lost: BTreeMap<u64, VecDeque<usize>> = BTreeMap::new();
     for at in gaps.iter().flat_map(|gap| gap.old.clone()) {
         lost.entry(old[at].key).or_default().push_back(at);
@@ -282,6 +293,7 @@ pub(super) fn sources(old: &[Item<'_>], new: &[Item<'_>]) -> Vec<Option<Source>>
             is_moved[at] = true;
         }
     }
+    // Pass 3: within each gap, match the remaining items without ids by similarity.
     for gap in gaps {
         let free: Vec<usize> = gap.old.filter(|at| !is_moved[*at] && !old[*at].has_id).collect();
         let open: Vec<usize> = gap.new.filter(|to| sources[*to].is_none() && !new[*to].has_id).collect();
@@ -291,7 +303,7 @@ pub(super) fn sources(old: &[Item<'_>], new: &[Item<'_>]) -> Vec<Option<Source>>
     sources
 }
 
-/// The number of levels of [`is_alike`].
+/// The number of similarity levels of [`is_similar`].
 const LEVELS: u8 = 3;
 
 /// Returns whether a new item changes an old one in place. Each level accepts less similar items than the one before.
@@ -336,7 +348,7 @@ fn pair_up(
     pair_up((&old[x..], &new[y..]), level + 1, alike, pair);
 }
 
-/// A string counts as this many other values, because strings usually tell items apart.
+/// The weight of a string relative to other plain values. It is higher because strings usually identify items.
 pub(super) const STRING: usize = 3;
 
 /// Returns the weight of the plain values in an item.
@@ -349,14 +361,15 @@ pub(super) fn weight(value: &Value) -> usize {
     }
 }
 
-/// Returns the weight of the plain values that stay in their places. A string also stays if it only grows or shrinks at its ends.
+/// Returns the weight of the plain values that are unchanged at their paths. A string counts as unchanged if it only
+/// grows or shrinks at one end.
 pub(super) fn kept(old: &Value, new: &Value) -> usize {
     match (old, new) {
         (Value::Map(old), Value::Map(new)) => {
             old.iter().filter_map(|(key, old)| Some(kept(old, new.get(key)?))).sum()
         }
         (Value::List(old), Value::List(new)) => {
-            // An insertion or a removal shifts the items behind it.
+            // An insertion or a removal shifts the later items, so also compare from the end.
             let forward = old.iter().zip(new).map(|(old, new)| kept(old, new)).sum::<usize>();
             let equal = old.iter().rev().zip(new.iter().rev()).take_while(|(old, new)| old == new);
             forward.max(equal.map(|(old, _)| weight(old)).sum())

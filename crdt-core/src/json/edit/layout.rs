@@ -1,4 +1,5 @@
-//! The structs in the plain value of a type. A form can leave out their fields, but not the keys of a map.
+//! Describes which parts of a type's JSON value are structs. An input to `set_from` can omit struct fields to leave
+//! them unchanged, whereas an omitted map key is a removal.
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -9,10 +10,11 @@ use core::mem;
 use crate::json::Value;
 use crate::sort;
 
-/// Fields of structs. Each is the numbers of the fields that lead to it, through all keys and items.
+/// A set of struct fields. Each is a path of field indices, which applies to all map keys and list items on the way.
 pub(super) type Fields = BTreeSet<Vec<usize>>;
 
-/// Returns a key or value as its type writes it, for example a UUID in lower case. Returns `None` if it does not fit.
+/// Returns a key or value as its type serializes it, for example a UUID in lower case. Returns `None` if it does not
+/// fit the type.
 type Respell<T> = fn(&T) -> Option<T>;
 
 /// The structure of the plain value of a type.
@@ -21,17 +23,19 @@ type Respell<T> = fn(&T) -> Option<T>;
 pub enum Layout {
     /// Any value, or `null` without content.
     Whole,
-    /// The same, of one Rust type.
+    /// A value of one Rust type, or `null` without content.
     Register(Respell<Value>),
     /// A text, a flag or a counter.
     Scalar,
+    /// A set of elements of one Rust type.
     Set(Respell<Value>),
     /// One value, or a list of concurrent ones.
     Siblings(Respell<Value>),
     /// A map with its keys, or a list.
     Each(Box<Self>, Respell<String>),
+    /// A tuple struct, with the layouts of its fields.
     Tuple(Vec<Self>),
-    /// The names in Rust, those in serde, and the fields.
+    /// A struct: the Rust names and the serde names of its fields, and their layouts.
     Struct([Vec<&'static str>; 2], Vec<Self>),
 }
 
@@ -81,7 +85,7 @@ impl Layout {
         }
     }
 
-    /// Makes values equal that mean the same content. Returns the fields that the value lacks.
+    /// Rewrites a value canonically, so that equivalent values compare equal. Returns the fields that the value lacks.
     pub(super) fn normalize(&self, value: &mut Value) -> Fields {
         let below = |at: usize, fields: Fields| fields.into_iter().map(move |path| [&[at], &*path].concat());
         let mut missing = Fields::new();
@@ -185,7 +189,7 @@ pub(super) fn uses_aliases(map: &BTreeMap<String, Value>, names: &[&str], aliase
     !uses(names) && uses(aliases)
 }
 
-/// Respells a string, or the field `id` of a record. Other parts stay, because a `HashSet` would change its order.
+/// Canonicalizes a string, or the field `id` of a record. Other parts stay, because a `HashSet` would change its order.
 fn respell_id(value: &mut Value, respell: Respell<Value>) -> Option<()> {
     if value.get("id").unwrap_or(value).as_str().is_none() || value.is_skipped() {
         return None;

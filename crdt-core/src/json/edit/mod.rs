@@ -57,14 +57,14 @@ pub struct JsonEditor<'a> {
 pub struct JsonScratch {
     pub(super) parts: parts::JsonScratch,
     place: Context,
-    /// The full form of a small node, which the editors of maps and lists read.
+    /// The expanded representation of a compact node, which the editors of maps and lists read.
     copy: OnceCell<Box<parts::Json>>,
 }
 
-/// The data that a node gets from the nodes above it, when an edit opens it.
+/// The data that a node inherits from its ancestors when an edit opens it.
 #[derive(Default)]
 pub(super) struct Context {
-    /// The number of nodes above.
+    /// The number of ancestors.
     depth: Cell<u8>,
     is_child: bool,
     /// Whether the node is a list item that exists only with content.
@@ -95,8 +95,8 @@ impl fmt::Debug for JsonEditor<'_> {
     }
 }
 
-/// Each editor changes one place in the document: the root, the value of a key, or a list item. It reads the
-/// document with the changes so far. A call that returns an error has written nothing.
+/// Each editor changes one node of the document: the root, the value of a key, or a list item. Reads include the
+/// changes so far. A call that returns an error has written nothing.
 impl<'a> JsonEditor<'a> {
     pub(super) fn new(
         base: Option<&'a Json>,
@@ -115,7 +115,7 @@ impl<'a> JsonEditor<'a> {
         parts::JsonEditor { value, map, list, text, count, notes, stocks }
     }
 
-    /// Declares the kinds of the values that this edit writes here and below. Their pointers begin at this place.
+    /// Declares the kinds of the values that this edit writes here and below. Their pointers are relative to this node.
     #[must_use]
     pub fn with_kinds(self, kinds: &Kinds) -> Self {
         let declared = if kinds.is_empty() { None } else { Some(Box::new(kinds.clone())) };
@@ -123,27 +123,28 @@ impl<'a> JsonEditor<'a> {
         self
     }
 
-    /// Uses the rules of a page in this edit. No other replica repeats it, so a single new row is never that of another user.
+    /// Applies the rules for browser clients to this edit. No other replica retries the edit, so a single new row never
+    /// merges with another user's.
     #[doc(hidden)]
     pub fn use_rules_of_page(&self) {
         self.tx.json.is_page.set(true);
     }
 
-    /// Returns this place as it was before the update. It includes data that an
+    /// Returns this node as it was before the update. It includes data that an
     /// [observed](crate::Doc::update_observed) update does not see.
     #[must_use]
     pub fn before(&self) -> Option<&'a Json> {
         self.base
     }
 
-    /// Returns the part of the value before the update that was [observed](crate::Doc::observe). It lacks all that was
-    /// added, replaced or removed since.
+    /// Returns the [observed](crate::Doc::observe) part of the value before the update. The result omits everything
+    /// that was added, replaced or removed since the observation.
     #[must_use]
     pub fn observed_value(&self, observed: &Observed) -> Value {
         JsonEditor::new(self.base, &JsonScratch::default(), &self.tx.observing(observed.dots())).value()
     }
 
-    /// Returns the kind of the value that shows. Returns `None` if there is no value.
+    /// Returns the kind of the visible value, or `None` if there is no value.
     #[must_use]
     pub fn kind(&self) -> Option<Kind> {
         let hides = self.hides_fragments();
@@ -155,7 +156,7 @@ impl<'a> JsonEditor<'a> {
         self.base.is_some_and(Json::hides_fragments)
     }
 
-    /// Returns whether there is content of this kind, even if another kind shows.
+    /// Returns whether there is content of this kind, even if another kind is visible.
     pub(super) fn has(&self, kind: Kind) -> bool {
         match kind {
             Kind::Map => !self.map.is_empty(),
@@ -166,12 +167,12 @@ impl<'a> JsonEditor<'a> {
         }
     }
 
-    /// Returns the editor of a key, even if the key is absent. Without a value, this place becomes a map.
+    /// Returns the editor of a key, even if the key is absent. If this node has no value, it becomes a map.
     ///
     /// The key is in the map as soon as it has a value.
     ///
     /// # Errors
-    /// If this place has a value of another kind, or a limit is exceeded.
+    /// If this node has a value of another kind, or a limit is exceeded.
     pub fn entry(&self, key: &str) -> Result<Self, Error> {
         if key.len() > MAX_KEY_BYTES {
             return Err(Error::LongKey);
@@ -190,7 +191,7 @@ impl<'a> JsonEditor<'a> {
         is_in.then(|| self.key(key))
     }
 
-    /// Removes a key with all that this replica has seen of its value, and returns whether it was in the map.
+    /// Removes a key and the observed part of its value. Returns whether the key was in the map.
     pub fn remove(&self, key: &str) -> bool {
         let is_in = self.get(key).is_some();
         if is_in {
@@ -216,7 +217,7 @@ impl<'a> JsonEditor<'a> {
     /// Returns the editor of a list item.
     ///
     /// # Errors
-    /// If this is no list, or the index is not below its length.
+    /// If this is not a list, or the index is out of bounds.
     pub fn item(&self, index: usize) -> Result<Self, Error> {
         self.check_index(index, 0)?;
         let item = self.child_item(self.list.open().entry(index), index);
@@ -224,11 +225,11 @@ impl<'a> JsonEditor<'a> {
         Ok(item)
     }
 
-    /// Inserts a list item before the one at an index, and returns its editor. Without a value, this place
-    /// becomes a list. The item is `null` until something is written to it.
+    /// Inserts a list item before the one at an index, and returns its editor. If this node has no value, it becomes a
+    /// list. The item is `null` until something is written to it.
     ///
     /// # Errors
-    /// If this place has a value of another kind, the index exceeds the length, or a limit is exceeded.
+    /// If this node has a value of another kind, the index exceeds the length, or a limit is exceeded.
     pub fn insert(&self, index: usize) -> Result<Self, Error> {
         self.check_depth()?;
         self.check_index(index, 1)?;
@@ -248,7 +249,7 @@ impl<'a> JsonEditor<'a> {
     /// Removes a list item. A concurrent write of the whole item stays, at the end of the list.
     ///
     /// # Errors
-    /// If this is no list, or the index is not below its length.
+    /// If this is not a list, or the index is out of bounds.
     pub fn remove_item(&self, index: usize) -> Result<(), Error> {
         self.check_index(index, 0)?;
         self.keep_kind(Atom::List);
@@ -259,7 +260,7 @@ impl<'a> JsonEditor<'a> {
     /// Moves a list item. It has the index `to` afterwards, and keeps concurrent changes.
     ///
     /// # Errors
-    /// If this is no list, or an index is not below its length.
+    /// If this is not a list, or an index is out of bounds.
     pub fn move_item(&self, from: usize, to: usize) -> Result<(), Error> {
         self.check_index(from, 0)?;
         self.check_index(to, 0)?;
@@ -268,18 +269,18 @@ impl<'a> JsonEditor<'a> {
         Ok(())
     }
 
-    /// Returns the editor of a text. Without a value, this place becomes an empty text.
+    /// Returns the editor of a text. If this node has no value, it becomes an empty text.
     ///
-    /// A plain string becomes a text. If two replicas do that at the same time, the text has the string twice, because an edit
-    /// writes under its own replica id. So merge `Doc::text_conversion` first, or create a shared text as one: with this method,
-    /// or by a [declaration](Kinds).
+    /// A plain string becomes a text. If two replicas convert it concurrently, the text has the string twice, because
+    /// each edit writes under its own replica id. To avoid that, merge `Doc::text_conversion` first, or create the
+    /// value as a text: with this method, or by a [declaration](Kinds).
     ///
     /// # Errors
-    /// If this place has a value of another kind.
+    /// If this node has a value of another kind.
     pub fn text(&self) -> Result<TextEditor<'a>, Error> {
         if let Some(Stamped { stamp, value: Atom::String(plain) }) = self.value.inner.first() {
             let string = self.stored_string();
-            // With the old stamp, a concurrent write wins as it would against the string.
+            // Keep the old timestamp, so that a concurrent write wins as it would against the string.
             self.create_text(strengthened(stamp), &plain);
             if let Some(string) = string {
                 self.note_copy(string, self.tx.next_seq());
@@ -292,7 +293,8 @@ impl<'a> JsonEditor<'a> {
         Ok(self.text.open())
     }
 
-    /// Removes all that this replica has seen here. A concurrent write of the whole value stays. A list item becomes `null`.
+    /// Removes all observed content of this node. A concurrent write of the whole value stays. A list item becomes
+    /// `null`.
     pub fn clear(&self) {
         self.remove_content();
         if self.place.needs_content.get() {
@@ -323,7 +325,7 @@ impl<'a> JsonEditor<'a> {
         self.remove_stocks();
     }
 
-    /// Returns a copy of the value as plain JSON. A place without a value is `null`.
+    /// Returns a copy of the value as plain JSON. A node without a value is `null`.
     #[must_use]
     pub fn value(&self) -> Value {
         match self.kind() {
@@ -354,7 +356,7 @@ impl<'a> JsonEditor<'a> {
         self.child(self.map.open().entry(key), |kinds| kinds.below(Some(key)))
     }
 
-    /// Gives a node below this one its context. `below` selects its declarations.
+    /// Passes this node's context to a child. `child_kinds` selects the child's declarations.
     pub(super) fn child(&self, child: Self, below: impl FnOnce(&Kinds) -> Kinds) -> Self {
         child.place.depth.set(self.place.depth.get() + 1);
         child.place.naming.set(self.place.naming.get().max(child.place.naming.get()));
@@ -364,7 +366,7 @@ impl<'a> JsonEditor<'a> {
         }
     }
 
-    /// Gives the list item at an index its context.
+    /// Passes this node's context to the list item at an index.
     fn child_item(&self, item: Self, index: usize) -> Self {
         let item = self.child(item, |kinds| kinds.below_item(index, item.place.is_appended.get()));
         item.select_kinds(&|wanted| item.matches(wanted));
@@ -404,7 +406,8 @@ impl<'a> JsonEditor<'a> {
         if index < len + extra { Ok(()) } else { Err(Error::Index { index, len }) }
     }
 
-    /// Makes this place a container of the kind of `atom`, if it has no value.
+    /// Makes this node a container of the kind of `atom` if it has no value. Fails if it has, or is declared as,
+    /// another kind.
     pub(super) fn declare(&self, atom: Atom) -> Result<(), Error> {
         let needed = atom.kind();
         match (self.kind(), self.declared_kind()) {
@@ -417,19 +420,21 @@ impl<'a> JsonEditor<'a> {
         Ok(())
     }
 
-    /// Writes the kind if the register is empty. The place is new, or another replica has removed it while its content was
-    /// written.
+    /// Writes the kind if the register is empty. That happens if the node is new, or if another replica removed it
+    /// concurrently with a write to its content.
     pub(super) fn keep_kind(&self, atom: Atom) {
         if self.value.inner.is_empty() {
             self.write(atom);
         }
     }
 
-    /// Removes the edits of a removed value that would show in a new one of this kind. All others stay conflicts.
+    /// Removes the leftovers of a removed value that would appear in a new value of this kind. Other leftovers remain
+    /// conflicts.
     ///
-    /// An edit that has arrived before its value looks the same, and must stay. So nothing goes unless the order is known.
+    /// An edit that has arrived before its value looks like a leftover, but must stay. So this removes nothing unless
+    /// delivery is causal.
     fn drop_hidden(&self, kind: Kind) {
-        // An observed edit can miss the kind of a value that shows, so the document decides.
+        // An observed edit may not see the kind of a visible value, so check the stored node.
         if !self.tx.has_all_causes || self.base.is_none_or(|base| base.kind().is_some() || base.has_rights())
         {
             return;

@@ -11,10 +11,11 @@ use crate::json::{Error, Json, JsonEditor, Kind, Value};
 use crate::replica::Replica;
 use crate::view::Crdt;
 
-/// A step with this beginning selects a list item, even if the list is missing.
+/// A step with this prefix selects a list item, even if the list is missing.
 const ID_STEP: &str = "id=";
 
-/// The result of the last search in a list. It holds while the edit has this [version](crate::view::Tx::version).
+/// The cached result of the last search in a list. It is valid while the edit has this
+/// [version](crate::view::Tx::version).
 pub(super) struct Selected {
     step: String,
     version: u64,
@@ -27,7 +28,7 @@ impl Json {
     /// In a list, the step `id=7` selects the first item whose field `id` is 7 or `"7"`. Any other field is possible too.
     /// Use [`value_at`](Json::value_at) for a part of a value that is [replaced as a whole](crate::json::Kinds).
     ///
-    /// In place of `json["a"]`, write `json.pointer("/a")`.
+    /// Instead of `json["a"]`, write `json.pointer("/a")`.
     #[doc(alias = "index")]
     #[must_use]
     pub fn pointer(&self, pointer: &str) -> Option<&Self> {
@@ -52,13 +53,13 @@ impl Json {
         if self.kind()? == Kind::List { self.item(self.index(step)?) } else { self.get(step) }
     }
 
-    /// Returns the index that a step stands for in this list.
+    /// Resolves a pointer step to an index in this list.
     pub(in crate::json) fn index(&self, step: &str) -> Option<usize> {
         let Some(wanted) = Selector::of(step) else { return path::index(step) };
         self.iter().position(|item| item.may_match(&wanted) && item.matches(&wanted))
     }
 
-    /// Returns whether this item has the wanted field, or is the wanted plain value.
+    /// Returns whether this item matches the selector, as a map or as a whole value.
     fn matches(&self, wanted: &Selector<'_>) -> bool {
         match self.get(wanted.field) {
             Some(field) => wanted.matches(&field.value()),
@@ -66,7 +67,8 @@ impl Json {
         }
     }
 
-    /// Returns false if this item lacks the wanted field, also for an edit that sees only a part of its entries.
+    /// A conservative prefilter. Returns `false` only if the item cannot match, even for an edit that sees only some of
+    /// its entries.
     fn may_match(&self, wanted: &Selector<'_>) -> bool {
         let in_map = self.stored_field(wanted.field).is_some_and(|field| {
             !field.is_plain() || field.held().inner.iter().any(|written| wanted.admits(&written.value))
@@ -88,9 +90,9 @@ impl JsonEditor<'_> {
     /// an item to a list. A step that begins with `id=` is a key only in a map that exists.
     ///
     /// # Errors
-    /// If the pointer is invalid, a list lacks an item, a value on the way is no container, or a limit is
-    /// exceeded. Maps that were created on the way stay, so return the error from
-    /// [`try_update`](crate::Doc::try_update) to cancel them.
+    /// If the pointer is invalid, a list lacks an item, a value on the path is not a container, or a limit is exceeded.
+    /// Maps that were already created stay, so return the error from [`try_update`](crate::Doc::try_update) to roll
+    /// them back.
     pub fn at(&self, pointer: &str) -> Result<Self, Error> {
         self.walk(&path::steps(pointer)?)
     }
@@ -111,7 +113,7 @@ impl JsonEditor<'_> {
         self.kind().or_else(|| self.declared_kind()) == Some(Kind::List)
     }
 
-    /// Returns the index that a step stands for in this list: a number, or `FIELD=VALUE`.
+    /// Resolves a pointer step, which is a number or `FIELD=VALUE`, to an index in this list.
     ///
     /// # Errors
     /// If the step is neither, or no item has the field with this value.
@@ -120,7 +122,8 @@ impl JsonEditor<'_> {
         found.ok_or_else(|| Error::Absent { step: step.into() })
     }
 
-    /// Searches the list, and opens only the items that may match. A write resolves its pointer twice, so the result is kept.
+    /// Searches the list, and opens only the items that may match. A write resolves its pointer twice, so the result is
+    /// cached.
     fn select(&self, step: &str, wanted: &Selector<'_>) -> Option<usize> {
         let selected = &self.place.selected;
         let version = self.tx.version();
@@ -138,7 +141,7 @@ impl JsonEditor<'_> {
         index
     }
 
-    /// Returns whether this item has the wanted field. It reads no declarations, because they depend on the result.
+    /// Returns whether this item matches the selector. It reads no declarations, because they depend on the result.
     pub(super) fn matches(&self, wanted: &Selector<'_>) -> bool {
         if self.kind() != Some(Kind::Map) {
             return self
@@ -157,8 +160,9 @@ impl JsonEditor<'_> {
     ///
     /// A list item at an index is replaced if the value is another item, by the rules of `set` for a list.
     ///
-    /// If the last step is `FIELD=VALUE` and the list has no such item, the item is appended. Replicas that do this at the same
-    /// time get one item. A missing list is created if it is [declared](crate::json::Kinds) or the step begins with `id=`.
+    /// If the last step is `FIELD=VALUE` and the list has no such item, the item is appended. Replicas that do this
+    /// concurrently get one item. A missing list is created if it is [declared](crate::json::Kinds) or the step begins
+    /// with `id=`.
     ///
     /// # Errors
     /// As [`at`](JsonEditor::at) and [`set`](JsonEditor::set). If the item lacks the field of its step.
@@ -221,10 +225,10 @@ impl JsonEditor<'_> {
         Ok(())
     }
 
-    /// Calls `edit` with an editor and a pointer that lead to the place at `pointer`.
+    /// Calls `edit` with an editor and a relative pointer that together address the value at `pointer`.
     ///
-    /// These are the arguments themselves, unless the place is in a value that is [replaced as a whole](crate::json::Kinds). `edit`
-    /// then changes a copy of this value, which is written back.
+    /// Usually these are `self` and `pointer`. If the target is inside a value that is [replaced as a
+    /// whole](crate::json::Kinds), `edit` changes a copy of that value, which is then written back.
     ///
     /// # Errors
     /// The error of `edit`. If the pointer is invalid, or the new value exceeds a limit.
@@ -249,8 +253,8 @@ impl JsonEditor<'_> {
         Ok(result)
     }
 
-    /// Returns the number of steps to an array or object that is replaced as a whole, or to a place declared for one. The
-    /// present value follows, if there is one.
+    /// Finds the first node on a path that is, or is declared as, an array or object that is replaced as a whole.
+    /// Returns the number of steps to it, and its current value if it has one.
     fn find_whole(&self, steps: &[String]) -> Option<(usize, Option<Value>)> {
         let mut place = *self;
         for depth in 0..=steps.len().min(crate::json::MAX_DEPTH - self.depth()) {

@@ -1,4 +1,7 @@
-//! The items of a `List` that the rows of a form stand for. A row can lack fields of its item.
+//! Matches the rows of a form, the input of `set_from`, to the items of a `List`.
+//!
+//! A row can omit fields of its item, and these keep their content. A wrong match would lose that content or attach it
+//! to another row, so an ambiguous match is an error.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -11,17 +14,18 @@ use crate::sort;
 pub(super) const NEEDS_ID: &str = "cannot tell which item a changed or removed row was, and the item has fields that the rows lack; \
     give the items and the rows a field `id`";
 
+/// The normalized items of the list and rows of the input.
 struct Form<'a> {
     layout: &'a Layout,
     items: Vec<Value>,
     rows: Vec<Value>,
     /// The fields that each row lacks.
     missing: Vec<Fields>,
-    /// Those of them that the form does not show. Serde has skipped the others.
+    /// The subset of `missing` that the row type does not have at all. Serde has skipped the others.
     hidden: Vec<Fields>,
 }
 
-/// Returns the item of each row, and whether that is a guess that could erase fields that the rows lack.
+/// Returns the matching item of each row, and whether the match is ambiguous and could erase fields that the rows lack.
 pub(super) fn sources(layout: &Layout, mut items: Vec<Value>, rows: &[Value]) -> (Vec<Option<Source>>, bool) {
     for item in &mut items {
         layout.normalize(item);
@@ -53,7 +57,7 @@ pub(super) fn sources(layout: &Layout, mut items: Vec<Value>, rows: &[Value]) ->
     (sources, is_ambiguous)
 }
 
-/// Removes the ids that no item has, if an item has none yet. Such rows find their items by their other fields.
+/// Removes unknown ids from the rows if some item has no id yet. Such rows are matched by their other fields.
 fn drop_new_ids(items: &[Value], rows: &mut [Value]) {
     if items.iter().all(has_id) {
         return;
@@ -70,7 +74,7 @@ fn drop_new_ids(items: &[Value], rows: &mut [Value]) {
 }
 
 impl Form<'_> {
-    /// Returns each item with the fields of a row that equals it, or else with those of most rows.
+    /// Projects each item onto the fields of a row that equals it, or else onto the most common set of fields.
     fn shown_items(&self, has_ids: bool) -> Vec<Value> {
         let show = |item, missing| self.layout.without(item, missing).0;
         if self.items.len() == self.rows.len() && (0..self.rows.len()).all(|at| self.is_unchanged(at)) {
@@ -102,21 +106,22 @@ impl Form<'_> {
         shown == self.rows[at] && !(has_id(item) && self.has_other_id(at))
     }
 
-    /// Returns whether the form shows the id of a row, and that is new or skipped.
+    /// Returns whether the row type has an id field, but this row's id is new or skipped.
     fn has_other_id(&self, to: usize) -> bool {
         let id = Value::from([("id", 0)]);
         let has = |fields| has_id(&self.layout.without(&id, fields).0);
         has(&self.hidden[to]) && !has(&self.missing[to])
     }
 
-    /// Returns the indices of items and changed rows whose likeness is too weak to pass on the content of missing fields.
+    /// Returns the item and row indices of matches that are too weak for the row to inherit the content of missing
+    /// fields.
     fn guesses(&self, shown: &[Value], sources: &[Option<Source>]) -> Vec<(usize, usize)> {
         let used: BTreeSet<usize> = sources.iter().flatten().map(|source| source.at).collect();
         let pairs = sources.iter().enumerate().filter_map(|(to, source)| Some((source.as_ref()?.at, to)));
         pairs.filter(|&(at, to)| self.is_guess(at, to, shown, sources, &used)).collect()
     }
 
-    /// Returns whether the item `at` is a doubtful source of the row `to`. `used` are the items that are sources.
+    /// Returns whether the match between an item and a row is doubtful. `used` has the indices of all matched items.
     fn is_guess(
         &self,
         at: usize,
@@ -132,7 +137,7 @@ impl Form<'_> {
         }
         let kept = items::kept(item, row);
         let changed = items::weight(item).saturating_sub(kept);
-        // A changed string can name another thing, unless half of the whole item stays.
+        // A changed string can mean a different record, unless half of the whole item is unchanged.
         let is_close = changed < items::STRING.min(kept) || 2 * kept >= items::weight(&self.items[at]);
         let mut other_items = beside(at, shown.len(), |at| !used.contains(at));
         let mut other_rows = beside(to, sources.len(), |to| sources[*to].is_none());
@@ -141,13 +146,15 @@ impl Form<'_> {
             || other_rows.any(|to| items::kept(item, &self.rows[to]) >= kept)
     }
 
-    /// Returns whether an item would go although a row may stand for it: a new row in its place, or that of an equal neighbour.
+    /// Returns whether an item would be removed although a row may represent it: either a new row at its position, or
+    /// the row of an equal neighbour.
     fn is_ambiguous(&self, shown: &[Value], sources: &[Option<Source>]) -> bool {
         if self.hidden.iter().all(Fields::is_empty) {
             return false;
         }
         let kept: BTreeSet<usize> = sources.iter().flatten().map(|source| source.at).collect();
-        // Rows have no certain place after a move. Rows of numbers and flags often equal another item by chance.
+        // Positions are unreliable after a move, and for rows of only numbers and flags, which often equal another item
+        // by chance.
         let has_places =
             !sources.iter().flatten().any(|source| source.is_moved) && shown.iter().any(has_string);
         // The missing fields of the new rows, by the item before them.
@@ -171,7 +178,7 @@ impl Form<'_> {
     }
 }
 
-/// Returns the indices on both sides of one, as far as they are free.
+/// Returns the consecutive unmatched indices on both sides of `at`.
 fn beside(at: usize, len: usize, is_free: impl Fn(&usize) -> bool + Copy) -> impl Iterator<Item = usize> {
     (0..at).rev().take_while(is_free).chain((at + 1..len).take_while(is_free))
 }

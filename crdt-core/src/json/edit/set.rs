@@ -1,4 +1,4 @@
-//! Whole values that become differences.
+//! `set` and `merge_patch`: diffs a JSON value against the document, and writes only the differences.
 
 use alloc::boxed::Box;
 use alloc::string::String;
@@ -15,7 +15,7 @@ use crate::text::TextEditor;
 impl JsonEditor<'_> {
     /// Makes the value here equal to this one, and writes only the differences.
     ///
-    /// [`set_from`](JsonEditor::set_from) takes any value of serde.
+    /// [`set_from`](JsonEditor::set_from) takes any serializable value.
     ///
     /// - Maps are compared by key.
     /// - Lists are compared like the lines of a file. Objects with equal `id` are the same item. They keep
@@ -41,9 +41,10 @@ impl JsonEditor<'_> {
     /// ```
     ///
     /// # Errors
-    /// If the value exceeds a [limit](crate::json::Json#limits) or does not fit the declared [kinds](crate::json::Kinds). If it would change
-    /// a [stock](Kind::Stock), or a counter that has changed since it was [observed](crate::Doc::update_observed):
-    /// other parts may be written then, so return the error from [`try_update`](crate::Doc::try_update).
+    /// If the value exceeds a [limit](crate::json::Json#limits) or does not fit the declared
+    /// [kinds](crate::json::Kinds). Also if it would change a [bounded counter](Kind::Stock), or a counter that has
+    /// changed since it was [observed](crate::Doc::update_observed). In these two cases other parts may already be
+    /// written, so return the error from [`try_update`](crate::Doc::try_update).
     pub fn set(&self, value: impl Into<Value>) -> Result<(), Error> {
         let value = value.into();
         self.check(&value)?;
@@ -90,6 +91,7 @@ impl JsonEditor<'_> {
         Ok(())
     }
 
+    /// Writes the differences to a value that has passed `check`.
     pub(in crate::json) fn assign(&self, value: &Value) -> Result<(), Error> {
         self.select_kinds(&|wanted| wanted.matches_item(value));
         let kind = self.kind();
@@ -153,14 +155,16 @@ impl JsonEditor<'_> {
         Ok(())
     }
 
-    /// Returns whether a page writes to a declared text that exists, at least as a plain string. That can be a first edit.
+    /// Returns whether a browser client writes to a declared text that already exists, as a text or as a plain string
+    /// that still needs conversion.
     fn edits_declared_text(&self) -> bool {
         self.tx.json.is_page.get()
             && self.declared_kind() == Some(Kind::Text)
             && (self.kind() == Some(Kind::Text) || self.stored_string().is_some())
     }
 
-    /// Returns the value of a stored child if setting it to that value would write nothing. It needs no editor then.
+    /// Returns the value of a stored child if setting it to that value would write nothing. The caller can then skip
+    /// opening an editor.
     pub(super) fn settled_value(&self, child: Option<&Child>) -> Option<Value> {
         let json = &child?.json;
         if self.place.kinds.borrow().is_some() {
@@ -169,7 +173,7 @@ impl JsonEditor<'_> {
         json.is_settled(&|dot| self.tx.is_superseded(dot)).then(|| json.value())
     }
 
-    /// Makes this the only value here, and removes the content of other kinds.
+    /// Makes `atom` the only value of the register, and removes the content of other kinds.
     fn settle(&self, atom: Atom) {
         self.remove_content_except(atom.kind());
         let (shows, is_only) = self.value.inner.read(|seen| {
@@ -180,7 +184,7 @@ impl JsonEditor<'_> {
         });
         match (shows, is_only) {
             (true, true) => {}
-            // A new kind without its content would survive a concurrent removal as a fragment.
+            // Keep the existing entry. A new one would survive a concurrent removal, but without its content.
             (true, false) if atom.kind() != Kind::Value => self.value.inner.retain(|seen| seen.value == atom),
             _ => self.write(atom),
         }
@@ -208,13 +212,14 @@ fn patched(value: Value, patch: &Value) -> Value {
     Value::Map(map)
 }
 
-/// Replaces the words of a text that differ. The equal ends of a replaced part stay.
+/// Replaces the words of a text that differ. The common prefix and suffix of each replaced range stay.
 pub(in crate::json) fn replace_words(text: &TextEditor<'_>, new: &str) {
     let old = text.slice(..);
     let old = words(&old);
     let new = words(new);
     let mut end = text.len();
     let mut last = old.len();
+    // Edit from the back, so that earlier offsets stay valid.
     for change in changes(&old, &new).into_iter().rev() {
         end -= old[change.old.end..last].iter().map(|word| word.chars().count()).sum::<usize>();
         last = change.old.start;

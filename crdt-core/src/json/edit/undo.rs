@@ -1,7 +1,7 @@
-//! Changes of a JSON node that an undo takes back.
+//! Undo for JSON nodes.
 //!
-//! An undo leaves no fragment of a record, and no second copy of a moved one. A *record* is a map that one change has
-//! inserted into a list, or has written with several keys.
+//! An undo never leaves a partial record, or a second copy of a moved one. A *record* is a map that one change has
+//! inserted into a list, or has written with several keys. The *marker* is the note that `hide_fragments` writes.
 
 use alloc::vec::Vec;
 
@@ -17,9 +17,10 @@ use crate::register::Stamped;
 use crate::sort;
 use crate::view::{Change, Crdt, Presence, Reset, Standing};
 
-/// Takes back the change of a node.
+/// Undoes the change of a node.
 ///
-/// A restored list item shows only with content. So a `null` without a time stands in if the undo leaves no value.
+/// A restored list item is visible only if it has content. So if the undo leaves no value, it writes `null` with a zero
+/// timestamp as a placeholder.
 pub(in crate::json) fn take_back(node: &JsonEditor<'_>, change: &Change<'_, Json>) {
     if !change.is_restored_item() {
         return take_back_node(node, change);
@@ -28,7 +29,7 @@ pub(in crate::json) fn take_back(node: &JsonEditor<'_>, change: &Change<'_, Json
     let [added, removed, now] =
         [change.added(), change.removed(), node.base].map(|of| of?.held().inner.first());
     if added.is_none() && removed.is_some() && removed == now {
-        // The undo of another user has brought the item back (I40).
+        // Another user's undo has already restored the item (I40).
         return;
     }
     if added.is_none() && now == Some(&placeholder) && (removed.is_some() || change.is_new_item()) {
@@ -40,17 +41,18 @@ pub(in crate::json) fn take_back(node: &JsonEditor<'_>, change: &Change<'_, Json
     }
 }
 
-/// Takes back the change of all parts. A container that the change created stays if others have written into it.
+/// Undoes the change in all parts of a node. A container that the change created stays if other users have written into
+/// it.
 fn take_back_node(node: &JsonEditor<'_>, change: &Change<'_, Json>) {
     if (node.depth() == 0 && is_move_overtaken(node, change)) || is_rewritten(node, change) {
         return;
     }
-    // The removal of a whole `Json` from a map or a list has taken its marker too.
+    // Removing a whole `Json` from a map or a list also removed its marker, so restore that.
     if change.removed().is_some_and(|removed| removed.note_place(MARKER).is_some()) {
         node.hide_fragments();
     }
     let created = match converted(change) {
-        // The integer comes back, and the additions of others count on top of it.
+        // The integer is restored, and other users' additions count on top of it.
         Some(Atom::Number(_)) => None,
         Some(Atom::String(plain)) if take_back_typed(node, change, plain) => return,
         _ => created(node, change),
@@ -63,12 +65,12 @@ fn take_back_node(node: &JsonEditor<'_>, change: &Change<'_, Json>) {
         take_back_part(node, change, kind);
     }
     if record == Some(Record::Equal) && node.has(Kind::Map) {
-        // Others have written the same values again.
+        // Other users have written the same values again.
         Lazy::<OrMap<_, _>>::reset(&node.map);
     }
     let may_have_leftovers = node.hides_fragments() && change.removed().is_some();
     let kept = created.filter(|kind| node.has(*kind) && (!may_have_leftovers || will_show(node, *kind)));
-    // The replaced value would hide the content of the others.
+    // If the container stays, do not restore the replaced value. It would hide other users' content.
     let only_added = change.without_removed();
     let rest = if kept.is_some() { &only_added } else { change };
     for kind in Kind::CONTAINERS.into_iter().chain([Kind::Stock]).filter(|kind| Some(*kind) != created) {
@@ -80,8 +82,8 @@ fn take_back_node(node: &JsonEditor<'_>, change: &Change<'_, Json>) {
     take_back_marker(node, change);
 }
 
-/// Returns whether the content of a container shows after the edit. The editor of a restored leftover has no stored node that
-/// would tell it to hide.
+/// Returns whether the content of a container will be visible after the edit. The editor of a restored leftover cannot
+/// decide that itself, because it has no stored node with the `hides_fragments` flag.
 fn will_show(node: &JsonEditor<'_>, kind: Kind) -> bool {
     if kind != Kind::Map {
         return true;
@@ -92,8 +94,8 @@ fn will_show(node: &JsonEditor<'_>, kind: Kind) -> bool {
     })
 }
 
-/// Removes the marker with the first value of a `Json` in an item that needs an insertion. The marker would pass for a leftover,
-/// so a redo would keep the id of the item and write no insertion.
+/// Removes the marker together with the first value of a `Json` in an item that needs an insertion. Otherwise the
+/// marker would look like a leftover, so a redo would keep the id of the item and write no insertion.
 fn take_back_marker(node: &JsonEditor<'_>, change: &Change<'_, Json>) {
     if change.needs_insertion()
         && change.added().is_some_and(|added| added.note_place(MARKER).is_some())
@@ -104,7 +106,7 @@ fn take_back_marker(node: &JsonEditor<'_>, change: &Change<'_, Json>) {
     }
 }
 
-/// Returns the standing of an entry. The node is a container of its content, but not of its register.
+/// Implements `Crdt::standing`. The node counts as the container of its content, but not of its register entries.
 pub(in crate::json) fn standing(node: Option<&Json>, entry: &JsonEntry, dot: Dot) -> Standing {
     let parts = if matches!(entry, JsonEntry::Value(_)) { None } else { node.and_then(Json::expanded) };
     let parts = parts.as_deref();
@@ -133,8 +135,8 @@ pub(in crate::json) fn standing(node: Option<&Json>, entry: &JsonEntry, dot: Dot
     })
 }
 
-/// Returns whether the change removed a text that another undo has brought back, and whose characters were all replaced since.
-/// Only the stamp of the text then tells that it is back (I40).
+/// Returns whether the change removed a text that another undo has restored, and whose characters were all replaced
+/// since. Only the timestamp of the text then shows that it was restored (I40).
 fn is_rewritten(node: &JsonEditor<'_>, change: &Change<'_, Json>) -> bool {
     if change.added().is_some() {
         return false;
@@ -150,7 +152,8 @@ fn is_rewritten(node: &JsonEditor<'_>, change: &Change<'_, Json>) -> bool {
         && node.text.open().restored(text, change).is_empty()
 }
 
-/// Returns the plain value that the change made a counter or a text. The new kind has the stamp of the value.
+/// Returns the plain value that the change converted to a counter or a text. A conversion is recognized by its
+/// unchanged timestamp.
 fn converted<'a>(change: &Change<'a, Json>) -> Option<&'a Atom> {
     let new = &change.added()?.held().inner;
     let old = change.removed()?.held().inner.first()?;
@@ -160,8 +163,8 @@ fn converted<'a>(change: &Change<'a, Json>) -> Option<&'a Atom> {
     is_converted.then_some(&old.value)
 }
 
-/// Handles a change that made this string a text. If others have edited the text, it removes only the characters that the
-/// change typed, and returns true.
+/// Handles a change that converted the string `plain` to a text. If other users have edited the text, removes only the
+/// characters that the change typed, and returns `true`.
 fn take_back_typed(node: &JsonEditor<'_>, change: &Change<'_, Json>, plain: &str) -> bool {
     let Some(added) = change.added().and_then(Json::as_text) else { return false };
     if node.kind() != Some(Kind::Text) {
@@ -175,7 +178,7 @@ fn take_back_typed(node: &JsonEditor<'_>, change: &Change<'_, Json>, plain: &str
     node.text.open().take_back_only(added, is_typed)
 }
 
-/// Returns the kind of the container that shows, if the change created it or [holds it open](holds_open).
+/// Returns the kind of the visible container, if the change created it or [keeps it visible](keeps_visible).
 fn created(node: &JsonEditor<'_>, change: &Change<'_, Json>) -> Option<Kind> {
     let kind = node.kind().filter(|kind| *kind != Kind::Value)?;
     if change.added().is_none_or(|added| added.held().inner.is_empty()) {
@@ -190,7 +193,7 @@ fn created(node: &JsonEditor<'_>, change: &Change<'_, Json>) -> Option<Kind> {
     (begun(change) == Some(kind) || holds_open(node, change, kind)).then_some(kind)
 }
 
-/// Returns whether a container shows only by an entry of the change, and has got content since.
+/// Returns whether a container is visible only because of an entry of the change, and has gained content since.
 fn holds_open(node: &JsonEditor<'_>, change: &Change<'_, Json>, kind: Kind) -> bool {
     let is_alone = written_kind(change.removed()) != Some(kind)
         || kind_of_others(node, change).is_some_and(|other| other != kind);
@@ -200,7 +203,7 @@ fn holds_open(node: &JsonEditor<'_>, change: &Change<'_, Json>, kind: Kind) -> b
         && has_news(node, change)
 }
 
-/// Returns whether a node shows content that the change does not [know](Change::known).
+/// Returns whether a node has visible content that the change has not [seen](Change::known).
 fn has_news(node: &JsonEditor<'_>, change: &Change<'_, Json>) -> bool {
     node.observed_value(&change.known().into()) != node.value()
 }
@@ -209,7 +212,7 @@ fn written_kind(view: Option<&Json>) -> Option<Kind> {
     Some(view?.held().inner.first()?.value.kind())
 }
 
-/// Returns the kind of the container that the change began with its entry in the register.
+/// Returns the kind of the container that the change's register entry introduced, if any.
 fn begun(change: &Change<'_, Json>) -> Option<Kind> {
     let dot = change.added()?.held().inner.dots().next()?;
     let kind = written_kind(change.added())?;
@@ -217,7 +220,7 @@ fn begun(change: &Change<'_, Json>) -> Option<Kind> {
     change.is_first(dot, is_other).then_some(kind)
 }
 
-/// Returns the kind that would show without the entries that the change wrote into the register.
+/// Returns the kind that would be visible without the change's register entries.
 fn kind_of_others(node: &JsonEditor<'_>, change: &Change<'_, Json>) -> Option<Kind> {
     let added = &change.added()?.held().inner;
     let seen = &node.base?.held().inner;
@@ -225,7 +228,7 @@ fn kind_of_others(node: &JsonEditor<'_>, change: &Change<'_, Json>) -> Option<Ki
     seen.dots().zip(seen.iter()).find(|(dot, _)| is_other(*dot)).map(|(_, written)| written.value.kind())
 }
 
-/// Takes back the change of one container, or of the register.
+/// Undoes the change of one container, or of the register.
 fn take_back_part(node: &JsonEditor<'_>, change: &Change<'_, Json>, kind: Kind) {
     match kind {
         Kind::Value => Crdt::take_back(&node.value, &change.part(|of| Some(of.held()))),
@@ -249,23 +252,23 @@ fn take_back_part(node: &JsonEditor<'_>, change: &Change<'_, Json>, kind: Kind) 
     }
 }
 
-/// The most copies that are compared with each removed item.
+/// The maximum number of copies that are compared with each removed item.
 const COPIES: usize = 16;
 
 /// The state of a record that a change has created.
 #[derive(Clone, Copy, PartialEq)]
 enum Record {
-    /// It has the value that it had after the change.
+    /// The record still has the value that the change gave it.
     Equal,
-    /// Others have changed it. Their part alone would be a fragment, so all of it stays.
+    /// Other users have edited the record. Their edits alone would be a partial record, so all of it stays.
     Edited,
 }
 
-/// Compares a map that the change has created with its present value. Returns `None` if its keys go one by one.
+/// Compares a map that the change created with its current value. Returns `None` if its keys are undone individually.
 fn compare(node: &JsonEditor<'_>, change: &Change<'_, Json>) -> Option<Record> {
     let added = change.added()?;
     let is_record = change.is_new_item() || added.size() > 1;
-    // A map that others have created too is as much theirs.
+    // A map that other users created concurrently also belongs to them.
     if !is_record || node.value.inner.read(|seen| seen.len()) > 1 {
         return None;
     }
@@ -275,11 +278,13 @@ fn compare(node: &JsonEditor<'_>, change: &Change<'_, Json>) -> Option<Record> {
         // If another user has removed and restored it, its kind would stay as an empty map.
         return Some(if kind_of_others(node, change).is_some() { Record::Edited } else { Record::Equal });
     }
-    // Outside a list, new keys of others may be further members of a collection.
+    // Outside a list, keys that other users added may be further members of a collection, so they do not count as
+    // edits.
     (change.is_new_item() || added.keys().any(|key| then.get(key) != now.get(key))).then_some(Record::Edited)
 }
 
-/// Returns the value of added entries as their document shows it. Their view lacks the marker, so it shows restored leftovers.
+/// Returns the value of added entries as their document shows it. `added` itself lacks the marker, so it would also
+/// show restored leftovers.
 fn shown_value(added: &Json, hides_fragments: bool) -> Value {
     fn shows(json: &Json) -> bool {
         json.kind().is_none()
@@ -298,8 +303,8 @@ fn shown_value(added: &Json, hides_fragments: bool) -> Value {
     }
 }
 
-/// Returns whether the change has moved a record to another list, where others have since edited or removed it. The
-/// move is a removal and an equal copy, and the removed record must then stay away.
+/// Returns whether the change moved a record to another list, where other users have since edited or removed it. A move
+/// is a removal plus an equal copy, and the undo must then not restore the original.
 fn is_move_overtaken(root: &JsonEditor<'_>, change: &Change<'_, Json>) -> bool {
     let Some(added) = change.added() else { return false };
     let Some(removed) = change.removed() else { return false };
@@ -324,10 +329,11 @@ fn is_move_overtaken(root: &JsonEditor<'_>, change: &Change<'_, Json>) -> bool {
     is_overtaken
 }
 
-/// Takes a record of a view, its editor if it shows, and its node even if that is hidden.
+/// Receives a record of a view, its editor if it is visible, and its stored node even if it is hidden.
 type EachRecord<'f, 'a> = dyn FnMut(&Json, Option<JsonEditor<'a>>, Option<&Json>) + 'f;
 
-/// Calls `each` with the list items of a view that have the entry of a map, and with their places in the document.
+/// Calls `each` for every list item of `view` that has the register entry of a map, along with its counterpart in the
+/// document.
 fn for_each_record<'a>(
     view: &Json,
     node: Option<JsonEditor<'a>>,

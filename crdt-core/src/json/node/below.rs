@@ -1,4 +1,4 @@
-//! The children of a node in either form, whichever kind it shows.
+//! Access to the children of a small or full node, regardless of its visible kind.
 
 use alloc::borrow::Cow;
 use alloc::boxed::Box;
@@ -29,13 +29,13 @@ impl Field {
 }
 
 impl Json {
-    /// Returns the parts of the node. For a small one they are a copy.
+    /// Returns the parts of the node. A small node is expanded into a copy.
     pub(in crate::json) fn expanded(&self) -> Option<Cow<'_, Parts>> {
         let copy = self.small().map(|small| Cow::Owned(small.clone().into_parts(None)));
         copy.or_else(|| self.parts().map(Cow::Borrowed))
     }
 
-    /// Does the same, and keeps the copy in `copy`.
+    /// Like `expanded`, but stores the copy in `cache`.
     pub(in crate::json) fn parts_in<'a>(&'a self, copy: &'a OnceCell<Box<Parts>>) -> Option<&'a Parts> {
         let Some(small) = self.small() else { return self.parts() };
         Some(copy.get_or_init(|| Box::new(small.clone().into_parts(None))))
@@ -66,7 +66,7 @@ impl Json {
         self.full_map().map_or_else(|| self.small_fields().filter(|field| field.shows()).count(), OrMap::len)
     }
 
-    /// Returns the value of a key that shows.
+    /// Returns the value of a key, if it is visible.
     pub(in crate::json) fn field(&self, key: &str) -> Option<&Self> {
         match self.small() {
             Some(small) => small.field(key).filter(|json| !Crdt::is_empty(*json)),
@@ -74,7 +74,7 @@ impl Json {
         }
     }
 
-    /// Returns the value of a key, even if it does not show.
+    /// Returns the value of a key, even if it is hidden.
     pub(in crate::json) fn stored_field(&self, key: &str) -> Option<&Self> {
         match self.small() {
             Some(small) => small.field(key),
@@ -82,13 +82,13 @@ impl Json {
         }
     }
 
-    /// Returns the keys that show, in their order.
+    /// Returns the visible keys and their values, sorted by key.
     pub(in crate::json) fn fields(&self) -> impl Iterator<Item = (&str, &Self)> {
         let full = self.full_map().map(OrMap::sorted).unwrap_or_default().into_iter().map(pair);
         full.chain(self.small_fields().filter(|field| field.shows()).map(Field::pair))
     }
 
-    /// Returns the keys that show and the leftovers, in any order. The flag is true for those that show.
+    /// Visits the visible keys and the leftovers, in any order. The flag is `true` for visible keys.
     pub(in crate::json) fn each_field<'a>(&'a self, each: &mut dyn FnMut(&'a str, &'a Self, bool)) {
         if let Some(map) = self.full_map() {
             for (key, child) in map.iter() {
@@ -108,7 +108,7 @@ impl Json {
             .map_or_else(|| self.small_items().filter(|(_, item)| item.shows()).count(), List::len)
     }
 
-    /// Returns the items that show, in their order.
+    /// Returns the visible items in list order.
     pub(in crate::json) fn items(&self) -> impl Iterator<Item = (Dot, &Self)> {
         let mut full = self.full_list().map(List::pairs);
         let mut small = self.small_items().filter(|(_, item)| item.shows());
@@ -134,7 +134,7 @@ impl Json {
             .map_or_else(|| self.items().position(|(id, _)| id == item), |list| list.index_of(item))
     }
 
-    /// Returns the value of an item, even if it does not show.
+    /// Returns the value of an item, even if it is hidden.
     pub(in crate::json) fn stored_item(&self, id: Dot) -> Option<&Self> {
         match self.small() {
             Some(small) => Some(&small.item(id)?.json),
@@ -142,7 +142,7 @@ impl Json {
         }
     }
 
-    /// Returns whether an item has its insertion. It then shows even without content.
+    /// Returns whether an item's insertion entry is live. The item is then visible even without content.
     pub(in crate::json) fn is_inserted(&self, id: Dot) -> bool {
         self.small().and_then(|small| small.item(id)).is_some_and(Item::is_inserted)
             || self.full_list().is_some_and(|list| list.is_inserted(id))

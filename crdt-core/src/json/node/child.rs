@@ -1,4 +1,4 @@
-//! A node below another one.
+//! A non-root JSON node.
 
 use alloc::boxed::Box;
 #[cfg(feature = "codec")]
@@ -21,14 +21,15 @@ use crate::view::{
 
 /// A node in a map or a list of another node.
 ///
-/// It is a [`Json`] with slots of a fixed size. The slot of an entry would otherwise contain the slot in each
-/// node on its path. A node keeps the paths to the nodes below it as numbered [routes](super::routes::Routes) instead.
+/// It wraps a [`Json`] to give it fixed-size slots. Otherwise the slot of an entry would contain one slot for each node
+/// on its path. Instead, a node interns the paths to its descendants as numbered [routes](super::routes::Routes).
 #[derive(Clone, Default)]
 pub struct Child {
     pub(in crate::json) json: Json,
 }
 
 impl Child {
+    /// Returns the fixed-size slot for `slot`, which has gained `dots` entries.
     fn fold(&mut self, slot: JsonSlot, dots: u64) -> ChildSlot {
         match &mut self.json.0 {
             Node::Full(full) => full.routes.fold(slot, dots),
@@ -40,7 +41,7 @@ impl Child {
         self.json.full().map_or(JsonSlot::Value(()), |full| full.routes.unfold(slot))
     }
 
-    /// Returns the present slot of an entry. It differs from the given one if the node has left the small form since.
+    /// Returns the current slot of an entry. It differs from `slot` if the node was promoted from small to full since.
     fn present(&self, dot: LocalDot, slot: ChildSlot) -> ChildSlot {
         if slot != ChildSlot::BY_DOT {
             return slot;
@@ -52,7 +53,7 @@ impl Child {
         self.unfold(self.present(dot, slot))
     }
 
-    /// Returns whether the node is plain or small with this entry.
+    /// Returns whether the node can store this entry and stay plain or small.
     fn fits(&self, at: &At<'_>, dot: LocalDot, entry: &JsonEntry) -> bool {
         #[cfg(feature = "laws")]
         if !super::switch::has_small_forms() {
@@ -94,7 +95,7 @@ impl Crdt for Child {
     type Scratch = ChildScratch;
     type Editor<'a> = JsonEditor<'a>;
 
-    // Not that of `Json`, which has children.
+    // Not taken from `Json`, because the two types are mutually recursive.
     const HAS_RUNS: bool = true;
     const HAS_RIGHTS: bool = true;
     const KEEPS_CONTENT: bool = true;
@@ -304,8 +305,8 @@ fn dots(first: LocalDot, count: u64) -> impl DoubleEndedIterator<Item = LocalDot
     (first.seq()..first.seq() + count).map(move |seq| LocalDot::new(first.replica(), seq))
 }
 
-/// Drains a node. The callback is a trait object, because the compiler would otherwise generate this function
-/// for each depth.
+/// Drains a node. The callback is a trait object, because the compiler would otherwise instantiate this function for
+/// each depth.
 fn drain(scratch: &mut JsonScratch, in_runs: bool, out: &mut dyn FnMut(u64, JsonEntry)) {
     Json::drain_as(scratch, in_runs, out);
 }
@@ -316,7 +317,7 @@ impl Reset for Child {
     }
 }
 
-/// The bytes of a [`Json`]. The limit `max_depth` of the decoder applies to nodes too.
+/// Uses the encoding of [`Json`]. Each node counts towards the decoder's `max_depth`.
 #[cfg(feature = "codec")]
 impl Wire for Child {
     const ENDS_WITH_FIELD: bool = true;

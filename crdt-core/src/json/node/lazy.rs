@@ -1,4 +1,4 @@
-//! A part of a node that takes memory only while it has entries.
+//! A lazily allocated part of a node, which uses heap memory only while it has entries.
 
 use alloc::boxed::Box;
 use core::cell::OnceCell;
@@ -15,7 +15,7 @@ use crate::view::{
     Vetting,
 };
 
-/// A value of another type in a box. There is no box while the value has no entries.
+/// A boxed CRDT. The box is allocated for the first entry, and freed with the last one.
 #[derive(Clone)]
 pub struct Lazy<T>(Option<Box<T>>);
 
@@ -241,7 +241,7 @@ impl<T: Reset + Default> Reset for Lazy<T> {
     }
 }
 
-/// The bytes of the value.
+/// Uses the encoding of the inner value.
 #[cfg(feature = "codec")]
 impl<T: Wire + Default> Wire for Lazy<T> {
     const ENDS_WITH_FIELD: bool = T::ENDS_WITH_FIELD;
@@ -335,7 +335,7 @@ impl<T: Crdt> fmt::Debug for LazyScratch<T> {
     }
 }
 
-/// Opens the editor of a [`Lazy`] value.
+/// A handle that creates the editor of a [`Lazy`] value on demand.
 pub struct LazyEditor<'a, T: Crdt> {
     base: Option<&'a T>,
     scratch: &'a LazyScratch<T>,

@@ -1,4 +1,7 @@
-//! A node as a view: it stores entries, and passes the rule for removed values on to the nodes below it.
+//! Storage of a JSON node, and its `Crdt` implementation.
+//!
+//! A node has one of three representations: plain, small or full. It inherits the `hides_fragments` flag, which keeps
+//! removed values removed, from its ancestors.
 
 mod below;
 pub(super) mod child;
@@ -35,11 +38,11 @@ use register::Held;
 use routes::{Moved, Routes};
 use small::Small;
 
-/// Most nodes are plain values, and take no memory for other parts.
+/// The representation of a node. Most nodes are plain values, and use no memory for other parts.
 #[derive(Clone)]
 pub(super) enum Node {
     Plain(Held),
-    /// Only a [`Child`] gets this form, because the slots of the root are public.
+    /// A compact map or list. Only a [`Child`] uses it, because the slots of the root are public.
     Small(Small),
     Full(Box<Full>),
 }
@@ -47,13 +50,13 @@ pub(super) enum Node {
 #[derive(Clone, Default)]
 pub(super) struct Full {
     pub(super) parts: Parts,
-    /// The root has none, because the document stores its slots.
+    /// The routes to descendants. Empty for the root, because the document stores its slots.
     routes: Routes,
     moved: Moved,
-    /// The number of entries of stocks, here and below.
+    /// The number of bounded counter entries in this subtree.
     stock_entries: u32,
     note_index: Option<Box<notes::Index>>,
-    /// Whether this node or one above it has the marker of [`JsonEditor::hide_fragments`].
+    /// Whether this node or an ancestor has the marker of [`JsonEditor::hide_fragments`].
     hides_fragments: bool,
 }
 
@@ -85,7 +88,7 @@ impl Json {
         matches!(self.0, Node::Plain(_))
     }
 
-    /// Returns the parts of a node in the full form. `below` reads maps and lists in both forms.
+    /// Returns the parts of a full node. The `children` module reads the maps and lists of small nodes too.
     pub(super) fn parts(&self) -> Option<&Parts> {
         Some(&self.full()?.parts)
     }
@@ -105,7 +108,7 @@ impl Json {
         }
     }
 
-    /// Gives the node the full form. The slots of its entries stay valid.
+    /// Converts the node to the full representation. The slots of its entries stay valid.
     fn grow(&mut self, hides_fragments: bool) {
         let mut full = Box::new(Full { hides_fragments, ..Full::default() });
         match mem::take(self).0 {
@@ -121,7 +124,7 @@ impl Json {
         self.0 = Node::Full(full);
     }
 
-    /// Changes the parts of the node.
+    /// Promotes the node if necessary, and calls `change` with its parts.
     pub(super) fn change<R>(
         &mut self,
         at: &mut At<'_>,
@@ -137,7 +140,8 @@ impl Json {
         result
     }
 
-    /// Updates the nodes below if a marker came or went. This happens about once in the life of a document.
+    /// Propagates `hides_fragments` to the descendants if a marker was added or removed. This happens about once in the
+    /// life of a document.
     fn pass_rule(&mut self, at: &mut At<'_>) {
         let full = match &mut self.0 {
             Node::Plain(_) => return,
@@ -157,7 +161,7 @@ impl Json {
         }
     }
 
-    /// Returns whether the node has content, leftovers, notes or stock. The tombstones of counters are no edit.
+    /// Returns whether the node has content, leftovers, notes or a bounded counter. Counter tombstones do not count.
     fn has_edits(&self) -> bool {
         let mut has_field = false;
         self.each_field(&mut |_, _, _| has_field = true);
@@ -173,13 +177,13 @@ impl Json {
         Some(*self.parts()?.notes.get()?.key_at(slot))
     }
 
-    /// Records that a slot has got this many entries, from `dot` on.
+    /// Records that `count` entries, starting at `dot`, were added to a slot.
     fn added(&mut self, at: &At<'_>, dot: LocalDot, slot: JsonSlot, count: i32) -> JsonSlot {
         self.counted(slot, count, self.topic_at(slot), Some((at.ids(), dot)));
         slot
     }
 
-    /// Counts entries that were added or removed if they belong to a stock, and indexes them if they are notes on a topic.
+    /// Updates the count of bounded counter entries and the note index after entries were added or removed.
     fn counted(
         &mut self,
         slot: JsonSlot,
@@ -450,7 +454,7 @@ impl Crdt for Json {
     }
 }
 
-/// Unlike [`JsonEditor::clear`], this leaves no entry about the document, so that a map can drop it.
+/// Unlike [`JsonEditor::clear`], this also removes the document's metadata, so that an enclosing map can drop it.
 impl Reset for Json {
     fn reset(editor: &JsonEditor<'_>) {
         editor.remove_content();

@@ -1,9 +1,13 @@
-//! Entries of a node that are no part of its value.
+//! Notes: replicated metadata entries of a node, which are not part of its value.
 //!
-//! A note has a [`Topic`], a stamp, a flag and a number. Topics and values are stored as tuples, whose parts have another
-//! meaning for each subject. Only this module takes them apart. Other modules use types such as [`UnitsKey`] and [`Claim`].
+//! A note is stored under a [`Topic`], and has a timestamp, a flag and a number. Topics and values are tuples, whose
+//! meaning depends on the subject. Only this module destructures them. Other modules use types such as [`UnitsKey`] and
+//! [`Claim`].
 //!
-//! Version 0.1.1 keeps them as entries of an unknown field. Later versions keep the notes of subjects that they do not know.
+//! A *run* is one execution of an idempotent request, and a *step* is one operation in it: see `json/idempotency.rs`. A
+//! *delivery* adds units to a bounded counter, and a *sale* subtracts them: see `json/stock.rs`.
+//!
+//! Version 0.1.1 preserves notes as entries of an unknown field. Later versions preserve the notes of unknown subjects.
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -22,39 +26,39 @@ use crate::view::{Ids, LocalDot, Place, PlaceEditor};
 
 pub(in crate::json) type Notes = OrMap<Topic, Place<Note, Latest>>;
 
-/// A *subject*, which is one of the constants below, and a key of 128 bits.
+/// The key of a note: a type tag, called the *subject*, and 128 further bits. The constants below are the subjects.
 pub(in crate::json) type Topic = (u8, u64, u64);
 
 /// A flag and a number. They are a [`Claim`], [`Units`], or else the sign and the absolute value of a [`number`].
 pub(in crate::json) type Note = Stamped<(bool, u64)>;
 
-/// At the root: removed values stay removed.
+/// At the root: enables `hide_fragments`, so that removed values stay removed.
 pub(in crate::json) const MARKER: Topic = (0, 0, 0);
 /// At a counter: the number that it was set to.
 pub(in crate::json) const START: Topic = (1, 0, 0);
-/// At a counter or a stock: the amount of an addition, by the name of its step.
+/// At a plain or bounded counter: the amount of an addition, keyed by its step id.
 pub(in crate::json) const RECEIPT: u8 = 2;
-/// At the root: the [`Claim`] of a request that has run, by the hash of its key.
+/// At the root: the [`Claim`] of an executed request, keyed by the hash of its idempotency key.
 pub(in crate::json) const CLAIM: u8 = 3;
-/// At the root: the number of an update, by its replica id.
+/// At the root: the update number up to which session tokens omit a replica's updates, keyed by its replica id.
 pub(in crate::json) const FLOOR: u8 = 4;
-/// At the root: the end of a run of a request, by the hash of its key. It has the latest stamp that the run has replaced.
+/// At the root: the end of a run, keyed like its claim. The value is the latest timestamp that the run has replaced.
 pub(in crate::json) const RUN: u8 = 5;
-/// At the root: the two halves of the answer to a request, by the hash of its key.
+/// At the root: the two halves of the stored response to a request, keyed like its claim.
 pub(in crate::json) const ANSWER: [u8; 2] = [6, 7];
-/// At a stock: the [`Units`] that a run has sold or delivered, by their [`UnitsKey`].
+/// At a bounded counter: the [`Units`] that a run has sold or delivered, keyed by their [`UnitsKey`].
 pub(in crate::json) const UNITS: u8 = 8;
-/// At a stock: a copy of the note [`UNITS`] of a delivery, until all members have it.
+/// At a bounded counter: a copy of a delivery's [`UNITS`] note, which locks the units until it is causally stable.
 pub(in crate::json) const HOLD: u8 = 9;
-/// At a stock: the sum of a concurrent counter when a `set` ended its conflict.
+/// At a bounded counter: the sum of a concurrent plain counter at the time when a `set` resolved the conflict.
 pub(in crate::json) const ACCEPTED: Topic = (10, 0, 0);
-/// At the root: a copy of a [`CLAIM`] that stays for days.
+/// At the root: a copy of a [`CLAIM`] that is retained for days.
 pub(in crate::json) const LASTING: u8 = 11;
-/// At a stock: a copy of the note [`UNITS`] of a delivery, while its units are being divided.
+/// At a bounded counter: a copy of a delivery's [`UNITS`] note, while its units are being divided.
 pub(in crate::json) const OPEN: u8 = 12;
-/// At a stock: the units that a member has taken, by their [`ShareKey`].
+/// At a bounded counter: the units that a member has taken, keyed by their [`ShareKey`].
 pub(in crate::json) const SHARE: u8 = 13;
-/// At a stock: a member bids for the rest of a delivery. The [`BidKey`] names both.
+/// At a bounded counter: a member's bid for the remainder of a delivery. The [`BidKey`] identifies both.
 pub(in crate::json) const BID: u8 = 14;
 /// At a text: the creation of the document has written the content with this hash.
 pub(in crate::json) const ORIGINAL: u8 = 15;
@@ -73,7 +77,7 @@ pub(in crate::json) const fn request_topic(subject: u8, (high, low): (u64, u64))
     (subject, high, low)
 }
 
-/// Returns the topic of the [`RECEIPT`] of the step with this name.
+/// Returns the topic of the [`RECEIPT`] of the step with this id.
 pub(in crate::json) fn receipt_topic(step: u64) -> Topic {
     (RECEIPT, step, 0)
 }
@@ -83,10 +87,11 @@ pub(in crate::json) fn original_topic(text: &str) -> Topic {
     (ORIGINAL, hash(|hasher| hasher.write(text.as_bytes())), 0)
 }
 
-/// The key of the notes [`UNITS`], [`HOLD`] and [`OPEN`]. Runs of a step that move equally many units have one key.
+/// The key of the notes [`UNITS`], [`HOLD`] and [`OPEN`]. Runs of a step that move the same number of units share a
+/// key.
 #[derive(Clone, Copy)]
 pub(in crate::json) struct UnitsKey {
-    /// The name of the step, which is equal in each run of its request.
+    /// The id of the step, which is the same in each run of its request.
     pub(in crate::json) step: u64,
     pub(in crate::json) units: u64,
 }
@@ -107,7 +112,7 @@ pub(in crate::json) struct ShareKey {
     pub(in crate::json) delivery: u64,
     /// The lower half of the hash of the member's name.
     pub(in crate::json) member: u32,
-    /// A hash of the list of keepers from which the member has computed its share.
+    /// A hash of the list of replica hosts from which the member computed its share.
     pub(in crate::json) list: u32,
 }
 
@@ -147,7 +152,7 @@ pub(in crate::json) struct Units {
     pub(in crate::json) counter: u64,
 }
 
-/// The direction in which a run has changed a stock.
+/// The direction in which a run has changed a bounded counter.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(in crate::json) enum Movement {
     Delivery,
@@ -173,7 +178,7 @@ pub(in crate::json) struct Claim {
     pub(in crate::json) content: u64,
 }
 
-/// The parts of a request that name its steps. Runs count once if these parts are equal.
+/// The parts of a request from which its step ids are derived. Runs are deduplicated if these parts are equal.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(in crate::json) enum Identity {
     KeyAndContent,
@@ -192,14 +197,15 @@ impl Claim {
     }
 }
 
-/// The few notes of a node that reads need. A node can have one other note for each request of the last minutes.
+/// An index of the few notes that reads need. It avoids a scan, because a node can have one other note for each recent
+/// request.
 #[derive(Clone, Default)]
 pub(in crate::json) struct Index {
     /// Floors, holds, open deliveries, and the requests and steps that ran more than once.
     topics: BTreeSet<Topic>,
-    /// The ids of the replicas that have written notes about units, by their numbers in the document.
+    /// The ids of the replicas that have written notes about units, by their indices in the document's id table.
     writers: BTreeMap<u32, ReplicaId>,
-    /// Counts the changes of claims with several runs.
+    /// A version number that increases whenever a claim with several runs changes.
     repeats: u64,
 }
 
@@ -248,7 +254,7 @@ impl Index {
         if self.topics(CLAIM).next().is_some() { self.repeats } else { 0 }
     }
 
-    /// The estimate assumes that tree nodes are half full.
+    /// Estimates the heap usage, assuming that B-tree nodes are half full.
     pub(super) fn heap_bytes(&self) -> usize {
         size_of::<Self>()
             + 2 * (self.topics.len() * size_of::<Topic>()
@@ -266,7 +272,7 @@ pub(in crate::json) fn number(note: &Note) -> i128 {
     if is_negative { -i128::from(amount) } else { amount.into() }
 }
 
-/// Returns the number of a note without its sign. A [`FLOOR`], [`RUN`], [`ANSWER`] or [`SHARE`] is never written with one.
+/// Returns the absolute value of a note's number. A [`FLOOR`], [`RUN`], [`RESPONSE`] or [`SHARE`] is never negative.
 pub(in crate::json) fn magnitude(note: &Note) -> u64 {
     note.value.1
 }
@@ -278,7 +284,7 @@ pub(in crate::json) fn hash(write: impl FnOnce(&mut SipHasher13)) -> u64 {
     hasher.finish()
 }
 
-/// Returns such a hash of numbers.
+/// Returns a stable hash of a list of numbers.
 pub(in crate::json) fn hash_of(numbers: &[u64]) -> u64 {
     hash(|hasher| {
         for number in numbers {
@@ -298,6 +304,7 @@ impl Json {
         self.parts().and_then(|parts| parts.notes.get()).map_or(0, OrMap::len)
     }
 
+    /// Returns the register cell with the concurrent notes on a topic.
     pub(in crate::json) fn note_place(&self, topic: Topic) -> Option<&Place<Note, Latest>> {
         self.parts()?.notes.get()?.get(&topic)
     }
@@ -320,20 +327,21 @@ impl Json {
         topics.filter_map(|topic| Some((topic, self.note_place(topic)?)))
     }
 
-    /// Returns whether a step has changed a stock in one run, and a counter in another one.
+    /// Returns whether a step has changed a bounded counter in one run, and a plain counter in another one.
     pub(in crate::json) fn has_twin(&self, (subject, step, _): Topic, runs: &Place<Note, Latest>) -> bool {
         let units = runs.first().map_or(0, magnitude);
         let twin = if subject == UNITS { receipt_topic(step) } else { UnitsKey { step, units }.topic(UNITS) };
         self.note_place(twin).is_some()
     }
 
-    /// Calls `each` for the notes that are useless when all replicas have them: holds, those of steps that ran once, and
-    /// those that were written while their delivery was closed.
+    /// Calls `each` for the notes that can be garbage-collected once they are causally stable: holds, notes of steps
+    /// that ran once, and notes that were written concurrently with the closing of their delivery.
     pub(super) fn spare_notes(&self, each: &mut dyn FnMut(&[LocalDot])) {
         self.spare_notes_of(&[RECEIPT, UNITS, ORIGINAL], each);
     }
 
-    /// Like `spare_notes`, here and below, without the notes of creations. A guest can bring another creation at any time.
+    /// Like `collectable_notes`, but for the whole subtree. It skips the notes of creations, because a client replica
+    /// can send another creation at any time.
     fn spare_receipts(&self, each: &mut dyn FnMut(&[LocalDot])) {
         if let Some(parts) = self.parts() {
             self.spare_notes_of(&[RECEIPT, UNITS], each);
@@ -373,8 +381,8 @@ impl Json {
 }
 
 impl Doc<Json> {
-    /// Returns the part of [`collect_tombstones`](Doc::collect_tombstones) that removes the receipts of requests, with about
-    /// `most` dots. Only the replicas that run requests must have `stable`.
+    /// Returns the part of [`collect_tombstones`](Doc::collect_tombstones) that removes the receipts of requests, with
+    /// about `limit` dots. Only the replicas that run requests must have `stable`.
     #[doc(hidden)]
     pub fn collect_receipts(&self, stable: &CausalContext, most: usize) -> Delta<Json> {
         let mut dots = Vec::new();
@@ -392,9 +400,9 @@ impl Doc<Json> {
 impl<'a> JsonEditor<'a> {
     /// Makes removed values stay removed in a document of version 0.1.1 or older. Call it at the root.
     ///
-    /// New documents have this rule from their first change on. An older one shows an edit inside a value that another
-    /// replica removed at the same time as a fragment, such as `{"done": true}`. After this call, all such fragments are
-    /// [conflicts](Json::conflicts), also the stored ones.
+    /// New documents have this rule from their first change on. An older one shows an edit inside a concurrently
+    /// removed value as a fragment, such as `{"done": true}`. After this call, all such fragments are
+    /// [conflicts](Json::conflicts), including existing ones.
     #[doc(alias = "upgrade")]
     pub fn hide_fragments(&self) {
         if !self.notes.open().contains_key(&MARKER) {
@@ -416,7 +424,8 @@ impl<'a> JsonEditor<'a> {
         self.notes.open().entry(&topic)
     }
 
-    /// Returns a topic for a step without notes. After its key has expired, a request runs again beside its old notes.
+    /// Rehashes the step id until its topic has no notes. A request whose key has expired runs again, and must not
+    /// collide with its old notes.
     pub(in crate::json) fn unused_topic(&self, (subject, mut step, units): Topic) -> Topic {
         let is_used = |topic| self.base.is_some_and(|base| base.note_place(topic).is_some());
         while is_used((subject, step, units)) || subject == UNITS && is_used((OPEN, step, units)) {

@@ -11,7 +11,8 @@ use crate::list::List;
 use crate::map::OrMap;
 use crate::text::Text;
 
-/// The order of the fields is part of the format. The name gives the public types for entries and slots their names.
+/// All parts of a full node. The field order is part of the wire format. The struct is named `Json` so that the derive
+/// generates the public names `JsonEntry` and `JsonSlot`.
 #[expect(unreachable_pub, reason = "the types for entries and slots get this visibility")]
 #[derive(Clone, crdt_core_derive::Crdt)]
 #[crdt(crate = crate)]
@@ -22,6 +23,7 @@ pub struct Json {
     pub(in crate::json) text: Lazy<Text>,
     pub(in crate::json) count: Lazy<PnCounter>,
     pub(in crate::json) notes: Lazy<Notes>,
-    /// By the id in the register. A stock that is created again has a new one, and so inherits no rights.
+    /// Bounded counters, keyed by the id in the register. A recreated counter gets a new id, so it inherits no escrow
+    /// rights.
     pub(in crate::json) stocks: Lazy<OrMap<u64, BoundedCounter>>,
 }

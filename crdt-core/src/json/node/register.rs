@@ -21,9 +21,9 @@ use crate::view::{Ids, LocalDot, Order, Place, PlaceEditor, take_back_through, v
 /// A plain value, or the kind of container that the node is. The contents of a container are in other parts of
 /// the node.
 ///
-/// Plain values have their natural form in MessagePack. A container is a byte string of one byte: 0 for a map,
-/// 1 for a list, 2 for a text, 3 for a counter. A stock is the byte 4 and eight bytes of its id.
-/// Builds that do not know a form keep it and pass it on.
+/// Plain values use their native MessagePack encoding. A container is a byte string of one byte: 0 for a map, 1 for a
+/// list, 2 for a text, 3 for a counter. A bounded counter is the byte 4 and the eight bytes of its id. A build that
+/// does not know an encoding preserves and forwards it.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Atom {
     Null,
@@ -39,12 +39,12 @@ pub enum Atom {
     Whole(Box<Value>),
 }
 
-/// The upper half of the id of a *marked* stock, which shows against each concurrent value. Version 0.1.2 takes all of an id
-/// from a hash. So its stocks have no mark, and stored documents keep their values.
+/// The upper half of the id of a *marked* bounded counter, which wins against every concurrent value. Version 0.1.2
+/// takes the whole id from a hash. So its counters have no mark, and stored documents keep their values.
 const MARK: u64 = 0x5354_4f4b;
 
 impl Atom {
-    /// Returns the id of a new stock, which has the [mark](MARK).
+    /// Returns the id of a new bounded counter, which has the [mark](MARK).
     pub(in crate::json) fn marked_id(hash: u64) -> u64 {
         MARK << 32 | hash >> 32
     }
@@ -161,7 +161,8 @@ impl<'de> Visitor<'de> for AtomVisitor {
     }
 }
 
-/// The order of concurrent values: marked stocks, and then the latest. A value that hid a stock would end its guarantee.
+/// The order of concurrent values: marked bounded counters first, then last writer wins. A value that hid a bounded
+/// counter would break its non-negativity guarantee.
 #[derive(Clone, Copy, Debug)]
 pub struct StockFirst;
 
@@ -186,7 +187,7 @@ impl WireOrder<Stamped<Atom>> for StockFirst {
     }
 
     fn decode(input: &mut Reader<'_>) -> Result<Stamped<Atom>, DecodeError> {
-        // An atom skips nothing, so it needs no check.
+        // Decoding an atom never skips unknown data, so no check for lossy decoding is needed.
         Ok(Stamped { stamp: decode_stamp(input)?, value: input.value()? })
     }
 
@@ -197,8 +198,8 @@ impl WireOrder<Stamped<Atom>> for StockFirst {
 
 type Written = Place<Stamped<Atom>, StockFirst>;
 
-/// The plain value or the kind of a node. It is an [`LwwRegister`](crate::LwwRegister) without conflicts between
-/// equal values. So two replicas can create one map at the same time.
+/// The register of a node, with its plain value or its kind. It is an [`LwwRegister`](crate::LwwRegister) in which
+/// equal values do not conflict, so two replicas can create the same map concurrently.
 #[derive(Clone, Default, Debug)]
 pub struct Held {
     pub(in crate::json) inner: Written,
@@ -209,7 +210,10 @@ impl Held {
         self.inner.is_empty()
     }
 
-    /// A guest can write many equal values, and a merge asks this for each. Among many, it compares only that of `dot`.
+    /// Returns whether the register has conflicting values.
+    ///
+    /// A client replica can write many equal values, and a merge calls this for each. To avoid quadratic cost, a large
+    /// register compares only the value of `dot`.
     fn is_contested(&self, dot: LocalDot) -> bool {
         let first = self.inner.first().map(|first| &first.value);
         let differs = |other: &Stamped<Atom>| Some(&other.value) != first;
@@ -235,7 +239,7 @@ pub struct HeldEditor<'a> {
     pub(in crate::json) inner: PlaceEditor<'a, Stamped<Atom>, StockFirst>,
 }
 
-// Only this editor is `Copy`. For the entries of users, that would change how their closures capture it.
+// Only this instantiation is `Copy`. For user-defined entries, `Copy` would change how closures capture the editor.
 impl Copy for PlaceEditor<'_, Stamped<Atom>, StockFirst> {}
 
 impl Clone for PlaceEditor<'_, Stamped<Atom>, StockFirst> {

@@ -1,4 +1,5 @@
-//! Slots of a fixed size for entries at any depth.
+//! Fixed-size slots for entries at any depth. A slot refers to the path to its node by the number of an interned
+//! *route*.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -18,15 +19,17 @@ pub struct ChildSlot {
 
 /// The route of a node to itself.
 const HERE: u32 = u32::MAX;
-/// Routes from this number on lead to a child, and need no table: most nodes have no grandchildren. The rest of the number is
-/// the slot of the child times two, plus one for an item.
+/// Route numbers from this one on lead directly to a child and need no table, because most nodes have no grandchildren.
+/// The remaining bits are the slot of the child times two, plus one for a list item.
 const DIRECT: u32 = 1 << 31;
 
 impl ChildSlot {
-    /// The slot of the entries that a node finds by their dots: those of its register, and all that it got while it was small.
+    /// The slot of entries that a node looks up by dot: those of its register, and all that were inserted while it was
+    /// small.
     pub(super) const BY_DOT: Self = Self { route: HERE, leaf: Leaf::Value };
 
-    /// Returns whether the document may store one slot for both. Entries of unknown fields have equal slots, but are no run.
+    /// Returns whether the document may store one slot for both. Entries of unknown fields have equal slots, but do not
+    /// form a run.
     pub(in crate::json) fn joins(self, next: Self) -> bool {
         self == next && self.leaf != Leaf::Unknown
     }
@@ -49,31 +52,31 @@ enum Leaf {
     Text(TextSlot),
     /// A character whose path contains a list item.
     TextInList(TextSlot),
-    /// The place of a list item.
+    /// The position entry of a list item.
     Position {
         item: u32,
         branch: u32,
     },
 }
 
-/// The routes to the nodes below one, by their numbers.
+/// The reference-counted routes from a node to its descendants, indexed by route number.
 ///
-/// Each route is used by at least one entry. Entries that come in a row from one node share a route, so a
-/// text has a few routes and not one for each character.
+/// Each route is used by at least one entry. Consecutive entries of one node share a route, so a text has a few routes
+/// and not one for each character.
 #[derive(Clone, Default)]
 pub(in crate::json) struct Routes(Option<Box<Table>>);
 
 #[derive(Clone, Default)]
 struct Table {
     routes: Vec<Route>,
-    /// The numbers without a route.
+    /// The free list of unused route numbers.
     free: Vec<u32>,
     /// The number of the route that was used last.
     last: u32,
 }
 
-/// The slots of the entries that a node had below its register when it left the small form. The document still has
-/// [`ChildSlot::BY_DOT`] for them.
+/// The new slots of the descendants' entries that a node had when it was promoted from small to full. The document
+/// still has [`ChildSlot::BY_DOT`] for them.
 #[derive(Clone, Default)]
 pub(super) struct Moved(Box<[(LocalDot, ChildSlot)]>);
 
@@ -94,9 +97,9 @@ impl Moved {
 #[derive(Clone, Copy)]
 struct Route {
     step: Step,
-    /// The route from there.
+    /// The rest of the route, as a route number of the child.
     next: u32,
-    /// The number of dots that use it.
+    /// The number of dots that use this route.
     uses: u32,
 }
 
@@ -107,7 +110,7 @@ enum Step {
 }
 
 impl Routes {
-    /// Returns whether a slot belongs to a stock at any depth.
+    /// Returns whether a slot belongs to a bounded counter at any depth.
     pub(in crate::json) fn is_stock(slot: JsonSlot) -> bool {
         match slot {
             JsonSlot::Stocks(_) => true,
@@ -118,7 +121,7 @@ impl Routes {
         }
     }
 
-    /// Returns the number of a route for this many more dots.
+    /// Adds `dots` references to a route, and returns its number. Only the most recent route is reused.
     fn add(&mut self, step: Step, next: u32, dots: u32) -> u32 {
         let (Step::Key(slot) | Step::Item(slot)) = step;
         if next == HERE && slot < DIRECT / 2 - 1 {
@@ -155,7 +158,7 @@ impl Routes {
         table.routes[number as usize]
     }
 
-    /// Forgets that this many dots use the route of a slot.
+    /// Drops `dots` references to the route of a slot, and frees the route if it is unused.
     pub(in crate::json) fn release(&mut self, ChildSlot { route: number, .. }: ChildSlot, dots: u32) {
         if number >= DIRECT {
             return;
@@ -178,7 +181,7 @@ impl Routes {
             + table.free.capacity() * size_of::<u32>()
     }
 
-    /// Returns the slot for this many new dots at this position.
+    /// Converts a slot into a fixed-size one, and adds `dots` references to its route.
     pub(in crate::json) fn fold(&mut self, slot: JsonSlot, dots: u64) -> ChildSlot {
         let here = |leaf| ChildSlot { route: HERE, leaf };
         let (step, ChildSlot { route, leaf }) = match slot {
@@ -198,11 +201,11 @@ impl Routes {
             (Step::Item(_), Leaf::Text(slot)) => Leaf::TextInList(slot),
             (_, leaf) => leaf,
         };
-        // A text has less than 2^32 characters.
+        // The cast is lossless, because a text has fewer than 2^32 characters.
         ChildSlot { route: self.add(step, route, dots as u32), leaf }
     }
 
-    /// Returns the position of a slot.
+    /// Converts a fixed-size slot back. This is the inverse of `intern`.
     pub(in crate::json) fn unfold(&self, ChildSlot { route, leaf }: ChildSlot) -> JsonSlot {
         if route == HERE {
             return match leaf {

@@ -1,7 +1,7 @@
-//! The small form of a map or a list: its children in one slice.
+//! The compact representation of a small map or list, which stores its children in one slice.
 //!
-//! It has the same entries as the full form, and reads the same. All its entries have one slot, and a search finds them
-//! by their dots. All nodes below it are plain or small.
+//! It has the same entries and the same value as the full representation. All its entries share one slot, and a linear
+//! search finds them by dot. All its descendants are plain or small.
 
 use alloc::borrow::ToOwned;
 use alloc::boxed::Box;
@@ -21,7 +21,7 @@ use crate::list::{ListEntry, ListPart, ListSlot};
 use crate::sequence::{Writer, tag_of};
 use crate::view::{At, Crdt, LocalDot, Look};
 
-/// The most entries in and below a small node. It bounds each search and each copy.
+/// The maximum number of entries in a small node and its descendants. It bounds the cost of searches and copies.
 const MAX_ENTRIES: usize = 64;
 
 #[derive(Clone)]
@@ -33,9 +33,9 @@ pub(in crate::json) struct Small {
 #[derive(Clone)]
 pub(super) struct Head {
     pub(super) held: Held,
-    /// The replica of all places of a list, and of all its items without a name.
+    /// The replica that wrote all position entries of a list, and all its unnamed items.
     writer: Option<ReplicaId>,
-    /// The position of the writer in the id table, once the list has a place.
+    /// The index of the writer in the id table. Valid once the list has a position entry.
     writer_place: u32,
     entries: u8,
     pub(super) hides_fragments: bool,
@@ -46,7 +46,7 @@ pub(super) struct Head {
 enum Below {
     /// Sorted by key.
     Map(Box<[Field]>),
-    /// Sorted by [`Head::rank`].
+    /// Sorted by [`Header::sort_key`].
     List(Box<[Item]>),
 }
 
@@ -56,7 +56,7 @@ pub(super) struct Field {
     pub(super) json: Json,
 }
 
-/// Most keys are short, and need no memory of their own.
+/// A map key. Most keys are short, and are stored inline without an allocation.
 #[derive(Clone)]
 pub(super) enum Key {
     Short(u8, [u8; SHORT]),
@@ -87,9 +87,9 @@ impl Key {
 
 #[derive(Clone, Default)]
 pub(super) struct Item {
-    /// The number of its id, plus [`NAMED`] for a name.
+    /// The sequence number of the item's id, with the [`NAMED`] bit set if the id is a name.
     id: u64,
-    /// The number of the dot of its place, or 0 while it has none.
+    /// The sequence number of the item's position entry, or 0 if it has none.
     place: u64,
     stamp: Stamp,
     pub(super) json: Json,
@@ -123,13 +123,14 @@ impl Head {
         (item.place != 0).then_some(LocalDot::new(self.writer_place, item.place))
     }
 
-    /// The order of a [`List`](crate::List): items without a place come last, on one branch for each replica.
+    /// Reproduces the order of a [`List`](crate::List): items without a position come last, on one branch for each
+    /// replica.
     fn rank(&self, item: &Item) -> (u32, u64, Option<ReplicaId>) {
         let id = self.id(item);
         if item.place == 0 { (tag_of(id.replica), id.seq, Some(id.replica)) } else { (0, item.place, None) }
     }
 
-    /// Moves a new item, or one whose place came or went, to its index.
+    /// Moves the item at `at` to its sorted index, after it was added or has gained or lost its position.
     fn settle(&self, items: &mut [Item], mut at: usize) {
         while at > 0 && self.rank(&items[at]) < self.rank(&items[at - 1]) {
             items.swap(at - 1, at);
@@ -159,7 +160,7 @@ fn search(fields: &[Field], key: &str) -> Result<usize, usize> {
     fields.binary_search_by(|field| field.key.bytes().cmp(key.as_bytes()))
 }
 
-/// Returns whether a node is plain or small after it has taken in an entry. `None` is a new node.
+/// Returns whether a node can store this entry and stay plain or small. `None` is a new node.
 pub(super) fn fits(node: Option<&Json>, dot: Dot, entry: &JsonEntry) -> bool {
     let small = match node.map(|node| &node.0) {
         Some(Node::Full(_)) => return false,
@@ -279,6 +280,7 @@ pub(super) fn take(node: &mut Json, at: &mut At<'_>, dot: LocalDot) -> bool {
         }
     }
     head.entries -= 1;
+    // If only register entries remain, the node becomes plain again.
     if usize::from(head.entries) == head.held.inner.len() {
         node.0 = Node::Plain(mem::take(&mut head.held));
     }
@@ -307,7 +309,8 @@ pub(super) fn entry(node: &Json, at: Look<'_>, dot: LocalDot) -> Option<JsonEntr
     }
 }
 
-/// Returns the register with a dot in or below a plain or small node. The dot of a place has none.
+/// Returns the register that has `dot`, in or below a plain or small node. Returns `None` for the dot of a position
+/// entry.
 pub(super) fn register(node: &Json, dot: LocalDot) -> Option<&Held> {
     let own = Some(node.held()).filter(|held| held.inner.get(dot).is_some());
     own.or_else(|| node.small()?.children().find_map(|child| register(child, dot)))
@@ -327,7 +330,7 @@ fn dots(node: &Json, each: &mut dyn FnMut(LocalDot)) {
     }
 }
 
-/// Tells a child of a small node whether to hide fragments. A plain child has no content to hide.
+/// Propagates `hides_fragments` to a child of a small node. A plain child has no content to hide.
 fn set_rule(child: &mut Json, hides_fragments: bool) {
     if let Node::Small(small) = &mut child.0 {
         small.set_rule(hides_fragments);
@@ -335,8 +338,9 @@ fn set_rule(child: &mut Json, hides_fragments: bool) {
 }
 
 impl Json {
-    /// Returns whether this node and all below it are plain or small, and have one plain value each and no leftovers. Setting
-    /// such a node to its own value writes nothing. `is_gone` tells the dots that the edit does not see.
+    /// Returns whether this node and all its descendants are plain or small, with one value each and no leftovers.
+    /// Setting such a node to its current value writes nothing. `is_hidden` selects the dots that the edit does not
+    /// see.
     pub(in crate::json) fn is_settled(&self, is_gone: &dyn Fn(LocalDot) -> bool) -> bool {
         let held = &self.held().inner;
         if held.len() != 1 {
@@ -394,7 +398,7 @@ impl Small {
         }
     }
 
-    /// The place of a named item that does not show is a tombstone.
+    /// Visits the tombstones of this subtree. The position entry of an invisible named item is one.
     pub(super) fn tombstones(&self, each: &mut dyn FnMut(&[LocalDot])) {
         for child in self.children() {
             child.tombstones(each);
@@ -410,8 +414,8 @@ impl Small {
         own + self.head.held.heap_bytes() + self.children().map(Json::heap_bytes).sum::<usize>()
     }
 
-    /// Returns the full form of this node. Its children keep their forms. If given, `moved` gets each dot below the
-    /// register with its slot there.
+    /// Converts this node to the full representation. Its children keep theirs. If given, `on_move` receives each dot
+    /// outside the register with its new slot.
     pub(super) fn into_parts(self, mut moved: Option<&mut dyn FnMut(LocalDot, JsonSlot)>) -> Parts {
         let Self { mut head, below } = self;
         let mut parts = Parts::default();
@@ -421,7 +425,7 @@ impl Small {
             }
         };
         let mut places = Vec::new();
-        // A new map or list gives out its slots in order.
+        // A new map or list assigns its slots in ascending order.
         match below {
             Below::Map(fields) => {
                 for (slot, Field { key, json }) in (0..).zip(fields) {

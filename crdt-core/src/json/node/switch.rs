@@ -1,4 +1,4 @@
-//! A switch for tests that compare the small and the full form of JSON nodes.
+//! A switch for tests that compare the small and the full representation of JSON nodes.
 
 use core::cell::Cell;
 
@@ -6,7 +6,7 @@ std::thread_local! {
     static IS_OFF: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Runs a test in which each map and list that this thread begins has the full form.
+/// Runs `test` with the full representation for every map and list that this thread creates.
 #[doc(hidden)]
 pub fn without_small_forms<R>(test: impl FnOnce() -> R) -> R {
     let before = IS_OFF.replace(true);

@@ -1,4 +1,4 @@
-//! The bytes of a node. They are those of a struct with its parts.
+//! The wire format of a node. In every representation, it is that of the struct of its parts.
 
 use super::Node;
 use super::parts::Json as Parts;

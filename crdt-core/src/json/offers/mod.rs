@@ -1,4 +1,4 @@
-//! Changes that a guest or a request offers: what they write, who may write it, and how much they add.
+//! Validation of a change from a client replica or a request before it is merged: its writes, permissions and size.
 
 pub(super) mod pattern;
 pub(super) mod size;

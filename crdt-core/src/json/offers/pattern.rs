@@ -1,4 +1,4 @@
-//! The places that a user may write.
+//! Path patterns for write permissions.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -7,10 +7,10 @@ use core::str::FromStr;
 use crate::json::path;
 use crate::json::{Content, Error, Json, Kind, Step, Write};
 
-/// A JSON Pointer that gives the right to write its places and everything below them.
+/// A JSON Pointer pattern that grants write permission for the matching paths and everything below them.
 ///
-/// A step `*` stands for each key and each list item. In a key, `{user}` stands for the name of the user. The empty
-/// pointer is the whole document. [`Offered::writes`](crate::Offered::writes) has an example.
+/// A step `*` matches every key and list item. In a key, `{user}` is replaced by the name of the user. The empty
+/// pointer matches the whole document. [`Offered::writes`](crate::Offered::writes) has an example.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PathPattern {
     steps: Vec<String>,
@@ -25,9 +25,9 @@ impl PathPattern {
 
     /// Returns whether the pattern permits a write of this user to a document.
     ///
-    /// A first write also creates the maps above its place. The pattern permits that, unless a map would hide a value of
-    /// another kind. A pattern that ends with `*` permits a new list in the same way. Nothing above the places of the pattern
-    /// may be removed, because everything below would go with it.
+    /// A first write also creates its ancestor maps. The pattern permits that, unless a map would hide a value of
+    /// another kind. A pattern that ends with `*` permits a new list in the same way. Ancestors of the matching paths
+    /// may not be removed, because that would remove everything below them.
     #[must_use]
     pub fn permits(&self, write: &Write<'_>, doc: &Json, user: &str) -> bool {
         let steps = write.path.steps();
@@ -37,12 +37,13 @@ impl PathPattern {
         if let Some(above) = steps.get(..self.steps.len()) {
             return write.is_removal || hides_nothing(doc, above, None);
         }
+        // The write targets an ancestor of the permitted paths.
         match write.content {
             Content::Note => true,
             _ if write.is_removal => false,
             // In a document of version 0.1.1, the marker hides fragments everywhere.
             Content::Marker => steps.is_empty() && (doc.hides_fragments() || doc.kind().is_none()),
-            // A value makes an item show, so it is an insertion.
+            // Writing a value makes a list item visible, so it amounts to an insertion.
             Content::Container(_) if matches!(steps.last(), Some(Step::Item(_))) => false,
             Content::Container(kind) => {
                 let is_needed = kind == Kind::Map || kind == Kind::List && self.steps[steps.len()..] == ["*"];
@@ -61,7 +62,8 @@ impl FromStr for PathPattern {
     }
 }
 
-/// The name of the user is compared as text, so `*` and `/` in it have no meaning.
+/// Returns whether one step of a pattern matches. The user name is compared literally, so `*` and `/` in it have no
+/// special meaning.
 fn matches(pattern: &str, step: Step<'_>, user: &str) -> bool {
     match step {
         _ if pattern == "*" => true,
@@ -70,7 +72,8 @@ fn matches(pattern: &str, step: Step<'_>, user: &str) -> bool {
     }
 }
 
-/// Returns whether each place on the way has no value, or the kind that its step needs. `last` is the kind for the end.
+/// Returns whether each node on the path is empty, or has the kind that its step needs. `last` is the kind that the
+/// final node needs.
 fn hides_nothing(mut json: &Json, steps: &[Step<'_>], last: Option<Kind>) -> bool {
     for step in steps {
         if json.kind().is_some_and(|kind| kind != step.container()) {

@@ -1,6 +1,6 @@
 //! The size of a document, and its growth by a change that is not merged yet.
 //!
-//! The size is the bytes of the compact JSON without escapes, plus the values that do not show.
+//! The size is the length of the compact JSON without escapes, plus that of the hidden values.
 
 use alloc::collections::BTreeMap;
 use alloc::string::ToString;
@@ -10,10 +10,10 @@ use crate::doc::{Doc, Offered, Progress};
 use crate::dot::Dot;
 use crate::json::{Content, Json, Kind, Path, Step, Value, Write};
 
-/// A counter or a stock counts as the longest number, so that an addition never changes the size.
+/// A plain or bounded counter counts as the longest number, so that an addition never changes the size.
 const NUMBER: u64 = 20;
 
-/// Compares the size of one document with a limit, and rarely has to read all of it.
+/// Checks the size of one document against a limit incrementally, so that it rarely reads the whole document.
 ///
 /// The size is about the length of the compact JSON. Values that lost against concurrent changes count too. A counter counts
 /// as 20 bytes. [`Growth::bytes`] has the same unit.
@@ -29,8 +29,8 @@ pub struct SizeMeter {
 impl SizeMeter {
     /// Returns whether the document has at most this many bytes. Pass the same document each time.
     ///
-    /// The cost is that of the changes since the last call, plus a comparison for each writer. The meter reads the whole
-    /// document if the bytes that were added since its last reading could exceed the limit.
+    /// The cost is proportional to the changes since the last call, plus one comparison for each writer. The meter
+    /// reads the whole document only if the bytes added since its last measurement could exceed the limit.
     pub fn is_within(&mut self, doc: &Doc<Json>, most: u64) -> bool {
         let news = self.progress.advance(doc, self.bound.is_some());
         self.bound = self.bound.zip(news).map(|(bound, news)| {
@@ -45,7 +45,7 @@ impl SizeMeter {
     }
 }
 
-/// Returns the most bytes that an entry adds. It can make each place on its path show.
+/// Returns an upper bound on the bytes that an entry adds. The entry can make every node on its path visible.
 fn bound_of(write: &Write<'_>) -> u64 {
     of_content(&write.content) + write.path.steps().iter().map(|step| frame(*step)).sum::<u64>()
 }
@@ -65,7 +65,7 @@ impl Json {
     }
 }
 
-/// Returns the bytes around a place that shows: its key and its comma.
+/// Returns the bytes around a visible child: its quoted key with the colon, and its comma.
 fn frame(step: Step<'_>) -> u64 {
     let key = if let Step::Key(key) = step { key.len() as u64 + 3 } else { 0 };
     key + 1
@@ -105,7 +105,7 @@ pub struct Growth<'a> {
     pub bytes: i64,
     /// The maps, lists and texts that get longer, also those that a value of another kind hides.
     pub longer: Vec<Length<'a>>,
-    /// The list items that the change inserts or leaves without a value. They show as `null`.
+    /// The list items that the change inserts or leaves without a value. They read as `null`.
     pub empty_items: Vec<Path<'a>>,
 }
 
@@ -113,7 +113,7 @@ pub struct Growth<'a> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Length<'a> {
-    /// The place.
+    /// The path of the value.
     pub path: Path<'a>,
     /// A map, a list or a text.
     pub kind: Kind,
@@ -121,13 +121,13 @@ pub struct Length<'a> {
     pub len: usize,
 }
 
-/// The added entries of one place minus the removed ones, and the same for the places below it.
+/// The added minus the removed entries of one node, and the same for its descendants.
 #[derive(Default)]
 struct Balance<'a> {
     below: BTreeMap<Step<'a>, Self>,
     values: isize,
     characters: isize,
-    /// For a list item, 1 or -1 if its insertion comes or goes.
+    /// For a list item, 1 if its insertion entry is added, and -1 if it is removed.
     insertions: isize,
     gains_amount: bool,
     loses_amount: bool,
@@ -136,7 +136,8 @@ struct Balance<'a> {
 impl Offered<'_, Json> {
     /// Returns the effect of the change on the lengths and the size of its document. The cost is that of the change.
     ///
-    /// A limit for them holds on one replica. Changes that several replicas accept at the same time can exceed it together.
+    /// A limit on these values is enforced per replica. Changes that several replicas accept concurrently can exceed it
+    /// together.
     #[must_use]
     pub fn growth(&self, doc: &Doc<Json>) -> Growth<'_> {
         let mut root = Balance::default();
@@ -169,7 +170,7 @@ impl<'a> Balance<'a> {
     }
 }
 
-/// A walk over the touched places.
+/// Walks the touched nodes, and accumulates their growth.
 struct Survey<'a, 'b> {
     doc: &'b Doc<Json>,
     path: Path<'a>,
@@ -177,7 +178,8 @@ struct Survey<'a, 'b> {
 }
 
 impl<'a> Survey<'a, '_> {
-    /// Notes the growth at and below a place. `json` is the place before the change. Returns whether it has a kind afterwards.
+    /// Records the growth of a subtree. `json` is its node before the change. Returns whether the node is visible
+    /// afterwards.
     fn visit(&mut self, balance: &Balance<'a>, json: Option<&Json>) -> bool {
         let mut keys = 0;
         let mut items = 0;
@@ -207,7 +209,7 @@ impl<'a> Survey<'a, '_> {
         has_value || items > 0 || is_fragment
     }
 
-    /// Visits the place at a step from `parent`. Returns 1 if the place appears, and -1 if it disappears.
+    /// Visits a child of `parent`. Returns 1 if the child appears, -1 if it disappears, and otherwise 0.
     fn visit_child(&mut self, step: Step<'a>, balance: &Balance<'a>, parent: Option<&Json>) -> isize {
         let json = parent.and_then(|parent| parent.stored_at(step));
         let was_inserted = match (step, parent) {

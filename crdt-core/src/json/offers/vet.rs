@@ -1,4 +1,4 @@
-//! The entries that a guest may add to a node, or remove from it.
+//! Validates the entries that a client replica adds to a node or removes from it.
 
 use crate::dot::Dot;
 use crate::json::node::notes::{
@@ -9,7 +9,7 @@ use crate::json::node::register::Atom;
 use crate::json::{Json, JsonEntry, Kind};
 use crate::view::{Crdt, Flaw, Vetting};
 
-/// Only hosts write stock and the notes about requests and sessions.
+/// Rejects the entries that only hosts may write: bounded counters, and the notes about requests and sessions.
 pub(in crate::json) fn vet(
     node: Option<&Json>,
     entry: &JsonEntry,
@@ -20,10 +20,10 @@ pub(in crate::json) fn vet(
     match entry {
         JsonEntry::Value(written) if matches!(written.value, Atom::Stock(_)) => Err(STOCK),
         JsonEntry::Stocks(_) => Err(STOCK),
-        // A counter beside a stock changes its number.
+        // A plain counter in the same node would change the value of the bounded counter.
         JsonEntry::Count(_) if stock.is_some() => Err(STOCK),
         JsonEntry::Notes((topic, _)) if changes_stock(*topic, stock) => Err(STOCK),
-        // A `set` ends conflicts. The first claim of a key stays.
+        // A client's `set` may resolve conflicts, but the first claim of a key must stay.
         JsonEntry::Notes((ACCEPTED, _)) if stock.is_some() => Ok(()),
         JsonEntry::Notes((topic, note)) if of.is_removal() && is_rival_claim(node, *topic, note) => Ok(()),
         JsonEntry::Notes((topic, _)) => {
@@ -37,7 +37,8 @@ pub(in crate::json) fn vet(
     }
 }
 
-/// Returns whether a note on this topic changes units or rights. `stock` is its node, if that shows a marked stock.
+/// Returns whether a note on this topic changes units or escrow rights. `stock` is its node, if that is a marked
+/// bounded counter.
 fn changes_stock(topic: Topic, stock: Option<&Json>) -> bool {
     match notes::subject(topic) {
         UNITS | HOLD => true,

@@ -1,4 +1,4 @@
-//! The entries of an offered change, as a rule of the application reads them.
+//! Presents the entries of a submitted change to the application's validation rules.
 
 use alloc::borrow::Cow;
 use alloc::vec::Vec;
@@ -19,7 +19,7 @@ use crate::view::Crdt;
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct Write<'a> {
-    /// The place of the entry.
+    /// The path of the entry.
     pub path: Path<'a>,
     /// The meaning of the entry.
     pub content: Content<'a>,
@@ -27,7 +27,7 @@ pub struct Write<'a> {
     pub is_removal: bool,
 }
 
-/// The steps from the root of a [`Json`] to a place. It prints as a JSON Pointer with the ids of list items.
+/// The steps from the root of a [`Json`] to a node. It prints as a JSON Pointer with the ids of list items.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Path<'a>(pub(in crate::json) Vec<Step<'a>>);
 
@@ -46,7 +46,7 @@ pub enum Step<'a> {
 pub enum Content<'a> {
     /// A plain value. An array or an object here is [replaced as a whole](crate::json::Kinds).
     Value(Value),
-    /// The place is a map, a list, a text, a counter or a stock. Its content is in other entries.
+    /// The node is a map, a list, a text, a counter or a bounded counter. Its content is in other entries.
     Container(Kind),
     /// Characters of a text.
     Characters(Cow<'a, str>),
@@ -54,15 +54,16 @@ pub enum Content<'a> {
     Position,
     /// The additions of one replica to a counter, or the number that the counter was set to.
     Amount,
-    /// A record that additions to a counter were removed. It is part of a removal, and shows no value.
+    /// A record that additions to a counter were removed. It is part of a removal, and has no visible value.
     Reset,
-    /// The units or the rights of one replica in a stock.
+    /// The units or the escrow rights of one replica in a bounded counter.
     Units,
-    /// A record that an addition to a counter or a stock belongs to a [request with a key](crate::json::JsonEditor::run_once).
+    /// A record that an addition to a plain or bounded counter belongs to an [idempotent
+    /// request](crate::json::JsonEditor::run_once).
     Receipt,
     /// The marker of [`hide_fragments`](crate::json::JsonEditor::hide_fragments). The first change of a document adds it.
     Marker,
-    /// A note of a host at the root: the key of a request, or data for session tokens. It changes no value.
+    /// A host's metadata at the root: an idempotency key, or data for session tokens. It changes no value.
     Note,
     /// An entry that this build does not know.
     Unknown,
@@ -71,9 +72,10 @@ pub enum Content<'a> {
 impl Offered<'_, Json> {
     /// Returns the added entries and then the removed ones. A run of characters is one entry.
     ///
-    /// A modified page can send any entry at any path, also below a place of another kind or without a value. A later change
-    /// can make such an entry show. So check each addition by itself, and not the value that would show.
-    /// [`PathPattern`](crate::json::PathPattern) checks rights, and [`growth`](Offered::growth) gives lengths.
+    /// A modified browser client can send any entry at any path, even below a node of another kind or without a value.
+    /// A later change can make such an entry visible. So validate each addition individually, and not the resulting
+    /// value. [`PathPattern`](crate::json::PathPattern) checks permissions, and [`growth`](Offered::growth) gives
+    /// lengths.
     ///
     /// ```
     /// use crdt_core::json::{Content, PathPattern, Value};
@@ -126,7 +128,7 @@ impl<'a> Write<'a> {
 }
 
 impl<'a> Content<'a> {
-    /// Describes an entry that leads to no other node.
+    /// Classifies a leaf entry.
     fn of(entry: &'a JsonEntry, is_root: bool) -> Self {
         match entry {
             JsonEntry::Value(written) => {
@@ -170,7 +172,7 @@ impl fmt::Display for Path<'_> {
 }
 
 impl Step<'_> {
-    /// Returns the kind of the place from which the step leads: a map or a list.
+    /// Returns the kind of container that this step applies to: a map or a list.
     #[must_use]
     pub fn container(self) -> Kind {
         match self {
@@ -181,12 +183,12 @@ impl Step<'_> {
 }
 
 impl Json {
-    /// Returns the node at the end of a path, even if it does not show.
+    /// Returns the node at the end of a path, even if it is hidden.
     pub(in crate::json) fn stored_below(&self, path: &[Step<'_>]) -> Option<&Self> {
         path.iter().try_fold(self, |node, step| node.stored_at(*step))
     }
 
-    /// Returns the node below this one, even if it does not show.
+    /// Returns a child of this node, even if it is hidden.
     pub(in crate::json) fn stored_at(&self, step: Step<'_>) -> Option<&Self> {
         match step {
             Step::Key(key) => self.stored_field(key),

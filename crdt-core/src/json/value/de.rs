@@ -1,4 +1,4 @@
-//! From a [`Value`] to any value of serde.
+//! Deserializes any serde type from a [`Value`].
 
 use core::fmt;
 
@@ -11,12 +11,12 @@ use crate::json::{Error, Value};
 impl Value {
     /// Converts the value into any type that serde can read.
     ///
-    /// If replicas write different variants of an enum concurrently, their maps merge. The first declared variant is read
-    /// then, and the next `set_from` removes the others. Serde offers no such choice for the content of tagged and untagged
-    /// enums. [Declare](crate::json::Kinds) their places as [whole values](crate::json::Kind::Value).
+    /// If replicas write different variants of an enum concurrently, their maps merge. This method then reads the first
+    /// declared variant, and the next `set_from` removes the others. Serde offers no such choice for the content of
+    /// tagged and untagged enums, so [declare](crate::json::Kinds) those as [whole values](crate::json::Kind::Value).
     ///
     /// # Errors
-    /// If the value does not fit the type. The error names the place.
+    /// If the value does not fit the type. The error includes the path.
     pub fn to_serde<'a, T: Deserialize<'a>>(&'a self) -> Result<T, Error> {
         T::deserialize(Part { value: self, step: Step::Root })
     }
@@ -51,7 +51,8 @@ impl Value {
 /// ```
 ///
 /// # Errors
-/// If [JSON has no form](Value::from_serde) for a part, or if the content does not fit the type. The error names the place.
+/// If [JSON cannot represent](Value::from_serde) a part, or if the content does not fit the type. The error includes
+/// the path.
 #[doc(alias("hydrate", "deserialize"))]
 pub fn to_serde<T: DeserializeOwned>(value: &(impl Serialize + ?Sized)) -> Result<T, Error> {
     Value::from_serde(value)?.to_serde()
@@ -68,7 +69,7 @@ pub(in crate::json) fn key_of<'a, K: Deserialize<'a>>(text: &'a str) -> Result<K
     K::deserialize(Key(text))
 }
 
-/// A value, and its place in its container.
+/// A deserializer for one value. It keeps the value's key or index for error paths.
 #[derive(Clone, Copy)]
 struct Part<'a> {
     value: &'a Value,
@@ -83,7 +84,7 @@ enum Step<'a> {
 }
 
 impl<'a> Part<'a> {
-    /// Reads the value, and adds its step to an error.
+    /// Runs `read`, and prepends this value's step to the path of an error.
     fn read<R>(self, read: impl FnOnce(Self) -> Result<R, Error>) -> Result<R, Error> {
         read(Self { step: Step::Root, ..self }).map_err(|error| match self.step {
             Step::Root => error,
@@ -167,7 +168,7 @@ impl<'a> IntoDeserializer<'a, Error> for Part<'a> {
     }
 }
 
-/// The key of a map. Numbers and booleans are strings there.
+/// A deserializer for a map key. It parses numbers and booleans, because JSON keys are strings.
 struct Key<'a>(&'a str);
 
 macro_rules! parsed {

@@ -1,4 +1,4 @@
-//! The hash of a value, which names list items and requests.
+//! The stable hash of a value, which identifies list items and requests.
 
 use core::hash::Hasher;
 

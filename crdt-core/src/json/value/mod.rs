@@ -38,7 +38,7 @@ pub enum Value {
     Bool(bool),
     /// A number.
     Number(Number),
-    /// A text.
+    /// A string.
     String(String),
     /// An array.
     List(Vec<Self>),
@@ -93,7 +93,7 @@ impl<K: Into<String>, V: Into<Self>> FromIterator<(K, V)> for Value {
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Number(Form);
 
-/// Each number has one form, so that equal numbers are equal.
+/// Each number has exactly one representation, so that the derived equality is correct.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Form {
     Int(i64),
@@ -280,7 +280,7 @@ impl<'de> Visitor<'de> for ValueVisitor {
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut from: A) -> Result<Value, A::Error> {
-        // The length that the input claims is not trusted.
+        // Do not preallocate, because the size hint comes from untrusted input.
         let mut items = Vec::new();
         while let Some(item) = from.next_element()? {
             items.push(item);
@@ -361,7 +361,7 @@ impl fmt::Display for Value {
             Self::Null => f.write_str("null"),
             Self::Bool(value) => write!(f, "{value}"),
             Self::Number(number) if number.as_integer().is_some() => write!(f, "{number}"),
-            // This form keeps `1.0` apart from `1`, and has an exponent for long numbers.
+            // The `Debug` format distinguishes `1.0` from `1`, and uses an exponent for long numbers.
             Self::Number(number) => write!(f, "{:?}", number.as_f64()),
             Self::String(text) => write!(f, "{}", Quoted(text)),
             Self::List(items) => {
@@ -382,7 +382,7 @@ impl fmt::Display for Value {
     }
 }
 
-/// A string as JSON has it (RFC 8259, section 7).
+/// Displays a string as a quoted and escaped JSON literal (RFC 8259, section 7).
 struct Quoted<'a>(&'a str);
 
 impl fmt::Display for Quoted<'_> {

@@ -1,4 +1,4 @@
-//! From any value of serde to a [`Value`].
+//! Serializes any serde type into a [`Value`].
 
 use alloc::borrow::ToOwned;
 use alloc::collections::BTreeMap;
@@ -14,15 +14,15 @@ use crate::json::{Error, Number, Value, escape_key};
 const SKIPPED: &str = "\u{fdd0}crdt-core: skipped field";
 
 impl Value {
-    /// Converts any value that serde can write. Structs, enums and keys get the forms that `serde_json` gives them.
+    /// Converts any serializable value. Structs, enums and keys are represented as in `serde_json`.
     ///
     /// # Errors
-    /// If JSON has no form for a part: infinity, NaN, an integer beyond 64 bits, or a key that is no plain value.
+    /// If JSON cannot represent a part: infinity, NaN, an integer beyond 64 bits, or a key that is not a plain value.
     pub fn from_serde<T: Serialize + ?Sized>(value: &T) -> Result<Self, Error> {
         value.serialize(ToValue { marks_skipped: false })
     }
 
-    /// Does the same, with a placeholder for each field that `skip_serializing_if` leaves out.
+    /// Like `from_serde`, but inserts a placeholder for each field that `skip_serializing_if` omits.
     pub(in crate::json) fn from_form<T: Serialize + ?Sized>(value: &T) -> Result<Self, Error> {
         value.serialize(ToValue { marks_skipped: true })
     }
@@ -68,7 +68,7 @@ struct ToValue {
     marks_skipped: bool,
 }
 
-/// A list or a map so far.
+/// A list or a map under construction.
 struct Collected<C> {
     serializer: ToValue,
     content: C,
@@ -138,7 +138,7 @@ impl Serializer for ToValue {
     }
 
     fn serialize_f32(self, number: f32) -> Result<Value, Error> {
-        // The shortest decimal form, so that 0.1 stays 0.1.
+        // Convert through the shortest decimal representation, so that 0.1 stays 0.1.
         self.serialize_f64(number.to_string().parse().unwrap_or(number.into()))
     }
 

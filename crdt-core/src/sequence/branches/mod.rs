@@ -34,10 +34,11 @@ pub(super) const NONE: u32 = u32::MAX;
 /// From this depth on, a new branch gets the same parent as an existing one, if possible. So paths stay
 /// short.
 pub(super) const DEEP: u32 = 8;
-/// Up to this many branches a linear scan is faster than a lookup, and needs no table.
+/// Up to this many branches, a linear scan is faster than a lookup, and needs no table.
 const FEW: usize = 8;
 
-/// A position: a branch and a key on it. The key is the number of the element's dot, or minus that number.
+/// A position: a local branch number and a key on that branch. The key is the sequence number of the element's dot, or
+/// its negation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Spot {
     pub(crate) branch: u32,
@@ -57,7 +58,7 @@ pub(crate) struct Link {
 /// The replica that wrote the elements of a branch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Writer {
-    /// Its place in the document's table, or `u32::MAX` while no entry of it is here.
+    /// Its index in the document's id table, or `u32::MAX` while the document has no entry from it.
     pub(crate) place: u32,
     pub(crate) id: ReplicaId,
 }
@@ -76,7 +77,7 @@ pub(crate) struct Branch {
     /// A skew-binary jump pointer to an ancestor (Myers 1983). Any ancestor is reached in logarithmic time, so a
     /// deep path does not make each comparison linear.
     jump: u32,
-    /// The reference count: elements, child branches, twins, removal hints and callers that hold the branch.
+    /// Counts elements, child branches, twins, removal hints and callers that hold the branch.
     users: u32,
     /// The number of the *main* branch with this link, usually this one. If the tags of replicas collide, each
     /// further replica gets a *twin* with the same link, so that a position still identifies one dot (I33). Children
@@ -84,12 +85,12 @@ pub(crate) struct Branch {
     main: u32,
     /// `None` until the branch gets its first element.
     pub(crate) writer: Option<Writer>,
-    /// Its path, if that ends with a full segment.
+    /// The cached path to this branch, if that ends with a full segment.
     path: Option<Path>,
 }
 
 impl Branch {
-    /// Records the writer of the branch. Replaces it when the replica gets a place in the table.
+    /// Records the writer of the branch. Replaces it when the replica gets an index in the id table.
     fn name_writer(&mut self, writer: Option<Writer>) {
         if writer.is_some_and(|writer| writer.place != u32::MAX) || self.writer.is_none() {
             self.writer = writer;
@@ -107,16 +108,16 @@ static JUST_ROOT: [Branch; 1] = [Branch {
     path: None,
 }];
 
-/// The place of a position relative to a piece.
+/// The location of a position relative to a piece.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Side {
     Before,
-    /// After this many elements of the piece. An element of the piece itself: at this place in it.
+    /// After this many elements of the piece. For an element of the piece itself, this is its offset.
     Inside(u32),
     After,
 }
 
-/// Neighbours on one branch with consecutive keys.
+/// A run of adjacent elements on one branch, with consecutive keys.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Piece {
     pub(crate) key: i64,
@@ -139,7 +140,7 @@ impl Piece {
         Spot { branch: self.branch, key: self.key + i64::from(offset) }
     }
 
-    /// Returns the lowest and the highest number of its dots.
+    /// Returns the lowest and the highest sequence number of its dots.
     pub(crate) fn seqs(&self) -> (u64, u64) {
         let first = self.key.unsigned_abs();
         let last = (self.end() - 1).unsigned_abs();
@@ -157,7 +158,7 @@ impl Piece {
     }
 }
 
-/// Branches to read: those of a document, followed by those that an edit has added.
+/// A read-only view of the tree: the branches of a document, followed by those that an edit has added.
 #[derive(Clone, Copy)]
 pub(crate) struct Nodes<'a> {
     base: &'a [Branch],
@@ -179,7 +180,7 @@ impl Nodes<'_> {
         self.get(branch).depth
     }
 
-    /// Returns whether a writer always continues this branch of its own: it is no twin and not deep.
+    /// Returns whether the writer of this branch always continues it, because it is neither a twin nor deep.
     pub(super) fn is_plain(&self, branch: u32) -> bool {
         let at = self.get(branch);
         at.main == branch && at.depth < DEEP
@@ -190,13 +191,13 @@ impl Nodes<'_> {
         self.get(branch).main
     }
 
-    /// Returns the child of `on` on the path to `from`, if `from` descends from `on`. Neither may be a twin.
+    /// Returns the child of `parent` on the path to `from`, if `from` descends from `parent`. Neither may be a twin.
     pub(crate) fn step(&self, from: u32, on: u32) -> Option<u32> {
         let step = self.ancestor(from, self.depth(on) + 1)?;
         (self.link(step).parent == on).then_some(step)
     }
 
-    /// Returns the branch of this depth on the path to another, which may be that branch.
+    /// Returns the ancestor of `from` at this depth, which may be `from` itself.
     fn ancestor(&self, mut from: u32, depth: u32) -> Option<u32> {
         while self.depth(from) > depth {
             let jump = self.get(from).jump;
@@ -224,7 +225,7 @@ impl Nodes<'_> {
             return one.key.cmp(&two.key).then_with(|| id(one).cmp(&id(two)));
         }
         if let Some(step) = self.step(b, a) {
-            // A branch that stands after an element comes after it in the text.
+            // A branch that is attached after an element sorts after it.
             return if one.key <= self.link(step).after { Ordering::Less } else { Ordering::Greater };
         }
         if let Some(step) = self.step(a, b) {
@@ -234,7 +235,8 @@ impl Nodes<'_> {
         Self::compare_links(self.link(a), self.link(b))
     }
 
-    /// Returns the branches at which the paths to two branches part. Neither is a twin, or on the path to the other.
+    /// Returns the sibling branches at which the paths to `a` and `b` diverge. Neither may be a twin, or an ancestor of
+    /// the other.
     pub(super) fn fork(&self, a: u32, b: u32) -> (u32, u32) {
         let depth = self.depth(a).min(self.depth(b));
         let mut a = self.ancestor(a, depth).unwrap_or(ROOT);
@@ -291,7 +293,7 @@ pub(crate) struct Branches {
     list: Vec<Branch>,
     /// The number of the first branch in the list.
     first: u32,
-    /// The first freed branch, which names the next one as its parent.
+    /// The head of the free list, which is linked through the `parent` fields.
     free: Option<u32>,
     /// The highest depth that a branch in the list ever had.
     deepest: u32,
@@ -309,7 +311,7 @@ struct Table {
 impl Branches {
     pub(crate) const EMPTY: Self = Self { list: Vec::new(), first: 0, free: None, deepest: 0, table: None };
 
-    /// Branches that an edit adds to others.
+    /// Creates an empty overlay for the branches that an edit adds to `base`.
     pub(crate) fn on(base: &Self) -> Self {
         Self { first: base.nodes().base.len() as u32, ..Self::EMPTY }
     }
@@ -333,8 +335,8 @@ impl Branches {
         Nodes { new: &self.list, ..base.nodes() }
     }
 
-    /// Returns the branch for the elements of a writer, or without a writer, the branch itself for its child
-    /// branches.
+    /// Looks up a link. With a writer, returns the branch for that writer's elements. Without one, returns the main
+    /// branch, to which children attach.
     pub(crate) fn find(&self, link: Link, writer: Option<Writer>) -> Option<u32> {
         let fits = |branch: u32| {
             let at = &self.list[(branch - self.first) as usize];
@@ -364,7 +366,7 @@ impl Branches {
     /// Like `find`, but creates a missing branch. `base` has the branches of the document, if these belong to
     /// an edit.
     ///
-    /// The caller counts as a user of the branch, until it [releases](Branches::release) the branch.
+    /// The caller holds a reference to the branch, and must [release](Branches::release) it.
     pub(crate) fn intern(&mut self, base: Option<&Self>, link: Link, writer: Option<Writer>) -> u32 {
         if let Some(found) = self.find(link, writer) {
             let branch = &mut self.list[(found - self.first) as usize];

@@ -17,7 +17,8 @@ pub(super) struct Followed(HashMap<usize, End, RandomState>);
 #[derive(Clone)]
 struct End {
     branch: u32,
-    /// The address of the branch's own path. Another one shows that the branch was freed.
+    /// The address of the branch's cached path. If the branch now has another one, it was freed and this entry is
+    /// stale.
     own: usize,
     /// Keeps both addresses from being reused by other paths, which would cause a false cache hit.
     _pinned: [Pinned; 2],
@@ -53,7 +54,7 @@ impl Nodes<'_> {
 impl Branches {
     /// Returns the branch at the end of a path for the elements of a writer. The caller releases it.
     ///
-    /// `near` is a branch that is probably the one.
+    /// `hint` is a likely result, which is checked first.
     pub(crate) fn follow(&mut self, path: &Path, writer: Writer, near: Option<u32>) -> u32 {
         if let Some(near) = near.filter(|near| self.is_at(*near, path, writer)) {
             self.list[near as usize].name_writer(Some(writer));
@@ -84,7 +85,8 @@ impl Branches {
         self.descend(at, path, (path.own(), tag), Some(writer))
     }
 
-    /// Goes from a held branch along the last segment of a path. The last branch gets the writer, and is held instead.
+    /// Follows the last segment of a path from the branch `at`. The final branch gets the writer, and the caller's
+    /// reference moves to it.
     fn descend(&mut self, mut at: u32, path: &Path, own: (u32, u32), writer: Option<Writer>) -> u32 {
         let steps = path.last_segment();
         for (place, step) in steps.iter().enumerate() {
@@ -118,8 +120,8 @@ impl Branches {
         );
     }
 
-    /// Returns the branch at the end of a path. Searches the branches of `base` and these.
-    /// Missing ones are made.
+    /// Returns the branch at the end of a path. Searches `base` and this overlay, and creates missing branches in the
+    /// overlay.
     pub(crate) fn reach(&mut self, base: &Self, path: &Path, writer: Writer) -> u32 {
         let tag = tag_of(writer.id);
         path.steps().enumerate().fold(ROOT, |parent, (place, step)| {
@@ -146,7 +148,7 @@ impl Branches {
     }
 }
 
-/// Returns the link of a step. `own` stands for the writer with this tag.
+/// Returns the link of a step. The owners `alias` and `OWN` both mean the writer with this tag.
 fn link(parent: u32, Step { after, rank, owner }: Step, (own, tag): (u32, u32)) -> Link {
     Link { parent, after, rank, owner: if owner == own || owner == OWN { tag } else { owner } }
 }

@@ -23,20 +23,20 @@ use crate::dot::ReplicaId;
 use crate::few::Few;
 use crate::view::{LocalDot, Tx};
 
-/// The branch of pieces that stand for a range of the document's elements, with the first index as their key.
+/// The sentinel branch of pieces that represent a range of base elements. Their key is the first index of the range.
 const BASE: u32 = u32::MAX;
 
-/// The changes of one edit. An insertion or removal costs a logarithm of the changes before it.
+/// The changes of one edit. An insertion or removal takes time logarithmic in the number of earlier changes.
 ///
-/// New elements are numbered in the order in which they were made, so that callers can keep more about them.
+/// New elements are numbered in the order of their creation, so that callers can attach data to them.
 pub(crate) struct Draft {
     seen: Seen,
     branches: Branches,
-    /// Ascending by dot.
+    /// The new elements, ascending by dot.
     runs: Few<Run>,
-    /// Where each of the last removals began.
+    /// The first position of each recent removal.
     removed: Few<Spot>,
-    /// The end of the last insertion, if the next one can go on there.
+    /// The end of the last insertion, if the next one can continue there.
     cursor: Option<Cursor>,
 }
 
@@ -137,7 +137,7 @@ impl Draft {
         }
     }
 
-    /// Returns the number of elements with the changes so far, or `None` if the draft must be opened to tell.
+    /// Returns the number of elements with the changes so far, or `None` if that requires opening the draft.
     pub(crate) fn known_len(&self, base: &Sequence, tx: &Tx<'_>) -> Option<usize> {
         let all = base.order.len();
         match &self.seen {
@@ -164,10 +164,10 @@ impl Draft {
         self.branches.nodes_on(&base.branches)
     }
 
-    /// Inserts new elements before the one at `at`. Returns the number of the first dot, and whether the numbers
-    /// descend. The draft is open, or [takes](Draft::takes) the range from `at` to `at`.
+    /// Inserts new elements before the one at `at`. Returns the first sequence number, and whether the numbers descend.
+    /// The draft must be open, or [accept](Draft::can_splice) the range `at..at`.
     ///
-    /// `characters` are those of all new elements, and end with these. A list has none.
+    /// `characters` has all new characters of the edit, and ends with those of this insertion. It is empty for a list.
     pub(crate) fn insert(
         &mut self,
         base: &Sequence,
@@ -194,7 +194,7 @@ impl Draft {
             }
         };
         let new = New { owner: tag_of(tx.replica()), seq: seq as i64, len: len as i64 };
-        // Few insertions need these two answers, so they are computed on demand.
+        // Few insertions need these two values, so they are computed on demand.
         let in_word = || self.joins_words(base, tx, around, characters, len);
         let removed = || self.removed_in(base, around);
         let target = self.nodes(base).between(around, removed, new, Insertion::Fresh(&in_word));
@@ -232,7 +232,7 @@ impl Draft {
         })
     }
 
-    /// Inserts new elements behind the last insertion, if they continue its branch. Returns false otherwise.
+    /// Inserts new elements after the last insertion, if they continue its branch. Returns `false` otherwise.
     fn try_continue_branch(
         &mut self,
         base: &Sequence,
@@ -273,7 +273,7 @@ impl Draft {
         }
     }
 
-    /// Makes a piece of new elements, with its branch.
+    /// Records new elements at a target, creating its branch if necessary, and returns them as a piece.
     fn piece_at(&mut self, base: &Sequence, tx: &Tx<'_>, Target { link, key }: Target, new: New) -> Piece {
         let writer = Writer { place: tx.me(), id: tx.replica() };
         let branch = match base.branches.find_for_edit(link, Some(writer)) {
@@ -300,7 +300,7 @@ impl Draft {
         self.runs.push(Run { seq, number, len, branch, is_back, path });
     }
 
-    /// The neighbours as positions, where the document's elements are given by their index.
+    /// Replaces neighbours that are base indices by their real positions.
     fn resolve(&self, base: &Sequence, Around { left, right }: Around) -> Around {
         if let (Some(left), Some(right)) = (left, right)
             && (left.branch, right.branch, left.key + 1) == (BASE, BASE, right.key)
@@ -311,7 +311,7 @@ impl Draft {
         Around { left: left.map(spot), right: right.map(spot) }
     }
 
-    /// Returns the first position between two neighbours of which a removal is remembered.
+    /// Returns the first removal hint between two neighbours.
     fn removed_in(&self, base: &Sequence, Around { left, right }: Around) -> Option<Spot> {
         let nodes = self.nodes(base);
         let is_between = |spot: &Spot| {
@@ -322,8 +322,8 @@ impl Draft {
         removed.min_by(|one, two| nodes.compare(*one, *two))
     }
 
-    /// Removes a range of elements. Calls `each` for each run of their dots, with the first dot and the last number. The
-    /// draft is open, or [takes](Draft::takes) the range.
+    /// Removes a range of elements. Calls `each` for each run of their dots, with the first dot and the last sequence
+    /// number. The draft must be open, or [accept](Draft::can_splice) the range.
     pub(crate) fn remove(
         &mut self,
         base: &Sequence,
@@ -341,6 +341,7 @@ impl Draft {
         if let Seen::Parts(order) = &mut self.seen {
             let mut left = (to - from) as u32;
             let mut cursor = self.cursor.take();
+            // Fast path: a backspace at the cursor needs no search.
             if let Some(at) = &mut cursor
                 && let Some(Spot { branch, key }) = at.before(to)
                 && left == 1
@@ -421,7 +422,7 @@ impl Draft {
         self.find_spot(base, base.follow_copies(self.nodes(base), spot))
     }
 
-    /// Returns the number among the new elements of the one whose dot has this number.
+    /// Returns the creation number of the new element with this sequence number.
     pub(crate) fn number(&self, seq: u64) -> Option<usize> {
         let run = self.runs.get(self.runs.partition_point(|run| run.seq <= seq).checked_sub(1)?)?;
         let at = (seq - run.seq) as usize;
@@ -451,8 +452,8 @@ impl Draft {
         (low, low < self.len() && self.at(base, low) == spot)
     }
 
-    /// Calls `out` for each run of new elements that are still there, ascending by dot: with the number of the first
-    /// dot, the path, whether the keys are negative, and their numbers among the new elements.
+    /// Calls `out` for each run of new elements that were not removed again, ascending by dot. It passes the first
+    /// sequence number, the path, whether the keys are negative, and the creation numbers.
     pub(crate) fn drain(&mut self, mut out: impl FnMut(u64, Path, bool, Range<usize>)) {
         let Seen::Parts(order) = mem::replace(&mut self.seen, Seen::All) else {
             return self
@@ -475,14 +476,14 @@ impl Draft {
         });
     }
 
-    /// Calls `out` for each new element, ascending by dot: with the number of the dot, the path, whether its key is
-    /// negative, and its number among the new elements.
+    /// Calls `out` for each new element, ascending by dot. It passes the sequence number, the path, whether the key is
+    /// negative, and the creation number.
     pub(crate) fn drain_all(&mut self, mut out: impl FnMut(u64, Path, bool, usize)) {
         self.runs.drain(|Run { seq, number, len, is_back, path, .. }| {
             for at in 0..len - 1 {
                 out(seq + at as u64, path.clone(), is_back, number + at);
             }
-            // The last one gets the path itself, so that a single one needs no copy.
+            // Move the path into the last call, so that a single element needs no clone.
             out(seq + len as u64 - 1, path, is_back, number + len - 1);
         });
     }

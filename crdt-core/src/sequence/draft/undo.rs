@@ -18,14 +18,14 @@ use crate::sequence::{Element, Restored, Sequence};
 use crate::sort;
 use crate::view::Tx;
 
-/// Removed elements with nothing else between them. They are one piece, unless they are too deep for a copy.
+/// Contiguous removed elements, which are restored together. They are one piece, unless they are too deep for a copy.
 pub(crate) struct Stretch {
     /// Their indices in the sequence of removed elements.
     pub(crate) range: Range<usize>,
     last: Spot,
-    /// The next element that this undo or a further one will bring back.
+    /// The next element that this undo or a later one will restore.
     limit: Option<Spot>,
-    /// The number of present elements before them.
+    /// The number of live elements before them.
     index: usize,
 }
 
@@ -161,7 +161,8 @@ impl Draft {
         Restored::new(self.nodes(base), &present, &removed)
     }
 
-    /// Divides removed elements where present ones, or those of `waiting`, stand between them. Leaves out the restored ones.
+    /// Splits the removed elements into spans wherever live elements, or those of `waiting`, lie between them. Skips
+    /// the elements that are already restored.
     pub(crate) fn stretches(
         &mut self,
         base: &Sequence,

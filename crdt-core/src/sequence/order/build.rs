@@ -1,4 +1,4 @@
-//! Builds an order index from pieces that are in their order.
+//! Bulk-loads an order index from sorted pieces.
 
 use alloc::vec::Vec;
 
@@ -79,7 +79,7 @@ impl Builder {
 }
 
 impl Order {
-    /// Adds an inner node over these nodes.
+    /// Adds a parent for these nodes, and returns its index and width.
     fn add_above(&mut self, kids: &[(u32, Width)], over_leaves: bool) -> (u32, Width) {
         let at = self.inners.len() as u32;
         let mut inner = Inner { len: kids.len() as u32, over_leaves, ..Inner::EMPTY };

@@ -1,4 +1,4 @@
-//! Insertions and removals.
+//! Insertions and removals in the B-tree, with node splits and merges.
 
 use alloc::vec::Vec;
 use core::mem;
@@ -33,7 +33,7 @@ impl Order {
             before += offset;
             offset = new.len;
         } else {
-            // The gap is between two pieces: `place` becomes the second one.
+            // The gap is between two pieces. Make `slot` refer to the second one.
             if offset > 0 {
                 place += 1;
                 before += offset;
@@ -114,7 +114,7 @@ impl Order {
         Piece { len, ..old.from(offset) }
     }
 
-    /// Changes the width of a leaf in all nodes above it.
+    /// Applies a change of a leaf's width to all its ancestors.
     fn update_widths(&mut self, leaf: u32, change: impl Fn(&mut Width)) {
         change(&mut self.width);
         let mut kid = leaf;
@@ -171,7 +171,7 @@ impl Order {
         self.add_kid((at, new_at), width, true);
     }
 
-    /// Puts a new node after an old one, which has lost this width to it.
+    /// Links a node that was split off after its sibling `old`, and moves `width` from `old` to it.
     fn add_kid(&mut self, (old, new): (u32, u32), width: Width, is_leaf: bool) {
         let up = if is_leaf { self.leaves[old as usize].up } else { self.inners[old as usize].up };
         let mut at = up;
@@ -309,7 +309,7 @@ impl Leaf {
     }
 }
 
-/// Puts a node into a free place, or at the end.
+/// Stores a node in a free slot of the arena, or appends it. Returns its index.
 fn put<N>(nodes: &mut Vec<N>, free: &mut Vec<u32>, node: N) -> u32 {
     if let Some(at) = free.pop() {
         nodes[at as usize] = node;
@@ -319,7 +319,8 @@ fn put<N>(nodes: &mut Vec<N>, free: &mut Vec<u32>, node: N) -> u32 {
     nodes.len() as u32 - 1
 }
 
-/// Makes room for a few more items. Leaves take most of the memory of a text, so they grow in steps.
+/// Reserves capacity for `additional` items. Leaves take most of a text's memory, so they grow in small steps instead
+/// of doubling.
 fn make_room<T>(items: &mut Vec<T>, more: usize, step: usize) {
     if items.capacity() - items.len() < more {
         items.reserve_exact(more.max(items.len().min(step)));

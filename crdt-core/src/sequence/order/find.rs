@@ -4,8 +4,7 @@ use super::{Around, Gap, Inner, Leaf, NIL, Order, Width};
 use crate::sequence::branches::{Nodes, Piece, Side, Spot};
 
 impl Order {
-    /// Returns the gap before the element with this number. It is at the end of a piece rather than before
-    /// one.
+    /// Returns the gap before the element at this index. Between two pieces, it is given as the end of the first one.
     pub(crate) fn gap(&self, index: usize) -> Gap {
         let (leaf, start) = self.descend(|width| width.len as usize, index);
         self.gap_in(leaf, (index - start.len as usize) as u32)
@@ -54,7 +53,7 @@ impl Order {
         Some(self.leaves.get(self.last.leaf as usize)?.pieces.get(self.last.piece)?.branch)
     }
 
-    /// Lets the next search begin at this index, if it exists.
+    /// Makes the next search begin at this index, if it is in bounds.
     pub(crate) fn look_at(&mut self, index: usize) {
         if index <= self.len() {
             self.last = self.gap(index);
@@ -224,7 +223,8 @@ impl Order {
     }
 }
 
-/// Returns the last place for which `holds` is true, or 0. It is true for all places up to that one.
+/// Binary-searches for the last index that satisfies `predicate`, or returns 0. The predicate must hold for a prefix of
+/// `0..len`.
 fn last_not_after(len: usize, holds: impl Fn(usize) -> bool) -> usize {
     let mut low = 0;
     let mut high = len;

@@ -32,7 +32,7 @@ const NIL: u32 = u32::MAX;
 const PIECES: usize = 32;
 /// The largest number of bytes of text in a leaf.
 const BYTES: usize = 1024;
-/// How many characters can be inserted at once: even if each has four bytes, they are a quarter of a leaf.
+/// The maximum number of characters in one insertion. Even at four bytes each, they fill only a quarter of a leaf.
 pub(crate) const AT_ONCE: u32 = (BYTES / 16) as u32;
 /// The largest number of children of an inner node.
 const KIDS: usize = 32;
@@ -77,14 +77,15 @@ struct Leaf {
 struct Inner {
     up: u32,
     len: u32,
+    /// Whether the children are leaves.
     over_leaves: bool,
-    /// The place of a child that was used last.
+    /// The slot of the most recently used child, which lookups try first.
     last: u32,
     kids: [u32; KIDS],
     widths: [Width; KIDS],
 }
 
-/// A place between two elements: before element `offset` of a piece, or at the end of it.
+/// A location between two elements: before element `offset` of a piece, or at the end of the piece.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Gap {
     leaf: u32,
@@ -110,7 +111,7 @@ pub(crate) struct Order {
     /// The root is a leaf as long as there is no inner node.
     root: u32,
     width: Width,
-    /// The place of the last change. The next one is probably near.
+    /// The location of the last change. Searches start here, because the next change is probably close.
     last: Gap,
 }
 
@@ -149,7 +150,7 @@ impl Order {
         successors(self.leaves.get(leaf as usize), |leaf| self.leaves.get(leaf.next as usize))
     }
 
-    /// Returns the pieces in their order. The end of a leaf can cut a piece in two.
+    /// Returns the pieces in order. A leaf boundary can split a piece in two.
     pub(crate) fn pieces(&self) -> impl Iterator<Item = Piece> + '_ {
         self.leaves_from(self.first_leaf()).flat_map(|leaf| leaf.pieces.iter().copied())
     }
@@ -261,6 +262,7 @@ impl Inner {
         widths: [Width { len: 0, wide: 0 }; KIDS],
     };
 
+    /// Returns the index of a child in `children`.
     fn place(&self, kid: u32) -> usize {
         if self.kids[self.last as usize] == kid && self.last < self.len {
             return self.last as usize;
