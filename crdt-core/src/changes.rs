@@ -1,4 +1,4 @@
-//! The keys, items and pieces of text that have changed.
+//! Change sets: the keys, list items and text ranges that deltas have changed.
 
 use alloc::vec::Vec;
 use core::fmt;
@@ -19,7 +19,8 @@ use crate::view::Crdt;
 
 /// The entries that were added to a document and removed from it, from a [`Journal`] or from `Node::watch` of `crdt-sync`.
 ///
-/// An entry is a typed path with a payload. Match the path to learn the place, and read the present value there:
+/// An entry is a typed path with a payload. Match on the path to locate the change, then read the current value from
+/// the document:
 ///
 /// | type | its entry |
 /// |---|---|
@@ -30,9 +31,10 @@ use crate::view::Crdt;
 /// | `Text`, `Json` | an argument for `text` or `json`, which need the feature `derive` |
 /// | counters, registers, flags | only the payload |
 ///
-/// Each place with a new value has an entry here, also after a removal. A named place can have the same value as before, for
-/// example if a write has lost against a concurrent one. If a [required field](derive@crate::Crdt#required-fields) is named,
-/// read its whole struct, because all other fields show or hide with it.
+/// Every path whose value changed has an entry here, including after a removal. The value at a listed path can also be
+/// unchanged, for example if a write lost to a concurrent one. If a [required
+/// field](derive@crate::Crdt#required-fields) is listed, read its whole struct again, because that field determines
+/// whether the others are visible.
 ///
 /// ```
 /// use crdt_core::{Crdt, Doc, Journal, LwwMap, Replica, Text};
@@ -66,7 +68,7 @@ pub struct Changes<T: Crdt> {
 }
 
 impl<T: Crdt> Journal<T> {
-    /// Returns the net changes. `doc` is the document after the last noted delta.
+    /// Returns the net changes. `doc` is the document after the last recorded delta.
     #[must_use]
     pub fn changes(mut self, doc: &Doc<T>) -> Changes<T> {
         sort::by_dot(&mut self.removed);
@@ -79,7 +81,7 @@ impl<T: Crdt> Journal<T> {
 }
 
 impl<T: Crdt> Changes<T> {
-    /// Returns the new entries, ascending by dot. Each character of a text is one.
+    /// Returns the new entries, sorted by dot. Each character of a text is one entry.
     #[must_use]
     pub fn added(&self) -> &[(Dot, T::Entry)] {
         self.added.entries()
@@ -97,8 +99,8 @@ impl<T: Crdt> Changes<T> {
         self.is_complete && self.added.is_empty() && self.removed.is_empty()
     }
 
-    /// Returns `false` if entries came or went that this build [cannot read](Doc::unreadable_len). They can make a key show
-    /// that no entry names, so read the whole document then.
+    /// Returns `false` if entries that this build [cannot read](Doc::unreadable_len) were added or removed. Such
+    /// entries can make an unlisted key visible, so read the whole document in that case.
     #[must_use]
     pub fn is_complete(&self) -> bool {
         self.is_complete
@@ -115,8 +117,8 @@ impl<T: Crdt> Changes<T> {
         self.picked(pick).map(|(_, key, _)| key).filter(|key| seen.insert(key.clone())).collect()
     }
 
-    /// Returns the changes of one text, in the order in which an editor component applies them. `now` is that text in the
-    /// document, or an empty one if its place is gone. `pick` selects its entries.
+    /// Returns the changes of one text, in the order in which an editor component applies them. `now` is the current
+    /// text, or an empty one if the text was removed. `pick` selects the text's entries.
     #[cfg(feature = "derive")]
     pub fn text<'a>(
         &'a self,
@@ -128,7 +130,7 @@ impl<T: Crdt> Changes<T> {
         now.changes_by(&entries)
     }
 
-    /// Returns the changed places of one [`Json`](crate::Json), as a tree. `pick` selects its entries.
+    /// Returns the changed paths of one [`Json`](crate::Json), as a tree. `pick` selects its entries.
     #[cfg(feature = "derive")]
     pub fn json<'a>(&'a self, pick: impl FnMut(Dot, &'a T::Entry) -> Option<&'a JsonEntry>) -> Touched {
         let mut root = Touched::default();

@@ -13,16 +13,16 @@ use core::str::FromStr;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use uuid::Uuid;
 
-/// The replica id in the ids of [named](Dot::name) list items. It is no version 4 UUID, so no random id can
-/// equal it.
+/// The replica id in the ids of [named](Dot::name) list items. It is not a version 4 UUID, so no random id can equal
+/// it.
 const NAMED_ITEMS: ReplicaId = ReplicaId::from_bytes(*b"named list items");
 
 /// The id of one writer during one run of a program: 128 bits that are never used twice.
 ///
-/// A replica id belongs to a *start* of a program, not to a machine or a document. A program that loads a
-/// state from a disk, a backup or a peer gets data, and not the right to write under the old id. It needs
-/// [`ReplicaId::random`] and a new [`Replica`](crate::Replica). So no restore, copy or crash gives one dot
-/// two meanings.
+/// A replica id belongs to one *incarnation* of a program, not to a machine or a document. A program that loads a state
+/// from a disk, a backup or a peer gets data, but not the right to write under the old id. It needs
+/// [`ReplicaId::random`] and a new [`Replica`](crate::Replica). So no restore, copy or crash can assign one dot to two
+/// writes.
 ///
 /// ```
 /// use crdt_core::ReplicaId;
@@ -145,8 +145,8 @@ pub struct Dot {
 }
 
 impl Dot {
-    /// The largest sequence number that decoding accepts, 2⁶². No real replica reaches it. A state with a
-    /// larger one would leave its replica no room to write.
+    /// The largest sequence number that decoding accepts, 2⁶². No real replica reaches it. A larger one could exhaust
+    /// its replica's sequence numbers.
     pub const MAX_SEQ: u64 = 1 << 62;
 
     /// Creates the dot of `replica` with the sequence number `seq`.
@@ -158,8 +158,8 @@ impl Dot {
     /// Returns the id of a *named* list item. Its replica never writes. The caller derives the number from
     /// the content or the index of the item, and keeps it in `1..=MAX_SEQ`.
     ///
-    /// Such an item has a move and content, but no insertion. Replicas that add an item of one name at the
-    /// same time get one item. It is in the list while it has content.
+    /// Such an item has a move and content, but no insertion. Replicas that concurrently add an item with the same name
+    /// get one item. The item is in the list while it has content.
     pub(crate) const fn name(number: u64) -> Self {
         Self::new(NAMED_ITEMS, number)
     }
@@ -169,7 +169,7 @@ impl Dot {
         self == Self::name(self.seq)
     }
 
-    /// Returns the dot if a valid state can have it.
+    /// Creates a dot, and rejects a sequence number outside `1..=MAX_SEQ`.
     fn checked(replica: ReplicaId, seq: u64) -> Result<Self, ParseDotError> {
         // Sets of dots use 0 for "none". The upper limit leaves room to add to a number without an overflow.
         if !(1..=Self::MAX_SEQ).contains(&seq) {
@@ -204,8 +204,8 @@ impl FromStr for Dot {
     }
 }
 
-/// Writes the text in formats for people, so that a dot can be a key in JSON. Other formats get the replica
-/// id and the number.
+/// Writes a string in human-readable formats, so that a dot can be a JSON key. Binary formats get the replica id and
+/// the sequence number.
 impl Serialize for Dot {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
         if to.is_human_readable() { to.collect_str(self) } else { (self.replica, self.seq).serialize(to) }
@@ -240,8 +240,8 @@ impl core::error::Error for ParseDotError {}
 
 /// Returns a UUID from random numbers of the operating system (I30).
 ///
-/// `Uuid::new_v4` is no alternative here. Another crate can switch it to a generator in memory, which a fork
-/// copies. Both processes would then draw the same ids.
+/// `Uuid::new_v4` is unsuitable here. Another crate can switch it to a userspace RNG, whose state `fork` copies. Both
+/// processes would then generate the same ids.
 #[cfg(all(
     feature = "std",
     not(all(target_arch = "wasm32", any(target_os = "unknown", target_os = "none")))
@@ -252,8 +252,7 @@ fn random_uuid() -> Uuid {
     uuid::Builder::from_random_bytes(bytes).into_uuid()
 }
 
-/// Returns a UUID from random numbers of the browser. WebAssembly has no operating system to ask, and no
-/// fork.
+/// Returns a UUID from the browser's random numbers. WebAssembly has neither an operating system RNG nor `fork`.
 #[cfg(all(feature = "std", target_arch = "wasm32", any(target_os = "unknown", target_os = "none")))]
 #[expect(clippy::disallowed_methods, reason = "the one place that draws an id, on request")]
 fn random_uuid() -> Uuid {

@@ -1,6 +1,7 @@
-//! Equality of the types, so that a struct of them can derive `PartialEq`.
+//! `PartialEq` and `Eq` for the built-in CRDT types, so that a struct of them can derive both.
 //!
-//! Two values are equal if their visible content is equal. Its writers do not matter. Documents compare their dots instead.
+//! Two values are equal if their visible content is equal, regardless of which replicas wrote it. Documents compare
+//! their dots instead.
 
 use core::hash::Hash;
 

@@ -1,4 +1,4 @@
-//! Lists that usually contain one item.
+//! A small vector that stores one item inline, and other memory-saving containers and growth policies.
 
 use alloc::boxed::Box;
 use alloc::vec::{self, Vec};
@@ -8,8 +8,8 @@ use core::hash::{Hash, Hasher};
 use core::mem::{self, ManuallyDrop};
 use core::ops::{Deref, DerefMut};
 
-/// Up to this many items, a linear scan is faster than a lookup. Longer lists become trees with O(log n)
-/// operations. A counter has one item per replica start, and untrusted input can contain any number.
+/// Up to this many items, a linear scan is faster than a lookup. Longer lists become trees with O(log n) operations. A
+/// counter has one item per incarnation of a replica, and untrusted input can contain any number.
 pub(crate) const MANY: usize = 32;
 
 /// The capacity of a list when it gets its second item.
@@ -26,18 +26,18 @@ pub(crate) fn push_from_one<T>(list: &mut Vec<T>, item: T) {
 /// A list that stores a single item inline. So a delta of one entry, a context of one replica and a scratch
 /// of one element allocate nothing.
 ///
-/// A [`Carrier`] holds the items and more data. Most lists never have one, and pay nothing for it.
+/// A [`Carrier`] holds the items together with rarely needed side data. Lists without one have no overhead for it.
 #[derive(Clone)]
 pub(crate) enum Few<T, C = Infallible> {
     /// No item, or one.
     One(Option<T>),
     /// Any number of items.
     Many(Vec<T>),
-    /// Any number of items, with more data.
+    /// Any number of items, with side data.
     Carried(C),
 }
 
-/// A list of items with more data.
+/// A list of items with attached side data.
 pub(crate) trait Carrier<T> {
     fn items(&self) -> &[T];
 
@@ -67,7 +67,7 @@ impl<T, C: Carrier<T>> Few<T, C> {
         if items < 2 { Self::default() } else { Self::Many(Vec::with_capacity(items)) }
     }
 
-    /// Makes room for this many more items.
+    /// Reserves capacity for `additional` more items. A single item needs no reservation.
     #[inline]
     pub(crate) fn reserve(&mut self, more: usize) {
         if more > 1 {
@@ -83,8 +83,8 @@ impl<T, C: Carrier<T>> Few<T, C> {
 
     /// Adds an item that is constructed in place.
     ///
-    /// If an item is constructed elsewhere and moved, it is read right after it was written, in pieces of
-    /// other sizes. The processor then waits until the writes have reached its cache.
+    /// Moving a freshly built item reads it back in different chunk sizes than it was written in. That defeats
+    /// store-to-load forwarding and stalls the CPU.
     #[inline]
     pub(crate) fn push_with(&mut self, make: impl FnOnce() -> T) {
         match self {
@@ -118,7 +118,7 @@ impl<T, C: Carrier<T>> Few<T, C> {
         if let Self::Carried(carrier) = mem::take(self) { Some(carrier) } else { None }
     }
 
-    /// Inserts an item at position `at`, which may be the end.
+    /// Inserts an item at `index`, which may be the end.
     pub(crate) fn insert(&mut self, at: usize, item: T) {
         if at == self.len() { self.push(item) } else { self.many().insert(at, item) }
     }
@@ -141,7 +141,7 @@ impl<T, C: Carrier<T>> Few<T, C> {
         mem::take(self.many())
     }
 
-    /// Converts the list to a form with any number of items.
+    /// Returns the backing `Vec`, and first moves an inline item to the heap.
     pub(crate) fn many(&mut self) -> &mut Vec<T> {
         if let Self::One(_) = self {
             self.spill();
@@ -166,7 +166,7 @@ impl<T, C: Carrier<T>> Few<T, C> {
 }
 
 impl<T> Few<T> {
-    /// Makes room for exactly one more item.
+    /// Reserves capacity for exactly one more item.
     pub(crate) fn reserve_one(&mut self) {
         if let Self::One(one) = self {
             let mut items = Vec::with_capacity(2);
@@ -176,7 +176,7 @@ impl<T> Few<T> {
         self.many().reserve_exact(1);
     }
 
-    /// Returns a list of copies, without spare room.
+    /// Clones a slice into a list without spare capacity.
     pub(crate) fn from_slice(items: &[T]) -> Self
     where
         T: Clone,
@@ -184,7 +184,7 @@ impl<T> Few<T> {
         if let [one] = items { Self::One(Some(one.clone())) } else { Self::Many(items.to_vec()) }
     }
 
-    /// Removes the item at `at`, which must exist. If the list has shrunk a lot, it also frees memory.
+    /// Removes the item at `index`, which must exist. Frees memory if less than a quarter of the capacity is in use.
     pub(crate) fn remove(&mut self, at: usize) -> T {
         let items = match self {
             Self::One(one) => return one.take().expect("a removed item exists"),
@@ -262,7 +262,7 @@ impl<T, C: Carrier<T>> IntoIterator for Few<T, C> {
     }
 }
 
-/// The items of a [`Few`], one by one.
+/// An owning iterator over the items of a [`Few`].
 pub(crate) enum IntoIter<T> {
     One(Option<T>),
     Many(vec::IntoIter<T>),
@@ -300,8 +300,8 @@ impl<T: fmt::Debug, C: Carrier<T>> fmt::Debug for Few<T, C> {
     }
 }
 
-/// A box for rare data, with one function that drops it. The compiler copies the drop code of a plain box into that of
-/// each owner, in each codegen unit.
+/// A box for rarely used data, whose destructor is never inlined. This reduces code size, because the compiler copies
+/// the drop glue of a plain `Box` into that of each owner, in each codegen unit.
 #[derive(Clone)]
 pub(crate) struct ColdBox<T>(ManuallyDrop<Option<Box<T>>>);
 

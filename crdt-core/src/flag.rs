@@ -1,4 +1,4 @@
-//! Flags.
+//! Boolean CRDTs: the enable-wins flag and the disable-wins flag.
 
 use alloc::vec::Vec;
 use core::fmt;
@@ -6,12 +6,12 @@ use core::fmt;
 use crate::register::{MvRegister, MvRegisterEditor};
 use crate::view::{Ids, LocalDot, Order, Place, PlaceEditor, Reset, take_back_through, view_through};
 
-/// A flag that is enabled if one replica enables it while another disables it. It starts disabled.
+/// An enable-wins flag: it is enabled if one replica enables it while another disables it. It starts disabled.
 ///
-/// | at the same time | result |
+/// | concurrent operations | result |
 /// |---|---|
-/// | `enable()` and `disable()` | enabled: the disabling takes only what it saw |
-/// | `enable()` twice | enabled; a disabling that saw both disables |
+/// | `enable()` and `disable()` | enabled, because `disable()` removes only the writes that it has observed |
+/// | `enable()` twice | enabled, until a `disable()` that has observed both |
 ///
 /// If a flag must start enabled, store the opposite, such as `hidden` instead of `shown`. With an `EwFlag`,
 /// hiding then wins over a concurrent showing. With a [`DwFlag`], showing wins. (Almeida, Shoker, Baquero
@@ -68,12 +68,13 @@ impl EwFlagEditor<'_> {
         if is_enabled { self.enable() } else { self.disable() }
     }
 
-    /// Enables the flag. Call it also on an enabled flag, to protect it from concurrent disabling.
+    /// Enables the flag. On an already enabled flag, the call still matters: it wins over a concurrent `disable()`.
     pub fn enable(&self) {
         self.inner.set(());
     }
 
-    /// Disables the flag as far as this replica has seen it enabled. Sends nothing if it is disabled.
+    /// Disables the flag by removing the enabling writes that this replica has observed. Sends nothing if the flag is
+    /// already disabled.
     pub fn disable(&self) {
         self.inner.clear();
     }
@@ -91,12 +92,12 @@ impl EwFlagEditor<'_> {
     }
 }
 
-/// A flag that is disabled if one replica disables it while another enables it. It starts disabled.
+/// A disable-wins flag: it is disabled if one replica disables it while another enables it. It starts disabled.
 ///
-/// | at the same time | result |
+/// | concurrent operations | result |
 /// |---|---|
-/// | `enable()` and `disable()` | disabled, whatever the disabling had seen |
-/// | `disable()` twice | disabled; an enabling that saw both enables |
+/// | `enable()` and `disable()` | disabled, regardless of the writes that `disable()` has observed |
+/// | `disable()` twice | disabled, until an `enable()` that has observed both |
 ///
 /// Disabling is a write. It stays until the flag is enabled again. The removal of a map key keeps it too, also if
 /// the flag is a field of a struct under that key. (Almeida, Shoker, Baquero 2018, the dual
@@ -120,7 +121,7 @@ pub struct DwFlag {
     inner: Place<bool, DisabledFirst>,
 }
 
-/// Sorts disabled marks before enabled ones, then larger dots first. The first mark is the value of the flag.
+/// Sorts disabling entries before enabling ones, then larger dots first. The first entry is the value of the flag.
 #[derive(Clone, Copy, Debug)]
 pub struct DisabledFirst;
 
@@ -133,7 +134,7 @@ impl Order<bool> for DisabledFirst {
 }
 
 impl DwFlag {
-    /// Returns whether the flag is enabled: it was enabled, and no live mark disables it.
+    /// Returns whether the flag is enabled: it has an enabling entry, and no disabling one.
     #[must_use]
     pub fn is_enabled(&self) -> bool {
         self.inner.first().is_some_and(|enabled| *enabled)
@@ -162,7 +163,8 @@ view_through!([] DwFlag, DwFlagEditor<>, Place<bool, DisabledFirst>; {
     take_back_through!(Place<bool, DisabledFirst>);
 } without reset);
 
-/// Removes the entries that enable the flag. Only a later `enable()` takes back a `disable()`, wherever the flag is.
+/// Removes the entries that enable the flag. Disabling entries survive a reset, so only a later `enable()` reverts a
+/// `disable()`.
 impl Reset for DwFlag {
     fn reset(editor: &DwFlagEditor<'_>) {
         if editor.is_enabled() {
@@ -182,12 +184,12 @@ impl DwFlagEditor<'_> {
         if is_enabled { self.enable() } else { self.disable() }
     }
 
-    /// Enables the flag. This replaces all marks that this replica has seen.
+    /// Enables the flag. This supersedes all writes that this replica has observed.
     pub fn enable(&self) {
         self.inner.write(true);
     }
 
-    /// Disables the flag. Call it also on a disabled flag, to win over concurrent enabling.
+    /// Disables the flag. On an already disabled flag, the call still matters: it wins over a concurrent `enable()`.
     pub fn disable(&self) {
         self.inner.write(false);
     }

@@ -41,13 +41,13 @@ use crate::view::Crdt;
 /// ```
 ///
 /// # Cost
-/// A fork copies the whole document. It takes over the replica id of a finished fork of this process, if the document has
-/// all writes of that id. So saved forms add about as many ids as there are open forms. Each fork that changes a counter
-/// adds one entry to it.
+/// A fork copies the whole document. It reuses the replica id of a finished fork in this process, if the document has
+/// all writes of that id. The number of ids that forks add is therefore about the number of forks that are open at
+/// once. Each fork that changes a counter adds one entry to it.
 ///
 /// # Stock
-/// A fork holds no rights of a [`BoundedCounter`](crate::BoundedCounter), and no replica can use units that a fork adds.
-/// Change a stock in the document itself.
+/// A fork holds no escrow rights of a [`BoundedCounter`](crate::BoundedCounter), and no replica can spend units that a
+/// fork adds. Change a bounded counter in the document itself.
 #[doc(alias("draft", "branch", "snapshot"))]
 #[must_use = "the edits of a fork count only when its delta is merged"]
 pub struct Fork<T: Crdt> {
@@ -90,8 +90,9 @@ impl<T: Crdt> Fork<T> {
         self.edits
     }
 
-    /// Returns whether the fork has added units to a stock. No replica could use them.
+    /// Returns whether the fork has added units to a bounded counter. No replica could spend them.
     #[must_use]
+    #[doc(alias = "escrow")]
     pub fn adds_stock(fork: &Self) -> bool {
         fork.copy.has_rights_of(fork.writer.replica.id())
     }
@@ -125,9 +126,10 @@ struct Lease {
 }
 
 impl Lease {
-    /// Takes a writer of which a document has seen exactly all dots, or else creates one.
+    /// Reuses a pooled writer if the document has seen exactly the dots that it created. Otherwise creates a new
+    /// writer.
     fn take<'a>(seen: &dyn Fn(ReplicaId) -> Option<&'a Intervals>) -> Self {
-        // On Unix, a child process can inherit a copy of the pool.
+        // On Unix, a child process can inherit a copy of the pool, and must not reuse its parent's replica ids.
         let process = if cfg!(unix) { std::process::id() } else { 0 };
         let mut pool = POOL.lock().unwrap_or_else(PoisonError::into_inner);
         let found = pool.iter().rposition(|(owner, replica)| {
@@ -135,7 +137,8 @@ impl Lease {
                 && seen(replica.id()).is_some_and(|seen| seen.runs() == 1 && seen.prefix() == replica.last())
         });
         let mut replica = found.and_then(|at| pool.remove(at)).map_or_else(Replica::random, |spare| spare.1);
-        // While this fork is open, nodes can remove a counter and free the tombstone. A continued run would bring it back.
+        // While this fork is open, nodes can remove a counter and garbage-collect the tombstone. Continuing an old run
+        // would resurrect the counter.
         replica.closed = replica.last();
         Self { replica, process }
     }

@@ -12,9 +12,9 @@ use crate::replica::Replica;
 
 /// A globally unique id. Ids sort by their creation time.
 ///
-/// An id has 24 bytes: a [`Stamp`], then the [`ReplicaId`] of its generator. It displays as 48 hexadecimal
-/// digits with the same order, and parses from them. Serde writes the digits in formats for people, and the
-/// bytes in binary formats.
+/// An id has 24 bytes: a [`Stamp`], then the [`ReplicaId`] of its generator. It displays as 48 hexadecimal digits with
+/// the same order, and parses from them. Serde writes the digits in human-readable formats, and the bytes in binary
+/// formats.
 ///
 /// ```
 /// use crdt_core::{IdGen, Replica, UniqueId};
@@ -44,7 +44,7 @@ impl UniqueId {
     }
 }
 
-/// The error for a text that is no [`UniqueId`].
+/// The error for a string that is not a valid [`UniqueId`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ParseIdError;
 
@@ -144,7 +144,7 @@ pub struct IdGen {
     hlc: Hlc,
 }
 
-/// The year 6429. A later time of a broken clock counts as this one, so 2⁶³ ids remain.
+/// The year 6429. Later times from a broken clock are clamped to this value, so that 2⁶³ ids remain.
 const LATEST_MILLIS: u64 = 1 << 47;
 
 impl IdGen {

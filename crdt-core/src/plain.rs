@@ -1,4 +1,4 @@
-//! Serde output of the types, for screens, logs and web pages.
+//! `Serialize` implementations that output the visible value of each type, for UIs, logs and web pages.
 //!
 //! Equal states have equal output, so sets and maps are sorted by key. There is no `Deserialize`, because a
 //! value without its dots cannot be merged. To store and load data, use the bytes of the document.
@@ -68,7 +68,7 @@ impl<K: Serialize + Ord, V: Crdt + Serialize> Serialize for OrMap<K, V> {
 /// Serialises a sum as a 64-bit number if it fits. Many formats support no larger numbers.
 macro_rules! sums {
     ($($counter:ty, $small:ty, $serialize:ident;)+) => {$(
-        /// As its value.
+        /// Serialises as the counter's value.
         impl Serialize for $counter {
             fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
                 match <$small>::try_from(self.value()) {

@@ -1,10 +1,10 @@
-//! The right to write: a replica id, its next sequence number, and its clock.
+//! The identity of a writer: its replica id, its next sequence number, and its clock.
 //!
-//! A document is only data, and anyone may copy it. The state that must exist once is in the [`Replica`]:
+//! A document is only data, and can be copied freely. The state that must be unique is in the [`Replica`]:
 //!
-//! - Its sequence numbers only grow, across all documents that it edits. So no dot gets two meanings (I7).
-//! - Its logical clock only advances, with one exception: if the physical clock returns from far in the
-//!   future, it follows.
+//! - Its sequence numbers only grow, across all documents that it edits. So no dot identifies two writes (I7).
+//! - Its logical clock only advances, with one exception: it is reset if the physical clock steps back from far in the
+//!   future.
 //!
 //! An edit works on copies of both, and calls [`Replica::advance`] only if it succeeds.
 
@@ -19,11 +19,11 @@ use crate::clock::SystemClock;
 use crate::clock::{Clock, Hlc, Stamp};
 use crate::dot::{Dot, ReplicaId};
 
-/// Timestamps keep their order if the physical clock steps back by up to this many milliseconds. After a larger
-/// step the clock was wrong before, and timestamps follow it back.
+/// Timestamps stay monotonic if the physical clock steps back by up to this many milliseconds. A larger step means that
+/// the clock was wrong before, so timestamps follow the new time.
 const LARGEST_CORRECTION: u64 = 60_000;
 
-/// The right to write under one replica id.
+/// The exclusive handle for writing under one replica id.
 ///
 /// `Replica` cannot be cloned or serialised. Two writers with one id would give two writes the same dot, and
 /// one write would be lost everywhere without an error. Create a new `Replica` at each start of the program.
@@ -54,16 +54,15 @@ const LARGEST_CORRECTION: u64 = 60_000;
 /// - **Keep one `Replica` for each long-lived document,** such as a database row. A document stores a gap forever whenever
 ///   its replica has written elsewhere in between. Each gap takes a few bytes, and time in every load and save. A new
 ///   `Replica` for each edit costs even more, because a document also stores each id forever.
-/// - Two copies that type key by key at one place of a text can mix their words. Give each typist a `Replica` or a
-///   [`Fork`](crate::Fork).
+/// - If two copies type character by character at the same position of a text, their words can interleave. Give each
+///   user a `Replica` or a [`Fork`](crate::Fork).
 #[doc(alias = "actor")]
 pub struct Replica {
     id: ReplicaId,
     /// The lowest sequence number that no finished edit has used. It is at least 1.
     next: u64,
-    /// Counters continue no run that began at or before this sequence number. A *run* is a series of this
-    /// replica's increments that share one running total. A fork closes the runs of a replica that it takes
-    /// over.
+    /// Counters continue no run that began at or before this sequence number. A *run* is a series of this replica's
+    /// increments that share one running total. A fork closes the runs of a replica that it reuses.
     pub(crate) closed: u64,
     /// The highest start of a counter run that this replica has [ended](RunEvent::Ended). A copy of the
     /// document may not know that yet, so an older run up to this number is not continued if it has a
@@ -154,7 +153,7 @@ impl Replica {
     /// Merging does not do this, because the caller must first decide how far to trust a foreign clock. A
     /// write is always visible to its writer.
     pub fn observe(&mut self, stamp: Stamp) {
-        // The clock alone cannot tell this stamp from its own ones, and a reset must keep it.
+        // Store the timestamp separately, because a reset of the logical clock must preserve it.
         self.trusted = self.trusted.max(stamp);
         self.hlc.observe(stamp);
     }
@@ -170,12 +169,12 @@ impl Replica {
         let Some(clock) = self.clock.as_mut() else { return 0 };
         let now_millis = clock.now_millis();
 
-        // The logical clock has two good reasons for its value: the physical time, and a stamp that the
-        // caller trusts.
+        // Only two sources justify the logical clock's value: the physical time, and a timestamp that the caller
+        // trusts.
         let justified_millis = self.trusted.millis().max(now_millis);
         if self.hlc.last().millis() > justified_millis.saturating_add(LARGEST_CORRECTION) {
-            // It is far ahead of both, so an earlier reading was wrong. Without a reset, this replica would
-            // win all conflicts until the real time has caught up, which can take years.
+            // The clock is far ahead of both, so an earlier reading was wrong. Without a reset, this replica would win
+            // all conflicts until the real time has caught up, which can take years.
             self.hlc = Hlc::default();
             self.hlc.observe(self.trusted);
         }
@@ -185,9 +184,9 @@ impl Replica {
 
     /// Returns the next free sequence number for a document that has dots of this id up to `last_seen`.
     pub(crate) fn next_seq(&self, last_seen: u64) -> u64 {
-        // No real writer reaches the limit, so such a dot is invented. Do not skip past it, because decoding
-        // refuses all larger numbers. This is no full defence against invented dots: a caller that sees one
-        // must continue with a new id, as `last` explains.
+        // No real writer reaches the limit, so such a dot is forged. Do not skip past it, because decoding rejects all
+        // larger numbers. This is not a full defence against forged dots: a caller that sees one must continue with a
+        // new id, as `last` explains.
         let last_seen = if last_seen >= Dot::MAX_SEQ { 0 } else { last_seen };
         // The replica is ahead if it has written to other documents. The document is ahead if another writer
         // has used this id, and its merge would ignore a new entry under a seen dot.
@@ -196,7 +195,7 @@ impl Replica {
 
     /// Marks sequence numbers below `next` and timestamps up to that of `hlc` as used.
     pub(crate) fn advance(&mut self, next: u64, hlc: Hlc) {
-        // A number must never become free again, because its dot may have reached other replicas.
+        // A sequence number must never be reused, because its dot may have reached other replicas.
         self.next = self.next.max(next);
         self.hlc.observe(hlc.last());
     }

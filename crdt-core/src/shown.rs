@@ -13,7 +13,7 @@ use crate::register::{
 use crate::set::{GSetEditor, OrSetEditor, RwSetEditor};
 use crate::view::Crdt;
 
-/// Prints the name of an editor and its content.
+/// Implements `Debug` for each editor, as its name and its content.
 macro_rules! shown {
     ($([$($params:tt)*] $editor:ty, $name:literal: |$seen:ident| $reading:expr;)+) => {$(
         impl<$($params)*> Debug for $editor {

@@ -1,14 +1,14 @@
-//! Sorts with little code.
+//! Sorting helpers that keep the code size small.
 //!
-//! The standard library compiles about 4 kB for each call of a sort, and again for each type of entry. This is a tenth
-//! of the module for browsers. So WebAssembly and unoptimised builds share one sort of positions. Entries share one
-//! in all builds.
+//! Each call of a standard sort is monomorphised into about 4 kB of code, and again for each entry type. That would
+//! make up a tenth of the browser module. WebAssembly and debug builds therefore share one type-erased sort of indices.
+//! `by_dot` shares its sort between all entry types in every build.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::cmp::Ordering;
 
-/// Up to this many entries are sorted in place, without an allocation.
+/// Up to this many entries are sorted by an insertion sort, without an allocation.
 const SHORT: usize = 8;
 const IS_SHARED: bool = cfg!(any(target_family = "wasm", debug_assertions));
 
@@ -26,12 +26,12 @@ pub(crate) fn by_key<T, K: Ord>(items: &mut [T], key: impl Fn(&T) -> K) {
     }
 }
 
-/// Sorts items by their own order.
+/// Sorts items by their `Ord` implementation. The sort may be unstable.
 pub(crate) fn ascending<T: Ord>(items: &mut [T]) {
     if IS_SHARED { shared(items, &T::cmp) } else { items.sort_unstable() }
 }
 
-/// Collects pairs into a map. `collect` would compile a sort for them.
+/// Collects pairs into a map. Size-sensitive builds avoid `collect`, which would instantiate another sort.
 pub(crate) fn map_of<K: Ord, V>(pairs: impl Iterator<Item = (K, V)>) -> BTreeMap<K, V> {
     if IS_SHARED {
         let mut map = BTreeMap::new();
@@ -56,6 +56,7 @@ pub(crate) fn by_dot<D: Ord + Copy, E>(entries: &mut [(D, E)]) {
     }
 }
 
+/// Sorts indices through a dynamic comparison, and then permutes the items. The sort is stable.
 fn shared<T>(items: &mut [T], compare: &dyn Fn(&T, &T) -> Ordering) {
     permute(sources(items.len(), &|one, two| compare(&items[one], &items[two])), items);
 }
@@ -66,6 +67,7 @@ fn sources_by_dot<D: Ord>(mut dots: Vec<(D, usize)>) -> Vec<usize> {
     dots.iter().map(|(_, at)| *at).collect()
 }
 
+/// Moves the item at `sources[i]` to position `i`, in place.
 fn permute<T>(mut sources: Vec<usize>, items: &mut [T]) {
     for first in 0..sources.len() {
         // Follows one cycle of the permutation. A finished position is its own source.
@@ -91,7 +93,7 @@ fn sources(len: usize, compare: &dyn Fn(usize, usize) -> Ordering) -> Vec<usize>
     sources
 }
 
-/// Returns the largest number of these pairs whose first numbers ascend.
+/// Returns a longest increasing subsequence of these pairs, compared by their first numbers.
 pub(crate) fn longest_ascending(common: &[(usize, usize)]) -> Vec<(usize, usize)> {
     // For each length, the end of an ascending sequence with the smallest old index. (Fredman 1975.)
     let mut ends: Vec<usize> = Vec::new();

@@ -1,22 +1,22 @@
-//! A tree without cycles, read from records that name their parents.
+//! Builds an acyclic tree from records with parent references.
 //!
-//! `crdt-web/npm/parent-tree.js` has the same rule for pages.
+//! `crdt-web/npm/parent-tree.js` implements the same rules for browser clients.
 
 use alloc::collections::BTreeMap;
 use alloc::vec;
 use alloc::vec::Vec;
 use core::iter::{from_fn, successors};
 
-/// A tree in which each id appears once, read from records that name their parents.
+/// An acyclic tree in which each id appears once, built from records with parent references.
 ///
 /// It is a snapshot, and stores nothing in a document. Equal records give an equal tree on all replicas.
 ///
 /// | records | tree |
 /// |---|---|
-/// | no parent, or a missing one | the node is at the top |
-/// | a cycle, as after concurrent moves | the node with the lowest id of the cycle is at the top |
-/// | one parent | the children have the order of their records |
-/// | one id | only the first record counts |
+/// | no parent, or a missing one | the node is a root |
+/// | a cycle, as after concurrent moves | the node with the lowest id of the cycle becomes a root |
+/// | the same parent | the children have the order of their records |
+/// | a duplicate id | only the first record counts |
 ///
 /// ```
 /// use crdt_core::Tree;
@@ -35,15 +35,17 @@ pub struct Tree<K> {
 #[derive(Clone, Debug)]
 struct Node<K> {
     id: K,
+    /// The parent in the record, which may be missing or form a cycle.
     written_parent: Option<K>,
+    /// The index of the effective parent, or `None` for a root.
     parent: Option<usize>,
     children: Vec<usize>,
-    /// If the record is part of a cycle, the node of that cycle at the top.
+    /// If the record is part of a cycle, the node of that cycle which was made a root.
     cycle_top: Option<usize>,
 }
 
 impl<K: Ord + Clone> Tree<K> {
-    /// Returns the tree of pairs of an id and its parent. It takes O(n log n) time at any depth.
+    /// Builds the tree from `(id, parent)` pairs, in O(n log n) time at any depth.
     pub fn new(records: impl IntoIterator<Item = (K, Option<K>)>) -> Self {
         let mut tree = Self { nodes: Vec::new(), indices: BTreeMap::new(), roots: Vec::new() };
         for (id, written_parent) in records {
@@ -77,18 +79,19 @@ impl<K: Ord + Clone> Tree<K> {
         self.indices.contains_key(id)
     }
 
-    /// Returns the parent in the tree, or `None` for a node at the top and for an unknown id.
+    /// Returns the parent in the tree, or `None` for a root or an unknown id.
     #[must_use]
     pub fn parent(&self, id: &K) -> Option<&K> {
         Some(&self.nodes[self.nodes[*self.indices.get(id)?].parent?].id)
     }
 
-    /// Returns the children of a node, or with `None` the nodes at the top.
+    /// Returns the children of a node, or the roots for `None`.
     pub fn children<'a>(&'a self, parent: Option<&K>) -> impl Iterator<Item = &'a K> + use<'a, K> {
         self.below(parent).iter().map(|at| &self.nodes[*at].id)
     }
 
-    /// Returns the descendants of a node, or with `None` all nodes, in the order of an outline and with depths from 0.
+    /// Returns the descendants of a node, or all nodes for `None`, in depth-first preorder. Each comes with its depth,
+    /// from 0.
     pub fn walk<'a>(&'a self, parent: Option<&K>) -> impl Iterator<Item = (&'a K, usize)> + use<'a, K> {
         let mut stack: Vec<_> = self.below(parent).iter().rev().map(|at| (*at, 0)).collect();
         from_fn(move || {
@@ -112,12 +115,13 @@ impl<K: Ord + Clone> Tree<K> {
         if self.nodes[at].written_parent.as_ref() == parent {
             return Some(Vec::new());
         }
-        // The move ends the cycle, so its top would jump below the parent in its record.
+        // The move breaks the cycle, so its root would jump below the parent in its record. Pin that node as a root.
         let top = self.nodes[at].cycle_top.filter(|top| *top != at);
         let kept = top.map(|top| (self.nodes[top].id.clone(), None));
         Some(kept.into_iter().chain([(id.clone(), parent.cloned())]).collect())
     }
 
+    /// Makes the lowest id of each cycle a root. The choice depends only on the ids, so all replicas agree.
     fn break_cycles(&mut self) {
         let mut reached_from = vec![None; self.nodes.len()];
         for start in 0..self.nodes.len() {
@@ -126,6 +130,8 @@ impl<K: Ord + Clone> Tree<K> {
                 reached_from[at] = Some(start);
                 next = self.nodes[at].parent;
             }
+            // Reaching a node of this same traversal proves a cycle. Earlier traversals have already handled their
+            // nodes.
             let Some(first) = next.filter(|at| reached_from[*at] == Some(start)) else { continue };
             let cycle: Vec<_> =
                 self.upward(first).skip(1).take_while(|at| *at != first).chain([first]).collect();

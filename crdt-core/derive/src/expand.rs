@@ -94,6 +94,7 @@ fn body(of: &Struct, fields: &[TokenStream]) -> TokenStream {
     }
 }
 
+/// Returns the names of the entry, slot, scratch and editor types.
 pub(crate) fn names(of: &Struct) -> [syn::Ident; 4] {
     ["Entry", "Slot", "Scratch", "Editor"].map(|part| format_ident!("{}{}", of.name, part))
 }
@@ -151,7 +152,7 @@ fn debug(of: &Struct) -> TokenStream {
     let Struct { name, fields, krate, .. } = of;
     let mut generics = generics(of);
     for Member { ty, .. } in fields {
-        // The bound has a lifetime for the reason that `bounded` explains.
+        // The bound is higher-ranked for the reason that `bounded_generics` explains.
         let bound = syn::parse_quote!(for<'crdt> <#ty as #krate::view::Crdt>::Entry: ::core::fmt::Debug);
         generics.make_where_clause().predicates.push(bound);
     }
@@ -235,7 +236,7 @@ fn crdt(of: &Struct) -> TokenStream {
     }
 }
 
-/// Returns a parameter in the form for its use.
+/// Converts a generic parameter to the matching argument, without its bounds and default.
 fn argument(param: &syn::GenericParam) -> TokenStream {
     match param {
         syn::GenericParam::Type(syn::TypeParam { ident, .. })
@@ -256,7 +257,8 @@ pub(crate) fn parts(of: &Struct) -> (Vec<&syn::Member>, Vec<&syn::Ident>, Vec<To
     (names, variants, calls)
 }
 
-/// Returns the names and the `Crdt` implementations of the required fields, or else of all others.
+/// Returns the names and the `Crdt` implementations of the required fields if `is_required`, and otherwise of the
+/// optional fields.
 pub(crate) fn select(of: &Struct, is_required: bool) -> (Vec<&syn::Member>, Vec<TokenStream>) {
     let krate = &of.krate;
     let fields = of.fields.iter().filter(|field| field.is_required == is_required);
@@ -381,7 +383,7 @@ fn finding(of: &Struct) -> TokenStream {
     }
 }
 
-/// Generates the methods that only read.
+/// Generates the read-only methods.
 fn asking(of: &Struct) -> TokenStream {
     let krate = &of.krate;
     let [entry, ..] = names(of);
@@ -449,7 +451,7 @@ fn editing(of: &Struct) -> TokenStream {
     }
 }
 
-/// Generates the methods that transfer rights. They skip fields without rights, because those can be large.
+/// Generates the methods that transfer escrow rights. They skip fields without rights, because those can be large.
 fn sharing(of: &Struct) -> TokenStream {
     let krate = &of.krate;
     let [entry, ..] = names(of);
@@ -501,10 +503,10 @@ fn reset(of: &Struct) -> TokenStream {
     }
 }
 
-/// Returns the struct's parameters, and requires a capability of all fields that only some types have.
+/// Returns the struct's generics, with the trait bound `capability` on the type of every field.
 ///
-/// With a lifetime in the bound, a missing capability is not a compile error. A struct that cannot be encoded
-/// or removed is still a CRDT.
+/// The bound is higher-ranked, so a field that lacks the trait disables the implementation instead of causing a compile
+/// error. A struct that cannot be encoded or removed is still a CRDT.
 pub(crate) fn bounded(of: &Struct, capability: &TokenStream) -> syn::Generics {
     let mut generics = of.generics.clone();
     for Member { ty, .. } in &of.fields {
@@ -513,7 +515,7 @@ pub(crate) fn bounded(of: &Struct, capability: &TokenStream) -> syn::Generics {
     generics
 }
 
-/// Returns the editor's parameters, and requires a capability of the editors of all fields.
+/// Returns the editor's generics, with the trait bound `capability` on the editor of every field.
 pub(crate) fn bounded_editors(of: &Struct, capability: &TokenStream) -> syn::Generics {
     let krate = &of.krate;
     let mut generics = generics(of);

@@ -13,14 +13,15 @@ use syn::{
 
 use crate::serde_name::serde_name;
 
-/// A struct that can be a replicated type.
+/// A parsed and validated struct that derives `Crdt`.
 pub(crate) struct Struct {
     pub(crate) name: Ident,
     pub(crate) vis: Visibility,
     pub(crate) generics: Generics,
+    /// The path to `crdt_core` in the generated code.
     pub(crate) krate: Path,
     pub(crate) fields: Vec<Member>,
-    /// Whether its fields have numbers instead of names.
+    /// Whether this is a tuple struct.
     pub(crate) is_tuple: bool,
 }
 
@@ -30,7 +31,7 @@ pub(crate) struct Member {
     pub(crate) vis: Visibility,
     pub(crate) ty: Type,
     pub(crate) tag: Tag,
-    /// Whether the struct reads empty without this field.
+    /// Whether the whole struct reads as empty while this field is empty.
     pub(crate) is_required: bool,
     /// The field's variant in the entry and the slot. It is the field's name in camel case.
     pub(crate) variant: Ident,
@@ -38,7 +39,7 @@ pub(crate) struct Member {
     pub(crate) serde_name: String,
 }
 
-/// The tag of a field, and its position in the source.
+/// The number that identifies a field in the encoding, and its location in the source.
 #[derive(Clone, Copy)]
 pub(crate) struct Tag {
     pub(crate) number: u32,
@@ -97,8 +98,9 @@ fn check_end(name: &Ident, ty: &Type) -> Result<(), Error> {
     Err(Error::new(itself, message))
 }
 
-/// Lets the compiler report a plain field once, and not in each generated item. It ignores a type whose constant has an
-/// error. A replicated type that only has such a name stays the same type.
+/// Wraps a well-known non-CRDT type, such as `String`, so that the compiler reports the field once instead of once per
+/// generated item. This works because the compiler ignores a type whose const argument has an error. A CRDT that merely
+/// shares such a name resolves to itself.
 fn check_once(ty: &mut Type, krate: &Path) {
     const PLAIN: &str = "bool char u8 u16 u32 u64 u128 usize i8 i16 i32 i64 i128 isize f32 f64 String Option Box Vec \
                          VecDeque HashMap HashSet BTreeMap BTreeSet";
@@ -191,7 +193,7 @@ fn name_variants(fields: &mut [Member]) {
     }
 }
 
-/// Converts `last_login` to `LastLogin`. Adds the prefix `Field` if the result is no valid name.
+/// Converts `last_login` to `LastLogin`. Adds the prefix `Field` if the result is not a valid identifier.
 fn type_case(name: &str) -> String {
     let words = name.split('_').filter_map(|word| {
         let mut letters = word.chars();
@@ -228,6 +230,7 @@ fn each_option(
     ours.into_iter().try_for_each(|attribute| attribute.parse_nested_meta(&mut each))
 }
 
+/// Stores `value` in `slot`, and rejects an option that appears twice.
 fn once<T>(place: &mut Option<T>, value: T, option: &ParseNestedMeta<'_>) -> Result<(), Error> {
     match place.replace(value) {
         None => Ok(()),
@@ -243,6 +246,7 @@ pub(crate) fn shown(name: &syn::Member) -> String {
     }
 }
 
+/// Rejects two fields with the same tag.
 fn check_tags(fields: &[Member]) -> Result<(), Error> {
     for (at, field) in fields.iter().enumerate() {
         if let Some(other) = fields[..at].iter().find(|other| other.tag.number == field.tag.number) {

@@ -1,4 +1,4 @@
-//! Generates the methods for several entries at once.
+//! Generates the methods that handle a run of consecutive entries at once.
 
 use proc_macro2::TokenStream;
 use quote::quote;
@@ -83,7 +83,7 @@ fn running(of: &Struct) -> TokenStream {
     }
 }
 
-/// Generates the methods for entries that stand for many characters.
+/// Generates the methods for entries that represent a run of characters.
 fn spanning(of: &Struct) -> TokenStream {
     let krate = &of.krate;
     let [entry, slot, ..] = names(of);

@@ -3,7 +3,7 @@
 use syn::punctuated::Punctuated;
 use syn::{Attribute, Expr, ExprLit, Lit, Meta, MetaList, Token};
 
-/// Returns the name under which serde writes a field. `outer` are the attributes of the struct.
+/// Returns the name under which serde writes a field. The field's `rename` overrides the struct's `rename_all`.
 pub(crate) fn serde_name(name: &str, own: &[Attribute], outer: &[Attribute]) -> String {
     if let Some(name) = option(own, "rename") {
         return name;

@@ -6,10 +6,10 @@ use quote::quote;
 use crate::expand::{names, parts, select};
 use crate::parse::Struct;
 
-/// Generates the methods that take back a change.
+/// Generates the methods that undo a change.
 ///
-/// The required fields of a struct that the change created stay if others have written to it. Without them, the struct would
-/// not show.
+/// If the change created the struct and other replicas have written to it since, the undo keeps the required fields.
+/// Removing them would hide the struct, including those writes.
 pub(crate) fn undo(of: &Struct) -> TokenStream {
     let krate = &of.krate;
     let [entry, ..] = names(of);

@@ -1,4 +1,4 @@
-//! Generates the methods that check the entries of guests.
+//! Generates the methods that validate entries from client replicas.
 
 use proc_macro2::TokenStream;
 use quote::quote;

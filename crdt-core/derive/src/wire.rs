@@ -220,7 +220,7 @@ fn routing(of: &Struct) -> TokenStream {
     }
 }
 
-/// Generates the methods that write and read texts apart from other entries.
+/// Generates the methods that encode and decode texts separately from other entries.
 fn texts(of: &Struct) -> TokenStream {
     let krate = &of.krate;
     let [_, slot, ..] = names(of);

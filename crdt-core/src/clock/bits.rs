@@ -33,14 +33,14 @@ impl Bits {
         self.0[(bit / 64) as usize] &= !(1 << (bit % 64));
     }
 
-    /// Creates the bits from `first` to `last`.
+    /// Creates a bitmap with the bits `first..=last` set.
     pub(crate) fn range(first: u64, last: u64) -> Self {
         let mut bits = Self::default();
         bits.set_range(first, last);
         bits
     }
 
-    /// Sets the bits from `first` to `last`.
+    /// Sets the bits `first..=last`.
     pub(crate) fn set_range(&mut self, first: u64, last: u64) {
         for (word, bits) in (0u64..).zip(&mut self.0) {
             let low = word * 64;

@@ -65,7 +65,7 @@ impl CausalContext {
     #[inline]
     pub fn is_empty(&self) -> bool {
         match &self.loose {
-            // No stored set is empty, so each one proves a dot.
+            // No stored set is empty, so any set implies at least one dot.
             Few::One(set) => set.is_none(),
             Few::Many(sets) => sets.is_empty(),
             // A packed part is never empty.
@@ -134,7 +134,7 @@ impl CausalContext {
 
     /// Adds the dots `first` to `last` of one replica and returns whether any was new.
     pub fn insert_range(&mut self, replica: ReplicaId, first: u64, last: u64) -> bool {
-        // Number 0 is no dot. An empty range must not leave an empty set behind.
+        // Sequence number 0 is invalid. An empty range must not leave an empty set behind.
         if first.max(1) > last {
             return false;
         }
@@ -155,9 +155,8 @@ impl CausalContext {
         if other.packed_replicas() <= self.packed_replicas() {
             return self.add_sets(other.sets_to_compare_with(self));
         }
-        // `other` has the larger packed part, and the result has all its dots. So start from a clone, which
-        // shares that part, and add the own sets to it. The answer is about the old `self`, so it must come
-        // first.
+        // `other` has the larger packed part, and the result includes all its dots. So start from a clone, which shares
+        // that part, and add the sets of `self` to it. The return value refers to the old `self`, so compute it first.
         let grew = !self.is_superset(other);
         let old = mem::replace(self, other.clone());
         self.add_sets(old.sets_to_compare_with(other));
@@ -178,7 +177,7 @@ impl CausalContext {
     /// Returns the dots that are in both sets.
     #[must_use]
     pub fn intersection(&self, other: &Self) -> Self {
-        // The comparison below skips a packed part that `other` has whole, so the result must start with that
+        // The comparison below skips a packed part that `other` fully contains, so the result must start with that
         // part.
         let mut common = match self.packed() {
             Some(packed) if self.is_packed_part_in(other) => Self::layered(Vec::new(), packed.clone()),
@@ -233,8 +232,8 @@ impl CausalContext {
         Sets::new(&self.loose, self.packed().map(Arc::as_ref))
     }
 
-    /// Returns the sets of which `other` may lack a dot. It skips a packed part that `other` is known to
-    /// have, so contexts that share one are compared in the time for their loose sets.
+    /// Returns the sets that may contain dots which `other` lacks. Skips a packed part that `other` is known to
+    /// include, so the cost of comparing two such contexts depends only on their loose sets.
     fn sets_to_compare_with(&self, other: &Self) -> Sets<'_> {
         if self.is_packed_part_in(other) { Sets::new(&self.loose, None) } else { self.sets() }
     }
@@ -247,7 +246,7 @@ impl CausalContext {
     /// Adds the dots of these sets and returns whether any was new.
     fn add_sets(&mut self, sets: Sets<'_>) -> bool {
         let mut grew = false;
-        // New loose sets wait until the end. Inserting each one in its place would take quadratic time.
+        // Append the new loose sets in one batch, because a sorted insert for each would take quadratic time.
         let mut new_sets = <Few<_>>::default();
         for (id, seqs) in sets {
             if let Ok(index) = find(&self.loose, id) {
@@ -316,8 +315,8 @@ impl CausalContext {
 /// Shared memory, for engines that keep many nearly equal contexts. These methods change no dots.
 #[doc(hidden)]
 impl CausalContext {
-    /// Packs the sets of the replicas for which `is_quiet` returns true. Copies of the context share packed sets.
-    /// The call takes time for all replicas.
+    /// Packs the sets of the replicas for which `is_quiet` returns true. Clones of the context share packed sets. The
+    /// cost is linear in the total number of replicas.
     pub fn pack(&mut self, is_quiet: &dyn Fn(ReplicaId, &Intervals) -> bool) {
         let (quiet, loose): (Vec<Set>, _) =
             self.loose.iter().cloned().partition(|(id, seqs)| is_quiet(*id, seqs));
@@ -339,8 +338,8 @@ impl CausalContext {
         }
         // Sharing must add no dot. Otherwise the context would claim updates that it has never seen.
         let has_all_dots = if self.is_packed_part_in(other) {
-            // The packed part of `other` was made from the own one. It differs only in the sets that it lists
-            // as grown, so only these need a check.
+            // The packed part of `other` was derived from that of `self`. The two differ only in the sets listed as
+            // grown, so only these need a check.
             self.contains_sets(packed.grown())
         } else {
             self.contains_sets(Sets::new(&[], Some(packed)))
@@ -348,8 +347,8 @@ impl CausalContext {
         if !has_all_dots {
             return;
         }
-        // Sharing must lose no dot either, so each set that differs from its new packed one stays loose. If
-        // this skips the own packed sets, the new part includes them.
+        // Sharing must lose no dot either, so each set that differs from its new packed one stays loose. The iterator
+        // skips the old packed sets only if the new part includes them.
         let loose = self.sets_to_compare_with(other).filter(|(id, seqs)| packed.get(*id) != Some(seqs));
         *self = Self::layered(loose.map(|(id, seqs)| (id, seqs.clone())).collect(), packed.clone());
     }

@@ -1,27 +1,26 @@
-//! Hybrid logical clocks: their stamps follow physical time and never decrease.
+//! Hybrid logical clocks (HLC), whose timestamps follow physical time and never decrease.
 //!
-//! A wall clock alone cannot order writes, because it can stand still, step back, or lag behind that of
-//! another machine. An [`Hlc`] therefore takes the physical time only if that is ahead of its last [`Stamp`],
-//! and otherwise counts up from this stamp. Each new stamp is thus larger than all that the clock has
-//! returned or observed, until [`Stamp::MAX`].
+//! A wall clock alone cannot order writes, because it can stall, step back, or lag behind that of another machine. An
+//! [`Hlc`] therefore uses the physical time only if that is ahead of its last [`Stamp`], and otherwise increments that
+//! timestamp. Each new timestamp is thus larger than all that the clock has returned or observed, up to [`Stamp::MAX`].
 //!
-//! The physical time is an argument (I11), and all arithmetic saturates, because a peer can send any stamp.
+//! The physical time is an argument (I11). All arithmetic saturates, because a peer can send any timestamp.
 
 use core::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// The low bits of a stamp, which count the events within one millisecond.
+/// The number of low bits of a timestamp that count the events within one millisecond.
 const COUNTER_BITS: u32 = 16;
 const COUNTER_MASK: u64 = (1 << COUNTER_BITS) - 1;
 /// The largest time that fits into the other 48 bits.
 const MAX_MILLIS: u64 = u64::MAX >> COUNTER_BITS;
 
-/// A point in hybrid logical time: milliseconds since the Unix epoch, and a counter within the millisecond.
+/// A hybrid logical timestamp: milliseconds since the Unix epoch, and a counter within the millisecond.
 ///
-/// The 48 bits of milliseconds last until the year 10889. The 16-bit counter carries into them: after 65,536
-/// stamps in one millisecond, the next stamp uses the next millisecond. Stamps only order last-write-wins
-/// entries. Dots track causality. (Kulkarni et al. 2014.)
+/// The 48 bits of milliseconds last until the year 10889. The 16-bit counter carries into them: after 65,536 timestamps
+/// in one millisecond, the next one uses the next millisecond. Timestamps only order last-write-wins entries. Dots
+/// track causality. (Kulkarni et al. 2014.)
 ///
 /// ```
 /// use crdt_core::clock::Stamp;
@@ -33,14 +32,15 @@ const MAX_MILLIS: u64 = u64::MAX >> COUNTER_BITS;
 /// ```
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 #[serde(transparent)]
+#[doc(alias = "timestamp")]
 pub struct Stamp(u64);
 
 impl Stamp {
-    /// The largest stamp. Its successor is itself.
+    /// The largest timestamp. Its successor is itself.
     pub const MAX: Self = Self(u64::MAX);
 
-    /// Returns the first stamp of a millisecond since the Unix epoch. From 2⁴⁸ milliseconds on, it returns
-    /// [`Stamp::MAX`].
+    /// Returns the first timestamp of a millisecond since the Unix epoch. Saturates to [`Stamp::MAX`] at 2⁴⁸
+    /// milliseconds.
     #[must_use]
     pub const fn from_millis(millis: u64) -> Self {
         // The shift would drop the high bits of a larger time, and so turn it into an early one.
@@ -56,7 +56,7 @@ impl Stamp {
         self.0 >> COUNTER_BITS
     }
 
-    /// Returns the next stamp, or the same one at [`Stamp::MAX`].
+    /// Returns the next timestamp, saturating at [`Stamp::MAX`].
     #[must_use]
     pub const fn next(self) -> Self {
         // A full counter carries into the milliseconds. A wrap to zero would make a new write lose against
@@ -64,13 +64,13 @@ impl Stamp {
         Self(self.0.saturating_add(1))
     }
 
-    /// Creates a stamp from 64 bits: 48 bits of milliseconds, then 16 bits of counter.
+    /// Creates a timestamp from 64 bits: 48 bits of milliseconds, then 16 bits of counter.
     #[must_use]
     pub const fn from_bits(bits: u64) -> Self {
         Self(bits)
     }
 
-    /// Returns the 64 bits of the stamp. They compare like the stamps.
+    /// Returns the timestamp as a 64-bit integer with the same ordering.
     #[must_use]
     pub const fn to_bits(self) -> u64 {
         self.0
@@ -84,7 +84,7 @@ impl fmt::Debug for Stamp {
     }
 }
 
-/// The state of a hybrid logical clock: the largest stamp that it returned or observed.
+/// The state of a hybrid logical clock: the largest timestamp that it returned or observed.
 ///
 /// ```
 /// use crdt_core::clock::{Hlc, Stamp};
@@ -102,26 +102,25 @@ pub struct Hlc {
 }
 
 impl Hlc {
-    /// Returns a stamp for an event at physical time `now_millis`. It is larger than all earlier stamps, up
-    /// to [`Stamp::MAX`]. At that value the clock stops, and only dots break ties.
+    /// Returns a timestamp for an event at physical time `now_millis`. It is larger than all earlier timestamps, up to
+    /// [`Stamp::MAX`]. At that value the clock stops, and only dots break ties.
     pub fn tick(&mut self, now_millis: u64) -> Stamp {
         let physical = Stamp::from_millis(now_millis);
-        // Usually the physical time is ahead, and the counter starts again at zero. If that time has stood
-        // still or stepped back, or an observed stamp is ahead of it, the successor of the last stamp keeps
-        // the order.
+        // Usually the physical time is ahead, and the counter restarts at zero. If that time has stalled or stepped
+        // back, or an observed timestamp is ahead of it, incrementing the last timestamp preserves monotonicity.
         let stamp = self.last.next().max(physical);
         debug_assert!(stamp > self.last || stamp == Stamp::MAX, "stamps increase until the clock stops");
         self.last = stamp;
         stamp
     }
 
-    /// Makes later stamps larger than `stamp`.
+    /// Advances the clock, so that later timestamps are larger than `stamp`.
     pub fn observe(&mut self, stamp: Stamp) {
-        // Stamps arrive in any order, and an old one must not set the clock back.
+        // Timestamps arrive in any order, and an old one must not set the clock back.
         self.last = self.last.max(stamp);
     }
 
-    /// Returns the largest stamp that the clock returned or observed.
+    /// Returns the largest timestamp that the clock returned or observed.
     #[must_use]
     pub const fn last(&self) -> Stamp {
         self.last
@@ -147,7 +146,7 @@ impl Hlc {
 /// ```
 pub trait Clock {
     /// Returns the milliseconds since the Unix epoch. The result may jump in both directions: see
-    /// [`Replica::with_clock`](crate::Replica::with_clock) for the effect on stamps.
+    /// [`Replica::with_clock`](crate::Replica::with_clock) for the effect on timestamps.
     fn now_millis(&mut self) -> u64;
 }
 

@@ -1,4 +1,4 @@
-//! A set of numbers as maximal ranges.
+//! An interval set: integers stored as maximal ranges.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
@@ -8,7 +8,7 @@ use core::fmt;
 use super::{BLOCK, Bits};
 use crate::sort;
 
-/// A set of numbers from 1 on, stored as maximal runs.
+/// A set of positive integers, stored as maximal runs of consecutive numbers.
 ///
 /// If a replica received everything in order, it has one run of any length. Only missing numbers create more
 /// runs. The first run is stored inline, so this common case allocates nothing. The cost of an operation is
@@ -29,8 +29,8 @@ use crate::sort;
 pub struct Intervals {
     /// The first and last number of the lowest run, or (0, 0) if the set is empty.
     head: (u64, u64),
-    /// The other runs, from first to last number. They are disjoint, not adjacent, and above `head`. `None`
-    /// if there are no other runs.
+    /// The remaining runs, as a map from first to last number. They are disjoint, non-adjacent, and above `head`.
+    /// `None` if there are no other runs.
     #[expect(
         clippy::box_collection,
         reason = "few have others: one word to be moved, and nothing to be dropped"
@@ -39,8 +39,7 @@ pub struct Intervals {
 }
 
 impl Intervals {
-    /// Creates the set of the numbers from `first` to `last`. `first` must not be 0, and `last` must not be
-    /// less.
+    /// Creates the set `first..=last`. Requires `0 < first <= last`.
     pub(crate) fn from_run(first: u64, last: u64) -> Self {
         Self { head: (first, last), rest: None }
     }
@@ -163,7 +162,7 @@ impl Intervals {
         rest.insert(first, last);
     }
 
-    /// Removes the runs that a first run up to `last` touches, and returns the end of the combined run.
+    /// Removes the later runs that overlap or adjoin a first run ending at `last`. Returns the end of the merged run.
     fn absorb(&mut self, mut last: u64) -> u64 {
         let Some(rest) = &mut self.rest else { return last };
         while let Some(run) = rest.first_entry()
@@ -171,6 +170,7 @@ impl Intervals {
         {
             last = last.max(run.remove());
         }
+        // The derived `Eq` and `Hash` need a single representation of "no other runs".
         if rest.is_empty() {
             self.rest = None;
         }
@@ -194,7 +194,7 @@ impl Intervals {
     #[must_use]
     pub fn difference(&self, other: &Self) -> Self {
         let mut left = Ascending::expecting(self.runs());
-        // `other` has no number from the present run up to this one, so these runs need no search.
+        // `other` has no number between the current run and this bound, so runs up to it need no lookup.
         let mut free_until = 0;
         for (first, last) in self.iter() {
             if last <= free_until {
@@ -273,7 +273,7 @@ impl Intervals {
         mask
     }
 
-    /// Returns the last run that starts at or below `number`. The result is (0, 0) if no run does.
+    /// Returns the last run that starts at or below `number`. Falls back to `head`, which is (0, 0) in an empty set.
     #[inline]
     fn run_at_or_below(&self, number: u64) -> (u64, u64) {
         if number <= self.head.1 || self.rest.is_none() {
@@ -303,11 +303,12 @@ impl fmt::Debug for Intervals {
     }
 }
 
-/// Builds a set from ascending runs with gaps between them, without a search of the tree for each.
+/// Builds a set from ascending, non-adjacent runs, without a tree lookup for each run.
 #[derive(Default)]
 pub(crate) struct Ascending {
-    /// The first runs. For so few, a list would cost more than it saves.
+    /// The first `DIRECT_RUNS` runs. For this few, buffering would cost more than it saves.
     set: Intervals,
+    /// The remaining runs, which `finish` loads into the tree in bulk.
     later: Vec<(u64, u64)>,
 }
 

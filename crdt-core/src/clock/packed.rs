@@ -1,8 +1,8 @@
 //! The part of a causal context that many contexts share.
 //!
-//! Every start of a writer adds a replica id, and almost all of these replicas never write again. Their sets are
+//! Every incarnation of a writer adds a replica id, and almost all of these replicas never write again. Their sets are
 //! *packed*: stored once, in about 20 bytes each. The other sets of a context are *loose*. Two contexts with the same
-//! packed part can only differ in their loose sets, so a copy or a comparison takes time for these alone.
+//! packed part can differ only in their loose sets, so the cost of a clone or a comparison depends on those alone.
 
 use alloc::boxed::Box;
 use alloc::sync::{Arc, Weak};
@@ -20,18 +20,19 @@ use crate::few::Carrier;
 /// The sequence numbers of one replica.
 pub(super) type Set = (ReplicaId, Intervals);
 
-/// The sets of many replicas. They never change.
+/// An immutable, deduplicated table of the sets of many replicas.
 pub(super) struct Packed {
-    /// Ascending.
+    /// The replica ids, sorted for binary search.
     ids: Box<[ReplicaId]>,
-    /// For each id, the position of its set in `sets`. Many replicas have written equally often.
+    /// For each id, the index of its set in `sets`. Equal sets are interned, because many replicas have the same write
+    /// count.
     kinds: Box<[u32]>,
     sets: Box<[Intervals]>,
     pub(super) dots: u128,
     pub(super) runs: usize,
-    /// The part from which this one was made. This one has all its dots.
+    /// The part from which this one was derived. This part includes all dots of its parent.
     before: Weak<Packed>,
-    /// The positions of the ids that have more dots than in `before`.
+    /// The indices of the ids that have more dots than in `parent`.
     grown: Box<[u32]>,
 }
 
@@ -45,16 +46,16 @@ pub(super) struct Layers {
     pub(super) replicas: usize,
 }
 
-/// The sets of a context, ascending by id.
+/// An iterator that merges the loose and packed sets of a context, in ascending id order.
 #[derive(Clone)]
 pub(super) struct Sets<'a> {
     loose: &'a [Set],
-    /// The positions in a packed part that are still to come.
+    /// The packed part, and the indices in it that have not been yielded yet.
     packed: Option<(&'a Packed, Range<usize>)>,
 }
 
 impl Packed {
-    /// Packs the sets of `before` and the sets in `more`, which replace those of their replicas.
+    /// Packs the sets of `parent` and `added`. If a replica is in both, its set in `added` wins.
     pub(super) fn new(before: Option<&Arc<Self>>, more: &[Set]) -> Self {
         let all = Sets::new(more, before.map(Arc::as_ref));
         let len = all.len();
@@ -69,7 +70,7 @@ impl Packed {
         let mut runs = 0;
         let mut more = more.iter().peekable();
         for (place, (id, seen)) in (0u32..).zip(all) {
-            // Most sets are one short run from 1 on. Its end finds the set without a hash.
+            // Most sets are one short run that starts at 1. A cache keyed by the end of that run avoids hashing them.
             let cached = &mut recent[seen.prefix() as usize % recent.len()];
             if sets.get(*cached as usize) != Some(seen) {
                 let hash = hasher.hash_one(seen);
@@ -110,12 +111,12 @@ impl Packed {
         Some(self.at(place).1)
     }
 
-    /// Returns whether this part is `other`, or was made from it.
+    /// Returns whether this part is `other`, or was derived directly from it.
     pub(super) fn includes(&self, other: &Self) -> bool {
         core::ptr::eq(self, other) || core::ptr::eq(self.before.as_ptr(), other)
     }
 
-    /// Returns the sets that have more dots than in the part from which this one was made.
+    /// Returns the sets that have more dots than in the parent part.
     pub(super) fn grown(&self) -> impl Iterator<Item = (ReplicaId, &Intervals)> {
         self.grown.iter().map(|place| self.at(*place as usize))
     }
@@ -159,7 +160,7 @@ impl<'a> Sets<'a> {
         Self { loose, packed: packed.map(|packed| (packed, 0..packed.replicas())) }
     }
 
-    /// Leaves out the replicas before `first` and after `last`.
+    /// Restricts the iterator to the replicas in `first..=last`.
     pub(super) fn within(self, first: ReplicaId, last: ReplicaId) -> Self {
         let begin = self.loose.partition_point(|(id, _)| *id < first);
         let end = self.loose.partition_point(|(id, _)| *id <= last);

@@ -1,4 +1,4 @@
-//! Compares sets of numbers and dots with standard sets.
+//! Property tests that compare interval sets, bitmaps and causal contexts with a `BTreeSet` model.
 
 use std::collections::BTreeSet;
 use std::hash::BuildHasher;

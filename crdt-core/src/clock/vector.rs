@@ -6,7 +6,7 @@ use core::fmt;
 use super::CausalContext;
 use crate::dot::ReplicaId;
 
-/// The relation of two histories.
+/// The causal (happened-before) relation between two histories.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[deprecated(note = "use `CausalContext`, which can have gaps, and compare with `is_superset`")]
 pub enum Causality {

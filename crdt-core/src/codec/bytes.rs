@@ -1,4 +1,4 @@
-//! Reads and writes numbers, values and nested parts.
+//! The low-level reader and writer for varints, MessagePack values and tagged fields.
 
 use alloc::vec::Vec;
 use core::mem;
@@ -10,13 +10,13 @@ use super::checked::is_plain;
 use super::value::{Value, value_len};
 use super::{DecodeError, EncodeError, Limits, Wire};
 
-/// Collects the bytes of entries.
+/// An output buffer for encoded entries.
 #[derive(Clone, Debug, Default)]
 pub struct Writer {
     bytes: Vec<u8>,
-    /// Whether the reader knows the length of the current entry, and no field has used that yet.
+    /// Whether the next field may omit its length prefix, because the reader knows the length of the whole entry.
     is_measured: bool,
-    /// Whether values are read back after they are written, as a check.
+    /// Whether values get a round-trip check: each is decoded again after it is written.
     checks: bool,
 }
 
@@ -36,7 +36,7 @@ impl Writer {
         self.is_measured = T::ENDS_WITH_FIELD;
     }
 
-    /// Says whether the next field may omit its length.
+    /// Sets whether the next field may omit its length prefix.
     pub(super) fn set_measured(&mut self, is_measured: bool) {
         self.is_measured = is_measured;
     }
@@ -59,7 +59,7 @@ impl Writer {
         self.bytes.clear();
     }
 
-    /// Returns whether the reader knows the length of the current entry, and no field has used that yet.
+    /// Returns whether the next field may omit its length prefix.
     pub(super) fn is_measured(&self) -> bool {
         self.is_measured
     }
@@ -81,7 +81,7 @@ impl Writer {
         self.bytes.extend_from_slice(bytes);
     }
 
-    /// Writes a text of less than 32 bytes as a `fixstr` of MessagePack.
+    /// Writes a string of fewer than 32 bytes as a MessagePack `fixstr`.
     pub(super) fn short_text(&mut self, text: &str) {
         self.bytes.push(0xa0 | text.len() as u8);
         self.raw(text.as_bytes());
@@ -128,7 +128,7 @@ impl Writer {
         !is_plain::<V>() && self.checks
     }
 
-    /// Reads the bytes written since `start`, as a check.
+    /// Checks that `read` can decode all bytes written since `start`.
     #[cold]
     pub(super) fn check<R>(
         &self,
@@ -164,16 +164,16 @@ impl Writer {
     }
 }
 
-/// Reads untrusted bytes.
+/// A bounds-checked cursor over untrusted bytes.
 #[derive(Clone, Debug)]
 pub struct Reader<'a> {
     rest: &'a [u8],
     max_depth: usize,
-    /// The number of bytes at the end that the entry does not share with the previous one.
+    /// The length of the suffix that this entry does not share with the previous one.
     fresh: usize,
-    /// Whether the length of the current entry is known, and no field has used that yet.
+    /// Whether the next field has no length prefix, because the length of the whole entry is known.
     is_measured: bool,
-    /// Whether a value that is read only in part is reported to the decoder.
+    /// Whether a partially read value is reported to the decoder, which then keeps the original bytes.
     is_strict: bool,
 }
 
@@ -190,7 +190,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Says whether a value that is read only in part is reported to the decoder.
+    /// Sets whether a partially read value is reported to the decoder.
     pub(super) fn strict(self, is_strict: bool) -> Self {
         Self { is_strict, ..self }
     }
@@ -206,7 +206,8 @@ impl<'a> Reader<'a> {
         Reader { rest: entry, fresh, is_measured: T::ENDS_WITH_FIELD, ..*self }
     }
 
-    /// Creates a reader with the same limits for the rest of an entry. `is_measured` says that its first field has no length.
+    /// Creates a reader with the same limits for the rest of an entry. If `is_measured`, its first field has no length
+    /// prefix.
     pub(super) fn of_part<'b>(&self, rest: &'b [u8], is_measured: bool) -> Reader<'b> {
         Reader { rest, fresh: usize::MAX, is_measured, ..*self }
     }
@@ -218,12 +219,12 @@ impl<'a> Reader<'a> {
         self.rest.len().saturating_sub(self.fresh)
     }
 
-    /// Returns a copy of the reader for other bytes.
+    /// Returns a reader with the same settings over other bytes.
     pub(super) fn at<'b>(&self, rest: &'b [u8]) -> Reader<'b> {
         Reader { rest, ..*self }
     }
 
-    /// Returns whether the length of the current entry is known, and no field has used that yet.
+    /// Returns whether the next field has no length prefix.
     pub(super) fn is_measured(&self) -> bool {
         self.is_measured
     }
@@ -273,7 +274,7 @@ impl<'a> Reader<'a> {
         self.long_number()
     }
 
-    /// Reads a number of several bytes. Any nine bytes fit into 64 bits.
+    /// Reads a multi-byte varint. The first nine bytes carry 63 bits, so they need no overflow check.
     fn long_number(&mut self) -> Result<u64, DecodeError> {
         let mut number = 0;
         let mut shift = 0;
@@ -292,7 +293,7 @@ impl<'a> Reader<'a> {
                 return Ok(number);
             }
         }
-        // Longer, or invalid.
+        // The varint is longer than nine bytes, truncated or non-canonical. The general decoder handles all three.
         u64::try_from(self.wide()?)
             .map_err(|_| DecodeError::Malformed { rule: "a number has at most 64 bits" })
     }
@@ -363,11 +364,10 @@ impl<'a> Reader<'a> {
         Ok((tag, Self { rest, fresh, is_measured: false, ..*self }))
     }
 
-    /// Reads a part that can contain parts of its own kind. Each level uses one of
-    /// [`max_depth`](Limits::max_depth).
+    /// Reads a recursive part. Each nesting level counts against [`max_depth`](Limits::max_depth).
     ///
     /// # Errors
-    /// [`DecodeError::TooLarge`] if no level is left, and those of `read`.
+    /// [`DecodeError::TooLarge`] if the depth limit is reached, and any error from `read`.
     pub fn nested<R>(
         &mut self,
         read: impl FnOnce(&mut Self) -> Result<R, DecodeError>,
@@ -379,7 +379,7 @@ impl<'a> Reader<'a> {
         part
     }
 
-    /// Uses one level of the depth.
+    /// Enters one nesting level, and fails at the depth limit.
     pub(super) fn enter(&mut self) -> Result<(), DecodeError> {
         self.max_depth = self.max_depth.checked_sub(1).ok_or(DecodeError::TooLarge { limit: "max_depth" })?;
         Ok(())

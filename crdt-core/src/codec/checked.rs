@@ -1,4 +1,4 @@
-//! Keys and values that must come back from their bytes as they were.
+//! Round-trip checks, which ensure that keys and values can be decoded from their encoding without loss.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -16,16 +16,17 @@ use crate::register::Stamped;
 use crate::replica::Replica;
 use crate::sort;
 
-/// Tells a decoder that the type has skipped a part of a value. The decoder then keeps the bytes of the entry.
+/// A sentinel error which signals that the type skipped a part of a value. The decoder then keeps the entry's original
+/// bytes.
 pub(super) const IN_PART: DecodeError = DecodeError::Value { reason: String::new() };
 
-/// A value in its human-readable form begins with an array of one extension. Its length and its type follow.
+/// The prefix of a value in human-readable format: an array of one MessagePack extension. Its length and type follow.
 ///
 /// Older builds keep it as an unreadable value. Without the extension, they would read it and then fail to write it.
 const READABLE: [u8; 2] = [0x91, 0xc9];
 const READABLE_TYPE: u8 = b'h';
 
-/// Returns whether every value of a type can be read back. The compiler computes the answer for each type.
+/// Returns whether `V` is a primitive type that always round-trips. The compiler folds the result to a constant.
 #[inline]
 pub(super) fn is_plain<V: 'static>() -> bool {
     let value = TypeId::of::<V>();
@@ -37,10 +38,10 @@ pub(super) fn is_plain<V: 'static>() -> bool {
     is_one_of!((), bool, char, u8, u16, u32, u64, usize, i8, i16, i32, i64, isize, f32, f64, String, Vec<u8>)
 }
 
-/// Works like [`Doc::update`], but refuses an edit that could not be saved or sent afterwards.
+/// Works like [`Doc::update`], but rejects an edit that could not be saved or sent afterwards.
 ///
 /// # Errors
-/// If the edit writes a key or value that has no bytes: see [`EncodeError`]. The document is then unchanged.
+/// If the edit writes a key or value that cannot be encoded: see [`EncodeError`]. The document is then unchanged.
 pub fn checked_update<T: Wire, R>(
     doc: &mut Doc<T>,
     me: &mut Replica,
@@ -68,7 +69,7 @@ impl Writer {
         &mut self,
         value: &V,
     ) -> Result<(), EncodeError> {
-        // The speed of the general path depends on how a program's codegen units are split.
+        // Short strings bypass serde, whose speed depends on how a program's codegen units are split.
         if let Some(short) = (value as &dyn Any).downcast_ref::<String>().filter(|text| text.len() < 32) {
             self.short_text(short);
             return Ok(());
@@ -99,7 +100,7 @@ impl Reader<'_> {
         self.checked_value_of(len)
     }
 
-    /// Reads such a value [of this length](Reader::value_len).
+    /// Reads a round-trip-checked value [of this length](Reader::value_len).
     #[inline]
     pub(super) fn checked_value_of<V: Serialize + DeserializeOwned + 'static>(
         &mut self,
@@ -116,11 +117,12 @@ impl Reader<'_> {
         if !self.is_strict() {
             return Ok(value);
         }
+        // Serde does not report ignored fields, so re-encode the value and compare to detect them.
         let mut again = Writer::with_capacity(len);
         if again.value(&value).is_ok() && contains(again.bytes(), bytes) { Ok(value) } else { Err(IN_PART) }
     }
 
-    /// Reads a value in its human-readable form. Returns `None` if the bytes have another form.
+    /// Reads a value in human-readable format. Returns `None` if the bytes have a different format.
     #[cold]
     fn readable_value<V: Serialize + DeserializeOwned>(
         &self,
@@ -143,7 +145,7 @@ fn has_all_of<V: Serialize + DeserializeOwned>(value: &V, content: &[u8]) -> boo
     readable_content(&written).is_some_and(|written| contains(written, content))
 }
 
-/// Returns the bytes of a value in its human-readable form.
+/// Encodes a value in serde's human-readable format, wrapped in an extension.
 #[cold]
 fn readable<V: Serialize>(value: &V) -> Option<Vec<u8>> {
     let mut content = Vec::new();
@@ -159,7 +161,8 @@ fn readable_content(bytes: &[u8]) -> Option<&[u8]> {
     Some(content)
 }
 
-/// Returns whether a value has all parts of another one. It may have more fields, and another order, as a `HashMap` has.
+/// Returns whether the encoded `value` contains all parts of `other`. It may have extra fields, or a different order,
+/// as with a `HashMap`.
 fn contains(value: &[u8], other: &[u8]) -> bool {
     if value == other {
         return true;
@@ -174,7 +177,8 @@ fn contains(value: &[u8], other: &[u8]) -> bool {
     wanted.into_iter().all(|wanted| parts.any(|part| part == wanted))
 }
 
-/// Skips a value whose depth was checked. Adds a hash for it and for each part, which includes the keys on its `path`.
+/// Consumes a value whose depth was already checked, and pushes one hash for the value and for each nested part. Each
+/// hash includes `path`, the hash of the enclosing keys.
 fn add_parts(bytes: &mut &[u8], path: u64, parts: &mut Vec<u64>) -> Option<()> {
     let hash = |bytes: &[u8]| FixedState::default().hash_one((path, bytes));
     let (len, items) = head(bytes).ok()?;

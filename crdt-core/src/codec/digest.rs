@@ -13,8 +13,8 @@ use crate::few::Few;
 const DIGEST: u8 = 0xd1;
 
 impl Digest {
-    /// Encodes the digest, for a replica that answers with [`delta_since`](crate::Doc::delta_since). Equal
-    /// digests have equal bytes. Each run of live or removed dots takes a few bytes.
+    /// Encodes the digest, for a replica that responds with [`delta_since`](crate::Doc::delta_since). Equal digests
+    /// have equal bytes. Each run of live or removed dots takes a few bytes.
     ///
     /// ```
     /// use crdt_core::{Delta, Digest, Doc, OrSet, Replica, codec::Limits};

@@ -1,6 +1,7 @@
-//! Decodes the entries that follow the head in versions 1 to 4, into a delta or into a document.
+//! Decodes the entries that follow the header in versions 1 to 4, into a delta or a document.
 //!
-//! A key or value that this build cannot read is no error: its entry is kept as bytes. Any other flaw refuses the whole input.
+//! An unreadable key or value is not an error: its entry is kept as raw bytes. Any other defect rejects the whole
+//! input.
 
 use alloc::vec::Vec;
 
@@ -16,9 +17,9 @@ use crate::few::Few;
 use crate::sort;
 use crate::view::{At, LocalDot};
 
-/// Passes every entry after the head to `into`, in the order of the bytes. Each comes with its position in
-/// the order of dots, and with its dot. The dot names the replica by its position in `live`. The full length
-/// of the entries is subtracted from `room`.
+/// Passes every entry after the header to `sink`, in input order. Each comes with its index in dot order, and with its
+/// dot, which identifies the replica by its index in `live`. `byte_budget` limits the total expanded length of the
+/// entries.
 pub(super) fn decode_entries<T: Wire>(
     version: u8,
     input: &mut Reader<'_>,
@@ -27,7 +28,7 @@ pub(super) fn decode_entries<T: Wire>(
     into: &mut impl Sink<T>,
 ) -> Result<(), DecodeError> {
     let mut order = if version == GROUPED { Some(Order::new(live)) } else { None };
-    // The previous entry in full. A folded entry takes its beginning from it.
+    // The previous entry, expanded. A front-coded entry copies its prefix from here.
     let mut unfolded = Vec::new();
     let mut position = 0;
     for (replica, (_, seqs)) in (0u32..).zip(live) {
@@ -39,7 +40,8 @@ pub(super) fn decode_entries<T: Wire>(
                     decode_plain_entry(input, at, into)?;
                     continue;
                 }
-                // In version 3, each entry tells its own dot. The loops then only count, as there is one entry for each dot.
+                // In version 3, each entry encodes its dot. The loops then only count, as there is one entry for each
+                // dot.
                 if let Some(order) = &mut order {
                     at = order.next(input.number()?)?;
                 }
@@ -51,7 +53,7 @@ pub(super) fn decode_entries<T: Wire>(
     input.finish()
 }
 
-/// Passes the next entry of version 1 to `into`, and leaves `input` behind it.
+/// Passes the next version 1 entry to `sink`, and advances `input` past it.
 #[inline]
 fn decode_plain_entry<T: Wire>(
     input: &mut Reader<'_>,
@@ -69,7 +71,7 @@ fn decode_plain_entry<T: Wire>(
     Ok(())
 }
 
-/// Passes an entry of version 2 or 3 to `into`. It shares the first `shared` of its `bytes` with the previous entry.
+/// Passes an expanded version 2 or 3 entry to `sink`. Its first `shared` bytes equal those of the previous entry.
 #[inline]
 fn decode_unfolded_entry<T: Wire>(
     input: &Reader<'_>,
@@ -80,7 +82,7 @@ fn decode_unfolded_entry<T: Wire>(
 ) -> Result<(), DecodeError> {
     let mut entry = input.of_entry::<T>(bytes, shared);
     match into.read(at, &mut entry) {
-        // With surplus bytes, one delta would have several encodings.
+        // Reject trailing bytes, because one delta would otherwise have several encodings.
         Ok(()) => entry.finish(),
         Err(error) => {
             let (found, _) = unread::recover::<T>(error, input.of_entry::<T>(bytes, shared), true)?;
@@ -109,9 +111,9 @@ pub(super) enum Arrival {
 
 /// Collects decoded entries in a delta.
 pub(super) struct IntoDelta<'a, T: Wire> {
-    /// The live dots of the head, which give each position in the list of ids its replica.
+    /// The live dots from the header. They map replica indices to replica ids.
     live: &'a [(ReplicaId, Intervals)],
-    /// The number of entries that the head announces.
+    /// The number of entries that the header declares.
     count: usize,
     pub(super) delta: Delta<T>,
     /// `None` as long as all entries were read in full.
@@ -145,7 +147,7 @@ impl<'a, T: Wire> IntoDelta<'a, T> {
         self.delta.entries.push((dot, entry));
     }
 
-    /// Returns the delta, whose lists all ascend by dot.
+    /// Returns the delta, with all its lists sorted by dot.
     #[inline]
     pub(super) fn finish(mut self, arrival: Arrival) -> Delta<T> {
         if arrival == Arrival::Unordered {
@@ -165,7 +167,7 @@ impl<T: Wire> Sink<T> for IntoDelta<'_, T> {
     fn read(&mut self, (_, dot): (usize, LocalDot), entry: &mut Reader<'_>) -> Result<(), DecodeError> {
         let entry = T::decode_entry(entry)?;
         if self.delta.entries.is_empty() {
-            // Allocate only now, because the head may claim entries that do not exist.
+            // Allocate only now, because the header may declare entries that do not exist.
             self.delta.entries = Few::with_capacity(self.count);
         }
         self.delta.entries.push_with(|| (Dot::new(self.live[dot.replica() as usize].0, dot.seq()), entry));

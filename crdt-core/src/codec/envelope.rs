@@ -5,10 +5,10 @@
 //! | version | name here | written for |
 //! |---|---|---|
 //! | 1 | plain | most deltas, and documents with one entry under each key |
-//! | 2 | folded | `encode_compact`, and `encode_old` of a type that shares paths |
+//! | 2 | front-coded | `encode_compact`, and `encode_old` of a type that shares paths |
 //! | 3 | grouped | documents with several entries under one key |
 //! | 4 | texts | documents that consist of texts, and `encode_old` of a document with a text |
-//! | 5 | named | a document of another version, behind the shape of its type |
+//! | 5 | named | a document of another version, prefixed with the shape of its type |
 //! | 6 | v6 | several entries of a type that [shares paths](Wire::SHARES_PATHS), such as a text |
 //!
 //! - The choice depends only on the content and the type, so equal deltas have equal bytes.
@@ -66,7 +66,7 @@ impl<T: Wire> Delta<T> {
     }
 
     /// Works like [`encode_old`](Delta::encode_old). With `is_measured`, it always writes version 2. Returns `None` as
-    /// soon as a decoder with this `max_bytes` would refuse the result.
+    /// soon as a decoder with this `max_bytes` would reject the result.
     ///
     /// # Errors
     /// If a user's key or value cannot be serialised.
@@ -82,7 +82,7 @@ impl<T: Wire> Delta<T> {
         Ok(bytes.filter(|bytes| bytes.len() <= max_bytes))
     }
 
-    /// Encodes the delta in fewer bytes if its entries begin alike. Equal deltas have equal bytes.
+    /// Encodes the delta with front coding, which omits prefixes that entries share. Equal deltas have equal bytes.
     ///
     /// Each entry is compared with the previous one in the order of dots. So this pays off for many entries
     /// with similar keys, such as a whole document. A single entry takes two bytes more than with
@@ -141,12 +141,12 @@ impl<T: Wire> Delta<T> {
         Ok(out.into_bytes())
     }
 
-    /// Writes version 2. Returns `None` if the entries in full take more than `room` bytes.
+    /// Writes version 2. Returns `None` if the expanded entries exceed `max_bytes`.
     fn encode_folded(&self, room: usize) -> Result<Option<Vec<u8>>, EncodeError> {
         let mut out = self.encode_head(FOLDED);
         let mut folder = Folder::default();
-        // The callback of `runs::cut` cannot fail or stop the walk. So an error or a lack of room sets this flag, and all
-        // later entries are skipped. Otherwise a later success would overwrite the error.
+        // The callback of `runs::cut` cannot fail or stop the iteration. So an error or an exceeded limit sets this
+        // flag, and all later entries are skipped. Otherwise a later success would overwrite the error.
         let mut result = Ok(());
         let has_stopped = Cell::new(false);
         let mut add = |entry: Outgoing<'_, T>| {
@@ -224,7 +224,7 @@ impl<T: Wire> Delta<T> {
             return each(first, Outgoing::Kept(&originals[0].1));
         }
 
-        // Original bytes belong to one dot, so the run falls apart into its characters.
+        // Original bytes belong to a single dot, so split the run into its characters.
         let mut originals = originals.iter().peekable();
         let mut seqs = (first.seq..=last.seq).map(|seq| (seq, seq));
         let mut result = Ok(());
@@ -240,10 +240,10 @@ impl<T: Wire> Delta<T> {
         result
     }
 
-    /// Writes the part before the entries, and reserves memory for the entries.
+    /// Writes the header, and reserves memory for the entries.
     fn encode_head(&self, version: u8) -> Writer {
-        // Most updates have one entry and remove at most some of their writer's own. This case writes the same bytes as
-        // the general one, without building the set of live dots.
+        // Fast path: most updates have one entry, and remove only entries of the same writer. This writes the same
+        // bytes as the general path, without building the set of live dots.
         if let ([(dot, entry)], []) = (&*self.entries, self.unread()) {
             let live = Intervals::from_run(dot.seq, dot.seq + runs::span::<T>(entry) - 1);
             let dead = self.dead.get(dot.replica);
@@ -266,7 +266,7 @@ impl<T: Wire> Delta<T> {
         Self::decode_as(bytes, limits, true)
     }
 
-    /// Decodes a delta. Only with `is_strict` does it keep the bytes of values that are read in part.
+    /// Decodes a delta. Keeps the original bytes of partially read values only if `is_strict`.
     pub(super) fn decode_as(bytes: &[u8], limits: &Limits, is_strict: bool) -> Result<Self, DecodeError> {
         if bytes.first() == Some(&V6) {
             return Self::decode_v6(bytes, limits);
@@ -277,8 +277,8 @@ impl<T: Wire> Delta<T> {
         let (version, count) = match decode_head(&mut input, limits, &mut live, &mut dead) {
             Ok(head) => head,
             Err(error) => {
-                // Version 5 has no such head. `named` returns each other error, and refuses a second shape, so this
-                // recursion ends.
+                // Version 5 has a different header. `decode_named` propagates any other error, and rejects a nested
+                // shape, which bounds this recursion.
                 let (_, document) = named(error, bytes, T::shape, limits)?;
                 return Self::decode(document, limits);
             }
@@ -294,11 +294,11 @@ impl<T: Wire> Delta<T> {
 
 type EachPart<'a, T> = dyn FnMut(Dot, Outgoing<'_, T>) -> Result<(), EncodeError> + 'a;
 
-/// An entry on its way to an encoder.
+/// An entry to encode.
 enum Outgoing<'a, T: Wire> {
-    /// The type encodes it.
+    /// A decoded entry, which its type encodes.
     Read(&'a (Dot, T::Entry)),
-    /// Its original bytes are copied.
+    /// An unreadable or partially read entry, whose original bytes are copied.
     Kept(&'a Kept),
 }
 
@@ -317,8 +317,8 @@ impl<T: Wire> Doc<T> {
     ///
     /// If the type can contain texts or lists, the document is written in version 4 or 6 of the [format](crate::codec),
     /// with little more than a byte for each character. Otherwise, if a map has several entries under one key, it is
-    /// written in version 3. These entries are then in a row, and the key is written once. In other cases, the bytes are
-    /// those of [`Delta::encode`]. This also applies to documents with entries that this build [cannot read](Doc::unreadable),
+    /// written in version 3, which groups these entries and writes the key once. In other cases, the bytes are those of
+    /// [`Delta::encode`]. This also applies to documents with entries that this build [cannot read](Doc::unreadable),
     /// or reads only in part.
     ///
     /// The bytes have no type name and no checksum. For a file, prefer [`encode_named`](Doc::encode_named).
@@ -343,7 +343,7 @@ impl<T: Wire> Doc<T> {
         Ok(tree.finish(&dead))
     }
 
-    /// Returns whether all entries are characters that version 4 writes in their order. It loads them fastest.
+    /// Returns whether all entries are characters of texts. Version 4 stores those in text order, which loads fastest.
     fn has_only_texts(&self) -> bool {
         T::HAS_TEXTS && !self.has_kept() && self.all_slots(T::is_character)
     }
@@ -409,7 +409,7 @@ impl<T: Wire> Doc<T> {
         Ok(out.into_bytes())
     }
 
-    /// Writes the part before the entries, and reserves memory for the entries.
+    /// Writes the header, and reserves memory for the entries.
     fn encode_head(&self, version: u8) -> Writer {
         let (live, dead) = self.dots();
         encode_head(version, &live, &dead, self.live_len())
@@ -451,7 +451,8 @@ impl<T: Wire> Doc<T> {
         let (version, count) = match decode_head(&mut input, limits, &mut live, &mut dead) {
             Ok(head) => head,
             Err(error) => {
-                // Version 5 has no such head. `named` returns each other error, and checks the stored shape against the type.
+                // Version 5 has a different header. `decode_named` propagates any other error, and checks the stored
+                // shape against the type.
                 let (shape, document) = named(error, bytes, T::shape, limits)?;
                 let mut doc = Self::decode(document, limits)?;
                 HiddenRecords::protect(&mut doc, shape);
@@ -467,7 +468,7 @@ impl<T: Wire> Doc<T> {
             .map_err(DecodeError::of_document)?;
         let mut doc = into.finish();
         doc.see(dead);
-        // An unreadable value is no error above, so a document of another type could load as one without content.
+        // Unreadable values are tolerated above, so a document of another type could otherwise load as an empty one.
         doc.check_type()?;
         Ok(doc)
     }

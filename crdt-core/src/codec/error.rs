@@ -5,11 +5,11 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use core::fmt;
 
-/// The limits of a decoder.
+/// Resource limits for a decoder.
 ///
-/// The length of the input limits time and memory, even if the input claims to have more entries. One byte stands
-/// for at most one entry or one element of a value, and for a bounded number of bytes that entries share. So the defaults
-/// accept saved documents of up to 1 GiB. Set lower limits for bytes from strangers.
+/// The length of the input bounds time and memory, even if the input declares more entries. One byte expands to at most
+/// one entry or one element of a value, and to a bounded number of shared bytes. The defaults therefore accept saved
+/// documents of up to 1 GiB. Set lower limits for untrusted input.
 ///
 /// ```
 /// use crdt_core::{Delta, OrSet, codec::{DecodeError, Limits}};
@@ -36,7 +36,7 @@ impl Limits {
     pub const TRUSTED: Self =
         Self { max_bytes: usize::MAX, max_entries: usize::MAX, max_replicas: usize::MAX, max_depth: 64 };
 
-    /// Returns how many bytes a decoder may copy, if untrusted input permits this many.
+    /// Returns the number of bytes that a decoder may copy: `allowance` for untrusted input, and no limit otherwise.
     pub(super) fn max_copied(&self, allowance: u64) -> u64 {
         if self.max_bytes == usize::MAX { u64::MAX } else { allowance }
     }
@@ -83,13 +83,14 @@ pub enum DecodeError {
         /// A description of the mismatch.
         reason: String,
     },
-    /// The bytes of [`Doc::encode_named`](crate::Doc::encode_named) were changed or cut short. Load a backup, or get the
-    /// document from another replica.
+    /// The bytes from [`Doc::encode_named`](crate::Doc::encode_named) are corrupt or truncated. Load a backup, or fetch
+    /// the document from another replica.
     Checksum,
 }
 
 impl DecodeError {
-    /// Converts an error in the entries of a document whose head was readable.
+    /// Maps a format error in a document's entries to `OtherType`. After a valid header, a type mismatch is the likely
+    /// cause.
     #[cold]
     pub(super) fn of_document(self) -> Self {
         match self {
@@ -144,7 +145,7 @@ impl serde::de::Error for DecodeError {
 /// `skip_serializing_if` without `default`. Or a value nests deeper than 64 levels.
 ///
 /// A document with such a value cannot be saved until the value is replaced. [`checked_update`](super::checked_update)
-/// refuses the write instead, as a node does.
+/// rejects the write instead, as a node does.
 ///
 /// ```
 /// use crdt_core::{Doc, LwwRegister, Replica};

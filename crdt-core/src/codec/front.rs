@@ -1,5 +1,4 @@
-//! Front coding in version 2 of the envelope: entries omit the beginning that they share with the previous
-//! one.
+//! Front coding for version 2 of the envelope: each entry omits the prefix that it shares with the previous one.
 //!
 //! For example, `user:18` after `user:17` shares 6 bytes and has the same length. It takes two bytes:
 //! 6 * 2 + 1 = 13, and the character `8`. The encoding is canonical, because the decoder rejects a shorter prefix
@@ -12,10 +11,10 @@ use super::{DecodeError, EncodeError, Reader, Wire, Writer};
 
 /// The maximum number of bytes that an entry can share with the previous one.
 ///
-/// It limits the memory that one byte of input can cause, and lets the shared length fit into one byte.
+/// The limit bounds the expansion of one input byte, and lets the shared length fit into one byte.
 const MAX_SHARED: usize = 63;
 
-/// Writes each entry as its difference from the previous one.
+/// Front-codes a sequence of entries, reusing two buffers.
 pub(super) struct Folder {
     before: Writer,
     next: Writer,
@@ -44,13 +43,13 @@ impl Folder {
         Ok(())
     }
 
-    /// Returns the total length of the entries when each is written in full.
+    /// Returns the total length of the entries before front coding.
     pub(super) fn full_bytes(&self) -> usize {
         self.full_bytes
     }
 }
 
-/// Writes an entry as its difference from the previous one.
+/// Writes `next` without the prefix that it shares with `previous`.
 pub(super) fn fold(before: &[u8], next: &[u8], out: &mut Writer) {
     let shared = common_prefix_len(before, next).min(MAX_SHARED);
     let (_, rest) = next.split_at(shared);
@@ -62,8 +61,7 @@ pub(super) fn fold(before: &[u8], next: &[u8], out: &mut Writer) {
     out.raw(rest);
 }
 
-/// Returns the number of equal bytes at the beginning of two entries. It stops counting soon after
-/// `MAX_SHARED`.
+/// Returns the length of the common prefix, comparing eight bytes at a time. Stops counting soon after `MAX_SHARED`.
 fn common_prefix_len(one: &[u8], two: &[u8]) -> usize {
     let words = one.as_chunks::<8>().0.iter().zip(two.as_chunks::<8>().0).take(MAX_SHARED / 8 + 1);
     let mut prefix_len = 0;
@@ -78,8 +76,8 @@ fn common_prefix_len(one: &[u8], two: &[u8]) -> usize {
     prefix_len + rest.take(7).take_while(|(one, two)| one == two).count()
 }
 
-/// Replaces the previous entry with the next one and returns the number of shared bytes. The length of each
-/// entry is subtracted from `room`, so that a small input cannot expand beyond the reader's limit.
+/// Replaces `previous` with the next entry, and returns the length of their shared prefix. Subtracts the entry's
+/// expanded length from `byte_budget`, so that a small input cannot expand beyond the reader's limit.
 pub(super) fn unfold(
     input: &mut Reader<'_>,
     before: &mut Vec<u8>,

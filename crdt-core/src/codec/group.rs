@@ -1,4 +1,4 @@
-//! Groups of entries that are written in a row.
+//! Identifies the entries that share a map key, so that the encoder can write them contiguously.
 
 /// A map key that may have several entries: the slot of the key, and the field of the map.
 ///

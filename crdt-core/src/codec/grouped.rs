@@ -1,4 +1,4 @@
-//! Version 3 of the envelope: the entries of each key are in a row.
+//! Version 3 of the envelope, which stores the entries of each map key contiguously.
 
 use alloc::collections::BTreeMap;
 use alloc::vec;
@@ -12,15 +12,14 @@ use crate::doc::Doc;
 use crate::dot::ReplicaId;
 use crate::view::LocalDot;
 
-/// The entries of a document in which some have the same key. Each entry links to the next one of its key.
-/// Entries are numbered in the order of their dots.
+/// One linked list of entries for each map key of a document. Entries are indexed in dot order.
 pub(super) struct Groups {
-    /// The number of the next entry of the same key for each entry, or 0.
+    /// For each entry, the index of the next entry with the same key, or 0 at the end of a list.
     next: Vec<u32>,
 }
 
 impl Groups {
-    /// Returns the links of a document, or `None` if no two entries have the same key.
+    /// Groups the entries of a document. Returns `None` if no two entries have the same key.
     pub(super) fn of<T: Wire>(doc: &Doc<T>) -> Option<Self> {
         u32::try_from(doc.live_len()).ok()?;
         let mut next = Vec::new();
@@ -42,7 +41,7 @@ impl Groups {
         (!next.is_empty()).then_some(Self { next })
     }
 
-    /// Returns the links of this number of entries, each with a key of its own.
+    /// Returns a grouping in which each of the `entries` entries is alone.
     pub(super) fn none(entries: usize) -> Self {
         Self { next: vec![0; entries] }
     }
@@ -60,6 +59,7 @@ impl Groups {
                 out.number(step as u64);
                 fold(last, entries.get(number), out);
                 last = entries.get(number);
+                // At the end of a list the step saturates to 0, so the loop stops at the entry just written.
                 step = (self.next[number] as usize).saturating_sub(number);
                 number += step;
             }
@@ -73,7 +73,7 @@ fn is_apart<T: Wire>(slot: T::Slot) -> bool {
     T::HAS_TEXTS && T::is_character(slot)
 }
 
-/// The last entry of each key so far, by field and slot. There are few more slots than entries.
+/// The last entry of each key so far, by field and slot. Slots are dense enough to index a vector.
 #[derive(Default)]
 struct Lasts(BTreeMap<u64, Vec<u32>>);
 
@@ -90,8 +90,8 @@ impl Lasts {
     }
 }
 
-/// The encoded entries of a document, for reads in another order. The memory order of a view is close to its
-/// insertion order. A traversal in any other order would wait for the memory of each entry.
+/// A document's entries, encoded in dot order and buffered for random access. A view's memory layout is close to its
+/// insertion order, so traversing the view in any other order would cause a cache miss per entry.
 struct Entries {
     bytes: Writer,
     ends: Vec<usize>,
@@ -120,18 +120,18 @@ impl Entries {
     }
 }
 
-/// Decodes the order of the entries, and records the dots that have had their entry.
+/// Maps the steps of version 3 to dots, and checks that no dot is assigned twice.
 pub(super) struct Order {
-    /// The number of each run's first dot, and that dot.
+    /// The index of each run's first dot, and that dot.
     runs: Vec<(usize, LocalDot)>,
     taken: Vec<bool>,
-    /// All dots before this one have had their entry.
+    /// All dots before this index have been assigned an entry.
     least: usize,
     last: usize,
 }
 
 impl Order {
-    /// Creates the order for these dots. A dot names its replica by the position in `live`.
+    /// Creates a decoder for these dots. A dot identifies its replica by the index in `live`.
     pub(super) fn new(live: &[(ReplicaId, Intervals)]) -> Self {
         let mut runs = Vec::new();
         let mut entries = 0;
@@ -144,8 +144,8 @@ impl Order {
         Self { runs, taken: vec![false; entries], least: 0, last: 0 }
     }
 
-    /// Returns the entry that is `step` entries further on: its number in the order of dots, and its dot.
-    /// Call it at most once per dot.
+    /// Returns the index and dot that lie `step` positions after the previous entry. Step 0 selects the first
+    /// unassigned dot. Call it at most once per dot.
     pub(super) fn next(&mut self, step: u64) -> Result<(usize, LocalDot), DecodeError> {
         const RULE: DecodeError = DecodeError::Malformed { rule: "every dot has one entry" };
         let number = match usize::try_from(step) {

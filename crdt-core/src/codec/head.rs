@@ -1,4 +1,4 @@
-//! The part of the envelope before the entries: the version, the ids and the dots.
+//! The envelope header, which precedes the entries: the version, the replica ids and the dots.
 
 use super::{DecodeError, Limits, Reader, Writer};
 use crate::clock::{Ascending, CausalContext, Intervals};
@@ -7,14 +7,14 @@ use crate::few::Few;
 
 /// The first byte of version 1: entries are written in full.
 pub(super) const PLAIN: u8 = 1;
-/// The first byte of version 2: entries omit the beginning that they share with the previous one.
+/// The first byte of version 2: each entry omits the prefix that it shares with the previous one.
 pub(super) const FOLDED: u8 = 2;
-/// The first byte of version 3: like version 2, with the entries of each key in a row.
+/// The first byte of version 3: like version 2, with the entries grouped by key.
 pub(super) const GROUPED: u8 = 3;
 /// The first byte of version 4: like version 3, without the characters of texts, which come first.
 pub(super) const TEXTS: u8 = 4;
 
-/// Reads the part before the entries. Returns the version and the number of entries.
+/// Reads the header. Returns the version and the number of entries.
 #[inline]
 pub(super) fn decode_head(
     input: &mut Reader<'_>,
@@ -43,7 +43,7 @@ pub(super) fn count(live: &[(ReplicaId, Intervals)], limits: &Limits) -> Result<
     if count > limits.max_entries { Err(DecodeError::TooLarge { limit: "max_entries" }) } else { Ok(count) }
 }
 
-/// Writes the part before the entries, and reserves memory for this many entries.
+/// Writes the header, and reserves memory for this many entries.
 ///
 /// Nodes omit the usual first bytes of version 1 in their frames: see `crdt-sync/src/proto/frame/packed.rs`.
 pub(super) fn encode_head(version: u8, live: &CausalContext, dead: &CausalContext, entries: usize) -> Writer {
@@ -94,8 +94,8 @@ fn by_replica<'a>(live: &'a CausalContext, dead: &'a CausalContext) -> Few<Dots<
     all
 }
 
-/// Reads the live dots into `live`, ascending by id, and the removed dots into `dead`. Both must be empty.
-/// Only with `lists_all` does `live` get the replicas without live dots.
+/// Reads the live dots into `live`, sorted by id, and the removed dots into `dead`. Both must be empty. If
+/// `include_empty`, `live` also lists the replicas without live dots.
 pub(super) fn decode_dots(
     input: &mut Reader<'_>,
     limits: &Limits,
@@ -150,6 +150,7 @@ pub(super) fn encode_runs(runs: Option<&Intervals>, out: &mut Writer) {
     for (first, last) in runs.iter() {
         out.number(first - least);
         out.number(last - first);
+        // Runs are maximal, so at least one missing number separates this run from the next.
         least = last.saturating_add(2);
     }
 }

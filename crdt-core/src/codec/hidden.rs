@@ -1,4 +1,4 @@
-//! Stored records that a new required field hides.
+//! Schema evolution: detects stored records that a newly required field would hide.
 
 use alloc::collections::BTreeSet;
 use alloc::string::{String, ToString};
@@ -10,8 +10,8 @@ use super::{Reader, Shape, Step, Trace, Wire, Writer};
 use crate::clock::CausalContext;
 use crate::doc::Doc;
 
-/// Records that do not show, because they were stored before their struct got a
-/// [required field](derive@crate::Crdt#required-fields).
+/// Records that are hidden, because they were stored before their struct gained a [required
+/// field](derive@crate::Crdt#required-fields).
 ///
 /// They look like the [leftovers](crate::OrMap::leftovers) of removed records. Only the stored [`Shape`] tells them apart, so
 /// save files with [`Doc::encode_named`]. After a load that finds such records, maps drop no leftovers until the next load.
@@ -53,14 +53,16 @@ pub struct HiddenRecords {
 }
 
 impl HiddenRecords {
-    /// Returns the records that are still hidden. It is free if the load found none. Otherwise it reads all entries.
+    /// Returns the records that are still hidden. Takes constant time if the load found none, and otherwise scans all
+    /// entries.
     #[must_use]
     pub fn of<T: Wire>(doc: &Doc<T>) -> Option<Self> {
         Self::find(doc, doc.source()?.shape.as_deref()?)
     }
 
-    /// Looks for such records after a load, and protects them. `stored` are the [bytes](Shape::to_bytes) of the shape
-    /// that was stored with the data. [`Doc::decode`] calls it for the bytes of [`Doc::encode_named`].
+    /// Finds hidden records after a load, and protects them from being dropped as leftovers. `stored` is the [encoded
+    /// shape](Shape::to_bytes) that was saved with the data. [`Doc::decode`] calls this for the bytes of
+    /// [`Doc::encode_named`].
     ///
     /// It reads entries only if the type has a new required field.
     pub fn protect<T: Wire>(doc: &mut Doc<T>, stored: &[u8]) -> Option<Self> {
@@ -78,7 +80,7 @@ impl HiddenRecords {
             let Ok(()) = doc.try_for_each_run::<core::convert::Infallible>(|(dot, entry)| {
                 if T::standing(Some(doc), entry, *dot).is_cut && !tombstones.contains(*dot) {
                     let mut bytes = Writer::default();
-                    // After an error, the path is only shorter.
+                    // An encoding error only truncates the path, so it is safe to ignore.
                     let _ = T::encode_entry(entry, &mut bytes);
                     each(bytes.bytes());
                 }
@@ -87,6 +89,7 @@ impl HiddenRecords {
         })
     }
 
+    /// Counts the records among `leftovers` whose struct has a required field that the `stored` shape lacks.
     fn among(mut shape: Shape, stored: &[u8], skip: Tracer, leftovers: &Entries<'_>) -> Option<Self> {
         let mut fields = Vec::new();
         let mut records = BTreeSet::new();
@@ -116,10 +119,10 @@ impl fmt::Display for HiddenRecords {
     }
 }
 
-/// Calls its argument with the bytes of some entries.
+/// Passes the encoded bytes of each entry to a callback.
 type Entries<'a> = dyn Fn(&mut dyn FnMut(&[u8])) + 'a;
 
-/// Returns the beginning of a path that leads to the struct with this field, if the path passes that struct.
+/// Returns the prefix of `path` that identifies the record containing `field`, or `None` if the path leads elsewhere.
 fn record(path: &[Step], field: &[&str]) -> Option<Vec<String>> {
     let (_, outer) = field.split_last()?;
     let mut names = path.iter().enumerate().filter_map(|(at, step)| match step {

@@ -1,4 +1,4 @@
-//! Initial content that counts once, however many replicas write it.
+//! Idempotent initial content: it is applied once, however many replicas write it.
 
 use alloc::vec::Vec;
 
@@ -11,12 +11,12 @@ use crate::dot::{Dot, ReplicaId};
 use crate::replica::Replica;
 
 impl<T: Wire> Delta<T> {
-    /// Returns the initial content of a document. If several replicas merge equal content, it counts once.
+    /// Returns the initial content of a document. Equal content from several replicas is applied only once.
     ///
-    /// The replica id of the delta is a hash of its content, so equal content has equal dots. It has the time 0, so every
-    /// other write wins against it. `write` is called twice and must do the same each time. Merge the delta only into a
-    /// document [without a history](Doc::is_new): content that differs from the earlier one would be added to it.
-    /// For other documents, use [`Delta::migration`].
+    /// The delta is content-addressed: its replica id is a hash of its content, so equal content has equal dots. Its
+    /// timestamp is 0, so every other write wins against it. `write` is called twice and must be deterministic. Merge
+    /// the delta only into a document [without a history](Doc::is_new), because different initial content would be
+    /// added to the existing one. For other documents, use [`Delta::migration`].
     ///
     /// ```
     /// use crdt_core::{Delta, Doc, Replica, Text};
@@ -32,8 +32,8 @@ impl<T: Wire> Delta<T> {
     /// ```
     ///
     /// # Errors
-    /// The error of `write`. If the content cannot be encoded, or has a [`BoundedCounter`](crate::BoundedCounter) with
-    /// units: no replica could use their rights.
+    /// Returns any error from `write`. Also fails if the content cannot be encoded, or has a non-zero
+    /// [`BoundedCounter`](crate::BoundedCounter), because no replica could spend its escrow rights.
     pub fn initial<E: From<InitialError>>(write: impl Fn(T::Editor<'_>) -> Result<(), E>) -> Result<Self, E> {
         Self::addressed_by_content(write, |_, hash| hash)
     }
@@ -43,6 +43,8 @@ impl<T: Wire> Delta<T> {
         write: impl Fn(T::Editor<'_>) -> Result<(), E>,
         id_of: impl Fn(&Self, ReplicaId) -> ReplicaId,
     ) -> Result<Self, E> {
+        // The id depends on the content, so write once under a placeholder to hash it, and then again under the real
+        // id.
         let mut draft = Doc::<T>::new();
         let nobody = ReplicaId::from_u128(0);
         let ((), delta) = draft.try_update(&mut Replica::new(nobody), &write)?;
@@ -59,7 +61,7 @@ impl<T: Wire> Delta<T> {
         Ok(ReplicaId::from_bytes(SipHasher24::new().hash(&self.encode()?).as_bytes()))
     }
 
-    /// If this is [initial content](Delta::initial), returns its replica id and the bytes of which that is the hash.
+    /// If this is [initial content](Delta::initial), returns its replica id and the bytes that hash to that id.
     #[doc(hidden)]
     #[must_use]
     pub fn as_initial(&self) -> Option<(ReplicaId, Vec<u8>)> {
@@ -70,7 +72,7 @@ impl<T: Wire> Delta<T> {
 type EncodeRenamed<'a> =
     &'a dyn Fn(CausalContext, &dyn Fn(Dot) -> Option<Dot>) -> Result<Vec<u8>, EncodeError>;
 
-/// The part of [`Delta::as_initial`] that is compiled once.
+/// The non-generic part of [`Delta::as_initial`], which is compiled only once.
 fn check_hash(
     dots: CausalContext,
     dead: &CausalContext,
@@ -90,7 +92,7 @@ fn check_hash(
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum InitialError {
-    /// The content has units of a stock.
+    /// The content has a bounded counter with escrow rights.
     Rights,
     /// The content cannot be encoded.
     Encode(EncodeError),

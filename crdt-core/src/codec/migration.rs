@@ -1,8 +1,9 @@
-//! Migrations that count once, however many replicas run them.
+//! Idempotent data migrations: each is applied once, however many replicas run it.
 //!
-//! The replica id of a run has three parts: 56 bits of a hash of the name, 24 bits for the number of entries, and 48 bits of
-//! a hash of the content. So the causal context lists all runs of a name, and the greatest id wins. The rank of a run depends
-//! on its id alone. Otherwise two replicas could each remove the other's winner.
+//! A *run* is one execution of a named migration. Its replica id has three parts: a 56-bit hash of the name, a 24-bit
+//! entry count, and a 48-bit hash of the content. The causal context therefore lists all runs of a name, and the
+//! greatest id wins. The rank of a run must depend on its id alone. Otherwise two replicas could each remove the
+//! other's winner.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -22,9 +23,10 @@ const SIZE_BITS: u32 = 24;
 const RUN_MASK: u128 = (1 << (SIZE_BITS + CONTENT_BITS)) - 1;
 
 impl<T: Wire> Delta<T> {
-    /// Returns a change that fills new fields from old data. It counts once, however many replicas run it.
+    /// Returns a change that fills new fields from old data. It is applied once, however many replicas run it.
     ///
-    /// **Copy as little as possible,** because the copy of a device with old data can win against newer data. Keep the old fields:
+    /// **Copy as little as possible,** because a copy from a device with stale data can win against newer data. Keep
+    /// the old fields:
     ///
     /// | field | recipe |
     /// |---|---|
@@ -36,8 +38,8 @@ impl<T: Wire> Delta<T> {
     /// Merge the result, and send it like any delta. After loading the document and after each merge from a peer, call it again
     /// for the migrated records, to remove losing runs.
     ///
-    /// `write` gets an empty editor and the time 0, so it only adds data, and every writer with a clock wins against it. It
-    /// cannot edit existing items of a list. It is called twice and must do the same each time and on each replica, so
+    /// `write` gets an empty editor and the timestamp 0, so it only adds data, and every writer with a clock wins
+    /// against it. It cannot edit existing list items. It is called twice and must be deterministic across replicas, so
     /// read sets and maps with `sorted`.
     ///
     /// ```
@@ -125,17 +127,18 @@ impl Migrations {
         runs_of(doc, name).len()
     }
 
-    /// Adds a name.
+    /// Registers the name of a migration.
     pub fn insert(&mut self, name: &str) {
         self.prefixes.insert(prefix_of(name));
     }
 
-    /// Returns the removal of the losing runs of all names. It is empty if they have no live entries.
+    /// Returns a delta that removes the losing runs of all registered migrations. It is empty if they have no live
+    /// entries.
     pub fn repair<T: Crdt>(&self, doc: &Doc<T>) -> Delta<T> {
         remove_losers(doc, &self.all_runs(doc))
     }
 
-    /// Drops the entries of losing runs from a log, so that they do not return beside the winner.
+    /// Drops the entries of losing runs from an undo log, so that an undo cannot restore them alongside the winner.
     ///
     /// Call it before an undo or a redo. A node does this itself.
     pub fn repair_log<T: Crdt>(&self, doc: &Doc<T>, log: &mut UndoLog<T>) {
@@ -161,7 +164,7 @@ fn runs_of<T: Crdt>(doc: &Doc<T>, name: &str) -> Vec<ReplicaId> {
     doc.replicas_where(|id| prefix(id) == wanted)
 }
 
-/// Returns all runs but the last of each name. `runs` ascend.
+/// Returns all runs except the last of each name. `runs` must be sorted.
 fn losers(runs: &[ReplicaId]) -> impl Iterator<Item = ReplicaId> {
     runs.windows(2).filter(|pair| prefix(pair[0]) == prefix(pair[1])).map(|pair| pair[0])
 }

@@ -27,16 +27,16 @@
 //! because MessagePack has several forms of one number and another program may use a different one.
 //!
 //! # Format, version 2
-//! Version 2 is for entries that begin alike, for example with keys like `user:000123`. It has the same
-//! envelope. Each entry omits the beginning that it shares with the entry before it. The shared part is as
-//! long as possible, up to 63 bytes. The entry is written as
+//! Version 2 uses front coding, for entries with common prefixes such as the key `user:000123`. It has the same
+//! envelope. Each entry omits the longest prefix that it shares with the previous entry, up to 63 bytes. The entry is
+//! written as
 //! ```text
 //! shared    how many bytes it takes over, times two; plus one if it is as long as the one before
 //! length    of the rest, unless the two are of one length
 //! rest      what it does not share
 //! ```
-//! The first entry shares nothing. If an entry ends with a field of a struct, the outermost field has no
-//! length of its own, because it ends with the entry. Each version has one form for a delta.
+//! The first entry shares nothing. If an entry ends with a struct field, the outermost field has no length prefix,
+//! because it ends with the entry. Each version has one canonical encoding of a delta.
 //! [`Delta::encode`](crate::Delta::encode) writes version 1, and
 //! [`Delta::encode_compact`](crate::Delta::encode_compact) writes version 2, unless version 6 applies.
 //!
@@ -54,17 +54,17 @@
 //! map of the document, up to two structs deep, has two entries under one key.
 //!
 //! # Format, version 4
-//! Version 4 is for documents with text. Only documents use it. It has the head of version 1, in which the
-//! characters of texts count as gone. Then come the texts, and last all other entries as in version 3:
+//! Version 4 is for documents with text. Deltas never use it. It has the header of version 1, which lists the dots of
+//! characters as removed. The texts follow, and then all other entries as in version 3:
 //! ```text
 //! texts     count, then each one, in the order of their paths:
 //!   steps   1 byte: how many steps lead to the text
 //!   path    for each step: the tag of a field times two, or the length of a key times two plus one, and the key
 //!   pieces  the characters in the order of the text, in pieces with consecutive dots, and where each piece stands
 //! ```
-//! A piece takes 3 to 8 bytes beside its text. The private module `pieces` describes them. A text that is part of
-//! a [`List`](crate::List) is written as other entries are. If a build does not know the place of a text, it keeps
-//! each character as an entry in the form of version 1.
+//! A piece has 3 to 8 bytes of overhead, which the private module `pieces` describes. A text inside a
+//! [`List`](crate::List) is encoded like other entries. If a build does not know the path of a text, it keeps each
+//! character as a version 1 entry.
 //!
 //! # Format, version 5
 //! Version 5 names the type of a document. Only [`Doc::encode_named`](crate::Doc::encode_named) writes it.
@@ -81,9 +81,9 @@
 //! checksum. Releases before 0.1.4 skip this part, and their files load without it.
 //!
 //! # Format, version 6
-//! Version 6 is for types that can contain texts or lists, such as [`Json`](crate::Json). It is a tree in which each key
-//! and each branch stands once. One entry with a path of fewer than 32 steps stays in version 1, and a document that
-//! consists of texts alone in version 4. Release 0.1.1 cannot read version 6: see
+//! Version 6 is for types that can contain texts or lists, such as [`Json`](crate::Json). It is a prefix tree, which
+//! stores each key and each branch once. A single entry with a path of fewer than 32 steps still uses version 1, and a
+//! document that contains only texts uses version 4. Release 0.1.1 cannot read version 6: see
 //! [`Delta::encode_old`](crate::Delta::encode_old).
 //! ```text
 //! version   1 byte, 0x06
@@ -121,9 +121,9 @@
 //! A [`Digest`](crate::Digest) has the same envelope without entries, and begins with 0xd1.
 //!
 //! # Entries
-//! The type's [`Wire`] implementation writes each entry. Keys and values are in MessagePack, and structs
-//! include their field names. Stamps have 8 bytes. A derived struct writes the tag of the field and the
-//! length of the rest, so that a build can keep unknown fields.
+//! The type's [`Wire`] implementation writes each entry. Keys and values are in MessagePack, and structs include their
+//! field names. Timestamps have 8 bytes. A derived struct writes the tag of the field and the length of the rest, so
+//! that a build can keep unknown fields.
 //!
 //! Values are in their binary form. Serde cannot read some of these back, such as an `IpAddr` in a tagged enum. Such a
 //! value is written in its human-readable form: 0x91, 0xc9, a length of four bytes, 0x68, and then its MessagePack.
@@ -146,8 +146,8 @@
 //! - **A write** to the same path does not replace it, because the writer has not seen it. A last-write-wins
 //!   type shows the new write on all builds, and the unreadable value stays among its siblings. An
 //!   [`MvRegister`](crate::MvRegister) shows both to builds that can read both.
-//! - **A removal** with `remove` or `clear` takes it, on any build. `retain` keeps it, because its closure cannot see
-//!   it. The removal of a key of an [`OrMap`](crate::OrMap) takes all entries under the key.
+//! - **A removal** with `remove` or `clear` deletes it, on any build. `retain` keeps it, because the closure cannot see
+//!   it. Removing a key of an [`OrMap`](crate::OrMap) deletes all entries under the key.
 //!
 //! Some data does not survive serialisation. Serde omits skipped fields, and MessagePack writes `Some(None)`
 //! and `Some(())` like `None`. Only the writer then has the original value. The documents are equal, but show
@@ -219,8 +219,8 @@ pub trait Wire: Crdt {
     /// entries look like those of unknown fields.
     const IS_STRUCT: bool = false;
 
-    /// Returns the name of the type, and those of its parts. Files with another shape are refused. The default fits
-    /// every shape.
+    /// Returns the schema: the names of the type and its parts. Files with a different shape are rejected. The default
+    /// matches every shape.
     #[must_use]
     fn shape() -> Shape {
         Shape::default()
@@ -312,8 +312,8 @@ pub trait Wire: Crdt {
         None
     }
 
-    /// Whether a value can contain texts. Version 4 writes their characters apart from other entries. If false, the
-    /// three methods for texts are not called.
+    /// Whether a value can contain texts. Version 4 writes their characters separately from other entries. If false,
+    /// the three methods for texts are not called.
     const HAS_TEXTS: bool = false;
 
     /// Returns whether the entry in `slot` is a character of a text that [`texts`](Wire::texts) adds.
@@ -333,8 +333,8 @@ pub trait Wire: Crdt {
         Ok(())
     }
 
-    /// Puts a text where [`texts`](Wire::texts) found it, and passes the slot of each character to `each`. Returns
-    /// false if this build has no such place. Its characters then become entries of their own.
+    /// Inserts a decoded text at the path where [`texts`](Wire::texts) found it, and passes the slot of each character
+    /// to `each`. Returns false if this build does not know the path. Each character then becomes a separate entry.
     fn put_text(
         &mut self,
         at: &mut At<'_>,
@@ -346,8 +346,7 @@ pub trait Wire: Crdt {
     }
 }
 
-/// An order of a [`Place`](crate::view::Place) whose entries can be encoded, so that the `Place` can be
-/// encoded too.
+/// Encodes the entries of a [`Place`](crate::view::Place) (a register cell) that uses this sibling order.
 ///
 /// ```
 /// use crdt_core::codec::{DecodeError, EncodeError, Limits, Reader, WireOrder, Writer};

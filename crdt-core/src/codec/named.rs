@@ -46,7 +46,7 @@ pub fn serialize<T: Wire, S: Serializer>(doc: &Doc<T>, to: S) -> Result<S::Ok, S
 /// Reads the bytes of [`Doc::encode_named`] or [`Doc::encode`], with the default limits.
 ///
 /// # Errors
-/// If [`Doc::decode`] refuses the bytes, for example because fields have moved.
+/// If [`Doc::decode`] rejects the bytes, for example because fields have moved.
 pub fn deserialize<'de, T: Wire, D: Deserializer<'de>>(from: D) -> Result<Doc<T>, D::Error> {
     Doc::deserialize(from)
 }

@@ -1,18 +1,22 @@
-//! The bytes of paths, and of the ids of list items.
+//! The encoding of sequence paths and list item ids.
 //!
 //! ```text
 //! step      distance * 16 + flag * 8 + kind * 2 + more, as one number
 //! special   rank * 4 + kind, as one number, if `kind` is 3; the rank is zigzag
 //! owner     4 bytes, big endian, if `more` and `flag` are 1: the tag of another replica
 //! ```
-//! The steps lead from the root to the branch of the entry. `more` is 0 in the last step. `kind` gives the
-//! place of the branch on its parent. 0 and 1 mean "after a key", and 2 means "at the end". 3 means that
-//! `special` has the kind. There, 3 means "at the start". For kind 0, the key is the key of the previous
-//! step, or 0, plus `distance`. For kind 1, `distance` is subtracted, and it is not 0. Branches without
-//! `owner` belong to the replica of the entry's dot. In the last step, `flag` is 1 if the key of the entry is
-//! negative.
+//! The steps lead from the root to the branch of the entry. `more` is 0 in the last step. `kind` gives the anchor of
+//! the branch on its parent:
 //!
-//! The content of an entry follows its path. So neighbours begin with the same bytes.
+//! - 0: after the key of the previous step (initially 0) plus `distance`.
+//! - 1: after that key minus `distance`, which must not be 0.
+//! - 2: at the end.
+//! - 3: `special` follows and holds the actual kind. There, 3 means at the start.
+//!
+//! Branches without `owner` belong to the replica of the entry's dot. In the last step, `flag` is 1 if the key of the
+//! entry is negative.
+//!
+//! The content of an entry follows its path, so neighbouring entries share a prefix.
 
 use core::mem;
 
@@ -28,10 +32,10 @@ const FLAG: u128 = 8;
 pub(crate) const INSERTION: u8 = 0;
 pub(crate) const MOVE: u8 = 1;
 pub(crate) const CONTENT: u8 = 2;
-/// Added to the kind if the item has another replica than the entry's dot.
+/// Added to the kind if the item's replica differs from that of the entry's dot.
 pub(crate) const OTHER: u8 = 3;
 
-/// Writes the kind of a list's entry and its item. `replica` is `None` for that of the entry's dot.
+/// Writes the kind of a list entry and its item id. `replica` is `None` if it equals the replica of the entry's dot.
 pub(crate) fn encode_item(kind: u8, replica: Option<ReplicaId>, seq: u64, out: &mut Writer) {
     match replica {
         None => out.number(kind),
@@ -43,6 +47,7 @@ pub(crate) fn encode_item(kind: u8, replica: Option<ReplicaId>, seq: u64, out: &
     out.number(seq);
 }
 
+/// Writes a path. `is_back` is true if the entry's key is negative.
 pub(crate) fn encode_path(path: &Path, is_back: bool, out: &mut Writer) {
     let mut last_key = 0;
     for (place, step) in path.steps().enumerate() {
@@ -117,7 +122,7 @@ pub(super) fn decode_step(
     Ok((Step { after, rank, owner: OWN }, (head & FLAG != 0, head & MORE != 0)))
 }
 
-/// Returns the key after which a branch stands.
+/// Returns the anchor of a branch: the parent's key that it follows, or `START` or `END`.
 fn after(kind: u64, distance: u128, last_key: &mut i64) -> Result<i64, DecodeError> {
     let distance = i128::try_from(distance).unwrap_or(i128::MAX);
     let key = match (kind, distance) {

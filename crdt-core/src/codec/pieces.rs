@@ -1,4 +1,4 @@
-//! The pieces of one text or list as bytes, for versions 4 and 6.
+//! The encoding of the pieces (runs of elements) of one text or list, for versions 4 and 6.
 //!
 //! ```text
 //! pieces    how many there are, then each one:
@@ -10,17 +10,17 @@
 //! surplus   how many bytes of the characters are beyond one for each
 //! text      all characters in UTF-8
 //! ```
-//! An owner is the position of its id. If its id is not in the envelope, the number of ids stands for it, and its
-//! tag follows in 4 bytes. `kind` is the place of the branch: 0 after the last key of its parent, 1 at the end of its
+//! An owner is encoded as the index of its id. If the envelope lacks that id, the index equals the number of ids, and a
+//! 4-byte tag follows. `kind` is the anchor of the branch: 0 after the last key of its parent, 1 at the end of its
 //! parent, 2 at the start of its parent, 3 after another key, which follows as the difference from the last one. The
-//! rank follows last. Differences and ranks are zigzag numbers. Before the first character of a branch, its last key is
-//! the last number of its owner.
+//! rank comes last. Differences and ranks are zigzag-encoded. Until a branch has a character, its last key is the last
+//! sequence number of its owner.
 //!
 //! If the branch has a last key, the key is the difference from it. Otherwise it is the difference from the last
 //! number of the writer, in zigzag, times two, plus one if the key is negative.
 //!
-//! The *way* is the stack of branches from the root to the current piece. Each piece encodes only the change of
-//! that stack: popping one branch and pushing two gives 1 * 4 + 2 = 6.
+//! Encoder and decoder keep a stack of the branches from the root to the current piece. The `way` field encodes only
+//! the change of that stack: popping one branch and pushing two gives 1 * 4 + 2 = 6.
 
 use alloc::vec::Vec;
 
@@ -33,14 +33,14 @@ use crate::sequence::{
 use crate::sort;
 use crate::view::runs::bytes_of;
 
-/// The replicas of a document, in the order of their ids. Texts name them by their position.
+/// The replicas of a document, sorted by id. Encoded texts refer to them by index.
 pub(super) struct Writers {
     pub(super) ids: Vec<ReplicaId>,
-    /// The tag and the position of each replica, ascending.
+    /// The tag and the index of each replica, sorted by tag.
     tags: Vec<(u32, u32)>,
     /// Whether two replicas have the same tag. Each piece then names its writer.
     has_twins: bool,
-    /// The number of the last character of each replica so far.
+    /// The sequence number of each replica's most recent character, as the base for delta encoding.
     last: Vec<u64>,
 }
 
@@ -53,17 +53,17 @@ impl Writers {
         Self { ids, tags, has_twins, last }
     }
 
-    /// Returns the first replica with this tag.
+    /// Returns the index of the first replica with this tag.
     fn with_tag(&self, tag: u32) -> Option<usize> {
         let at = self.tags.partition_point(|(other, _)| *other < tag);
         self.tags.get(at).filter(|(other, _)| *other == tag).map(|(_, place)| *place as usize)
     }
 }
 
-/// A branch on the way to the current piece.
+/// One level of the branch stack, which leads from the root to the current piece.
 pub(super) struct Level {
     pub(super) branch: u32,
-    /// The position of its owner, or the number of ids.
+    /// The index of the branch's owner, or the number of ids if the owner is not listed.
     owner: usize,
     /// The key of the last element so far.
     last: Option<i64>,
@@ -88,7 +88,7 @@ impl Level {
     }
 }
 
-/// Writes the text of version 4.
+/// Writes a text in version 4.
 pub(super) fn encode(sequence: &Sequence, writers: &mut Writers, out: &mut Writer) {
     let nodes = sequence.nodes();
     let mut pieces: Vec<Piece> = Vec::new();
@@ -113,7 +113,7 @@ pub(super) fn encode(sequence: &Sequence, writers: &mut Writers, out: &mut Write
     }
 }
 
-/// Writes a piece up to its key. `way` has the branches on the way to the previous one.
+/// Writes a piece up to and including its key. On entry, `stack` holds the branches that lead to the previous piece.
 pub(super) fn encode_start(
     nodes: Nodes<'_>,
     piece: &Piece,
@@ -121,6 +121,7 @@ pub(super) fn encode_start(
     writers: &mut Writers,
     out: &mut Writer,
 ) {
+    // Climb towards the root until a branch is already on the stack.
     let mut at = nodes.main(piece.branch);
     let mut new = <Few<_>>::default();
     while at != ROOT && way.get(nodes.depth(at) as usize - 1).is_none_or(|level| level.branch != at) {
@@ -154,7 +155,7 @@ pub(super) fn encode_start(
     level.pass(piece, writer, writers);
 }
 
-/// Writes where a branch stands, and returns the position of its owner.
+/// Writes the link from a branch to its parent, and returns the index of the branch's owner.
 fn encode_link(link: Link, parent: Option<&Level>, writers: &Writers, out: &mut Writer) -> usize {
     let last = parent.map_or(0, |parent| parent.last_key(writers));
     let kind = match link.after {
@@ -177,7 +178,7 @@ fn encode_link(link: Link, parent: Option<&Level>, writers: &Writers, out: &mut 
     owner
 }
 
-/// A text that was read.
+/// A decoded text, with its pieces and its characters.
 pub(super) struct Part<'a> {
     pub(super) sequence: Sequence,
     pub(super) pieces: Vec<Piece>,
@@ -236,7 +237,7 @@ pub(super) fn decode<'a>(input: &mut Reader<'a>, writers: &mut Writers) -> Resul
     Ok(Part { sequence: Sequence::new(branches, order.finish()), pieces, text })
 }
 
-/// Reads how many of the branches on the way stay, and how many begin.
+/// Reads a change of the branch stack. Returns the depth that is kept, and the number of branches to push.
 pub(super) fn decode_way(input: &mut Reader<'_>, depth: usize) -> Result<(usize, u64), DecodeError> {
     let head = input.number()?;
     let stays = usize::try_from(head >> 2).ok().and_then(|ends| depth.checked_sub(ends));
@@ -245,7 +246,7 @@ pub(super) fn decode_way(input: &mut Reader<'_>, depth: usize) -> Result<(usize,
     Ok((stays, more.saturating_add(head & 3)))
 }
 
-/// Reads where a branch stands. Its level has no number for it yet.
+/// Reads the link from a branch to its parent. The caller must set `branch` in the returned level.
 pub(super) fn decode_link(
     input: &mut Reader<'_>,
     parent: Option<&Level>,
@@ -281,7 +282,7 @@ pub(super) fn decode_link(
 
 const KEY_RULE: DecodeError = malformed("a key is a sequence number, or its negative");
 
-/// Reads the position of the writer and the first key of a piece. The owner of its branch has this tag.
+/// Reads the writer's index and the first key of a piece. `tag` is the tag of the branch's owner.
 pub(super) fn decode_key(
     input: &mut Reader<'_>,
     level: &Level,
@@ -304,7 +305,8 @@ pub(super) fn decode_key(
     Ok((writer, key.filter(|key| is_key(*key)).ok_or(KEY_RULE)?))
 }
 
-/// Returns the piece with a first key and this many more.
+/// Returns the piece of `extra_len + 1` elements that starts at `key`. All its keys must be in range and have the same
+/// sign.
 pub(super) fn piece_of(key: i64, more: u64) -> Result<Piece, DecodeError> {
     let len = more.checked_add(1).and_then(|len| u32::try_from(len).ok());
     let piece = Piece { key, branch: ROOT, len: len.ok_or(DecodeError::Truncated)? };

@@ -1,4 +1,4 @@
-//! The shape of a type, and version 5 of the format, which stores it with a document.
+//! The shape (schema) of a type, and version 5 of the format, which stores the shape with a document.
 
 use alloc::format;
 use alloc::string::String;
@@ -15,8 +15,8 @@ const NAMED: u8 = 5;
 
 const CHECKSUM_LEN: usize = 16;
 
-/// The beginning of the last part of a file's shape: its tag, its length, no position and no name. The checksum follows.
-/// No field has this tag, so releases without checksums skip the part.
+/// The header of the pseudo-field that holds a file's checksum: its tag, its length, a cleared position flag and an
+/// empty name. It is the last part of the shape. No real field has this tag, so releases without checksums skip it.
 const CHECKSUM_HEAD: [u8; 7] = {
     let tag = LEDGER_TAG;
     [
@@ -32,7 +32,7 @@ const CHECKSUM_HEAD: [u8; 7] = {
 
 const STRUCT: &str = "struct";
 
-/// The replicated types that make up a document, and the fields of its structs.
+/// The schema of a document: the replicated types that make it up, and the fields of its structs.
 ///
 /// Different types can have entries with equal bytes, such as [`Max`](crate::Max) and [`Min`](crate::Min), or two fields
 /// of one type. The shape tells them apart. It does not include the types of keys and values.
@@ -46,8 +46,9 @@ const STRUCT: &str = "struct";
 /// assert!(Min::<u8>::shape().check(&stored).is_err());
 /// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[doc(alias = "schema")]
 pub struct Shape {
-    /// Empty if the type does not name itself. It then fits every shape.
+    /// The type's name. An empty name matches every shape.
     name: &'static str,
     parts: Vec<Part>,
 }
@@ -58,7 +59,7 @@ struct Part {
     tag: u32,
     /// Whether the tag is the position of a field. The insertion of another field changes such a tag.
     is_position: bool,
-    /// Whether the struct reads empty without this field. The bytes do not have it.
+    /// Whether the struct reads as empty without this field. This flag is not encoded.
     is_required: bool,
     name: &'static str,
     shape: Shape,
@@ -118,8 +119,8 @@ impl Shape {
         HiddenRecords::of(doc).map_or_else(T::shape, |hidden| hidden.shape)
     }
 
-    /// Removes the required fields that a stored shape lacks, if they can hide a key of a map. Adds the path of each to
-    /// `found`. `path` has the names of the fields around both shapes.
+    /// Removes the required fields that a stored shape lacks, if they can hide a map key. Adds the path of each to
+    /// `found`. `path` holds the names of the enclosing fields.
     pub(super) fn remove_new_required(
         &mut self,
         stored: &[u8],
@@ -132,7 +133,7 @@ impl Shape {
             return Ok(());
         }
         let is_struct = self.name == STRUCT;
-        // An item of a list shows even without content.
+        // A list item is visible even without content, so a required field cannot hide it.
         let is_in_map = if is_struct { is_in_map } else { self.name != "List" };
         for _ in 0..input.count()? {
             let (tag, mut rest) = input.field()?;
@@ -166,7 +167,7 @@ impl Shape {
         out.into_bytes()
     }
 
-    /// Returns the bytes of the shape. The caller appends this many further parts.
+    /// Encodes the shape, with a part count that includes the `extra_parts` which the caller will append.
     fn to_bytes_before(&self, further: u64) -> Vec<u8> {
         let mut out = Writer::default();
         write_bytes(self.name.as_bytes(), &mut out);
@@ -195,8 +196,8 @@ impl Shape {
         }
     }
 
-    /// Describes the first difference from a stored shape. `path` has the names of the fields around both. The depth of
-    /// the recursion depends on `self` only, never on the bytes.
+    /// Describes the first difference from a stored shape. `path` holds the names of the enclosing fields. The
+    /// recursion depth depends only on `self`, so untrusted bytes cannot overflow the stack.
     fn mismatch(&self, stored: &[u8], path: &str) -> Result<Option<String>, DecodeError> {
         let mut input = Reader::new(stored, &Limits::TRUSTED);
         let name = read_name(&mut input)?;
@@ -238,9 +239,9 @@ impl Shape {
 impl<T: Wire> Doc<T> {
     /// Encodes the whole document together with its [`Shape`] and a checksum. Use it for files.
     ///
-    /// [`decode`](Doc::decode) refuses these bytes if they are damaged, for another type, and for a struct whose fields
-    /// have moved. It can only guess this from the bytes of [`encode`](Doc::encode). Programs of the first release
-    /// cannot read the result.
+    /// [`decode`](Doc::decode) rejects these bytes if they are corrupt, belong to another type, or belong to a struct
+    /// whose fields have moved. With the bytes of [`encode`](Doc::encode), it detects these cases only heuristically.
+    /// Programs of the first release cannot read the result.
     ///
     /// Texts in unknown fields stay as compact as they were in the loaded file. `encode` writes each of their characters
     /// as an entry.
@@ -272,8 +273,8 @@ impl<T: Wire> Doc<T> {
     }
 }
 
-/// Handles bytes whose head was refused with `error`. If they have version 5 and this shape, returns the stored
-/// shape and the document.
+/// Decodes version 5 after the regular header decoder has failed with `error`. Verifies the checksum and the shape, and
+/// returns the stored shape and the inner document. Returns `error` for any other version.
 #[cold]
 pub(super) fn named<'a>(
     error: DecodeError,
@@ -302,8 +303,9 @@ pub(super) fn named<'a>(
     Ok((stored, document))
 }
 
-/// A head with one changed byte counts too, so that its file does not pass as one without a checksum. The content of such a
-/// file is intact, so the module for browsers leaves this out.
+/// Returns whether `shape` ends with the checksum header. One wrong byte is tolerated, so that a file with a corrupt
+/// header does not pass as a file without a checksum. The browser build requires an exact match, since the content of
+/// such a file is intact.
 fn ends_with_checksum_head(shape: &[u8]) -> bool {
     if cfg!(crdt_guest) {
         return shape.ends_with(&CHECKSUM_HEAD);

@@ -33,17 +33,16 @@ impl fmt::Display for Step {
     }
 }
 
-/// Records the path, the stamp and the structure of an unreadable entry: see
-/// [`Wire::trace`](super::Wire::trace).
+/// Records the path, the timestamp and the structure of an unreadable entry: see [`Wire::trace`](super::Wire::trace).
 #[derive(Clone, Debug, Default)]
 pub struct Trace {
     pub(super) path: Vec<Step>,
     pub(super) stamp: Option<Stamp>,
     /// The length of the outermost field in bytes.
     pub(super) field: Option<usize>,
-    /// Whether the end of the entry is a guess.
+    /// Whether the end of the entry was assumed rather than parsed.
     pub(super) is_guess: bool,
-    /// Whether the last key or value has parts.
+    /// Whether the last key or value is an array or a map, or may be one.
     pub(super) is_compound: bool,
 }
 
@@ -66,7 +65,8 @@ impl Trace {
         self.pass(input).map(drop)
     }
 
-    /// Skips a value and returns its bytes. Invalid UTF-8 in a text is damage, not a value of another build.
+    /// Skips a value and returns its bytes. Rejects invalid UTF-8 in a string, because that is corruption and not a
+    /// newer build's value.
     fn pass<'a>(&mut self, input: &mut Reader<'a>) -> Result<&'a [u8], DecodeError> {
         let len = input.value_len()?;
         let value = input.raw(len)?;
@@ -74,7 +74,7 @@ impl Trace {
         check_texts(value).map(|()| value)
     }
 
-    /// Skips a stamp and records it as the entry's stamp.
+    /// Reads a timestamp and records it as the entry's timestamp.
     ///
     /// # Errors
     /// If the input ends.

@@ -1,4 +1,4 @@
-//! Undo logs in the formats of serde.
+//! Serde support for undo logs, in a format that release 0.1.4 can still load.
 
 use alloc::vec::Vec;
 
@@ -13,14 +13,14 @@ use crate::undo::{Stack, UndoLog, UndoStep};
 use crate::view::{Lineage, Renames, Standing};
 
 const VERSION: u32 = 1;
-/// Marks the creators among the standings, in place of `firm`. Version 0.1.4 can load them, because it looks up only removed
-/// entries there.
+/// A sentinel in the second field of a `standings` row, which marks the row as a set of creators. Version 0.1.4 can
+/// load such rows, because it looks up only removed entries in that list.
 const CREATORS: u8 = u8::MAX;
-/// Marks that the next standing, the last one of the first step, has the recorded dots of the log. That standing names no
-/// container, so version 0.1.4 withholds nothing for it.
+/// A sentinel which announces that the next row, the last one of the first step, holds the log's recorded dots. That
+/// row names no container, so it has no effect on an undo in version 0.1.4.
 const RECORDED: u8 = u8::MAX - 1;
 
-/// A log. `D` is a delta, or a reference to one.
+/// The serialised form of an undo log. `D` is a delta, or a reference to one.
 #[derive(Serialize, Deserialize)]
 struct Saved<D> {
     version: u32,
@@ -66,6 +66,7 @@ impl<'de, T: Wire> Deserialize<'de> for UndoLog<T> {
         if version != VERSION {
             return Err(D::Error::custom(format_args!("unsupported version {version} of an undo log")));
         }
+        // Without the marker, fall back to the dots that the saved steps have added.
         let recorded = past.first_mut().or(future.first_mut()).and_then(take_recorded).unwrap_or_else(|| {
             let mut added = CausalContext::default();
             for step in past.iter().chain(&future) {
@@ -82,6 +83,7 @@ impl<'de, T: Wire> Deserialize<'de> for UndoLog<T> {
     }
 }
 
+/// Removes the recorded dots and their marker from the first step. Returns `None` if it has no marker.
 fn take_recorded<D>(first: &mut SavedStep<D>) -> Option<CausalContext> {
     let mark = first.standings.iter().position(|saved| saved.1 == RECORDED)?;
     first.standings.drain(mark..).nth(1).map(|saved| saved.3)

@@ -8,16 +8,16 @@ use serde::de::{Deserializer, Visitor};
 
 use super::DecodeError;
 
-/// The bytes of one value.
+/// A deserialiser over the bytes of one value.
 ///
-/// This module reads short texts, which most keys and many values are. `rmp_serde` reads everything else.
+/// Short strings have a fast path, because they make up most keys and many values. `rmp_serde` reads everything else.
 pub(super) struct Value<'de> {
     pub(super) bytes: &'de [u8],
     pub(super) max_depth: usize,
 }
 
 impl<'de> Value<'de> {
-    /// Returns the text if the value is a short one.
+    /// Returns the string if the value is a `fixstr` with valid UTF-8.
     fn text(&self) -> Option<&'de str> {
         let (0xa0..=0xbf, text) = self.bytes.split_first()? else { return None };
         // `utf8_chunks` checks byte by byte. `from_utf8` branches on the alignment of the text in memory,
@@ -43,7 +43,7 @@ macro_rules! ask_reader {
 }
 
 impl<'de> Deserializer<'de> for Value<'de> {
-    // Not the reader's error type, so that a value is not moved from one result into another.
+    // Using `DecodeError` directly avoids moving each decoded value from one `Result` type into another.
     type Error = DecodeError;
 
     fn deserialize_str<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, DecodeError> {
@@ -96,7 +96,8 @@ impl<'de> Deserializer<'de> for Value<'de> {
 
 /// Returns the length of the MessagePack value at the start of `bytes`.
 ///
-/// This check runs before any allocation, so false lengths or a million nested arrays cost nothing.
+/// This check runs before the value is deserialised, so forged lengths or a million nested arrays cause no large
+/// allocation.
 pub(super) fn value_len(bytes: &[u8], max_depth: usize) -> Result<usize, DecodeError> {
     let len = match bytes.first() {
         Some(marker @ 0xa0..=0xbf) => 1 + usize::from(marker & 0x1f),
@@ -105,10 +106,11 @@ pub(super) fn value_len(bytes: &[u8], max_depth: usize) -> Result<usize, DecodeE
     if len <= bytes.len() { Ok(len) } else { Err(DecodeError::Truncated) }
 }
 
-/// Returns the length of a value that is not a short text.
+/// Returns the length of any value. An explicit stack replaces recursion, so deep nesting cannot overflow the call
+/// stack.
 fn any_value_len(bytes: &[u8], max_depth: usize) -> Result<usize, DecodeError> {
     let mut rest = bytes;
-    // The number of values that are still to come on each level.
+    // The number of unread values in each open array or map.
     let mut open = Vec::new();
     loop {
         let (skip, items) = head(rest)?;
@@ -136,7 +138,8 @@ fn any_value_len(bytes: &[u8], max_depth: usize) -> Result<usize, DecodeError> {
     }
 }
 
-/// Returns the size of the first value without its parts, and the number of parts that follow.
+/// Returns the length of the first token, and the number of nested values that follow. A token is a scalar, or the
+/// header of an array or map.
 pub(super) fn head(bytes: &[u8]) -> Result<(usize, u64), DecodeError> {
     let marker = *bytes.first().ok_or(DecodeError::Truncated)?;
     let sized = |width: usize| -> Result<u64, DecodeError> {
@@ -171,8 +174,8 @@ pub(super) fn head(bytes: &[u8]) -> Result<(usize, u64), DecodeError> {
     })
 }
 
-/// Calls `each` for every head in a value whose length was checked. The arguments are the bytes without
-/// parts, and the number of parts that follow.
+/// Calls `each` with the bytes of every token in a value, and with its number of nested values. The length of the value
+/// must have been checked.
 fn each_head<E>(mut value: &[u8], mut each: impl FnMut(&[u8], u64) -> Result<(), E>) -> Result<(), E> {
     while let Ok((len, items)) = head(value) {
         let (own, rest) = value.split_at_checked(len).unwrap_or((value, &[]));
@@ -182,7 +185,7 @@ fn each_head<E>(mut value: &[u8], mut each: impl FnMut(&[u8], u64) -> Result<(),
     Ok(())
 }
 
-/// Returns the text of a head, if it is a text.
+/// Returns the content of a token if it is a string.
 fn text_of(own: &[u8]) -> Option<&[u8]> {
     let start = match own.first()? {
         0xa0..=0xbf => 1,
@@ -194,7 +197,7 @@ fn text_of(own: &[u8]) -> Option<&[u8]> {
     own.get(start..)
 }
 
-/// Checks that every text in a value is UTF-8. The length of the value must have been checked.
+/// Checks that every string in a value is valid UTF-8. The length of the value must have been checked.
 pub(super) fn check_texts(value: &[u8]) -> Result<(), DecodeError> {
     each_head(value, |own, _| match text_of(own).map(str::from_utf8) {
         Some(Err(_)) => Err(DecodeError::Malformed { rule: "text is UTF-8" }),

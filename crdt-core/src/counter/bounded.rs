@@ -33,7 +33,7 @@ use crate::clock::Stamp;
 use crate::dot::ReplicaId;
 use crate::view::{At, Change, Crdt, LocalDot, Look, Rights, Tx};
 
-/// A counter that never falls below zero, without coordination. A replica needs rights to subtract.
+/// A counter that never falls below zero, without coordination. A replica needs escrow rights to subtract.
 ///
 /// **One [`Replica`](crate::Replica) must not change it in two copies of a document.** Both copies would spend the same
 /// rights, and their merge would lose additions and subtractions. In a database, lock the row from the load to the save.
@@ -42,18 +42,17 @@ use crate::view::{At, Change, Crdt, LocalDot, Look, Rights, Tx};
 /// If its rights are too few, the subtraction fails, even if other replicas have more.
 /// [`transfer`](BoundedCounterEditor::transfer) moves rights to another replica.
 ///
-/// | at the same time | result |
+/// | concurrent operations | result |
 /// |---|---|
 /// | `add(10)` and `sub(5)` | 5 more |
-/// | `sub(60)` on two replicas that hold 50 of 100 rights each | both are refused: ask for rights |
+/// | `sub(60)` on two replicas that hold 50 of 100 rights each | both are rejected: request rights first |
 /// | `transfer(to, 5)` twice | 10, once each, however often the deltas arrive |
 ///
-/// Rights belong to a replica id. Nodes of `crdt-sync` move rights to the places that need them. Without
-/// `crdt-sync`, call `transfer`. If a program ends without a transfer, its rights stay with the old id. The
-/// value still counts them, and [`holders`](BoundedCounter::holders) lists them. The counter cannot be reset
-/// or removed from a map, because that would take rights from replicas that use them.
-/// [`OrMap::remove`](crate::OrMapEditor::remove) does not compile for it. (Balegas et al. 2015, Bounded
-/// Counter.)
+/// Rights belong to a replica id. `crdt-sync` moves rights to the nodes that need them. Without `crdt-sync`, call
+/// `transfer`. If a program exits without a transfer, its rights are stranded with the old id. The value still counts
+/// them, and [`holders`](BoundedCounter::holders) lists them. The counter cannot be reset or removed from a map,
+/// because that would take rights from replicas that use them. [`OrMap::remove`](crate::OrMapEditor::remove) does not
+/// compile for it. (Balegas et al. 2015, Bounded Counter.)
 ///
 /// ```
 /// use crdt_core::{BoundedCounter, Doc, Replica, ReplicaId};
@@ -107,7 +106,7 @@ pub enum RightsEntry {
 
 /// The error for a subtraction or transfer without enough rights. Nothing has changed.
 ///
-/// Other replicas can have more rights. Ask them for a transfer.
+/// Other replicas may have more rights. Request a transfer from them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct InsufficientRights {
     /// The number of rights that the operation needs.
@@ -119,6 +118,7 @@ pub struct InsufficientRights {
 impl InsufficientRights {
     /// Returns the number of missing rights.
     #[must_use]
+    #[doc(alias = "shortfall")]
     pub fn lacking(self) -> u64 {
         self.asked.saturating_sub(u64::try_from(self.held).unwrap_or(u64::MAX))
     }
@@ -136,7 +136,7 @@ impl core::error::Error for InsufficientRights {}
 #[derive(Debug, Default)]
 pub struct RightsScratch {
     records: RefCell<Records>,
-    /// If the edit subtracted or tried to: the largest number of missing rights.
+    /// The largest shortfall of rights among the edit's attempted subtractions, or `None` if it attempted none.
     drawn: Cell<Option<u64>>,
     /// Whether the edit transferred rights.
     transferred: Cell<bool>,
@@ -269,7 +269,7 @@ impl Crdt for BoundedCounter {
     }
 }
 
-/// An entry that contains only its path.
+/// A placeholder entry. Containers wrap it to form the path to this counter, and its totals are ignored.
 const HERE: RightsEntry = RightsEntry::Account { made: 0, used: 0 };
 
 /// Changes a [`BoundedCounter`] within one update.
@@ -306,7 +306,8 @@ impl Rights for BoundedCounterEditor<'_> {
     }
 
     fn inherit(&self, of: &[ReplicaId], to: ReplicaId) -> u128 {
-        // Unlike `give`, this overdraws the writer. The writer is in `of`, so a second call finds a sum of zero.
+        // Unlike `give`, this overdraws the writer. The writer is in `predecessor_ids`, so a second call finds a sum of
+        // zero.
         let amount = self.balanced().together(of);
         self.grow(Some(to), (amount, 0));
         amount
@@ -374,7 +375,7 @@ impl BoundedCounterEditor<'_> {
         if u128::from(asked) > held { Err(InsufficientRights { asked, held }) } else { Ok(()) }
     }
 
-    /// Replaces the totals of one line of this replica by larger ones.
+    /// Increases the totals of the local replica's account, or of its transfers to `to`.
     fn grow(&self, to: Option<ReplicaId>, by: (u128, u128)) {
         if by != (0, 0) {
             self.rewrite(to, |before| (before.0.saturating_add(by.0), before.1.saturating_add(by.1)));

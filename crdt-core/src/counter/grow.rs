@@ -1,12 +1,12 @@
-//! The counter that only grows.
+//! The grow-only counter (G-Counter).
 //!
-//! Each replica keeps a running total of its own additions, a *run*, and each addition replaces the entry
-//! with that total. No replica adds to the run of another one, so concurrent additions never conflict. A
-//! duplicate of an update does not count twice, because totals replace each other. The value is the sum of
-//! all runs, without the parts that resets have taken.
+//! Each replica keeps a running total of its own additions, a *run*, and each addition replaces the entry with that
+//! total. No replica adds to the run of another one, so concurrent additions never conflict. A duplicate update does
+//! not count twice, because totals replace each other. The value is the sum of all runs, minus the prefixes that resets
+//! have removed.
 //!
-//! The module `runs` has these rules. This file offers only their increments, so the value falls only by a
-//! reset or a removal.
+//! The module `runs` implements these rules. This type exposes only increments, so the value falls only through a reset
+//! or a removal.
 
 use core::fmt;
 
@@ -18,10 +18,10 @@ use crate::view::{At, Change, Crdt, LocalDot, Look, Reset, Tx};
 
 /// A counter that only grows. Its value is the sum of all additions.
 ///
-/// | at the same time | result |
+/// | concurrent operations | result |
 /// |---|---|
 /// | `add(10)` and `add(5)` | 15 more |
-/// | `add(5)` and the removal of the counter from a map, or `reset()` | what the removal had not seen: 5 |
+/// | `add(5)` and the removal of the counter from a map, or `reset()` | 5, which the removal had not observed |
 ///
 /// An increment takes a dot. Each replica has one live entry. (Shapiro et al. 2011, spec 6. This version uses
 /// dots instead of a vector, so a map can remove exactly the increments that it saw.)
@@ -45,7 +45,7 @@ use crate::view::{At, Change, Crdt, LocalDot, Look, Reset, Tx};
 #[doc(alias = "grow-only counter")]
 #[derive(Clone, Default)]
 pub struct GCounter {
-    /// The running totals of all writers, and the parts of them that resets have taken.
+    /// The running totals of all writers, and the prefixes of them that resets have removed.
     runs: Runs,
 }
 
@@ -70,8 +70,8 @@ impl fmt::Debug for GCounter {
     }
 }
 
-// This implements `Crdt` and `Reset`. An undo cannot subtract here, so it leaves the increments, unless they
-// go with their key or item.
+// This implements `Crdt` and `Reset`. An undo cannot subtract here, so it keeps the increments, unless it removes their
+// key or list item.
 counter_of_runs!(GCounter, GCounterEditor, can_fall: false);
 
 /// Changes a [`GCounter`] within one update.
@@ -95,7 +95,7 @@ impl GCounterEditor<'_> {
         self.runs.totals().plus
     }
 
-    /// Removes the increments that this replica has seen. Concurrent increments stay completely.
+    /// Removes the increments that this replica has observed. Concurrent increments are kept in full.
     ///
     /// If deltas arrive out of order, another replica can show removed increments until the missing delta
     /// arrives.

@@ -1,4 +1,4 @@
-//! Counters.
+//! Counter CRDTs: grow-only, positive-negative, and bounded (escrow).
 
 mod bounded;
 mod grow;
@@ -23,7 +23,7 @@ pub use grow::{GCounter, GCounterEditor};
 pub use pn::{PnCounter, PnCounterEditor};
 pub use runs::{CounterScratch, RunEntry, Tally};
 
-/// Prints the value of a counter with `{}`.
+/// Implements `Display` for each counter, as its value.
 macro_rules! displayed {
     ($($counter:ident),+) => {$(
         impl fmt::Display for $counter {

@@ -1,6 +1,7 @@
-//! The common code of the counters that consist of runs.
+//! The `Crdt` implementation that `GCounter` and `PnCounter` share.
 
-/// Implements `Crdt` for both counters. They differ only in the methods of their editors, and one can fall.
+/// Implements `Crdt` and `Reset` for a counter that is backed by `Runs`. `can_fall` is true if the counter supports
+/// decrements.
 macro_rules! counter_of_runs {
     ($counter:ident, $editor:ident, can_fall: $can_fall:literal) => {
         impl Crdt for $counter {

@@ -4,7 +4,8 @@ use alloc::vec::Vec;
 
 use crate::few::push_tight;
 
-/// An insertion or a removal moves at most this many slots. Unit tests need many leaves with few records.
+/// The length at which a leaf splits, which bounds the slots that an insertion or a removal moves. Unit tests use a
+/// small value, to get many leaves from few records.
 const LEAF: usize = if cfg!(test) { 4 } else { 512 };
 
 /// Slots (indices into the caller's list) in the order of their items, as a tree of two levels.
@@ -51,7 +52,7 @@ impl Order {
     #[inline]
     pub(super) fn seek(&self, is_before: impl Fn(u32) -> bool) -> Gap {
         let Some(last) = self.0.last() else { return (0, 0) };
-        // A decoder adds records in ascending order.
+        // Fast path for decoders, which add records in ascending order.
         if is_before(last[last.len() - 1]) {
             return (self.0.len() - 1, last.len());
         }
@@ -73,8 +74,8 @@ impl Order {
     }
 }
 
-/// Makes room for one more item. A long list grows by an eighth. A short one grows by less, because few records share
-/// the fixed memory of their counter.
+/// Reserves capacity for one more item. A long list grows by an eighth. A short one grows by less, because its
+/// counter's fixed overhead is already spread over few records.
 pub(super) fn make_room<T>(list: &mut Vec<T>) {
     if list.len() == list.capacity() {
         list.reserve_exact((list.len() / 8).max(4) - 2);

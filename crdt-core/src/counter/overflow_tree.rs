@@ -1,4 +1,4 @@
-//! The entries of a counter with many concurrent ones, as a list with sorted indexes.
+//! The representation of a counter with many live entries: an unordered list with sorted indexes.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -12,8 +12,8 @@ use crate::dot::{Dot, ReplicaId};
 use crate::sort;
 use crate::view::LocalDot;
 
-/// Finds, adds and removes a record by binary search, and knows the sums of the counter. It can list
-/// all records, or those of one replica, in order.
+/// Finds, adds and removes a record by binary search, and maintains the counter's sums incrementally. It can list all
+/// records, or those of one replica, in order.
 #[derive(Clone, Debug, Default)]
 pub(super) struct OverflowTree {
     /// Each record once, in any order. Its index is its *slot*.
@@ -23,7 +23,7 @@ pub(super) struct OverflowTree {
     by_dot: Order,
     /// The slots of each [`Kind`], in the order of [`Record`].
     by_run: [Order; 2],
-    /// Each start of a writer leaves a run, so a read must not add them up.
+    /// The cached sums. Each incarnation of a writer leaves a run, so summing them on every read would be too slow.
     sums: Sums,
 }
 
@@ -91,7 +91,7 @@ impl OverflowTree {
         guess.or_else(|| Some(self.at(self.seek_dot(dot).1?))).map(Stored::unpack)
     }
 
-    /// Returns the highest tally of a run, or that of its prefixes.
+    /// Returns the highest tally among a run's records of this kind.
     #[inline]
     pub(super) fn longest(&self, kind: Kind, run: Dot) -> Option<Tally> {
         let order = &self.by_run[kind as usize];
@@ -99,7 +99,7 @@ impl OverflowTree {
         (last.record().run == run).then(|| last.record().tally)
     }
 
-    /// Returns the owners of the runs that the records with these dots are about.
+    /// Returns the owner of the run of each record whose dot is in this range.
     pub(super) fn owners(&self, dots: RangeInclusive<LocalDot>) -> impl Iterator<Item = ReplicaId> + '_ {
         let start = self.by_dot.seek(|slot| self.at(slot).record().dot < *dots.start());
         let records = self.by_dot.after(start).map(|slot| self.at(slot));
@@ -165,7 +165,8 @@ impl OverflowTree {
         })
     }
 
-    /// Returns the newest tally and the longest prefix of a run, without and with a record that is in no index.
+    /// Returns a run's contribution to the sums, first without and then with `record`, which must not be indexed. A
+    /// contribution consists of the newest tally and the longest removed prefix.
     #[inline]
     fn shares(&self, kind: Kind, record: &Record) -> ((Tally, Tally), (Tally, Tally)) {
         let newest = self.longest(Kind::Run, record.run).unwrap_or_default();

@@ -1,12 +1,11 @@
-//! The counter that goes up and down.
+//! The positive-negative counter (PN-Counter).
 //!
 //! Each replica keeps a running total of its own changes, a *run*, and each change replaces the entry with
 //! that total. No replica changes the run of another one, so concurrent changes never conflict. A run has one
 //! sum for its increments and one for its decrements. Both only grow, so a reset can record how much of each
 //! it saw.
 //!
-//! The module `runs` has these rules. This file turns the two unsigned sums of all runs into one signed
-//! value.
+//! The module `runs` implements these rules. This file turns the two unsigned sums of all runs into one signed value.
 
 use core::fmt;
 
@@ -18,10 +17,10 @@ use crate::view::{At, Change, Crdt, LocalDot, Look, Reset, Tx};
 
 /// A counter that goes up and down. Its value is the sum of all additions minus all subtractions.
 ///
-/// | at the same time | result |
+/// | concurrent operations | result |
 /// |---|---|
 /// | `add(10)` and `sub(5)` | 5 more |
-/// | `add(5)` and the removal of the counter from a map, or `reset()` | what the removal had not seen: 5 |
+/// | `add(5)` and the removal of the counter from a map, or `reset()` | 5, which the removal had not observed |
 ///
 /// The counter has no lower limit, because two replicas can each subtract the last unit. For stock, use a
 /// [`BoundedCounter`](crate::BoundedCounter). An increment takes a dot. Each replica has one live entry.
@@ -46,7 +45,7 @@ use crate::view::{At, Change, Crdt, LocalDot, Look, Reset, Tx};
 #[doc(alias = "positive-negative counter")]
 #[derive(Clone, Default)]
 pub struct PnCounter {
-    /// The running totals of all writers, and the parts of them that resets have taken.
+    /// The running totals of all writers, and the prefixes of them that resets have removed.
     runs: Runs,
 }
 
@@ -73,7 +72,7 @@ impl fmt::Debug for PnCounter {
     }
 }
 
-// This implements `Crdt` and `Reset`. An undo takes a change back by adding its opposite.
+// This implements `Crdt` and `Reset`. An undo reverts a change by adding its inverse.
 counter_of_runs!(PnCounter, PnCounterEditor, can_fall: true);
 
 /// Changes a [`PnCounter`] within one update.
@@ -116,7 +115,7 @@ impl PnCounterEditor<'_> {
         net(self.runs.totals())
     }
 
-    /// Removes the increments that this replica has seen. Concurrent increments stay completely.
+    /// Removes the increments that this replica has observed. Concurrent increments are kept in full.
     ///
     /// If deltas arrive out of order, another replica can show removed increments until the missing delta
     /// arrives.

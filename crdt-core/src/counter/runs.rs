@@ -1,13 +1,13 @@
-//! Running totals: how an edit adds to a counter, and how it removes what it has seen.
+//! Running totals: how an edit adds to a counter, and how a reset removes exactly the steps that it has observed.
 //!
 //! Consecutive steps of one replica form a *run*. A step is an increment or a decrement, and the *dot* (the
 //! unique id) of the first step names the run. Each step writes a new entry with the *tally* of the whole
 //! run, and *supersedes* the previous entry, which ends that one on every replica. So a run of any length has
 //! one live entry, and the counter is the sum of the newest tallies of all runs.
 //!
-//! A removal must not take steps that it has not seen. Superseding the entry of a run is not enough for that:
-//! a concurrent step would bring the whole tally back. So a removal also records the *prefix* of each run
-//! that it saw, and reads subtract the longest prefix:
+//! A removal must not affect steps that it has not observed. Superseding the entry of a run is not enough: a concurrent
+//! step would bring the whole tally back. So a removal also records the *prefix* of each run that it saw, and reads
+//! subtract the longest prefix:
 //!
 //! | edit | new entry | value after the merge |
 //! |---|---|---|
@@ -22,7 +22,8 @@
 //! - A prefix stays until no further step of its run can arrive. Otherwise that step would revive the removed
 //!   ones.
 //!
-//! Beginning a new run is always correct, and only costs one more entry. So each doubt leads to a new run.
+//! Beginning a new run is always correct, and only costs one more entry. The editor therefore begins one whenever it
+//! cannot prove that continuing is safe.
 
 use alloc::vec::Vec;
 use core::cell::RefCell;
@@ -55,7 +56,7 @@ pub enum RunEntry {
         /// All increments of the run so far.
         tally: Tally,
     },
-    /// A prefix of a run that a removal took away.
+    /// A prefix of a run that a reset has removed.
     Taken {
         /// The first dot of the run.
         run: Dot,
@@ -171,24 +172,24 @@ impl RunsEditor<'_> {
     /// Returns the newest record of the run that the next step continues, or `None` if it must begin a new
     /// run.
     ///
-    /// `own` has the records of this replica's runs. Of several open runs, the latest continues.
+    /// `local` holds the records of this replica's runs. If several runs are open, the latest one continues.
     fn open_run(self, own: &Lists) -> Option<&Record> {
         own.newest().filter(|newest| self.is_open(own, newest)).last()
     }
 
-    /// Returns whether the next step may continue the run whose newest record this is.
+    /// Returns whether the next step may continue the run that ends with `newest`.
     fn is_open(self, own: &Lists, newest: &Record) -> bool {
-        // The edit belongs to a fork, a private copy that reuses the replica of an earlier fork. While it is
-        // open, nodes can remove that fork's run and free the prefix. A step would then revive the run.
+        // The edit belongs to a fork, a private copy that reuses the replica of an earlier fork. While it is open,
+        // nodes can remove that fork's run and garbage-collect the prefix. A step would then revive the run.
         if newest.run.seq <= self.tx.closed {
             return false;
         }
-        // The edit is limited to an older state without this record. The new tally would show it steps that
-        // it may not see.
+        // The edit is limited to an older state without this record. The new tally would expose steps that the edit
+        // must not see.
         if self.tx.is_superseded(newest.dot) {
             return false;
         }
-        // A removal has taken a prefix. The run stops here, so that the prefix need not stay forever.
+        // A reset has removed a prefix. The run ends here, so that the prefix need not be kept forever.
         if own.longest_taken(newest.run).count > 0 {
             return false;
         }
@@ -202,8 +203,8 @@ impl RunsEditor<'_> {
     fn is_current(self, own: &Lists, newest: &Record) -> bool {
         let run = newest.run;
         if let Some(lengths) = self.tx.run_lengths {
-            // The replica has met a copy that lacked some of its writes, and remembers the lengths of its
-            // runs since then. A run that began in this edit is not among them yet, but no other copy has it.
+            // The replica has edited a copy that lacked some of its writes, and has tracked the lengths of its runs
+            // since then. A run that began in this edit is not tracked yet, but no other copy has it.
             return self.tx.has_minted(run.seq) || lengths.may_continue(run.seq, newest.tally.count);
         }
 
@@ -223,7 +224,7 @@ impl RunsEditor<'_> {
     /// Supersedes the records that a step makes obsolete: those of the `open` run, and those of finished
     /// runs.
     fn supersede_obsolete(self, own: &Lists, open: Option<&Record>) {
-        // Usually no removal has touched the own runs. Then the records of other replicas need not be read.
+        // Usually no removal has touched the local runs. Then the records of other replicas need not be read.
         if own.taken.iter().any(|prefix| self.is_finished(own, prefix.run)) {
             self.supersede_finished_prefixes(own);
         }
@@ -237,14 +238,14 @@ impl RunsEditor<'_> {
         }
     }
 
-    /// Supersedes the prefixes of finished runs. The owner knows that no further step is on its way. Other
-    /// replicas need an agreement of all members for that (I35).
+    /// Supersedes the prefixes of finished runs. Only the owner knows that no further step is in flight. Other replicas
+    /// must wait for causal stability (I35).
     fn supersede_finished_prefixes(self, own: &Lists) {
         let live = self.select(None, |dot| self.tx.has_superseded(dot));
         let is_return_mark = marks_return(&live.runs, &live.taken);
         for prefix in &own.taken {
-            // A prefix that `restore` has written marks the return of its steps. Without it, the undo of
-            // another user would restore them a second time.
+            // A prefix that `restore` has written marks its steps as restored. Without it, another user's undo would
+            // restore them a second time.
             if self.is_finished(own, prefix.run) && !is_return_mark(prefix) {
                 self.supersede(prefix.dot);
                 // From now on, no copy of the document may continue the run.
@@ -253,7 +254,7 @@ impl RunsEditor<'_> {
         }
     }
 
-    /// Returns whether removals have taken every step that an own run has in any copy of the document.
+    /// Returns whether resets have removed every step that a local run has in any copy of the document.
     fn is_finished(self, own: &Lists, run: Dot) -> bool {
         let removed_steps = own.longest_taken(run).count;
         let has_steps_left =
@@ -266,7 +267,7 @@ impl RunsEditor<'_> {
             || self.tx.run_lengths.is_none_or(|lengths| lengths.is_whole(run.seq, removed_steps))
     }
 
-    /// Writes the newest record of an own run.
+    /// Writes the newest record of a local run.
     fn write_run(self, record: Record) {
         debug_assert!(record.run.replica == self.tx.replica(), "only its owner continues a run");
         debug_assert!(record.tally.count > 0, "a run has at least one step");
@@ -286,7 +287,7 @@ impl RunsEditor<'_> {
 
 // Removals, and their undo.
 impl RunsEditor<'_> {
-    /// Takes away the steps that the edit sees.
+    /// Removes the steps that the edit sees.
     pub(super) fn reset(self) {
         let seen = self.seen();
         // If no step counts, new prefixes would only repeat the present ones.
@@ -298,12 +299,12 @@ impl RunsEditor<'_> {
         }
     }
 
-    /// Replaces the `seen` records of a run by one prefix that takes all their steps away.
+    /// Replaces the `seen` records of a run by one prefix that removes all their steps.
     pub(super) fn take(self, seen: &Lists, run: Dot) {
         self.take_at_least(seen, run, Tally::default());
     }
 
-    /// Does the same with a prefix that is no shorter than `minimum`.
+    /// Works like `remove_run`, with a prefix that is no shorter than `minimum`.
     fn take_at_least(self, seen: &Lists, run: Dot, minimum: Tally) {
         // The new prefix must cover the older prefixes too, because it supersedes them. One of them can be
         // longer than the newest record of the run here. Tallies compare by their number of steps first.
@@ -318,13 +319,13 @@ impl RunsEditor<'_> {
 
     /// Begins a run with the `amounts` of removed runs, for an undo. Returns the name of the new run.
     ///
-    /// `removals` are the prefixes that took those runs away.
+    /// `removals` are the prefixes that removed those runs.
     pub(super) fn restore(self, seen: &Lists, amounts: Amounts, removals: &[Record]) -> Dot {
         // A prefix never shrinks, so the amounts come back as one step of a new run.
         let run = self.begin_run(seen, amounts);
 
-        // The prefixes are written again, under the dots directly after the start of the run. By that
-        // pattern, `marks_return` tells the undos of other users that the steps are back already.
+        // Write the prefixes again, under the dots directly after the start of the run. `restore_marker_test`
+        // recognises this pattern, so that other users' undos skip the restored steps.
         for removal in removals {
             self.take_at_least(seen, removal.run, removal.tally);
         }
@@ -392,8 +393,7 @@ impl RunsEditor<'_> {
         sort::ascending(&mut owners);
         owners.dedup();
 
-        // Replace the share of each such owner: take out its runs of the base, and add those that the edit
-        // sees.
+        // Replace the contribution of each such owner: subtract its runs in the base, and add those that the edit sees.
         let mut sums = *tree.sums();
         for owner in owners {
             for tallies in tree.lists(Some(owner)).tallies() {
@@ -406,9 +406,10 @@ impl RunsEditor<'_> {
         Some(sums)
     }
 
-    /// Copies the records of the base and the scratch, sorted, without those for which `is_gone` holds.
+    /// Returns a sorted copy of the records in the base and the scratch, except those for which `is_excluded` holds.
     ///
-    /// With an `owner`, it copies only the records about the runs of that replica, whoever wrote them.
+    /// With an `owner`, it copies only the records about that replica's runs, including prefixes that other replicas
+    /// wrote.
     fn select(self, owner: Option<ReplicaId>, is_gone: impl Fn(LocalDot) -> bool) -> Lists {
         let mut selected = Lists::default();
         let scratch = self.scratch.borrow();

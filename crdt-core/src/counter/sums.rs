@@ -1,10 +1,11 @@
-//! The sums of a counter, from which single runs can be taken out again.
+//! The incrementally maintained sums of a counter, which support adding and removing single runs.
 
 use super::runs::{Amounts, Tally};
 
-/// The sums of the runs whose increments count.
+/// The sums over all runs, without their removed prefixes.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Sums {
+    /// The number of runs that still have steps after their removed prefix.
     runs: usize,
     plus: Wide,
     minus: Wide,
@@ -26,7 +27,7 @@ impl Sums {
         self.minus.add(minus);
     }
 
-    /// Takes out a run that was added with the same tallies.
+    /// Subtracts a run that was added with the same tallies.
     pub(super) fn remove(&mut self, (newest, taken): (Tally, Tally)) {
         let Amounts { plus, minus } = newest.without(taken);
         self.runs -= usize::from(taken.count < newest.count);
@@ -39,7 +40,7 @@ impl Sums {
         (self.plus.saturated(), self.minus.saturated())
     }
 
-    /// Returns whether no increment counts.
+    /// Returns whether no step remains after resets.
     pub(super) fn is_empty(&self) -> bool {
         self.runs == 0
     }

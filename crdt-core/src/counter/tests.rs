@@ -15,7 +15,8 @@ type Model = BTreeMap<LocalDot, (Kind, Record)>;
 
 const IDS: [u128; 5] = [256, 0, u128::MAX, 1, 1 << 64];
 
-/// Few runs and dots make collisions likely. The tallies lie on both sides of the limits of the small form.
+/// Generates records from few runs and dots, so that collisions are likely. The tallies lie on both sides of the limits
+/// of the packed format.
 fn records() -> impl Strategy<Value = (Kind, Record)> {
     let sum = || select(vec![0, 1, 2, 7, (1 << 64) - 1, 1 << 64, u128::MAX]);
     let count = select(vec![0, 1, 2, (1 << 32) - 1, 1 << 32, u64::MAX]);

@@ -1,4 +1,4 @@
-//! Changes of counters that an undo takes back: it adds the opposite.
+//! Undo for counters, which reverts a change by adding its inverse.
 
 use alloc::vec::Vec;
 
@@ -10,8 +10,8 @@ use crate::dot::Dot;
 use crate::view::Change;
 
 impl RunsEditor<'_> {
-    /// Adds the opposite of a change, unless a removal has taken the change away. A counter that cannot fall
-    /// keeps its increments, unless they go with their key or item.
+    /// Adds the inverse of a change, unless a reset has already removed the change. A grow-only counter keeps its
+    /// increments, unless the undo removes their key or list item.
     pub(super) fn take_back(self, change: &Change<'_, Runs>, can_fall: bool) {
         let mut added = lists(change.added());
         let mut removed = lists(change.removed());
@@ -22,7 +22,8 @@ impl RunsEditor<'_> {
         }
         let seen = self.seen();
         if let Some(withheld) = change.withheld().filter(|withheld| !withheld.is_bottom()) {
-            // Removed increments stay away. A continued run still needs its old tally for the difference.
+            // These removed increments must not be restored. A continued run still needs its old tally to compute the
+            // difference.
             removed = lists(Some(withheld));
             removed.runs.retain(|old| last_of_run(&added.runs, old.run).is_some());
         }
@@ -44,7 +45,8 @@ impl RunsEditor<'_> {
             }
             return;
         }
-        // Increments with a sum of zero come back too. They keep a counter in its map, and other steps name their runs.
+        // Restore steps even if they sum to zero. They keep a counter in its map, and other undo steps refer to their
+        // runs.
         let has_steps = !removed.is_empty() || !added.runs.is_empty();
         let is_zero = can_fall && up == down && has_steps;
         let opposite = if is_zero {
@@ -53,7 +55,7 @@ impl RunsEditor<'_> {
             Amounts { plus: down.saturating_sub(up), minus: up.saturating_sub(down) }
         };
         let new = if rivals.is_empty() || opposite == Amounts::ZERO {
-            // If the change replaced increments by an equal sum, its own run stands for them from now on.
+            // If the change replaced increments by an equal sum, the change's run represents them from now on.
             self.step(opposite).or_else(|| added.runs.last().map(|record| change.name(record.run)))
         } else {
             Some(self.restore(&seen, opposite, &rivals))
@@ -67,8 +69,8 @@ impl RunsEditor<'_> {
         }
     }
 
-    /// Takes away the increments that the log has recorded, as a removal does. A run that may include others loses only
-    /// the amount of this change.
+    /// Removes the increments that the undo log has recorded, as a reset does. A run that may include unrecorded
+    /// increments loses only the amount of this change.
     fn take_own_runs(self, change: &Change<'_, Runs>, added: &Lists, removed: &Lists) {
         let seen = self.seen();
         let mut rests = Vec::new();
@@ -97,18 +99,18 @@ impl RunsEditor<'_> {
         }
     }
 
-    /// Records that this edit has written increments of others into a run.
+    /// Records that this edit has written increments into a run that the undo log did not record.
     fn share(self, change: &Change<'_, Runs>, run: Dot) {
         if let Some(newest) = last_of_run(&self.seen().runs, run) {
             change.share(Dot::new(run.replica, newest.dot.seq()));
         }
     }
 
-    /// Returns the removals that another replica has made too, or may have made unseen. Drops the runs from
-    /// `removed` that its undo has brought back.
+    /// Returns the change's removals that another replica has also made, or may have made concurrently. Drops from
+    /// `removed` the runs that the other replica's undo has already restored.
     ///
-    /// Such an undo replaces the equal records of the removals that it has seen by one of its own. So the increments come back
-    /// once.
+    /// Such an undo replaces all equal prefix records that it has seen by a single new one, so the increments are
+    /// restored only once.
     fn rival_removals(
         self,
         change: &Change<'_, Runs>,
@@ -141,7 +143,7 @@ impl RunsEditor<'_> {
 
 #[cfg(feature = "derive")]
 impl super::PnCounterEditor<'_> {
-    /// Resets a counter that has only increments of this replica and these writers, and their opposites.
+    /// Resets the counter if its value is zero, and all its runs belong to this replica or satisfy `is_writer`.
     pub(crate) fn drop_undone(&self, is_writer: &dyn Fn(crate::dot::ReplicaId) -> bool) {
         let seen = self.runs.seen();
         let is_own = |writer| writer == self.runs.tx.replica() || is_writer(writer);
@@ -151,7 +153,7 @@ impl super::PnCounterEditor<'_> {
     }
 }
 
-/// Returns whether no removal has taken away the steps up to a record that the change added.
+/// Returns whether the steps up to a record that the change added have survived all resets.
 fn still_counts(change: &Change<'_, Runs>, seen: &Lists, added: &Record) -> bool {
     let run = change.name(added.run);
     // A later removal takes restored increments first, because they are at the start of their new run.
@@ -159,7 +161,7 @@ fn still_counts(change: &Change<'_, Runs>, seen: &Lists, added: &Record) -> bool
     seen.newest().any(|record| record.run == run) && seen.longest_taken(run).count < count
 }
 
-/// Returns the runs that an undo can take away whole. The counter then disappears if it was not there before.
+/// Returns the runs that an undo can remove entirely. The counter then disappears if the change created it.
 ///
 /// `amount` is the sum of the change.
 fn whole_runs(
@@ -191,8 +193,8 @@ fn whole_runs(
     Some(runs.iter().map(|record| record.run).collect())
 }
 
-/// Returns the sums of one side of a step. If unrecorded changes have interrupted a joined step, it has a tally on each side
-/// for each of its parts.
+/// Returns the sums of the added or the removed side of an undo step. If unrecorded changes have interrupted a merged
+/// step, each side has one tally for each part of that step.
 fn totals(side: &Lists, added: &Lists) -> Amounts {
     let is_part = |pair: &&[Record]| pair[0].run == pair[1].run && of_run(&added.runs, pair[0].run).len() > 1;
     let earlier = side.runs.windows(2).filter(is_part).map(|pair| pair[0].tally.without(Tally::default()));
@@ -203,7 +205,8 @@ fn lists(runs: Option<&Runs>) -> Lists {
     runs.map_or_else(Lists::default, |runs| runs.read(None, Lists::new))
 }
 
-/// Returns sold units to the stock, and removes added ones. This replica removes only units that it has rights for.
+/// Undoes a change of a bounded counter: adds back subtracted units, or subtracts added ones as far as the local escrow
+/// rights allow.
 pub(super) fn take_back_rights(editor: &BoundedCounterEditor<'_>, change: &Change<'_, BoundedCounter>) {
     let totals = |counter: Option<&BoundedCounter>| counter.map_or((0, 0), BoundedCounter::totals);
     let (made, used) = totals(change.added());
@@ -214,7 +217,7 @@ pub(super) fn take_back_rights(editor: &BoundedCounterEditor<'_>, change: &Chang
     if used >= made {
         editor.add(amount(used - made));
     } else if editor.sub(amount((made - used).min(editor.value()))).is_err() {
-        // The failed sale tells a node which rights to ask for.
+        // The failed subtraction has recorded the shortfall, so that the node can request those rights.
         let sold = editor.sub(amount(editor.rights()));
         debug_assert!(sold.is_ok(), "the replica has the rights");
     }

@@ -1,11 +1,12 @@
-//! The entries that a guest may add to a counter.
+//! Validates the counter entries that an untrusted client replica sends.
 
 use super::records::{Kind, Runs, last_of_run};
 use super::runs::{RunEntry, Tally};
 use crate::dot::Dot;
 use crate::view::{Flaw, Vetting};
 
-/// A run must be possible for its dots, so that no sum saturates. A prefix must be known, or it would hide later increments.
+/// Validates one entry. A run's tally must be achievable with its dots, so that no sum saturates. A removed prefix of
+/// another replica's run must be covered by a known tally, or it would hide later increments.
 pub(super) fn vet(runs: Option<&Runs>, entry: &RunEntry, dot: Dot, of: Vetting<'_>) -> Result<(), Flaw> {
     match *entry {
         _ if of.is_removal() => Ok(()),
@@ -39,7 +40,8 @@ fn longest(runs: &Runs, run: Dot) -> [Option<Tally>; 2] {
     }
 }
 
-/// An undo can bring back many amounts of 64 bits in one step, so the limit counts all dots of the writer.
+/// Returns whether the sums are achievable with 64-bit amounts. An undo can restore many amounts in one step, so the
+/// limit counts all dots of the writer.
 fn is_small(tally: Tally, dot: Dot) -> bool {
     tally.plus.max(tally.minus) >> 64 <= u128::from(dot.seq)
 }

@@ -1,4 +1,5 @@
-//! An index of the receipts of one document.
+//! An index of a document's receipts. It enforces per-user storage quotas, and detects dots that were admitted twice
+//! with different content.
 
 use alloc::borrow::ToOwned;
 use alloc::boxed::Box;
@@ -19,18 +20,20 @@ use crate::replica::Replica;
 use crate::view::runs::SeqsOf;
 use crate::view::{Crdt, Look, Opaque};
 
-/// The cost of a new replica id in bytes. Each member keeps it for good.
+/// The quota cost of a new replica id in bytes. Every member stores the id forever.
 const ID_COST: u64 = 256;
-/// The pause between two measurements of one user's data, and the further pause for each MiB of it.
+/// The minimum interval between two measurements of one user's data. Each MiB of that data extends it by the same
+/// amount.
 const MEASURE_PAUSE: Duration = Duration::from_secs(1);
 
-/// The receipts of one document, by guest and by user. It holds no data of its own.
+/// An index of one document's receipts, by client replica and by user. It can always be rebuilt from the document.
 ///
-/// Call [`note`](Ledger::note) before each merge. The other methods read the document again if receipts were removed.
+/// Call [`note`](Ledger::note) before each merge. If receipts were removed, the other methods rebuild the index.
 #[derive(Default)]
 pub struct Ledger {
     /// `None` if the document has no receipts.
     index: Option<Box<Index>>,
+    /// False if the index must be rebuilt before its next use.
     is_current: bool,
 }
 
@@ -38,14 +41,15 @@ pub struct Ledger {
 struct Index {
     /// The dots of the receipts themselves.
     dots: CausalContext,
-    /// Runs of admitted dots that do not overlap: by their first dot, the last number and the first known hash.
+    /// Disjoint runs of admitted dots. Maps each run's first dot to its last sequence number and the first hash seen
+    /// for it.
     admitted: BTreeMap<Dot, (u64, [u8; 32])>,
-    /// The dots that have two hashes, until they are voided.
+    /// The dots that were admitted with two different hashes, and have not been removed yet.
     forked: CausalContext,
     users: BTreeMap<String, User>,
-    /// The ids of all guests.
+    /// The ids of all client replicas.
     guests: BTreeSet<ReplicaId>,
-    /// The number of receipts that are not the last one of their guest and user.
+    /// The number of receipts that are not the last one of their client and user, and so may be garbage-collected.
     spare: usize,
 }
 
@@ -53,22 +57,26 @@ struct Index {
 struct User {
     guests: BTreeSet<ReplicaId>,
     receipt_bytes: u64,
-    /// The bytes at the last measurement plus all costs since, and the earliest time of the next one.
+    /// The estimated usage in bytes (the last measurement plus all costs since), and the earliest time of the next
+    /// measurement.
     held: Option<(u64, Duration)>,
 }
 
 type IsOwn<'a> = dyn Fn(ReplicaId) -> bool + 'a;
 
-/// The bytes that a change adds, that it frees of some replicas, and that the document holds under some seen dots.
+/// The inputs of a quota check. The callbacks are lazy, and hide the document's type.
 struct Sizes<'a> {
+    /// The bytes that the change adds.
     added: u64,
+    /// Returns the bytes that the change removes from the entries of the selected replicas.
     freed: &'a dyn Fn(&IsOwn<'_>) -> u64,
+    /// Returns the bytes that the document stores under these dots.
     held: &'a dyn Fn(&CausalContext) -> u64,
     seen: &'a SeqsOf<'a>,
 }
 
 impl Ledger {
-    /// Adds a delta. Call it directly before the delta is merged into this document.
+    /// Indexes the receipts in a delta. Call it directly before the delta is merged into this document.
     pub fn note<T: Crdt>(&mut self, doc: &Doc<T>, delta: &Delta<T>) {
         for (dot, entry) in delta.entries.iter() {
             let Some(entry) = T::opaque(entry) else { continue };
@@ -81,7 +89,7 @@ impl Ledger {
         }
     }
 
-    /// Adds the entries of a state transfer. Call it directly before they move into this document.
+    /// Indexes the receipts in a state transfer. Call it directly before its entries are merged into this document.
     #[doc(hidden)]
     pub fn note_entries<T: Crdt>(&mut self, doc: &Doc<T>, entries: &Doc<T>) {
         for (dot, receipt, bytes) in Receipt::all(entries.look()) {
@@ -96,6 +104,7 @@ impl Ledger {
         self.index.get_or_insert_default().add(dot, &receipt, entry.bytes.len());
     }
 
+    /// Returns the index, after rebuilding it if it is stale. Pending conflicts and usage estimates survive a rebuild.
     fn index(&mut self, root: Look<'_>) -> Option<&mut Index> {
         if !core::mem::replace(&mut self.is_current, true) {
             let old = self.index.take().unwrap_or_default();
@@ -115,7 +124,7 @@ impl Ledger {
     /// Checks that no other user has written under these ids.
     ///
     /// # Errors
-    /// If one has.
+    /// If another user has written under one of the ids.
     pub fn check_owner<T: Crdt>(
         &mut self,
         doc: &Doc<T>,
@@ -127,19 +136,19 @@ impl Ledger {
         if has_other_owner { Err("another user has made this change".into()) } else { Ok(()) }
     }
 
-    /// Returns whether a receipt names this replica id as that of a guest.
+    /// Returns whether a receipt identifies this id as a client replica.
     #[cfg(feature = "derive")]
     pub(crate) fn is_of_guest(&mut self, root: Look<'_>, id: ReplicaId) -> bool {
         self.index(root).is_some_and(|index| index.guests.contains(&id))
     }
 
-    /// Adds receipts to a screened change, under dots of the host. `digest` is the hash of the offered bytes.
+    /// Adds receipts to a screened change, under dots of the host. `digest` is the hash of the submitted bytes.
     ///
-    /// The entries, ids and receipts of one user may take `quota` bytes in the document. A change always fits if it has no new
-    /// dots, or frees as much as it adds. `now` is a monotonic time.
+    /// The entries, ids and receipts of one user may take `quota` bytes in the document. A change always fits if it has
+    /// no new dots, or removes as much as it adds. `now` is a monotonic time.
     ///
     /// # Errors
-    /// If the user is at the quota, or the type of the document is no struct.
+    /// If the change exceeds the user's quota, or the document's type is not a struct.
     pub fn seal<T: Wire>(
         &mut self,
         writing: (&Doc<T>, &mut Replica),
@@ -151,7 +160,8 @@ impl Ledger {
         self.seal_group(writing, change, (user, &[(digest, added)]), limit)
     }
 
-    /// Works like [`seal`](Ledger::seal) for the sum of one or more changes. Each has its hash, and the dots that it adds.
+    /// Works like [`seal`](Ledger::seal) for a merged batch of changes. Each change comes with its hash and the dots
+    /// that it adds.
     ///
     /// A dot gets the hash of its own change, because another host can admit that change alone or in another group.
     ///
@@ -200,7 +210,7 @@ impl Ledger {
         Ok(delta)
     }
 
-    /// Gives the receipts their costs and checks the quota. Returns them as the bytes of entries.
+    /// Assigns costs to the receipts and checks the quota. Returns the receipts as encoded entries.
     fn charge(
         &mut self,
         (user, guests): (&str, &[ReplicaId]),
@@ -212,6 +222,7 @@ impl Ledger {
         let index = self.index.as_deref_mut().unwrap_or(&mut unused);
         let new_ids = guests.iter().filter(|guest| !index.has(user, **guest)).count() as u64;
         let mut size = sizes.added + new_ids * ID_COST;
+        // The first receipt carries the cost of the whole change, so that it is counted once.
         for receipt in &mut receipts {
             receipt.cost = core::mem::take(&mut size) + receipt.bytes().len() as u64;
         }
@@ -222,14 +233,15 @@ impl Ledger {
         }
     }
 
-    /// Returns whether [`void`](Ledger::void) may return something.
+    /// Returns whether [`void`](Ledger::void) may find conflicting dots to remove.
     #[must_use]
     pub fn may_void(&self) -> bool {
         !self.is_current || self.index.as_ref().is_some_and(|index| !index.forked.is_empty())
     }
 
-    /// Returns the removal of at most `most` runs of dots that two hosts have admitted with different contents, and their users.
-    /// Each dot is returned once, so merge the result. Call it again until it returns `None`.
+    /// Returns a delta that removes dots which two hosts have admitted with different content, and the affected users.
+    /// The delta covers at most `max_runs` runs. Each dot is returned only once, so merge the result. Repeat until the
+    /// call returns `None`.
     pub fn void<T: Crdt>(&mut self, doc: &Doc<T>, most: usize) -> Option<(Delta<T>, Vec<String>)> {
         let index = self.index(doc.look()).filter(|index| !index.forked.is_empty())?;
         let (forked, users) = index.void(&doc.news_among(&index.forked, &doc.context()), most)?;
@@ -243,16 +255,19 @@ impl Ledger {
         self.is_current && self.index.is_none()
     }
 
-    /// Returns whether an agreement of all members would make a receipt [spare](Ledger::spare).
+    /// Returns whether a receipt could be [garbage-collected](Ledger::spare) once it is causally stable.
     #[must_use]
     pub fn has_spare(&self) -> bool {
         self.index.as_ref().is_some_and(|index| index.spare > 0)
     }
 
-    /// Returns the removal of about `most` receipts that all members have seen. The highest of each guest and user stays.
+    /// Garbage-collects receipts: returns a delta that removes about `limit` causally stable ones. The receipt with the
+    /// highest dot of each client and user stays.
     ///
-    /// All members must have stored `stable`, and this document must have all that they wrote before. The removal repeats the
-    /// voids, so that no member loses their evidence first.
+    /// All members must have stored `stable`, and this document must contain all their earlier writes. The delta also
+    /// removes the conflicting dots again, so that no member loses the evidence of a conflict before it has removed
+    /// them.
+    #[doc(alias = "garbage collection")]
     pub fn spare<T: Crdt>(doc: &Doc<T>, stable: &CausalContext, most: usize) -> Delta<T> {
         Delta::new(Vec::new(), Self::spare_dots(doc.look(), stable, most))
     }
@@ -279,7 +294,7 @@ impl Ledger {
     }
 }
 
-/// Returns a receipt for the live dots of each change, and at least one for each guest. They have no cost yet.
+/// Returns a receipt for the live dots of each change, and at least one for each client. Their costs are still zero.
 fn receipts<'a>(
     user: &'a str,
     guests: &[ReplicaId],
@@ -319,7 +334,7 @@ impl Index {
         }
     }
 
-    /// Returns `most` runs of `news` and their users. The other runs stay forked.
+    /// Returns up to `max_runs` runs of `pending`, and their users. The other runs stay in `conflicting`.
     fn void(&mut self, news: &CausalContext, most: usize) -> Option<(CausalContext, Vec<String>)> {
         let runs = news.iter().flat_map(|(id, seqs)| seqs.iter().map(move |run| (id, run)));
         let mut forked = CausalContext::default();
@@ -336,7 +351,7 @@ impl Index {
         (!forked.is_empty()).then_some((forked, users))
     }
 
-    /// Compares the dots of a receipt with those of all others.
+    /// Records the dots of a receipt. A dot that another receipt admitted with a different hash becomes conflicting.
     fn admit(&mut self, Receipt { guest, digest, seqs, .. }: &Receipt<'_>) {
         for (first, last) in seqs.iter() {
             let earlier = self.admitted.range(Dot::new(*guest, 0)..=Dot::new(*guest, last)).rev();
@@ -355,7 +370,8 @@ impl Index {
         }
     }
 
-    /// Costs only add up. So the data of a user is measured again before a change has to wait.
+    /// Checks that `cost` fits into the user's quota. The estimate only grows, so the usage is measured again before a
+    /// change is deferred, unless the last measurement is too recent.
     fn check_quota(
         &mut self,
         sizes: &Sizes<'_>,
@@ -384,7 +400,7 @@ impl Index {
     }
 }
 
-/// These entries were decoded or encoded before, so there is no error.
+/// Returns the encoded size of a delta. Encoding cannot fail, because its entries were decoded or encoded before.
 #[inline(never)]
 fn bytes_of<T: Wire>(delta: &Delta<T>) -> u64 {
     delta.encode_compact().map_or(0, |bytes| bytes.len() as u64)

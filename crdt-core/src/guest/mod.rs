@@ -1,18 +1,23 @@
-//! Changes from writers that nobody trusts, such as pages in browsers.
+//! Validation of changes from untrusted client replicas, such as browser clients.
 //!
-//! A *guest* offers a delta to a host. The host [screens](Doc::screen) it, asks the rule of the application, and
-//! [seals](Ledger::seal) the rest with receipts. The result is an ordinary delta, and its entries keep the dots of the guest.
-//! The engine of `crdt-sync` does all of this. [`Doc::authors`] is for applications.
+//! A client replica (a *guest* in the API) submits a delta to a host. The host [screens](Doc::screen) it, applies the
+//! application's validation rule, and [seals](Ledger::seal) the accepted part with receipts. The result is an ordinary
+//! delta, whose entries keep the client's dots. The engine of `crdt-sync` does all of this. Applications only need
+//! [`Doc::authors`].
 //!
 //! # Receipts
-//! A receipt is an entry of the root, in a field with the tag [`LEDGER_TAG`]. No struct has this field, so all builds keep
-//! it as an unknown one. Its bytes are the replica id of the guest (16), the SHA-256 of the offered delta (32), the cost, the
-//! length and the text of the user's name, and to the end the first number and the further length of each run of admitted
-//! entries.
+//! A receipt is an entry of the root, in a field with the tag [`LEDGER_TAG`]. No struct has this field, so all builds
+//! keep it as an unknown one. It contains, in order:
 //!
-//! Two hosts without a link can admit different entries under one dot. Their receipts then have a common dot and
-//! different hashes, and each member that sees both [removes](Ledger::void) these dots. Once all members have a receipt,
-//! it is [spare](Ledger::spare), except for the last one of each guest.
+//! - the client's replica id (16 bytes),
+//! - the SHA-256 of the submitted delta (32 bytes),
+//! - the cost,
+//! - the user name, prefixed with its length,
+//! - for each run of admitted entries, its first sequence number and its length minus one.
+//!
+//! During a partition, two hosts can admit different entries under one dot. Their receipts then share a dot but have
+//! different hashes, and each member that sees both [removes](Ledger::void) these dots. Once all members have a
+//! receipt, it can be [garbage-collected](Ledger::spare), unless it is the client's last one.
 
 mod ledger;
 mod receipt;

@@ -1,4 +1,4 @@
-//! Receipts, and their bytes.
+//! Receipts, which record the author of a validated change, and their encoding.
 
 use alloc::borrow::ToOwned;
 use alloc::collections::BTreeSet;
@@ -11,13 +11,15 @@ use crate::doc::Doc;
 use crate::dot::{Dot, ReplicaId};
 use crate::view::{Crdt, Look, Opaque};
 
-/// The tag of the field with the receipts. `#[derive(Crdt)]` refuses it.
+/// The reserved tag of the field that holds the receipts. `#[derive(Crdt)]` rejects it.
 pub const LEDGER_TAG: u32 = 267_218_517;
 
 /// The record of the entries that one update has admitted under one replica id.
 pub(super) struct Receipt<'a> {
     pub(super) guest: ReplicaId,
+    /// The SHA-256 of the submitted change.
     pub(super) digest: [u8; 32],
+    /// The bytes that this receipt charges to the user's quota.
     pub(super) cost: u64,
     pub(super) user: &'a str,
     pub(super) seqs: Intervals,
@@ -31,6 +33,7 @@ impl<'a> Receipt<'a> {
             .filter_map(move |(dot, entry)| Some((root.ids.dot(dot), Self::read(entry)?, entry.bytes.len())))
     }
 
+    /// Decodes a receipt. Returns `None` if the entry has another tag or is malformed.
     pub(super) fn read(entry: &'a Opaque) -> Option<Self> {
         if entry.tag != LEDGER_TAG {
             return None;
@@ -65,7 +68,7 @@ impl<'a> Receipt<'a> {
         to.into_bytes()
     }
 
-    /// Returns the bytes of a struct's entry with this receipt.
+    /// Encodes the receipt as a struct entry: the tag, the length and the content.
     pub(super) fn entry(&self) -> Vec<u8> {
         let mut to = Writer::default();
         let bytes = self.bytes();
@@ -78,11 +81,11 @@ impl<'a> Receipt<'a> {
 
 /// # Authors
 impl<T: Crdt> Doc<T> {
-    /// Returns the users whose connections have handed in the entries of a replica, in alphabetical order. It takes time
-    /// for each receipt.
+    /// Returns the users who submitted the entries of a replica, in alphabetical order. The time is linear in the
+    /// number of receipts.
     ///
-    /// A [checked guest](crate::guest) has one. It has several if users have passed on its key, and for initial content.
-    /// Members have none.
+    /// A [validated client](crate::guest) usually has one author. It has several if users have shared its key, and so
+    /// can initial content. Cluster members have none.
     #[must_use]
     pub fn authors(&self, replica: ReplicaId) -> Vec<String> {
         let receipts = Receipt::all(self.look()).map(|(_, receipt, _)| receipt);

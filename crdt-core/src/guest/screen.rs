@@ -1,4 +1,4 @@
-//! The checks of a change that need only the document.
+//! Structural validation of a client's change: the checks that need only the document.
 
 use alloc::format;
 use alloc::vec::Vec;
@@ -9,15 +9,15 @@ use crate::doc::{Delta, Doc, Objection, Offered};
 use crate::dot::{Dot, ReplicaId};
 use crate::view::{Flaw, Vetting, runs};
 
-/// The highest number of a guest's dot. It limits the sums of counters.
+/// The highest sequence number that a client replica may use. It bounds the sums of counters.
 const MAX_SEQ: u64 = 1 << 40;
 
-/// The part of a change that may enter a document.
+/// The validated part of a client's change, which may be merged into a document.
 #[derive(Debug)]
 pub struct Screened<T: Wire> {
     pub(super) delta: Delta<T>,
     pub(crate) removed: Delta<T>,
-    /// The replica ids of the guest that get new dots.
+    /// The client's replica ids that get new dots.
     pub(crate) guests: Vec<ReplicaId>,
     is_whole: bool,
     has_moot: bool,
@@ -31,26 +31,28 @@ impl<T: Wire> Screened<T> {
         self.delta.is_empty()
     }
 
-    /// Returns whether the document has all of the change after this part. The rest names data that it lacks.
+    /// Returns whether the document contains the whole change once this part is merged. If not, the rest depends on
+    /// data that the document lacks.
     #[must_use]
     pub fn is_whole(&self) -> bool {
         self.is_whole
     }
 
-    /// Returns whether an entry was dropped as [moot](Flaw::Moot). That can be wrong during a state transfer, which brings a
-    /// removal and its replacement at different times.
+    /// Returns whether an entry was dropped as [obsolete](Flaw::Moot). That decision can be wrong during a state
+    /// transfer, which delivers a removal and its replacement at different times.
     #[must_use]
     pub fn has_moot(&self) -> bool {
         self.has_moot
     }
 
-    /// Returns whether this removes entries of an earlier change of the guest that the document lacks.
+    /// Returns whether the change arrived out of order: it removes entries of an earlier change from the same client,
+    /// which the document lacks.
     #[must_use]
     pub fn overtakes(&self) -> bool {
         self.overtakes
     }
 
-    /// Returns this part for the rule of the application.
+    /// Returns this part as the input for the application's validation rule.
     #[must_use]
     #[inline(never)]
     pub fn offered(&self) -> Offered<'_, T> {
@@ -60,15 +62,17 @@ impl<T: Wire> Screened<T> {
 
 /// # Checking the changes of guests
 impl<T: Wire> Doc<T> {
-    /// Returns the part of a guest's change that cannot affect later writes of others.
+    /// Validates a change from a client replica, and returns the part that cannot affect later writes of other
+    /// replicas.
     ///
-    /// The guest has proved that it owns the ids in `own`, which ascend. Seen entries are left out, and so are entries and
-    /// removals that name unseen data. `latest` is the highest stamp that the clock of the host allows. A higher one may only
-    /// follow a stamp that the change replaces. `read` gets the number of entries that this took from the document: a few bytes
-    /// can name all of them.
+    /// The client has proved that it owns the ids in `own`, which must be sorted. The result omits duplicate entries,
+    /// and entries and removals that refer to unseen data. `latest` is the highest timestamp that the host's clock
+    /// allows. A higher one is accepted only up to the successor of a timestamp that the change replaces. `read`
+    /// receives the number of entries read from the document, because a few bytes of input can refer to all of them.
     ///
     /// # Errors
-    /// If no honest guest writes this change, or if it comes too early.
+    /// If an honest client could not have written the change, or if its timestamps are too far ahead.
+    #[doc(alias = "validate")]
     pub fn screen(
         &self,
         change: Delta<T>,
@@ -114,7 +118,7 @@ impl<T: Wire> Doc<T> {
         Ok(Screened { delta, removed, guests, is_whole, has_moot, overtakes })
     }
 
-    /// Returns the flaw of an entry. A forbidden entry is an error.
+    /// Validates one entry, and returns the reason to omit it, if any. A forbidden entry is an error.
     #[inline(never)]
     fn flaw(&self, dot: Dot, entry: &T::Entry, of: Vetting<'_>) -> Result<Option<Flaw>, Objection> {
         match T::vet(Some(self), entry, dot, of) {
@@ -124,7 +128,8 @@ impl<T: Wire> Doc<T> {
     }
 }
 
-/// Adds the guest's own unseen dots among `dead` to `to`. Returns their ids, and whether all other dots were seen.
+/// Adds to `out` the dots in `dead` that belong to the client and are unseen. Returns their replica ids, and whether
+/// all other dots in `dead` were seen.
 fn add_unseen(
     to: &mut CausalContext,
     dead: &CausalContext,
@@ -147,6 +152,7 @@ fn add_unseen(
     (guests, has_all)
 }
 
+/// Rejects unreadable values, entries of other writers, and sequence numbers above `MAX_SEQ`.
 fn check_dots(
     unreadable: Vec<Unreadable>,
     live: &CausalContext,
@@ -170,6 +176,7 @@ fn check_dots(
 
 type Stamps<'a> = &'a mut dyn Iterator<Item = Stamp>;
 
+/// Defers a change with timestamps from the future, which would win against later writes of other replicas.
 fn check_stamps(added: Stamps<'_>, removed: Stamps<'_>, latest: Stamp) -> Result<(), Objection> {
     let allowed = removed.map(Stamp::next).fold(latest, Stamp::max);
     let Some(stamp) = added.max().filter(|stamp| *stamp > allowed) else { return Ok(()) };
@@ -181,7 +188,7 @@ impl<T: Wire> Offered<'_, T> {
     /// Returns the size of the change as an update, in bytes.
     #[must_use]
     pub fn bytes(&self) -> usize {
-        // The change was decoded, or its writer reports the error.
+        // Ignoring an error is safe: either the change was decoded from bytes, or its writer reports the error.
         self.added.encode().map_or(0, |bytes| bytes.len())
     }
 }

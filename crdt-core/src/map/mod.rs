@@ -1,4 +1,4 @@
-//! Maps.
+//! Map CRDTs (last-write-wins and observed-remove), and the trait implementations that they share.
 
 mod lww;
 mod or;
@@ -42,7 +42,7 @@ macro_rules! index {
             /// Returns the value of a key.
             ///
             /// # Panics
-            /// If the key is missing. [`get`](Self::get) returns nothing then.
+            /// If the key is missing. [`get`](Self::get) returns `None` instead.
             #[track_caller]
             fn index(&self, key: &Q) -> &V {
                 self.get(key).expect("an indexed key is in the map")

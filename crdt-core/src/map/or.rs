@@ -19,19 +19,18 @@ use crate::view::{
 
 /// A map whose values are replicated types: counters, sets, registers, structs, maps.
 ///
-/// | at the same time | result |
+/// | concurrent operations | result |
 /// |---|---|
 /// | edits under one key | both, as the value's type merges them |
-/// | an edit under `k` and `remove(k)` | `k` stays, with only the data of that edit: the removal removes all that it saw |
+/// | an edit under `k` and `remove(k)` | `k` stays, with only the data of that edit: the removal deletes all entries that it has observed |
 /// | different keys | both |
 ///
 /// A key is in the map while its value does not read empty. A key cannot exist without content. So if one
 /// replica removes a task while another adds a tag to it, the task stays, with a tag and no title. To avoid
 /// this, give the value a [required field](derive@crate::Crdt#required-fields).
 ///
-/// A removal leaves no tombstone, except in counters. A counter keeps one to remove exactly the increments
-/// that were seen, until it [is collected](crate::Doc::collect_tombstones). (Almeida, Shoker, Baquero 2018,
-/// figure "ORMap".)
+/// A removal leaves no tombstone, except in counters. A counter keeps one to remove exactly the observed increments,
+/// until it is [garbage-collected](crate::Doc::collect_tombstones). (Almeida, Shoker, Baquero 2018, figure "ORMap".)
 ///
 /// ```
 /// use crdt_core::{Doc, OrMap, OrSet, PnCounter, Replica};
@@ -54,7 +53,7 @@ pub struct OrMap<K, V> {
     unknown: Unknown,
     /// The number of keys whose value does not read empty.
     len: u32,
-    /// The number of values that have [gained](Crdt::GAINS_RIGHTS) rights.
+    /// The number of values that have [gained](Crdt::GAINS_RIGHTS) escrow rights.
     with_rights: u32,
 }
 
@@ -95,14 +94,14 @@ impl<K, V: Crdt> OrMap<K, V> {
         self.iter().map(|(_, value)| value)
     }
 
-    /// Returns the keys and the content of the [leftovers](Crdt::is_leftover): edits of values that another replica
-    /// removed at the same time. The order depends on the history of this replica.
+    /// Returns the keys and the content of the [leftovers](Crdt::is_leftover): hidden edits of values that another
+    /// replica removed concurrently. The order depends on the history of this replica.
     pub fn leftovers(&self) -> impl Iterator<Item = (&K, &V)> + '_ {
         let hidden = self.values.heads().filter(|(slot, _, value)| value.is_leftover() && !self.shows(*slot));
         hidden.map(|(_, key, value)| (key, value))
     }
 
-    /// Changes the value of every key, also of those that do not show.
+    /// Changes the value of every key, including hidden ones.
     #[cfg(feature = "derive")]
     pub(crate) fn change_all(&mut self, at: &At<'_>, change: &dyn Fn(&mut V, &mut At<'_>)) {
         let slots: Vec<u32> = self.values.heads().map(|(slot, ..)| slot).collect();
@@ -158,7 +157,7 @@ impl<K: Hash + Eq, V: Crdt> OrMap<K, V> {
         self.values.head_or_default(key)
     }
 
-    /// Adds a new key with all its content, which has no rights. Returns its slot.
+    /// Inserts a new key with a complete value, which must have no escrow rights. Returns the key's slot.
     #[cfg(feature = "derive")]
     pub(crate) fn adopt(&mut self, key: K, value: V) -> u32 {
         let slot = self.slot(key);
@@ -167,7 +166,7 @@ impl<K: Hash + Eq, V: Crdt> OrMap<K, V> {
         slot
     }
 
-    /// Returns the keys and values, also those that do not show.
+    /// Returns all keys and values, including hidden ones.
     #[cfg(feature = "codec")]
     pub(crate) fn all_stored(&self) -> impl Iterator<Item = (&K, &V)> {
         self.values.heads().map(|(_, key, value)| (key, value))

@@ -1,19 +1,19 @@
-//! The largest and the smallest value.
+//! Max and min registers, which keep the largest or the smallest written value.
 
 use core::fmt;
 
 use super::{MvRegister, MvRegisterEditor};
 use crate::view::{Change, view_through};
 
-/// The largest of all values that any replica gave.
+/// A register that holds the largest value written by any replica.
 ///
-/// | at the same time | result |
+/// | concurrent operations | result |
 /// |---|---|
 /// | `raise(v)` and `raise(w)` | the larger of the two |
-/// | `raise(v)` and the removal from a map, or `reset()` | what the removal had not seen |
+/// | `raise(v)` and the removal from a map, or `reset()` | the values that the removal had not observed |
 ///
-/// A value that is not larger than the present one changes and sends nothing. It is not kept for the case
-/// that the larger value is removed, not even by a concurrent removal.
+/// Writing a value that is not larger than the current one is a no-op, and sends nothing. Such a value therefore does
+/// not reappear if the larger one is removed, even concurrently.
 ///
 /// ```
 /// use crdt_core::{Doc, Max, Replica, ReplicaId};
@@ -30,16 +30,16 @@ pub struct Max<V> {
     pub(crate) inner: MvRegister<V>,
 }
 
-/// The smallest of all values that any replica gave.
+/// A register that holds the smallest value written by any replica.
 ///
-/// | at the same time | result |
+/// | concurrent operations | result |
 /// |---|---|
 /// | `lower(v)` and `lower(w)` | the smaller of the two |
-/// | `lower(v)` and the removal from a map, or `reset()` | what the removal had not seen |
+/// | `lower(v)` and the removal from a map, or `reset()` | the values that the removal had not observed |
 ///
-/// A value that is not smaller than the present one changes and sends nothing. It is not kept for the case
-/// that the smaller value is removed, not even by a concurrent removal. A `Min<(u64, String)>` with a time as
-/// first field keeps the first written value.
+/// Writing a value that is not smaller than the current one is a no-op, and sends nothing. Such a value therefore does
+/// not reappear if the smaller one is removed, even concurrently. A `Min<(u64, String)>` with a timestamp as its first
+/// field is a first-write-wins register.
 ///
 /// ```
 /// use crdt_core::{Doc, Min, Replica, ReplicaId};
@@ -56,7 +56,7 @@ pub struct Min<V> {
     pub(crate) inner: MvRegister<V>,
 }
 
-/// Implements both types. They differ only in the direction.
+/// Implements `Max` or `Min`. They differ only in the direction of the comparison.
 macro_rules! extreme {
     ($name:ident, $editor:ident, $write:ident, $pick:ident, $beats:ident, $write_doc:literal) => {
         impl<V> Default for $name<V> {
@@ -66,7 +66,7 @@ macro_rules! extreme {
         }
 
         impl<V> $name<V> {
-            /// Returns whether there is no value: none was given, or all were removed.
+            /// Returns whether there is no value: none was written, or all were removed.
             #[must_use]
             pub fn is_empty(&self) -> bool {
                 self.inner.is_empty()

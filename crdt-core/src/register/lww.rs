@@ -1,24 +1,23 @@
-//! The register in which the last write wins, and the order that defines "last".
+//! The last-write-wins register, and the total order that defines "last".
 //!
-//! A write supersedes the values that its replica has seen, whatever their timestamps. That rule belongs to
-//! [`Place`]. So clocks decide only between concurrent writes, which all stay in the place.
+//! A write supersedes the values that its replica has seen, regardless of their timestamps. [`Place`], the register
+//! cell, implements that rule. Clocks therefore decide only between concurrent writes, which all stay in the cell.
 //!
-//! This file decides which of those shows: the one with the largest timestamp, and on a tie the one with the
-//! largest *dot*, the unique id of a write. No two writes have the same dot, so the order is total. It uses
-//! nothing that differs between replicas, so all of them pick the same winner (I3).
+//! This file decides which of those is visible: the one with the largest timestamp, and on a tie the one with the
+//! largest *dot*, the unique id of a write. No two writes have the same dot, so the order is total. It uses nothing
+//! that differs between replicas, so all of them pick the same winner (I3).
 
 use super::Stamped;
 use super::stamped::stamped_register;
 use crate::clock::Stamp;
 use crate::view::{Ids, LocalDot, Order, Place, PlaceEditor, view_through};
 
-/// A single value. Of concurrent writes, the one with the larger timestamp shows. The larger dot decides a
-/// tie.
+/// A last-write-wins register. Among concurrent writes, the largest timestamp wins, and the larger dot breaks a tie.
 ///
-/// | at the same time | result |
+/// | concurrent operations | result |
 /// |---|---|
 /// | `set(v)` and `set(w)` | the later by clock, on a tie the larger replica id; the other is in [`siblings`](LwwRegister::siblings) |
-/// | `set(v)` and `clear()` | `v`: the clearing takes only what it saw |
+/// | `set(v)` and `clear()` | `v`, because `clear()` removes only the values that it has observed |
 ///
 /// The other values stay readable until the next write. There is at most one per replica. A write is always
 /// visible to its writer, even if its clock is behind, because it supersedes the values that the writer saw.
@@ -43,12 +42,12 @@ use crate::view::{Ids, LocalDot, Order, Place, PlaceEditor, view_through};
 #[doc(alias("last-write-wins register", "LWWReg"))]
 #[derive(Clone)]
 pub struct LwwRegister<V> {
-    /// The value that shows, then the concurrent values that lost.
+    /// The winning value, followed by the concurrent values that lost.
     pub(crate) inner: Place<Stamped<V>, Latest>,
 }
 
-// The reads, the editor and `Crdt` are those of every register with timestamps. `get` returns the first value
-// of the place, and `set` writes one with a timestamp above all that are there.
+// All timestamped registers share their reads, their editor and their `Crdt` implementation. `get` returns the first
+// value in the cell, and `set` writes a value with a timestamp above all existing ones.
 stamped_register!([V: Clone + 'static] LwwRegister, LwwRegisterEditor, Latest);
 
 /// Sorts the larger timestamp first, then the larger dot.

@@ -1,4 +1,4 @@
-//! Registers. They hold one value, and differ in their treatment of concurrent writes.
+//! Register CRDTs. Each holds one value, and they differ in how they resolve concurrent writes.
 
 mod extreme;
 mod lww;

@@ -6,14 +6,13 @@ use core::fmt;
 use super::Listed;
 use crate::view::{Place, PlaceEditor, view_through};
 
-/// A register that keeps all values that were written at the same time. A user or the application chooses
-/// one.
+/// A multi-value register, which keeps all concurrently written values. A user or the application chooses one.
 ///
-/// | at the same time | result |
+/// | concurrent operations | result |
 /// |---|---|
 /// | `set(v)` and `set(w)` | both, until a write that has seen both |
 /// | `set(v)` twice | `v`, once |
-/// | `set(v)` and `clear()` | `v`: the clearing takes only what it saw |
+/// | `set(v)` and `clear()` | `v`, because `clear()` removes only the values that it has observed |
 ///
 /// This type uses no clock. (Shapiro et al. 2011, spec 10; Almeida, Shoker, Baquero 2018, figure
 /// "MVRegister".)
@@ -79,7 +78,7 @@ impl<V: PartialEq> MvRegister<V> {
         siblings.all(|sibling| sibling == first).then_some(first)
     }
 
-    /// Returns whether different values were written at the same time and none has replaced them yet.
+    /// Returns whether different values were written concurrently, and no later write has replaced them.
     #[must_use]
     pub fn is_conflicting(&self) -> bool {
         !self.is_empty() && self.get().is_none()

@@ -26,13 +26,12 @@ impl<R: Ord + Clone, V> Ranked for (R, V) {
     }
 }
 
-/// A single value. Of concurrent writes, the one with the highest rank shows. The later one wins if the ranks
-/// are equal.
+/// A register in which the highest rank wins among concurrent writes. If the ranks are equal, the later write wins.
 ///
-/// | at the same time | result |
+/// | concurrent operations | result |
 /// |---|---|
 /// | `set(v)` and `set(w)` | the one with the higher rank, else the later by clock, else by replica id; the other is in [`siblings`](RankedRegister::siblings) |
-/// | `set(v)` and `clear()` | `v`: the clearing takes only what it saw |
+/// | `set(v)` and `clear()` | `v`, because `clear()` removes only the values that it has observed |
 ///
 /// The rank decides between concurrent writes only. A writer that has seen a value can replace it by a value
 /// of lower rank. Example: an entry by a person wins over an imported one, and the head office wins over a

@@ -10,23 +10,24 @@ use crate::view::view_through;
 
 /// Combines several concurrent values into one.
 ///
-/// The resolver runs when the register is read. Every replica passes the same set of writes, and the result
-/// is stored nowhere. So replicas agree if the result depends on the argument alone. The function need not be
-/// commutative or associative. It must not read a clock, a random number or other local data.
+/// The resolver runs when the register is read. Every replica passes the same set of writes, and the result is not
+/// stored. Replicas therefore converge if the function is pure: it must not read a clock, a random number or other
+/// local data. It need not be commutative or associative.
 pub trait Resolve<V>: 'static {
     /// Returns the value for two or more concurrent ones. Their order is the same on every replica.
     fn resolve(siblings: &[&V]) -> V;
 }
 
-/// A single value. If several writes are concurrent, the resolver computes the value from them.
+/// A register with a custom conflict resolver, which computes the value from concurrent writes.
 ///
-/// | at the same time | result |
+/// | concurrent operations | result |
 /// |---|---|
 /// | `set(v)` and `set(w)` | `R::resolve(&[v, w])`; both stay in [`siblings`](ResolvedRegister::siblings) |
-/// | `set(v)` and `clear()` | `v`: the clearing takes only what it saw |
+/// | `set(v)` and `clear()` | `v`, because `clear()` removes only the values that it has observed |
 ///
-/// It makes a custom CRDT of any value with a `merge` function: fold the siblings in `resolve`, and write by `get`,
-/// change and `set`. Each write sends the whole value. The example `custom_merge` of this repository shows this.
+/// This register turns any value with a `merge` function into a CRDT: fold the siblings in `resolve`, and update the
+/// value by read-modify-write with `get` and `set`. Each write sends the whole value. See the `custom_merge` example in
+/// the repository.
 ///
 /// ```
 /// use crdt_core::{Doc, Replica, ReplicaId, Resolve, ResolvedRegister};

@@ -16,13 +16,13 @@ macro_rules! stamped_register {
                 self.inner.first().map(|winner| &winner.value)
             }
 
-            /// Returns the time of the write.
+            /// Returns the timestamp of the winning write.
             #[must_use]
             pub fn stamp(&self) -> Option<$crate::clock::Stamp> {
                 self.inner.first().map(|winner| winner.stamp)
             }
 
-            /// Returns the value that shows, then the concurrent values that lost.
+            /// Returns the winning value, followed by the concurrent values that lost.
             pub fn siblings(&self) -> impl ExactSizeIterator<Item = &V> + '_ {
                 self.inner.iter().map(|stamped| &stamped.value)
             }

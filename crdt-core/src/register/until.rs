@@ -1,17 +1,17 @@
-//! Values that end at a time.
+//! Values with an expiry time (TTL).
 
 use serde::{Deserialize, Serialize};
 
 use super::{Ranked, RankedRegister, RankedRegisterEditor};
 
-/// A value with a deadline, for sessions, offers and reservations. Keep it in a [`RankedRegister`].
+/// A value with an expiry time (its *deadline*), for sessions, offers and reservations. Keep it in a
+/// [`RankedRegister`].
 ///
-/// The deadline is a part of the value. So a value never comes back after it, also not from a replica that
-/// was away. Of concurrent writes, the one with the later deadline shows. A program removes ended values with
-/// an ordinary removal. A removal affects only values that the writer has seen, so a concurrent extension
-/// survives.
+/// The expiry time is part of the value, so an expired value never reappears, even from a replica that was unreachable.
+/// Among concurrent writes, the later expiry time wins. A program deletes expired values with an ordinary removal. A
+/// removal affects only values that the writer has seen, so a concurrent extension survives.
 ///
-/// Clocks differ. Wait for a minute after the deadline before you remove a value, so that a replica whose clock is
+/// Allow for clock skew: wait for a minute after the expiry before you remove a value, so that a replica whose clock is
 /// behind does not lose it early.
 ///
 /// ```
@@ -31,27 +31,27 @@ use super::{Ranked, RankedRegister, RankedRegisterEditor};
 #[doc(alias("TTL", "expiry", "lease"))]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Until<V> {
-    /// The end, in milliseconds since 1970.
+    /// The expiry time, in milliseconds since the Unix epoch.
     pub deadline_ms: u64,
     /// The value.
     pub value: V,
 }
 
 impl<V> Until<V> {
-    /// Creates a value that ends at this time, in milliseconds since 1970.
+    /// Creates a value that expires at this time, in milliseconds since the Unix epoch.
     #[must_use]
     pub const fn new(deadline_ms: u64, value: V) -> Self {
         Self { deadline_ms, value }
     }
 
-    /// Returns the value, unless it has ended at this time.
+    /// Returns the value, unless it has expired at `now_ms`.
     #[must_use]
     pub fn at(&self, now_ms: u64) -> Option<&V> {
         (now_ms < self.deadline_ms).then_some(&self.value)
     }
 }
 
-/// The later deadline wins.
+/// The later expiry time wins.
 impl<V> Ranked for Until<V> {
     type Rank = u64;
 
@@ -61,22 +61,24 @@ impl<V> Ranked for Until<V> {
 }
 
 impl<V> RankedRegister<Until<V>> {
-    /// Returns the value, unless it has ended at this time, in milliseconds since 1970.
+    /// Returns the value, unless it has expired at `now_ms`, in milliseconds since the Unix epoch.
     #[must_use]
     pub fn at(&self, now_ms: u64) -> Option<&V> {
         self.get()?.at(now_ms)
     }
 
-    /// Returns whether there is no value that lasts beyond this time. Then a program can remove the register.
+    /// Returns whether the register is empty or has expired at `now_ms`. A program can then remove it.
     #[must_use]
+    #[doc(alias = "is_expired")]
     pub fn has_ended(&self, now_ms: u64) -> bool {
         self.at(now_ms).is_none()
     }
 }
 
 impl<V: Clone> RankedRegisterEditor<'_, Until<V>> {
-    /// Returns whether there is no value that lasts beyond this time, including the changes of this update.
+    /// Returns whether the register is empty or has expired at `now_ms`, including the changes of this update.
     #[must_use]
+    #[doc(alias = "is_expired")]
     pub fn has_ended(&self, now_ms: u64) -> bool {
         self.get().is_none_or(|value| value.at(now_ms).is_none())
     }

@@ -5,9 +5,9 @@
 
 use alloc::collections::BTreeMap;
 
-/// A forgotten open run is not continued, so the next increment adds one entry.
+/// The maximum number of tracked open runs. An evicted run is never continued, so the next increment adds one entry.
 const MOST_OPEN: usize = 1 << 20;
-/// A forgotten ended run can leave the entry of its removal.
+/// The maximum number of tracked ended runs. An evicted run can leave the tombstone of its removal behind.
 const MOST_ENDED: usize = 1 << 12;
 
 /// The number of increments in each run, by the sequence number of its first dot.
@@ -43,12 +43,13 @@ impl RunLengths {
         self.open.get(&run).is_some_and(|length| *length <= count)
     }
 
-    /// Returns whether it is certain that no copy has more increments of a run.
+    /// Returns whether `count` is known to be the run's full length, so that no copy has more increments.
     pub(crate) fn is_whole(&self, run: u64, count: u64) -> bool {
         self.open.get(&run).or_else(|| self.ended.get(&run)).is_some_and(|length| *length <= count)
     }
 }
 
+/// Inserts a length, and evicts the oldest run if the map exceeds `capacity`.
 fn insert(lengths: &mut BTreeMap<u64, u64>, run: u64, length: u64, most: usize) {
     lengths.insert(run, length);
     if lengths.len() > most {

@@ -1,4 +1,4 @@
-//! The set that only grows.
+//! The grow-only set (G-Set).
 
 use alloc::vec::Vec;
 use core::borrow::Borrow;
@@ -8,17 +8,16 @@ use core::hash::Hash;
 use super::{OrSet, OrSetEditor};
 use crate::view::{Change, view_through};
 
-/// A set without removal.
+/// A grow-only set, whose elements cannot be removed individually.
 ///
-/// | at the same time | result |
+/// | concurrent operations | result |
 /// |---|---|
 /// | `insert(x)` and `insert(y)` | both |
 /// | `insert(x)` twice | `x`, once |
 ///
-/// Inserting a present element changes and sends nothing. If the set is a value in an
-/// [`OrMap`](crate::OrMap), removing the key removes the elements that the writer saw. This includes an
-/// element that another replica inserts again at the same time. An [`OrSet`] keeps such an element. (Shapiro
-/// et al. 2011, spec 11.)
+/// Inserting a present element is a no-op, and sends nothing. If the set is a value in an [`OrMap`](crate::OrMap),
+/// removing the key removes the elements that the writer has observed, even if another replica concurrently inserts
+/// them again. An [`OrSet`] keeps such elements. (Shapiro et al. 2011, spec 11.)
 ///
 /// ```
 /// use crdt_core::{Doc, GSet, Replica};

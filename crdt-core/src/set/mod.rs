@@ -1,4 +1,4 @@
-//! Sets.
+//! Set CRDTs (grow-only, add-wins and remove-wins), and the read methods that they share.
 
 mod grow;
 mod or;

@@ -1,4 +1,4 @@
-//! The set in which a removal wins.
+//! The remove-wins set.
 
 use alloc::borrow::ToOwned;
 use alloc::vec::Vec;
@@ -10,12 +10,12 @@ use crate::flag::DwFlag;
 use crate::map::{OrMap, OrMapEditor};
 use crate::view::view_through;
 
-/// A set that lacks an element if one replica removes it while another inserts it.
+/// A remove-wins set: a removal wins over a concurrent insertion of the same element.
 ///
-/// | at the same time | result |
+/// | concurrent operations | result |
 /// |---|---|
-/// | `insert(x)` and `remove(x)` | `x` is out, whatever the removal had seen |
-/// | `remove(x)` twice | `x` is out; an insertion that saw both puts it in |
+/// | `insert(x)` and `remove(x)` | `x` is absent, regardless of the insertions that the removal has observed |
+/// | `remove(x)` twice | `x` is absent, until an insertion that has observed both |
 ///
 /// A removal is a write, also for an absent element. It stays until a replica that has seen it inserts the
 /// element again. If the set is a value in a map, removing the key removes the present elements and keeps the
@@ -36,7 +36,7 @@ use crate::view::view_through;
 #[doc(alias = "remove-wins set")]
 #[derive(Clone)]
 pub struct RwSet<K> {
-    /// The state of each element. This set is a map of flags in which disabling wins.
+    /// One disable-wins flag for each element.
     pub(crate) inner: OrMap<K, DwFlag>,
 }
 

@@ -90,7 +90,7 @@ fn truncated_or_longer_input_is_refused() {
     assert_eq!(decode(&[&bytes[..], &[0]].concat()), Err(DecodeError::Malformed { rule }));
     let longer = grouped(2, &[&[0, 0, 4, 0xa1, b'a', 1, 1], &[0, 9]]);
     assert_eq!(decode(&longer), Err(DecodeError::Malformed { rule }), "after an entry");
-    // It claims 128 dots, and no bytes follow.
+    // The header declares 128 dots, but no entries follow.
     let claim = [&[3, 1][..], &[7; 16], &[1, 0, 0x7f, 0]].concat();
     assert_eq!(decode(&claim), Err(DecodeError::Truncated));
     // An entry takes at least two bytes. So an excessive claim is rejected before any allocation.
@@ -112,7 +112,7 @@ fn keys_in_full_count_against_the_limit() {
     assert_eq!(of(in_full - 1), Err(DecodeError::TooLarge { limit: "max_bytes" }));
 }
 
-/// Two keys that share only a beginning are different keys, even if they exceed the maximum shared length.
+/// Keys with a common prefix stay distinct, even if that prefix exceeds the maximum shared length.
 #[test]
 fn keys_that_begin_alike_stay_apart() {
     let long = |end: &str| format!("{}{end}", "x".repeat(70));
@@ -136,7 +136,7 @@ fn groups_of_different_fields_are_different() {
     assert_eq!(of(1, &[1, 1, 1]), None, "three structs deep they stay apart");
 }
 
-/// Writes entries in the given order, by the specification and in the simplest way.
+/// A naive reference encoder that follows the specification, and writes the entries in the given order.
 fn by_hand(writes: &[(String, u8)], order: &[usize]) -> Vec<u8> {
     let (mut out, mut taken, mut before) = (Writer::default(), vec![], vec![]);
     for (place, &number) in order.iter().enumerate() {

@@ -1,4 +1,4 @@
-//! Version 4 of the envelope: the characters of each text are in their order.
+//! Version 4 of the envelope, which stores the characters of each text in reading order.
 //!
 //! A *piece* consists of neighbours on one branch with consecutive keys. The module of
 //! [sequences](crate::sequence) defines branches and keys.

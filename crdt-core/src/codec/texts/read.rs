@@ -23,7 +23,7 @@ use crate::sequence::Sequence;
 use crate::sort;
 use crate::view::runs::bytes_of;
 
-/// A text that was read, and the rest of the path to its place: see [`Wire::put_text`].
+/// A decoded text, and the remaining steps of its path: see [`Wire::put_text`].
 pub struct NewText<'a, 'b> {
     steps: usize,
     path: Reader<'a>,
@@ -43,13 +43,13 @@ impl<'a> NewText<'a, '_> {
         if step & 1 == FIELD { u32::try_from(step >> 1).ok() } else { None }
     }
 
-    /// Returns the key under which the text is. Returns `None` if it is not in a map, or if this build cannot read
-    /// the key.
+    /// Returns the map key that contains the text. Returns `None` if the next step is not a key, or if this build
+    /// cannot read the key.
     pub fn key<K: DeserializeOwned>(&mut self) -> Option<K> {
         self.key_by(Reader::value)
     }
 
-    /// Does the same with this function for the key.
+    /// Works like `key`, but decodes the key with `read`.
     pub(in crate::codec) fn key_by<K>(
         &mut self,
         read: impl FnOnce(&mut Reader<'a>) -> Result<K, DecodeError>,
@@ -65,8 +65,7 @@ impl<'a> NewText<'a, '_> {
         Some(value)
     }
 
-    /// Enters a part that can contain parts of its own kind. Returns whether
-    /// [`max_depth`](Limits::max_depth) permits it.
+    /// Enters one level of a recursive type. Returns whether [`max_depth`](Limits::max_depth) permits it.
     pub fn nest(&mut self) -> bool {
         self.path.enter().is_ok()
     }
@@ -76,7 +75,7 @@ impl<'a> NewText<'a, '_> {
         self.path.number().ok()
     }
 
-    /// Returns the text if its place is here. Passes the branch of each character to `each`, and whether its key is
+    /// Takes the text if its path ends here. Calls `each` with the branch of each character, and whether its key is
     /// negative.
     pub(crate) fn take(&mut self, mut each: impl FnMut(u32, bool)) -> Option<Sequence> {
         if self.steps > 0 {
@@ -91,7 +90,7 @@ impl<'a> NewText<'a, '_> {
     }
 }
 
-/// Characters of consecutive dots: the position of the replica, and the first and the last number.
+/// A run of characters with consecutive dots: the replica's index, and the first and last sequence number.
 type Run = (u32, u64, u64);
 
 /// The characters of texts at paths that this build does not know, as one entry each.
@@ -102,8 +101,8 @@ struct UnknownCharacters {
 }
 
 impl<T: Wire> Doc<T> {
-    /// Reads the texts and the entries of version 4, which follow the head. `others` are the dots of the entries that are not characters.
-    /// `rest` are all other dots that the document has seen.
+    /// Reads the texts and the entries of version 4, which follow the header. `live` holds the dots of the entries that
+    /// are not characters. `remaining` holds all other dots of the causal context.
     pub(in crate::codec) fn decode_texts(
         mut input: Reader<'_>,
         limits: &Limits,
@@ -120,7 +119,7 @@ impl<T: Wire> Doc<T> {
         if let Some(unknown) = unknown {
             doc.merge(Delta::decode(&unknown, &Limits { max_bytes: usize::MAX, ..*limits })?);
         }
-        // This must follow the merge. `rest` includes the dots of the unknown characters, and a merge ignores
+        // This must follow the merge. `remaining` includes the dots of the unknown characters, and a merge ignores
         // entries whose dots are already in the causal context.
         doc.see(rest.clone());
         doc.check_type().map(|()| doc)
@@ -128,7 +127,8 @@ impl<T: Wire> Doc<T> {
 }
 
 impl<T: Wire> Delta<T> {
-    /// Works like [`Doc::decode_texts`]. A type without texts needs no document for it, and so compiles much less.
+    /// Works like [`Doc::decode_texts`]. For a type without texts it builds no document, which generates much less
+    /// code.
     #[cold]
     pub(in crate::codec) fn decode_texts(
         mut input: Reader<'_>,
@@ -151,7 +151,7 @@ impl<T: Wire> Delta<T> {
     }
 }
 
-/// Passes each text to `put`, with its dots. Returns the characters that `put` refuses, as a delta of version 1.
+/// Passes each text to `put`, with its dots. Returns the characters that `put` rejects, as a version 1 delta.
 fn read_texts(
     input: &mut Reader<'_>,
     limits: &Limits,
@@ -162,7 +162,7 @@ fn read_texts(
     let mut writers = Writers::new(others.iter().map(|(id, _)| *id).collect());
     let mut runs = Vec::new();
     let mut unknown = UnknownCharacters::default();
-    // `decode_head` has checked `entries` against the limit, so this cannot underflow.
+    // `decode_header` has checked `entries` against the limit, so this cannot underflow.
     let mut entries_left = limits.max_entries - entries;
     let mut previous_path = &[][..];
     // Each unknown character gets a copy of its whole path. Without a budget, a long key above a long text
@@ -209,8 +209,8 @@ fn skip_path<'a>(input: &mut Reader<'a>) -> Result<(usize, Reader<'a>), DecodeEr
     Ok((steps.into(), input.at(&start[..start.len() - input.len()])))
 }
 
-/// Checks that no two characters share a dot, and that all their dots are in `rest`, which excludes the dots
-/// of ordinary entries. The index of a document holds only one entry per dot.
+/// Checks that no two characters share a dot, and that all their dots are in `remaining`, which excludes the dots of
+/// ordinary entries. The index of a document holds only one entry per dot.
 fn check_runs(runs: &mut [Run], writers: &Writers, rest: &CausalContext) -> Result<(), DecodeError> {
     sort::ascending(runs);
     let is_seen = |(writer, first, last): &Run| {
@@ -271,6 +271,7 @@ impl UnknownCharacters {
             for (key, character) in (piece.key..).zip(text.chars()) {
                 let mut entry = place.clone();
                 entry.raw(character.encode_utf8(&mut [0; 4]).as_bytes());
+                // Wrap the character from the inside out, because each field needs the length of its content.
                 let entry = outer.iter().rev().fold(entry, |inner, (step, key)| {
                     let mut entry = Writer::with_capacity(inner.len() + key.len() + 8);
                     if step & 1 == FIELD {

@@ -1,4 +1,4 @@
-//! Version 6 of the envelope: a tree in which each key and each branch stands once.
+//! Version 6 of the envelope: a prefix tree that stores each key and each branch once.
 //!
 //! The [parent module](super) describes the bytes. A *route* is the list of fields, keys and items that lead to an entry.
 //!
@@ -57,8 +57,8 @@ const SHORT_KEY: usize = 64;
 
 /// The cost of one step of a route in the copy budget, in addition to the bytes of its key.
 const STEP_BYTES: u64 = 64;
-/// The copy budget is this amount plus `BYTES_PER_BYTE` per byte of input. Both are part of the format,
-/// because the encoder computes its padding from them.
+/// The copy budget is this amount plus `BUDGET_PER_BYTE` per byte of input. Both are part of the format, because the
+/// encoder computes its padding from them.
 const FREE_BYTES: u64 = 16 << 20;
 const BYTES_PER_BYTE: u64 = 256;
 

@@ -34,7 +34,8 @@ impl<T: Wire> Delta<T> {
         Ok(into.finish(Arrival::Unordered))
     }
 
-    /// Returns the error that [`decode`](Delta::decode) would return. It keeps no entry of version 6.
+    /// Validates a delta, and returns the error that [`decode`](Delta::decode) would return. For version 6, it does not
+    /// collect the entries.
     ///
     /// # Errors
     /// As `decode`.
@@ -57,7 +58,7 @@ impl<T: Wire> Doc<T> {
         })?;
         doc.index_late(late);
         doc.see(dead);
-        // `encode_like` needs these bytes to save the unknown characters as pieces again.
+        // `encode_with_source` needs these bytes to save the unknown characters as pieces again.
         if has_unknown_texts {
             doc.source_mut().v6_bytes = Some(bytes.into());
         }
@@ -79,7 +80,7 @@ impl<T: Wire> Doc<T> {
         self.join_late((dot, entry), late);
     }
 
-    /// Merges a delta of version 6 without keeping a copy of its entries. Passes their stamps to `each`.
+    /// Merges a version 6 delta without keeping a copy of its entries. Passes their timestamps to `each`.
     ///
     /// # Errors
     /// As [`Delta::decode`]. The document then has a part of the delta, and must be dropped.
@@ -107,7 +108,7 @@ impl<T: Wire> Doc<T> {
     }
 }
 
-/// The use of the decoded entries.
+/// The destination of the decoded entries, which determines the strictness and the charges to the copy budget.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Purpose {
     Check,
@@ -115,7 +116,7 @@ pub(super) enum Purpose {
     Document,
 }
 
-/// Passes each entry to `each`. Returns the dots that are gone, and whether a text is in an unknown field.
+/// Passes each entry to `each`. Returns the removed dots, and whether an unknown field contains a text.
 fn read<T: Wire>(
     bytes: &[u8],
     limits: &Limits,
@@ -145,8 +146,8 @@ fn read<T: Wire>(
     Ok((dead, has_unknown_texts))
 }
 
-/// The consecutive dots `first..next` of the replica at index `place`. The run must end before `limit`, the
-/// next sequence number that an earlier entry has used.
+/// The consecutive dots `first..next` of the replica at index `replica`. The run must end before `limit`, the next
+/// sequence number that an earlier entry has used.
 #[derive(Clone, Copy, Default)]
 struct Run {
     place: usize,
@@ -155,21 +156,23 @@ struct Run {
     limit: u64,
 }
 
-/// Reads the parts. It knows no type, so it is compiled once.
+/// Parses the tree. It is not generic over the document type, so it is compiled only once.
 pub(super) struct Parser<'a, 'b> {
     input: Reader<'a>,
     writers: Writers,
     /// Empty once a sequence has used it.
     stem: Vec<Step>,
+    /// The dictionary of short keys, which `KNOWN_KEY` parts refer to by index.
     keys: Vec<&'a [u8]>,
-    /// The long names in the places so far, the number of the one that was used last, and the last stamp of a name.
+    /// The dictionary of long item names, the index of the one used last, and the last timestamp of a named item.
     names: (Vec<u64>, u64, u64),
-    /// The position of the last dot's replica, and its number.
+    /// The replica index and sequence number of the previous dot, as the base for delta encoding.
     dot: (usize, u64),
     route: Vec<Hop<'a>>,
     route_bytes: u64,
-    /// How many bytes the decoder may still copy, and how many entries and pieces it may read.
+    /// The remaining copy budget in bytes.
     room: u64,
+    /// The number of entries and pieces that may still be read.
     entries: usize,
     purpose: Purpose,
     /// The dots of the entries, for each replica.
@@ -292,7 +295,7 @@ impl<'a, 'b> Parser<'a, 'b> {
         }
     }
 
-    /// Reads the rest of a dot that begins with this number. Returns the position of its replica, and its number.
+    /// Reads the rest of a dot that begins with `number`. Returns its replica index and its sequence number.
     fn dot(&mut self, number: u128) -> Result<(usize, u64), DecodeError> {
         const RULE: DecodeError =
             malformed("a dot has a replica from the list of ids, and a number from 1 to 2^62");
@@ -306,6 +309,7 @@ impl<'a, 'b> Parser<'a, 'b> {
         if place < self.live.len() && (1..=Dot::MAX_SEQ).contains(&seq) { Ok(self.dot) } else { Err(RULE) }
     }
 
+    /// Reads the pieces of a text or the positions of a list, and emits one entry for each.
     fn sequence(&mut self, kind: u8, flags: u128) -> Result<(), DecodeError> {
         let has_names = kind == PLACES && flags & 2 == 2;
         let uses_stem = flags - 2 * u128::from(has_names);
@@ -342,7 +346,7 @@ impl<'a, 'b> Parser<'a, 'b> {
         Ok(())
     }
 
-    /// Reads the item and the stamp of a move, or nothing for an insertion.
+    /// Reads the item and the timestamp of a move. Returns `None` for an insertion.
     fn moved(&mut self, has_names: bool) -> Result<Option<(Dot, Stamp)>, DecodeError> {
         let number = self.input.wide()?;
         if has_names && number & 1 == 1 {
@@ -431,12 +435,12 @@ fn name(number: u128) -> Result<Dot, DecodeError> {
     number.map(Dot::name).ok_or(malformed("a name is a number from 1 to 2^62"))
 }
 
-/// Returns the cost of a copy of a step.
+/// Returns the amount that one copy of this step charges to the copy budget.
 fn cost(hop: Hop<'_>) -> u64 {
     STEP_BYTES + if let Hop::Key(key) = hop { key.len() as u64 } else { 0 }
 }
 
-/// The branches on the way to the current piece.
+/// The stack of branches from the root to the current piece.
 #[derive(Default)]
 struct Way {
     levels: Vec<Level>,
@@ -449,7 +453,7 @@ struct Way {
 }
 
 impl Way {
-    /// Reads the way to the next piece. Returns its path, and the owner of its branch.
+    /// Reads and applies the stack change for the next piece. Returns the piece's path, and the owner of its branch.
     fn next(&mut self, input: &mut Reader<'_>, writers: &Writers) -> Result<(Path, u32), DecodeError> {
         let (stays, begins) = decode_way(input, self.levels.len())?;
         self.path.take_if(|_| stays < self.levels.len() || begins > 0);

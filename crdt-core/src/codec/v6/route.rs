@@ -1,4 +1,4 @@
-//! One entry of a tree, as the types read it.
+//! A cursor over the route (the fields, keys and list items) that leads to one entry of a version 6 tree.
 
 use alloc::vec::Vec;
 use core::fmt;
@@ -14,7 +14,7 @@ use crate::dot::{Dot, ReplicaId};
 use crate::sequence::Path;
 use crate::view::Characters;
 
-/// The rest of the route to an entry. Each type takes its steps: see [`Wire::decode_part`].
+/// The remaining route to an entry. Each nested type consumes its own steps: see [`Wire::decode_part`].
 #[doc(hidden)]
 pub struct Route<'a> {
     pub(super) steps: &'a [Hop<'a>],
@@ -24,9 +24,9 @@ pub struct Route<'a> {
     pub(super) input: Reader<'a>,
     /// Whether a field was entered. Only the outermost field of an entry omits its length.
     pub(super) has_field: bool,
-    /// How many bytes the decoder may still copy.
+    /// The remaining copy budget in bytes.
     pub(super) room: u64,
-    /// Whether the route ended at a type that reads no runs of characters.
+    /// Whether the type cannot read a run of characters, so the parser must split the run.
     pub(super) needs_singles: bool,
     /// Whether a character in an unknown field will share its bytes with earlier ones.
     pub(super) is_shared: bool,
@@ -42,11 +42,11 @@ pub(super) enum Hop<'a> {
     Item(Dot),
 }
 
-/// The end of a route. A path comes with whether the key is negative.
+/// The payload at the end of a route. The flag after a path is true if the element's key is negative.
 pub(crate) enum Leaf<'a> {
     Entry(&'a [u8]),
     Characters(Path, bool, Characters),
-    /// With the item and the stamp of a move.
+    /// A list position. A move also has its item and its timestamp.
     Position(Path, bool, Option<(Dot, Stamp)>),
 }
 
@@ -85,7 +85,7 @@ impl<'a> Route<'a> {
         Some(*item)
     }
 
-    /// Enters a part that can contain parts of its own kind.
+    /// Enters one level of a recursive type, and fails at the depth limit.
     #[cfg(feature = "derive")]
     pub(crate) fn nest(&mut self) -> Result<(), DecodeError> {
         self.input.enter()
@@ -118,13 +118,13 @@ impl<'a> Route<'a> {
         let entry = T::decode_entry(&mut input)?;
         self.is_unknown_character = matches!(self.leaf, Leaf::Characters(..)) && T::opaque(&entry).is_some();
         if self.is_unknown_character && self.is_shared {
-            // `spell` has charged the full size. Refund the share that the document does not store again.
+            // `flatten` has charged the full size. Refund the share that the document does not store again.
             self.room += (bytes.len() as u64 + STEP_BYTES) / SHARERS * (SHARERS - 1);
         }
         input.finish().map(|()| entry)
     }
 
-    /// Returns the rest of the route and its end in the form of version 2.
+    /// Re-encodes the remaining route and its leaf as a version 2 entry, and charges the bytes to the copy budget.
     #[cold]
     pub(super) fn spell(&mut self) -> Result<Vec<u8>, DecodeError> {
         let other = |item: &Dot| Some(item.replica).filter(|id| *id != self.dot.replica);
@@ -134,8 +134,8 @@ impl<'a> Route<'a> {
             Leaf::Characters(path, is_back, characters) => {
                 self.needs_singles = characters.len() > 1;
                 if self.needs_singles {
-                    // An entry of version 2 holds one character. This error only aborts the attempt:
-                    // `Parser::offer` sees the flag and discards it.
+                    // A version 2 entry holds one character. This error only aborts the attempt: `Parser::try_emit`
+                    // sees the flag and discards the error.
                     return Err(DecodeError::Truncated);
                 }
                 encode_path(path, *is_back, &mut out);
@@ -151,7 +151,7 @@ impl<'a> Route<'a> {
                 encode_path(path, *is_back, &mut out);
             }
         }
-        // A field has the length of its content, so the bytes are collected from the end.
+        // A field is prefixed with the length of its content, so build the bytes back to front.
         let mut bytes = out.into_bytes();
         let mut out = Writer::default();
         bytes.reverse();
@@ -180,7 +180,7 @@ impl<'a> Route<'a> {
     }
 }
 
-/// The error of an input that needs too many copies.
+/// The error for an input that exceeds the copy budget.
 pub(in crate::codec) const COPIES: DecodeError = DecodeError::Malformed {
     rule: "entries under long keys or unknown fields take at most 256 times their bytes, unless the limits are `TRUSTED`",
 };

@@ -1,4 +1,4 @@
-//! The stem: the deepest path of a delta, in a form that does not depend on the rest.
+//! The stem: the deepest sequence path of a delta, encoded independently of the rest of the delta.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -13,7 +13,8 @@ use crate::sequence::{OWN, Step};
 /// Returns two ranges in the bytes of a delta: its stem with the replica ids, and the fields and keys above its first entry.
 /// Returns `None` if it has no stem.
 ///
-/// Updates at one deep place of a text or a list have nearly the same bytes there. A transport can leave them out.
+/// Successive updates at one deep position of a text or list have nearly identical bytes in these ranges, so a
+/// transport can deduplicate them.
 #[must_use]
 pub fn stem_of(delta: &[u8]) -> Option<[Range<usize>; 2]> {
     let mut input = Reader::new(delta.strip_prefix(&[V6])?, &Limits::TRUSTED);
@@ -37,7 +38,7 @@ pub fn stem_of(delta: &[u8]) -> Option<[Range<usize>; 2]> {
     }
 }
 
-/// Writes the length and the steps. Their owners are tags.
+/// Writes the length-prefixed steps. An owner's tag is written on first use, and referred to by index afterwards.
 pub(super) fn encode(steps: impl Iterator<Item = Step>, to: &mut Writer) {
     let mut out = Writer::default();
     let mut owners = BTreeMap::new();

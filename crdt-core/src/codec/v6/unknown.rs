@@ -67,9 +67,9 @@ impl<T: Wire> Doc<T> {
 /// Returns the pieces of all texts in a tree, ascending by dot.
 fn pieces_of(tree: &[u8]) -> Vec<Piece> {
     let mut pieces = Vec::new();
-    // This cannot fail. `Doc::decode_v6` retains the bytes only after the same parser has accepted them,
-    // `KEPT` lifts every limit, and the callback returns no error. A missing piece would only cost space,
-    // because `encode_like` falls back to the opaque entry.
+    // This cannot fail. `Doc::decode_v6` retains the bytes only after the same parser has accepted them, `NO_LIMITS`
+    // lifts every limit, and the callback returns no error. A missing piece would only cost space, because
+    // `encode_with_source` falls back to the opaque entry.
     let parsed = Parser::parse(tree, &KEPT, Purpose::Check, &mut |route| {
         let Leaf::Characters(path, is_back, characters) = route.leaf else { return Ok(()) };
         let steps = route.steps.iter().map(|hop| match *hop {

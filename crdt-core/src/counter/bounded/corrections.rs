@@ -1,10 +1,10 @@
-//! Changes of a counter that the enclosing type declares void, or holds back.
+//! Corrections: operations on a bounded counter that the enclosing type voids, or whose rights it withholds.
 //!
 //! A correction is not stored as an entry, because totals only grow and only their replica writes them. Instead a read
-//! adds temporary records that involve a reserved id, `NOBODY`, so all sums include the correction.
+//! adds temporary records that involve a reserved id, `CORRECTION_ID`, so all sums include the correction.
 //!
-//! For example, to void an addition of 5 by A, a read lets A transfer 5 to `NOBODY`, which subtracts them. The value
-//! and A's balance both fall by 5, so the balances still add up to the value.
+//! For example, to void an addition of 5 by A, a read lets A transfer 5 to `CORRECTION_ID`, which subtracts them. The
+//! value and A's balance both fall by 5, so the balances still add up to the value.
 
 use alloc::collections::BTreeMap;
 
@@ -15,12 +15,12 @@ use super::{BoundedCounter, HERE, RightsEntry};
 use crate::dot::ReplicaId;
 use crate::view::LocalDot;
 
-/// The replica of the corrections. Its rights are the held units.
+/// The reserved counterparty of all corrections. Its balance is the number of withheld units.
 pub(super) const NOBODY: ReplicaId = ReplicaId::from_u128(u128::from_be_bytes(*b"corrected rights"));
-/// The receiver of the units that belong to no replica yet. It never writes either.
+/// The reserved id that holds the units which belong to no replica yet. Like `CORRECTION_ID`, it never writes.
 pub(crate) const POOL: ReplicaId = ReplicaId::from_u128(u128::from_be_bytes(*b"undivided rights"));
 
-/// Each variant has a writer and its number of units.
+/// An adjustment that applies at read time. Each variant holds the affected writer and the number of units.
 #[derive(Clone, Copy, Debug)]
 #[cfg_attr(not(feature = "derive"), expect(dead_code, reason = "only `Json` corrects its counters"))]
 pub(crate) enum Correction {
@@ -33,6 +33,7 @@ pub(crate) enum Correction {
 }
 
 impl Lines {
+    /// Appends the temporary records that represent `corrections`.
     pub(super) fn corrected(mut self, corrections: &[Correction]) -> Self {
         let mut lines = BTreeMap::<Line, (u128, u128)>::new();
         let mut add = |of, to, (more, less): (u64, u64)| {
@@ -52,6 +53,7 @@ impl Lines {
                 }
             }
         }
+        // These records are never stored or looked up, so any dot will do.
         let dot = LocalDot::new(0, 1);
         self.records.extend(lines.into_iter().map(|(line, totals)| Record { line, totals, dot }));
         self
@@ -90,7 +92,7 @@ impl<'a> BoundedCounterEditor<'a> {
         self.balanced().accounts()
     }
 
-    /// Makes a node look at this counter after the edit, as it does after a subtraction.
+    /// Makes the node check this counter's escrow rights after the edit, as it does after a subtraction.
     #[cfg(feature = "derive")]
     pub(crate) fn draw_attention(&self) {
         self.scratch.drawn.set(self.scratch.drawn.get().max(Some(0)));

@@ -1,12 +1,13 @@
-//! Units that count, but belong to no replica until one draws them.
+//! The pool: units that count towards the value, but belong to no replica until one draws them.
 //!
-//! The writer of a draw pays with a negative balance, as in a takeover. So every version computes the right balances.
+//! The writer of a draw goes into a negative balance, as in a takeover. Versions that do not know the pool therefore
+//! still compute correct balances.
 
 use super::{BoundedCounterEditor, POOL};
 use crate::dot::ReplicaId;
 
 impl BoundedCounterEditor<'_> {
-    /// Changes the units that this edit adds to the pool from one number to another.
+    /// Changes this edit's contribution to the pool from `before` to `after` units.
     pub(crate) fn pool(&self, before: u64, after: u64) {
         for to in [None, Some(POOL)] {
             self.rewrite(to, |(total, used)| {
@@ -15,7 +16,8 @@ impl BoundedCounterEditor<'_> {
         }
     }
 
-    /// Gives units of the pool to a replica. The id of the writer must have no other use.
+    /// Transfers units from the pool to a replica. The writer's id must have no other use, because its balance goes
+    /// negative.
     pub(crate) fn draw(&self, to: ReplicaId, units: u64) {
         self.grow(Some(to), (units.into(), 0));
     }

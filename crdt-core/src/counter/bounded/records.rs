@@ -23,14 +23,14 @@ pub(super) struct Lines {
     pub(super) records: Vec<Record>,
 }
 
-/// Finds, adds and removes an entry in logarithmic time.
+/// The representation for many entries, with logarithmic lookup, insertion and removal.
 #[derive(Clone, Debug, Default)]
 pub(super) struct OverflowTree {
     by_dot: BTreeMap<LocalDot, Record>,
     ordered: BTreeSet<Record>,
 }
 
-/// One entry.
+/// One live entry, with its key and its dot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Record {
     pub(super) line: Line,
@@ -39,10 +39,12 @@ pub(super) struct Record {
     pub(super) dot: LocalDot,
 }
 
-/// The subject of a record: the account of a replica, or its transfers to another replica.
+/// The key of a record, like a line in a ledger: the account of a replica, or its transfers to one other replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Line {
+    /// The replica that writes this line.
     pub(super) of: ReplicaId,
+    /// The receiver of the transfers, or `None` for the account.
     pub(super) to: Option<ReplicaId>,
 }
 
@@ -123,7 +125,7 @@ impl Records {
         }
     }
 
-    /// The estimate assumes that tree nodes are half full.
+    /// Estimates the heap memory in bytes, assuming that tree nodes are half full.
     pub(super) fn heap_bytes(&self) -> usize {
         match self {
             Self::Few(Lines { records }) => records.capacity() * size_of::<Record>(),
@@ -192,7 +194,7 @@ impl Lines {
         held.saturating_sub(debits)
     }
 
-    /// Returns the sum of the balances of these replicas, or zero if it is negative. `of` must be sorted.
+    /// Returns the sum of the balances of these replicas, or zero if it is negative. `replica_ids` must be sorted.
     ///
     /// Only the sum is clamped. Clamping each balance would drop the debt of a transfer id, and count its takeover twice.
     pub(super) fn together(&self, of: &[ReplicaId]) -> u128 {
@@ -212,7 +214,7 @@ impl Lines {
         credits.saturating_sub(debits)
     }
 
-    /// Returns the received and the spent rights of each replica.
+    /// Returns the credits and the debits of each replica.
     pub(super) fn balances(&self) -> BTreeMap<ReplicaId, (u128, u128)> {
         let mut sums = BTreeMap::<ReplicaId, (u128, u128)>::new();
         for Record { line, totals, .. } in self.newest() {

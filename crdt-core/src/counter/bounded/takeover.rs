@@ -5,7 +5,7 @@
 //! balances now show these rights twice.
 //!
 //! The writer therefore *marks* each old id with a transfer of zero, which changes no balance in any version of this
-//! crate. Marked ids and their markers have *ended*, and only their sum is reported. For example, B takes over from A
+//! crate. Marked ids and their markers are *settled*, and only their sum is reported. For example, B takes over from A
 //! with the transfer id T:
 //!
 //! ```text
@@ -40,8 +40,8 @@ impl Lines {
     /// Returns the holders without the rights that were taken over.
     pub(super) fn net_holders(&self) -> Vec<(ReplicaId, u128)> {
         let ended = self.ended();
-        // Rights can reach an ended id after the takeover. Only their sum is known, so they are attributed to the ended
-        // holders in id order, which need not match the actual receiver.
+        // Rights can reach a settled id after the takeover. Only their sum is known, so they are attributed to the
+        // settled holders in id order, which need not match the actual receiver.
         let mut remaining = self.together(&ended);
         let mut holders = self.holders();
         for (_, held) in holders.iter_mut().filter(|(id, _)| ended.binary_search(id).is_ok()) {
@@ -71,7 +71,8 @@ impl BoundedCounterEditor<'_> {
         }
     }
 
-    /// See [`Rights::mark_inherited`](crate::view::Rights::mark_inherited). `of` must be sorted.
+    /// Marks at most one predecessor, and returns whether unmarked ones remain. `predecessor_ids` must be sorted. See
+    /// [`Rights::mark_inherited`](crate::view::Rights::mark_inherited).
     pub(super) fn mark_one(&self, of: &[ReplicaId]) -> bool {
         let seen = self.balanced();
         let own = self.tx.replica();
@@ -87,7 +88,7 @@ impl BoundedCounterEditor<'_> {
                 unmarked.push(id);
             }
         }
-        // A mark also ends its writer, so the writer marks itself only if no other id is left.
+        // A mark also settles its writer, so the writer marks itself only if no other id is left.
         if unmarked.len() > 1 {
             unmarked.retain(|id| *id != own);
         }
@@ -95,7 +96,7 @@ impl BoundedCounterEditor<'_> {
         // Totals only grow, so a line with an earlier transfer cannot be a mark.
         unmarked.retain(|id| seen.totals(line(*id)) == (0, 0));
         let Some(id) = unmarked.pop() else { return false };
-        // `grow` skips a transfer of zero, so add the record directly.
+        // `add_to_totals` skips a transfer of zero, so add the record directly.
         self.scratch.records.borrow_mut().add(Record { line: line(id), totals: (0, 0), dot: self.tx.mint() });
         !unmarked.is_empty()
     }

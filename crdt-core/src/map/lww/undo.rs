@@ -1,4 +1,4 @@
-//! Changes of a last-write-wins map that an undo takes back.
+//! Undo for the last-write-wins map.
 
 use alloc::vec::Vec;
 use core::hash::Hash;
@@ -7,7 +7,7 @@ use super::{LwwMap, LwwMapEditor, Write};
 use crate::view::Change;
 
 impl<K: Hash + Eq, V> LwwMapEditor<'_, K, V> {
-    /// Takes back the writes of each key. The ones that they replaced come back with their stamps.
+    /// Reverts a change key by key, and restores the writes that it replaced with their original timestamps.
     pub(super) fn take_back(&self, change: &Change<'_, LwwMap<K, V>>)
     where
         K: Clone,
@@ -15,7 +15,8 @@ impl<K: Hash + Eq, V> LwwMapEditor<'_, K, V> {
     {
         let changed = change.part(|map| Some(&map.writes));
         for key in changed.keys() {
-            // First supersede the writes that the change added. `room` tells whether others have written the key.
+            // First supersede the writes that the change added. `key_state` records whether other replicas have written
+            // the key.
             let base = self.base.map(|base| &base.writes);
             let had_value = self.contains_key(key);
             let room = changed.clear_key(self.tx, key, base, |write| write.dot);

@@ -1,4 +1,4 @@
-//! Collects entries into a tree.
+//! Builds the trie of routes for version 6 from entries in dot order.
 
 mod output;
 
@@ -23,7 +23,7 @@ use crate::few::push_from_one;
 use crate::sequence::{Branches, Path, Piece, Writer as Author};
 use crate::view::Characters;
 
-/// No part. The root has this number too, and is no child.
+/// The null link. It is also the index of the root, which is never a child or a sibling.
 const NONE: u32 = 0;
 /// The usual size of a piece without its characters.
 const PIECE_BYTES: usize = 4;
@@ -38,18 +38,21 @@ pub struct Tree {
     /// The bytes of keys and entries.
     bytes: Writer,
     sequences: Vec<Elements>,
-    /// The dots of all entries, and the replicas of all items.
+    /// The dots of all entries.
     live: CausalContext,
+    /// The replicas of all referenced list items. The header must list them, even if they have no dot.
     named: BTreeSet<ReplicaId>,
-    /// The dot of the current entry, the part that its route has reached, and the cost of that route.
+    /// The dot of the current entry.
     dot: Dot,
+    /// The part that the current entry's route has reached.
     at: u32,
     has_field: bool,
+    /// The cost of the current route in the copy budget.
     route_bytes: u64,
     /// The cost of all routes in the copy budget. It must be at least the sum that `Parser::emit` charges, or
     /// the padding is too short and the decoder rejects valid data.
     copied: u64,
-    /// About how many bytes the entries and the keys take.
+    /// The approximate size of the entries in bytes, without their keys.
     content: usize,
     key_bytes: usize,
     has_positions: bool,
@@ -70,7 +73,7 @@ enum Label {
     Key(Range<usize>),
     Item(Dot),
     Entry(Dot, Range<usize>),
-    /// `TEXT` or `PLACES`. The part has no children, and its `first` is an index into `sequences`.
+    /// `TEXT` or `POSITIONS`. The part has no children, and its `first` is an index into `sequences`.
     Sequence(u8),
 }
 
@@ -84,7 +87,7 @@ struct Elements {
 enum Content {
     /// The characters in the order of their dots.
     Text(Range<usize>),
-    /// The item and the stamp of a move, or `None` for an insertion.
+    /// The item and the timestamp of a move, or `None` for an insertion.
     Position(Option<(Dot, Stamp)>),
 }
 
@@ -116,10 +119,11 @@ impl Tree {
         }
     }
 
-    /// Returns a tree with room for this many entries. Growing a large one would take its memory twice.
+    /// Creates a tree with capacity for this many entries, because growing a large one would double its peak memory.
     pub(in crate::codec) fn with_room(entries: usize) -> Self {
         let mut tree = Self::new();
-        // Most entries of a large tree have a key, a field and a leaf. Without the room, the tree grows as needed.
+        // Most entries of a large tree have a key, a field and a leaf. If the reservation fails, the tree grows on
+        // demand.
         let _ = tree.parts.try_reserve(if entries > 1024 { entries.saturating_mul(3) } else { 0 });
         tree
     }
@@ -243,7 +247,7 @@ impl Tree {
         }
     }
 
-    /// Ends the route with the place of a new item, or with the place to which an item moves.
+    /// Ends the route with the position of a new list item, or with the target position of a move.
     pub(crate) fn place(&mut self, place: (&Path, bool), moved: Option<(Dot, Stamp)>) {
         self.content += PIECE_BYTES + moved.map_or(0, |_| size_of::<Stamp>());
         if !self.has_positions {
@@ -273,7 +277,7 @@ impl Tree {
         (Piece { key: if is_back { -last } else { first }, branch, len: len as u32 }, elements)
     }
 
-    /// Goes to the child with this label. Returns whether it is new.
+    /// Descends to the child with this label, creating it if necessary. Returns whether the child is new.
     fn enter(&mut self, label: Label) -> bool {
         self.route_bytes += STEP_BYTES;
         let Self { parts, table, hasher, bytes, at, .. } = self;

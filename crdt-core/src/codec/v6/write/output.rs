@@ -1,4 +1,4 @@
-//! Writes the bytes of a tree.
+//! Serialises a finished tree in version 6: the stem, the header, the parts in preorder, and the padding.
 
 use alloc::collections::BTreeMap;
 use alloc::vec;
@@ -65,7 +65,8 @@ impl Tree {
         bytes
     }
 
-    /// Returns the sequence with the deepest piece, and the branches on the way there, if it is deep.
+    /// Returns the index of the sequence with the deepest piece, and the branches from the root to that piece. Returns
+    /// `None` if no piece reaches `MIN_STEM_DEPTH`.
     fn stem(&self) -> Option<(usize, Vec<u32>)> {
         let mut deepest = (DEEP as u32 - 1, None);
         for (at, Elements { branches, pieces, .. }) in self.sequences.iter().enumerate() {
@@ -93,18 +94,20 @@ struct Output<'a> {
     stem: Option<(usize, Vec<u32>)>,
     keys: BTreeMap<&'a [u8], usize>,
     names: Names,
-    /// The position of the last dot's replica, and its number.
+    /// The replica index and sequence number of the previous dot.
     dot: (usize, u64),
+    /// The previous entry, as the base for front coding.
     entry: &'a [u8],
 }
 
-/// The named items of the places so far.
+/// The dictionary of long item names that list positions have introduced so far.
 #[derive(Default)]
 struct Names {
     numbers: BTreeMap<u64, u64>,
     count: u64,
-    /// The number that was used last, and the last stamp.
+    /// The index that was referenced last.
     last: u64,
+    /// The previous timestamp of a named item.
     stamp: u64,
 }
 
@@ -150,7 +153,7 @@ matches!(content, Content::Position(Some((item, _))) if item.is_name())
         }
     }
 
-    /// Writes a dot as the difference from the last one. `head` completes its first number.
+    /// Writes a dot as the difference from the previous one. `header` packs that difference into the first varint.
     fn dot(&mut self, dot: Dot, head: &dyn Fn(u128) -> u128) {
         let ids = &self.writers.ids;
         let (last, seq) = self.dot;
@@ -166,7 +169,8 @@ matches!(content, Content::Position(Some((item, _))) if item.is_name())
 
     fn sequence(&mut self, Elements { branches, pieces, text }: &Elements, stem: &[u32], has_names: bool) {
         let nodes = branches.nodes();
-        // The way begins at the end of the stem. Pieces that leave it later come first, so that no step is needed twice.
+        // The branch stack starts at the end of the stem. Pieces that leave the stem later come first, so that no step
+        // is written twice.
         let mut shared = Vec::new();
         if !stem.is_empty() {
             shared = vec![0; branches.len()];
@@ -210,7 +214,7 @@ matches!(content, Content::Position(Some((item, _))) if item.is_name())
         }
     }
 
-    /// Writes the name and the stamp of a move.
+    /// Writes the item name and the timestamp of a move.
     fn name(&mut self, name: u64, stamp: u64) {
         self.out.number(2 * name + 1);
         self.out.number(zigzag(stamp.wrapping_sub(mem::replace(&mut self.names.stamp, stamp)) as i64));
