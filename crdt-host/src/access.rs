@@ -1,6 +1,6 @@
-//! Tokens, and the rights that they give.
+//! Access tokens and their permissions.
 //!
-//! Each line of a token file has a name, the hash of the token, and rights:
+//! Each line of a token file has a user name, the hash of the token, and permissions:
 //!
 //! ```text
 //! # name  SHA-256 of the token                                              rights
@@ -8,9 +8,9 @@
 //! robot   60303ae22b998861bce3b28f33eec1be758a213c86c93c076dbe9f558c11c752  *=read operator
 //! ```
 //!
-//! A right is a pattern, `=`, and `none`, `read` or `write`. The pattern `START*` or `START` matches all names with this
-//! beginning, and `exact:NAME` matches one name. An exact name decides, or else the longest beginning. `operator` gives
-//! access to `/status` and `/metrics`. `admin` also permits the commands below `/admin`.
+//! A document permission is a pattern, `=`, and `none`, `read` or `write`. The pattern `START*` or `START` matches all
+//! names with this prefix, and `exact:NAME` matches one name. An exact match takes precedence, then the longest prefix.
+//! `operator` grants access to `/status` and `/metrics`. `admin` also permits the commands under `/admin`.
 //!
 //! `{user}` in a pattern stands for the name of the user. `role:NAME` gives a role for the [rules](crate::rules), and
 //! `unlimited` lifts the [limits for each user](crate::http::UserLimits).
@@ -34,21 +34,21 @@ pub use rights::Right;
 use rights::{FORMS, OPEN_END, Rank};
 pub(crate) use rights::{Rights, segment};
 
-/// A user with rights.
+/// An authenticated user and their permissions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct User {
-    /// The name in the token file, or in a signed token.
+    /// The user name from the token file or the JWT.
     pub name: Arc<str>,
     pub(crate) credential: Credential,
     rights: Rights,
 }
 
-/// The origin of a user.
+/// The credential that authenticated a user.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Credential {
     /// The hash of a token in the token file.
     Listed([u8; 32]),
-    /// A signed token, with the hash of its key and its end since 1970.
+    /// A JWT, with the hash of its signing key and its expiry time since the Unix epoch.
     Signed { key: [u8; 32], ends: Duration },
 }
 
@@ -57,20 +57,20 @@ impl User {
         Self { name: name.into(), credential, rights: rights.for_user(name) }
     }
 
-    /// Returns the user of a host without a token file. This user has all rights. Such a host serves only
-    /// this machine.
+    /// Returns the implicit user of a host without a token file. This user has all permissions, so such a host serves
+    /// only local clients.
     #[must_use]
     pub fn local() -> Self {
         Self::new("local", Credential::Listed([0; 32]), Rights::all())
     }
 
-    /// Returns the access to a document.
+    /// Returns the user's access level for a document.
     #[must_use]
     pub fn right(&self, document: &str) -> Right {
         self.rights.to(document)
     }
 
-    /// Returns a text that changes if the set of readable documents does.
+    /// Returns a string that changes whenever the user's read permissions change.
     pub(crate) fn reading(&self) -> String {
         self.rights.reading()
     }
@@ -98,13 +98,13 @@ impl User {
         self.rights.rank == Rank::Admin
     }
 
-    /// Returns whether the user has the right `role:NAME` with this name.
+    /// Returns whether the user has the permission `role:NAME` for `role`.
     #[must_use]
     pub fn has_role(&self, role: &str) -> bool {
         self.rights.roles.iter().any(|own| own == role)
     }
 
-    /// Returns whether the user has a signed token.
+    /// Returns whether the user authenticated with a JWT.
     pub(crate) fn is_signed_in(&self) -> bool {
         matches!(self.credential, Credential::Signed { .. })
     }
@@ -119,7 +119,7 @@ impl User {
 pub struct Tokens {
     /// The users by the hashes of their tokens.
     users: HashMap<[u8; 32], Arc<User>>,
-    /// The number of tokens of each name.
+    /// The number of tokens per user name.
     counts: HashMap<Arc<str>, usize>,
 }
 
@@ -127,7 +127,7 @@ impl Tokens {
     /// Reads a token file.
     ///
     /// # Errors
-    /// If the file cannot be read or a line is invalid. The text names the line, and never contains a hash.
+    /// If the file cannot be read or a line is invalid. The message names the line, and never contains a hash.
     pub fn load(path: &Path) -> Result<Self, String> {
         let text = std::fs::read(path).map(|bytes| lossy_text(&bytes));
         let text = text.map_err(|error| {
@@ -175,11 +175,11 @@ impl Tokens {
     /// Returns the user of a token.
     #[must_use]
     pub fn user(&self, token: &str) -> Option<Arc<User>> {
-        // The search compares hashes, so its time tells nothing about the token.
+        // The lookup compares hashes, so its timing leaks nothing about the token.
         self.users.get(digest(&SHA256, token.as_bytes()).as_ref()).cloned()
     }
 
-    /// Returns the same user, with the rights of this file. Returns `None` if the token is not in it.
+    /// Looks up `user` again to get their current permissions. Returns `None` if this file lacks the token.
     #[must_use]
     pub fn renewed(&self, user: &User) -> Option<Arc<User>> {
         let Credential::Listed(hash) = &user.credential else { return None };
@@ -205,7 +205,7 @@ impl Tokens {
     }
 }
 
-/// Reads a hash in hexadecimal digits.
+/// Parses a SHA-256 hash from 64 hexadecimal digits.
 fn bytes(text: &str) -> Option<[u8; 32]> {
     if text.len() != 64 || !text.is_ascii() {
         return None;
@@ -225,10 +225,10 @@ fn hexadecimal(bytes: &[u8]) -> String {
     })
 }
 
-/// Makes a token of 256 random bits. Returns the token, and the line for the token file.
+/// Generates a random 256-bit token. Returns the token and its line for the token file.
 ///
 /// # Errors
-/// If a name or a right cannot be written in a line, or the operating system has no random numbers.
+/// If the name or a permission is invalid, or the system's random number generator fails.
 pub fn make_token(name: &str, rights: &[String]) -> Result<(String, String), String> {
     if name.is_empty() || name.starts_with('#') || name.contains(char::is_whitespace) {
         return Err(format!(
@@ -250,6 +250,7 @@ pub fn make_token(name: &str, rights: &[String]) -> Result<(String, String), Str
     let token = hexadecimal(&secret);
     let hash = hexadecimal(digest(&SHA256, token.as_bytes()).as_ref());
     let line = format!("{name} {hash} {}\n", rights.join(" "));
+    // Parse the line back, to verify that a host reads it as exactly this user.
     match Tokens::parse(&line).map(|tokens| tokens.user(&token)) {
         Ok(Some(user)) if &*user.name == name && line.lines().count() == 1 => Ok((token, line)),
         Ok(_) => Err(format!("{name:?} cannot be the name of a user")),
@@ -257,7 +258,7 @@ pub fn make_token(name: &str, rights: &[String]) -> Result<(String, String), Str
     }
 }
 
-/// Adds a user to a token file, and returns the token. The file gets only its hash. A new file is private.
+/// Adds a user to a token file, and returns the token. Only its hash is stored. On Unix, a new file has mode 0600.
 ///
 /// # Errors
 /// As [`make_token`], or if the file cannot be written.

@@ -1,4 +1,4 @@
-//! Certificates on disk.
+//! Creates, renews and loads the certificate files of a cluster.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -11,11 +11,11 @@ use x509_parser::pem::parse_x509_pem;
 
 use crate::file::read_pem;
 
-/// Makes certificates for nodes with these names: `DIR/NAME.pem` and `DIR/NAME.key`. Makes the authority `DIR/ca.pem`
-/// and `DIR/ca.key` too, if it is missing. A name that has a certificate keeps it.
+/// Creates `DIR/NAME.pem` and `DIR/NAME.key` for each node name. Also creates the certificate authority, `DIR/ca.pem`
+/// and `DIR/ca.key`, if it is missing. Existing certificates are kept.
 ///
 /// # Errors
-/// If a file cannot be read or written, or a name is not possible. The text names the file.
+/// If a file cannot be read or written, or a name is invalid. The message names the file.
 pub fn make(cluster: &str, dir: &Path, names: &[String]) -> Result<(), String> {
     for identity in issue(cluster, dir, names)? {
         if !dir.join(format!("{}.pem", identity.name())).exists() {
@@ -30,6 +30,7 @@ pub fn make(cluster: &str, dir: &Path, names: &[String]) -> Result<(), String> {
 /// # Errors
 /// As [`make`], or if the directory has no authority.
 pub fn renew(cluster: &str, dir: &Path, names: &[String]) -> Result<(), String> {
+    // Fail early, because `issue` would create a new authority that no peer trusts.
     read(&dir.join("ca.key"))?;
     for identity in issue(cluster, dir, names)? {
         for ending in ["key", "pem"] {
@@ -44,7 +45,7 @@ pub fn renew(cluster: &str, dir: &Path, names: &[String]) -> Result<(), String> 
     Ok(())
 }
 
-/// Returns an identity for each name, so that a wrong name fails before any of them is written.
+/// Issues all identities in memory, so that an invalid name fails before any of them is written.
 fn issue(cluster: &str, dir: &Path, names: &[String]) -> Result<Vec<Identity>, String> {
     if names.iter().any(|name| name.eq_ignore_ascii_case("ca")) {
         return Err("the name `ca` belongs to the files of the authority; choose another one".to_owned());
@@ -53,8 +54,8 @@ fn issue(cluster: &str, dir: &Path, names: &[String]) -> Result<Vec<Identity>, S
     names.iter().map(|name| ca.issue(name).map_err(|error| error.to_string())).collect()
 }
 
-/// Returns the clusters that the node certificates in a directory name. If it has none, returns the cluster of the
-/// authority, if that names one.
+/// Returns the cluster names in the node certificates of a directory. If there are none, returns the cluster name in
+/// the CA certificate, if any.
 #[must_use]
 pub fn clusters(dir: &Path) -> BTreeSet<String> {
     let files = fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
@@ -80,7 +81,7 @@ fn certified_name(file: &Path) -> Option<String> {
 /// Reads the identity of a node. Its certificate must have this name.
 ///
 /// # Errors
-/// If a file cannot be read, or the files do not fit together.
+/// If a file cannot be read, or the files do not match each other.
 pub fn load(name: &str, ca: &Path, cert: &Path, key: &Path) -> Result<Identity, String> {
     let ca = read(ca)?;
     let pem = read(cert)?;

@@ -1,4 +1,4 @@
-//! Requests to another server, with HTTP/1.1.
+//! A minimal HTTP/1.1 client.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -18,22 +18,22 @@ use tokio_rustls::TlsConnector;
 
 use crate::file::read_pem;
 
-/// The file with the authorities of Debian. For the functions of this module, it stands for the store of each system.
+/// The path of Debian's CA bundle. In this module, it selects the system trust store on every platform.
 #[deprecated(
     since = "0.1.3",
     note = "many systems lack this file; the default options use the store of the system"
 )]
 pub const SYSTEM_AUTHORITIES: &str = SYSTEM_STORE;
-/// The path that stands for the store of the system. It is the default of version 0.1.2.
+/// The path that selects the system trust store. It was the default in version 0.1.2.
 pub(crate) const SYSTEM_STORE: &str = "/etc/ssl/certs/ca-certificates.crt";
-/// The time for a connection.
+/// The timeout for establishing a TCP connection.
 const CONNECT: Duration = Duration::from_secs(10);
 
-/// Sends a request to the server of `uri`, and returns the head of its answer. For HTTPS, it trusts the certificates in
-/// the file `authorities`.
+/// Sends a request to the server of `uri`, and returns the response once its headers arrive. HTTPS trusts the CA
+/// certificates in the file `authorities`.
 ///
 /// # Errors
-/// If there is no answer. An error about the file names `option`.
+/// If there is no response. An error about the CA file names `option`.
 pub async fn exchange(
     uri: &Uri,
     request: Request<Body>,
@@ -65,7 +65,7 @@ pub async fn connect(uri: &Uri, authorities: &Path, option: &str) -> Result<Send
     handshake(connector.connect(name, stream).await.map_err(text)?).await
 }
 
-/// Checks that a file of authorities can be read.
+/// Checks that a CA file can be read.
 pub(crate) fn check_authorities(authorities: &Path, option: &str) -> Result<(), String> {
     roots(authorities, option).map(drop)
 }
@@ -75,12 +75,12 @@ async fn handshake(
 ) -> Result<SendRequest<Body>, String> {
     let (sender, connection) =
         hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.map_err(text)?;
-    // The answer and its body report the errors of the connection.
+    // Connection errors surface through the response and its body.
     tokio::spawn(connection);
     Ok(sender)
 }
 
-/// Returns the authorities that the system trusts. `SSL_CERT_FILE` and `SSL_CERT_DIR` replace them.
+/// Returns the system's root certificates. `SSL_CERT_FILE` and `SSL_CERT_DIR` override them.
 ///
 /// # Errors
 /// If there is none.
@@ -98,7 +98,7 @@ pub fn system_roots() -> Result<RootCertStore, String> {
     Ok(roots)
 }
 
-/// Returns the settings for TLS that trust the certificates in a file.
+/// Returns a TLS configuration that trusts the certificates in a file.
 ///
 /// # Errors
 /// If the file cannot be read. The text names `option`.

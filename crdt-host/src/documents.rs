@@ -13,12 +13,12 @@ use crate::access::Right;
 
 /// The longest document name in bytes.
 const MAX_NAME: usize = 255;
-/// The interval in which a follower checks whether a peer has brought its document.
+/// The interval at which a subscriber checks whether its document has arrived from a peer.
 const POLL: Duration = Duration::from_millis(200);
-/// The shortest time between two warnings about the limit.
+/// The minimum interval between warnings about the document limit.
 const WARNINGS: Duration = Duration::from_secs(10);
 
-/// The documents of a host. Unused documents are in the store only.
+/// The documents of a host. Idle documents are evicted to the store.
 #[derive(Debug)]
 pub struct Documents {
     host: Host,
@@ -37,9 +37,9 @@ pub struct Documents {
 pub enum Refused {
     /// The name contains a control character, or is new and has the segment `.` or `..`.
     Name,
-    /// The host has this number of documents, which is its limit.
+    /// The host has reached this document limit.
     Full(usize),
-    /// The reason of the host.
+    /// The host failed to open the document.
     Host(OpenError),
 }
 
@@ -74,7 +74,7 @@ impl Documents {
     /// Returns the node of a document, which can be empty. If the document is new, the host keeps it from now on.
     ///
     /// # Errors
-    /// If the name is not possible, or the host has too many documents.
+    /// If the name is invalid, or the host has too many documents.
     pub async fn open(&self, name: &str) -> Result<Node<Json>, Refused> {
         let node = self.open_draft(name).await?;
         if self.host.contains(name) {
@@ -85,29 +85,32 @@ impl Documents {
         Ok(node)
     }
 
-    /// Wakes the followers that wait for their document.
+    /// Wakes the subscribers that wait for a document to be created.
     pub(crate) fn announce_creation(&self) {
         self.created.notify_waiters();
     }
 
-    /// Returns the node of a document, or a draft that its first change makes a document. A draft or a document without a
-    /// value takes a place below the limit while it is open, so that a change cannot exceed the limit.
+    /// Returns the node of a document, or a draft that becomes a document with its first change. An open draft or empty
+    /// document counts toward the limit, so that a later change cannot exceed it.
     pub(crate) async fn open_draft(&self, name: &str) -> Result<Node<Json>, Refused> {
         check_name(name)?;
         if let Some(node) = self.open_listed(name).await? {
             return Ok(node);
         }
-        // Clients resolve such segments in an address, and would reach another document. For `fetch`, `\` is a slash too.
+        // Clients normalize dot segments in a URL, and would reach another document. `fetch` also treats `\` as a
+        // slash.
         if name.split(['/', '\\']).any(|segment| matches!(segment, "." | "..")) && !self.host.contains(name) {
             return Err(Refused::Name);
         }
         if self.host.expires_at(name).is_some() && !self.host.contains(name) {
-            // An expired name waits for other hosts. The creation of other documents must not.
+            // Reusing an expired name waits for other hosts. Wait outside the lock, so that other creations can
+            // proceed.
             drop(self.host.open_draft::<Json>(name).await.map_err(Refused::Host)?);
         }
         let mut estimate = self.creating.lock().await;
         let listed = self.host.document_count();
-        // The count reads all drafts, and one page can have thousands. Far below the limit, the estimate is enough.
+        // An exact count scans all drafts, and one browser client can have thousands. Far below the limit, the estimate
+        // is enough.
         if listed + *estimate >= self.most / 2 {
             let unlisted = self.host.unlisted();
             *estimate = unlisted.len();
@@ -121,7 +124,7 @@ impl Documents {
         self.host.open_draft(name).await.map_err(Refused::Host)
     }
 
-    /// Returns the node of a document that has a value. It has its place below the limit already.
+    /// Returns the node of a document that has a value, and so already counts toward the limit.
     pub(crate) async fn open_listed(&self, name: &str) -> Result<Option<Node<Json>>, Refused> {
         if !self.host.is_listed(name) {
             return Ok(None);
@@ -129,7 +132,7 @@ impl Documents {
         self.host.open_draft(name).await.map(Some).map_err(Refused::Host)
     }
 
-    /// Returns the node of a document that this host has. It can be without a value.
+    /// Returns the node of an existing document, which may be empty.
     ///
     /// # Errors
     /// As [`open`](Documents::open).
@@ -137,12 +140,12 @@ impl Documents {
         if !self.host.contains(name) {
             return Ok(None);
         }
-        // A deletion can come in between. A draft leaves nothing behind.
+        // Open a draft, so that a concurrently deleted document is not recreated.
         self.host.open_draft(name).await.map(Some).map_err(Refused::Host)
     }
 
-    /// Returns the node of a document that a user with this right follows. It creates no document: the first change of a
-    /// writer does. Until then, a reader gets the empty node only while a writer follows it, or after a deletion.
+    /// Returns the node to which a user with this access level subscribes. Only a writer's first change creates the
+    /// document. Until then, a reader gets the empty node only while a writer is subscribed, or after a deletion.
     ///
     /// # Errors
     /// As [`open`](Documents::open).
@@ -152,7 +155,7 @@ impl Documents {
             Right::Read if self.host.drafts().iter().any(|draft| draft == name) => {
                 self.open_draft(name).await.map(Some)
             }
-            // The node tells a page with a deleted copy so.
+            // The node notifies a browser client that its copy was deleted.
             Right::Read if self.is_deleted(name) => {
                 self.host.open_draft(name).await.map(Some).map_err(Refused::Host)
             }
@@ -167,7 +170,7 @@ impl Documents {
         &self.host
     }
 
-    /// Returns whether this host has a document, or may take it for missing.
+    /// Returns whether this host has a document, or may report it as missing.
     pub(crate) fn knows(&self, name: &str) -> bool {
         self.host.is_listed(name) || self.host.may_report_missing_of(name)
     }
@@ -184,7 +187,7 @@ impl Documents {
             if let Some(node) = self.find(name).await? {
                 return Ok(node);
             }
-            // Both results lead to the next check.
+            // Check again after either a notification or the timeout.
             let _ = timeout(POLL, created).await;
         }
     }

@@ -9,7 +9,7 @@ pub(crate) fn integer(number: Number) -> Option<i128> {
     number.as_integer().or(is_whole.then_some(double as i128))
 }
 
-/// Returns a text that is equal exactly for the values that the standard calls equal.
+/// Returns a canonical string. Two values have the same string exactly if the standards consider them equal.
 pub(crate) fn canonical(value: &Value) -> String {
     match value {
         Value::Null => "null".to_owned(),

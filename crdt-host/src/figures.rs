@@ -1,4 +1,4 @@
-//! The metrics of the node in the format of Prometheus.
+//! Records metrics, and renders them in the Prometheus text format.
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Write as _};
@@ -13,8 +13,9 @@ use metrics::{
 /// The upper bounds of the buckets of all histograms. They suit durations in seconds.
 const BUCKETS: [f64; 13] = [0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0];
 
-/// Keeps the last value of every metric. Clones share the values.
+/// A metrics recorder that keeps the latest value of every metric. Clones share the values.
 #[derive(Clone, Default)]
+#[doc(alias = "metrics")]
 pub struct Figures(Arc<Mutex<BTreeMap<String, Family>>>);
 
 impl fmt::Debug for Figures {
@@ -28,7 +29,7 @@ impl fmt::Debug for Figures {
 struct Family {
     kind: &'static str,
     help: String,
-    /// The values by their labels, in the printed form.
+    /// The samples, keyed by their formatted labels.
     rows: BTreeMap<String, Arc<Sample>>,
     histograms: BTreeMap<String, Arc<Buckets>>,
 }
@@ -163,7 +164,7 @@ impl Recorder for Figures {
     }
 }
 
-/// Returns the labels in the printed form.
+/// Formats the labels as `key="value"` pairs.
 fn labels(key: &Key) -> String {
     let labels = key.labels().map(|label| format!("{}=\"{}\"", label.key(), escaped(label.value(), true)));
     labels.collect::<Vec<_>>().join(",")

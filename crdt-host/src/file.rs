@@ -1,4 +1,4 @@
-//! Small files: reads text as people save it, and writes so that a crash does no harm.
+//! Reads text files in common encodings, and replaces small files atomically.
 
 use std::fs::{self, File};
 use std::io::ErrorKind::{InvalidData, InvalidInput, PermissionDenied, Unsupported};
@@ -14,7 +14,8 @@ pub(crate) enum Encoding {
 }
 
 impl Encoding {
-    /// Without a byte order mark, UTF-16 shows in the zeros beside its ASCII characters.
+    /// Detects the encoding. Without a byte order mark, UTF-16 is recognized by the zero high bytes of ASCII
+    /// characters.
     pub(crate) fn of(bytes: &[u8]) -> Self {
         let zeros = |side: usize| bytes.iter().skip(side).step_by(2).filter(|byte| **byte == 0).count();
         let has_high_bytes = |side: usize| zeros(side) > zeros(1 - side) + bytes.len() / 8;
@@ -77,11 +78,11 @@ pub(crate) fn read_pem(path: &Path) -> io::Result<String> {
     fs::read(path).map(|bytes| lossy_text(&bytes))
 }
 
-/// Replaces a file, so that a crash leaves the old or the new content. After a success, it leaves the new one. Only
-/// the owner can read it.
+/// Replaces a file atomically and durably: a crash leaves either the old or the new content. On Unix, only the owner
+/// can read the file.
 pub(crate) fn replace(file: &Path, content: &[u8]) -> io::Result<()> {
     let next = file.with_extension("new");
-    // The rest of a crash would keep its mode. If it stays, the creation fails.
+    // A temporary file left by a crash would keep its old mode. If the removal fails, `create_new` fails too.
     let _ = fs::remove_file(&next);
     let mut options = File::options();
     #[cfg(unix)]
@@ -90,7 +91,7 @@ pub(crate) fn replace(file: &Path, content: &[u8]) -> io::Result<()> {
     written.write_all(content)?;
     written.sync_all()?;
     fs::rename(next, file)?;
-    // The new name is a part of the directory. Not every system, file system or user can sync that.
+    // Sync the directory to make the rename durable. Not every platform, file system or user can do that.
     let file = path::absolute(file)?;
     if !cfg!(unix) {
         return Ok(());

@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use crdt_sync::{KnownPeer, LinkState, Member, MemberState, NodeStatus, Readiness};
 use serde_json::{Value, json};
 
-/// Returns whether a node is ready. The first line contains the answer. One line follows for each reason.
+/// Formats a node's readiness. The first line is `ready` or `not ready`, followed by one line per reason.
 #[must_use]
 pub fn ready(readiness: &Readiness) -> String {
     let mut text = if readiness.is_ready() { "ready\n" } else { "not ready\n" }.to_owned();

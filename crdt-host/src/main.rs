@@ -13,12 +13,12 @@ use cli::{backup, certs, doctor, help, log, print, remote, run, status, transfer
 use crdt_host::access::{self, Tokens};
 use crdt_host::health::one_line;
 
-/// A large change takes many times its size while it is made. This allocator returns that memory to the system.
+/// A large change temporarily needs many times its size in memory. This allocator returns that memory to the system.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    // With huge pages, a few live bytes keep 2 MiB resident. If the system refuses, the host only takes more memory.
+    // With huge pages, a few live bytes keep 2 MiB resident. If this call fails, the host merely uses more memory.
     #[cfg(target_os = "linux")]
     let _ = rustix::thread::disable_transparent_huge_pages(true);
     let Invocation { task, settings, warnings } = match args::parse(std::env::args_os().skip(1)) {
@@ -60,7 +60,7 @@ enum Failure {
     /// A required option is missing.
     Usage(&'static str),
     Task(String),
-    /// A backup or an export is written, but these members did not answer.
+    /// A backup or an export was written, but these members did not respond.
     Silent(String),
 }
 
@@ -125,8 +125,8 @@ fn perform(task: Task, settings: &Settings) -> Result<(), Failure> {
 
 /// Lets an idle host return freed memory to the system.
 ///
-/// The allocator returns memory a second after it was freed, but only when it frees a further page. A large block has a
-/// page of its own, and its memory is never touched.
+/// The allocator purges memory a second after it was freed, but only when another page is freed. So a thread
+/// periodically frees one large block, which has its own page and is never touched.
 fn release_freed_memory() {
     let release = || {
         loop {
@@ -138,7 +138,7 @@ fn release_freed_memory() {
     let _ = std::thread::Builder::new().name("release-memory".to_owned()).spawn(release);
 }
 
-/// Prints a new token. A second token of one user is allowed, because the first one must work until its clients have changed.
+/// Creates and prints a token. A user may have several, because the old one must work during a rotation.
 fn add_token(file: &Path, name: &str, rights: &[String]) -> Result<(), String> {
     let token = access::add_token(file, name, rights)?;
     if Tokens::load(file).is_ok_and(|tokens| tokens.count_of(name) > 1) {

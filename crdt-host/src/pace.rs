@@ -1,7 +1,7 @@
-//! Tells a slow transfer from a dead one.
+//! Enforces a minimum data rate, to distinguish a slow transfer from a stalled one.
 //!
-//! A transfer has a reserve of time. Waiting uses it up, and each byte refills a millisecond. So a transfer of any size
-//! continues at 1 kB/s. The reserve never exceeds its first value, so a fast start buys no long silence.
+//! Each transfer has a time budget. Waiting spends it, and each byte adds a millisecond, so a transfer of any size can
+//! continue at 1 kB/s. The budget is capped at the idle timeout, so a fast start cannot pay for a long stall.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use futures_util::StreamExt;
 use tokio::time::error::Elapsed;
 use tokio::time::{Instant, timeout};
 
-/// The reserve of one transfer.
+/// The time budget of one transfer.
 #[derive(Debug)]
 pub(crate) struct Pace {
     patience: Duration,
@@ -18,12 +18,12 @@ pub(crate) struct Pace {
 }
 
 impl Pace {
-    /// `patience` is the longest silence.
+    /// Creates a full budget. `idle_timeout` is the longest allowed time without data.
     pub(crate) fn new(patience: Duration) -> Self {
         Self { patience, left: patience }
     }
 
-    /// Waits for the other side. The time between two calls is free, because this side causes it.
+    /// Waits for the remote side. Time between calls is not charged, because the local side causes it.
     pub(crate) async fn wait<T>(&mut self, part: impl Future<Output = T>) -> Result<T, Elapsed> {
         let begun = Instant::now();
         let part = timeout(self.left, part).await;
@@ -42,10 +42,10 @@ pub fn time_for(bytes: usize) -> Duration {
     Duration::from_millis(bytes as u64)
 }
 
-/// Returns the body of an answer. `patience` is the longest silence.
+/// Reads a response body. `idle_timeout` is the longest allowed time without data.
 ///
 /// # Errors
-/// If the body breaks off, stops, trickles, or exceeds `most` bytes.
+/// If the body is interrupted, stalls, arrives too slowly, or exceeds `max_bytes`.
 pub async fn read_answer(body: Body, most: usize, patience: Duration) -> Result<Bytes, String> {
     let mut pace = Pace::new(patience);
     let mut parts = body.into_data_stream();

@@ -1,4 +1,4 @@
-//! The file that says which hosts hold which names, and where clients reach these hosts.
+//! The placement file, which assigns name prefixes to replica hosts and lists their public URLs.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -8,15 +8,15 @@ use crdt_sync::Placement;
 
 use crate::{file, prefix};
 
-/// The longest URL in bytes. It must fit into the close frame of a WebSocket, with some words.
+/// The maximum URL length in bytes. The URL must fit into a WebSocket close frame, along with a short message.
 const MAX_URL: usize = 90;
 
-/// The content of a file with the lines of a [`Placement`], and with a line `host NAME URL` for each holder.
+/// A parsed placement file: the rules of a [`Placement`], and a line `host NAME URL` for each replica host.
 #[derive(Clone, Debug)]
 pub struct PlacementFile {
     pub(crate) path: PathBuf,
     pub(crate) placement: Placement,
-    /// The public URL of each host, without a slash at its end.
+    /// The public URL of each host, without a trailing slash.
     pub(crate) urls: BTreeMap<String, String>,
 }
 
@@ -35,7 +35,7 @@ impl PlacementFile {
         Ok(Self { path: path.to_owned(), placement, urls })
     }
 
-    /// Returns the holders of the names.
+    /// Returns the assignment of names to replica hosts.
     #[must_use]
     pub fn placement(&self) -> &Placement {
         &self.placement

@@ -7,7 +7,7 @@ pub(crate) fn check(place: &str, prefix: &str) {
     }
 }
 
-/// Works like [`check`] for a pattern of rights or rules.
+/// Like [`check`], for a pattern in permissions or rules.
 pub(crate) fn check_pattern(place: &str, pattern: &str) {
     if !pattern.starts_with("exact:")
         && mistake(&pattern.replace("${user}", "{").replace("{user}", "user")).is_some()

@@ -3,13 +3,13 @@
 /// A signal that the program handles.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Signal {
-    /// SIGTERM, SIGINT or Ctrl-C: an orderly stop.
+    /// SIGTERM, SIGINT or Ctrl-C: shut down gracefully.
     Stop,
-    /// SIGHUP: the terminal is gone, or a service must read its files again.
+    /// SIGHUP: the terminal has closed, or a service should reload its files.
     HangUp,
 }
 
-/// Receives signals from its creation on.
+/// Receives the signals that arrive after its creation.
 #[derive(Debug)]
 #[cfg(unix)]
 pub struct Signals {
@@ -23,7 +23,7 @@ impl Signals {
     /// Starts to receive signals.
     ///
     /// # Errors
-    /// If the operating system refuses it, or there is no tokio runtime.
+    /// If a signal handler cannot be registered, or there is no tokio runtime.
     pub fn new() -> std::io::Result<Self> {
         use tokio::signal::unix::{SignalKind, signal};
         Ok(Self {
@@ -43,7 +43,7 @@ impl Signals {
     }
 }
 
-/// Receives signals from its creation on.
+/// Receives the signals that arrive after its creation.
 #[derive(Debug)]
 #[cfg(not(unix))]
 pub struct Signals;
@@ -53,7 +53,7 @@ impl Signals {
     /// Starts to receive signals.
     ///
     /// # Errors
-    /// If the operating system refuses it, or there is no tokio runtime.
+    /// If a signal handler cannot be registered, or there is no tokio runtime.
     pub fn new() -> std::io::Result<Self> {
         Ok(Self)
     }
@@ -67,7 +67,7 @@ impl Signals {
     }
 }
 
-/// Returns whether the program has no input: it was started with `/dev/null`, or without any.
+/// Returns whether standard input is `/dev/null` or was closed at startup.
 #[must_use]
 pub fn has_no_input() -> bool {
     #[cfg(unix)]

@@ -21,16 +21,16 @@ pub struct Tls {
 }
 
 impl Tls {
-    /// Reads the files. The certificate comes first in its file, and the intermediate authorities follow.
+    /// Loads the files. `cert` holds the leaf certificate, followed by any intermediates.
     ///
     /// # Errors
-    /// If a file cannot be read, or the files do not fit together. The text names the file.
+    /// If a file cannot be read, or the key does not match the certificate. The message names the file.
     pub fn load(cert: &Path, key: &Path) -> Result<Self, String> {
         let current = RwLock::new(read(cert, key)?);
         Ok(Self { cert: cert.to_owned(), key: key.to_owned(), current })
     }
 
-    /// Reads the files again, for new connections. Keeps the old certificate if that fails.
+    /// Reloads the files for new connections. Keeps the old certificate on failure.
     ///
     /// # Errors
     /// As [`load`](Tls::load).
@@ -59,7 +59,7 @@ fn read(cert: &Path, key: &Path) -> Result<Arc<ServerConfig>, String> {
     Ok(Arc::new(config))
 }
 
-/// Returns the cryptography for HTTPS, as a server and as a client.
+/// Returns the crypto provider for both the HTTPS server and the client.
 #[allow(
     deprecated,
     reason = "rustls deprecates it from 0.23.48 on, since ring has no post-quantum algorithms"

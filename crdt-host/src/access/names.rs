@@ -2,13 +2,13 @@
 
 use super::rights::{Right, Rights};
 
-/// The names that match one of some patterns. The patterns are those of rights, without `{user}`.
+/// The document names that match any of a list of patterns. The syntax is that of permissions, without `{user}`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[doc(hidden)]
 pub struct Names(Rights);
 
 impl Names {
-    /// Reads the patterns of an option, and warns of those that are probably a mistake.
+    /// Parses the patterns of an option, and warns about those that are probably a mistake.
     ///
     /// # Errors
     /// If a pattern is invalid.

@@ -1,4 +1,4 @@
-//! The words that give rights, in a token file, a claim or an option.
+//! Parses and evaluates the permissions in a token file, a JWT claim or an option.
 
 use std::collections::HashMap;
 
@@ -10,18 +10,19 @@ pub(super) const OPEN_END: &str = "a `/` must follow `{user}`, as in `users/{use
                                    `exact:NAME`; otherwise `al` would get the documents of `alice`";
 const USER: &str = "{user}";
 
-/// The access to a document.
+/// The access level for a document.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[doc(alias = "permission")]
 pub enum Right {
     /// No access. The document looks like one that does not exist.
     None,
-    /// Reads only.
+    /// Read-only access.
     Read,
-    /// Reads and changes.
+    /// Read and write access.
     Write,
 }
 
-/// The access to the host itself.
+/// The privilege level for operations on the host itself.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Rank {
     #[default]
@@ -30,7 +31,7 @@ pub(super) enum Rank {
     Admin,
 }
 
-/// The rights of a list of words.
+/// A parsed list of permissions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Rights {
     patterns: Vec<(Pattern, Right)>,
@@ -39,7 +40,7 @@ pub(crate) struct Rights {
     pub(super) is_unlimited: bool,
 }
 
-/// The document names to which a right applies.
+/// The document names to which a permission applies.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Pattern {
     Prefix(String),
@@ -47,27 +48,29 @@ enum Pattern {
 }
 
 impl Rights {
-    /// Returns the rights to everything.
+    /// Returns admin privileges with write access to all documents.
     pub(super) fn all() -> Self {
         let patterns = vec![(Pattern::Prefix(String::new()), Right::Write)];
         Self { patterns, rank: Rank::Admin, ..Self::default() }
     }
 
-    /// Adds the right of a word.
+    /// Parses and adds one permission.
     pub(crate) fn add(&mut self, word: &str) -> Result<(), &'static str> {
         self.add_any(word)?;
         if self.has_open_end() { Err(OPEN_END) } else { Ok(()) }
     }
 
-    /// Adds the rights of a claim that can also have words of the login, such as `offline_access`. It skips those.
-    /// Beside them, `admin`, `operator` and `unlimited` are words of the login too. An error has the invalid word.
+    /// Adds the permissions of a claim that may also hold the identity provider's scopes, such as `offline_access`.
+    ///
+    /// Such scopes are skipped. If there are any, `admin`, `operator` and `unlimited` are treated as the provider's
+    /// scopes too, and grant nothing. An error includes the invalid word.
     pub(crate) fn add_shared<'a>(&mut self, words: &[&'a str]) -> Result<(), (&'a str, &'static str)> {
         let before = (self.rank, self.is_unlimited);
         let mut has_foreign = false;
         for word in words {
             match self.add(word) {
                 Ok(()) => {}
-                // To skip a misspelled `=none` would give access.
+                // Skipping a misspelled `=none` would grant access.
                 Err(error) if resembles_pattern(word) => return Err((word, error)),
                 Err(_) => has_foreign = true,
             }
@@ -99,10 +102,11 @@ impl Rights {
         Ok(())
     }
 
-    /// Puts a name in place of `{user}`. The patterns are parsed already, so the name stays text.
+    /// Substitutes `name` for `{user}`. The patterns are already parsed, so the name cannot inject pattern syntax.
     pub(super) fn for_user(mut self, name: &str) -> Self {
         let segment = segment(name);
-        // Of two equal patterns, the later one counts. A user's choice of a name must not override a fixed pattern.
+        // The later of two equal patterns wins. Sort fixed patterns last, so that a chosen user name cannot override
+        // them.
         self.patterns.sort_by_key(|(pattern, _)| !pattern.is_personal());
         for (pattern, _) in self.patterns.iter_mut().filter(|(pattern, _)| pattern.is_personal()) {
             let (Pattern::Prefix(text) | Pattern::Exact(text)) = pattern;
@@ -111,7 +115,7 @@ impl Rights {
         self
     }
 
-    /// Returns a text that changes if the set of readable documents does.
+    /// Returns a string that changes whenever the read permissions change.
     pub(super) fn reading(&self) -> String {
         let mut lines = String::new();
         for (pattern, right) in &self.patterns {
@@ -123,7 +127,7 @@ impl Rights {
         lines
     }
 
-    /// Returns the access to a document.
+    /// Returns the access level for a document. An exact match wins, then the longest prefix.
     pub(super) fn to(&self, document: &str) -> Right {
         let matching = self.patterns.iter().filter_map(|(pattern, right)| match pattern {
             Pattern::Prefix(start) => document.starts_with(start).then_some((start.len(), *right)),
@@ -144,12 +148,12 @@ impl Rights {
         self.to("") >= Right::Read && self.patterns.iter().all(|(_, right)| *right >= Right::Read)
     }
 
-    /// Returns whether the rights include more than documents and roles.
+    /// Returns whether the permissions include `operator`, `admin` or `unlimited`.
     pub(crate) fn is_privileged(&self) -> bool {
         self.rank > Rank::User || self.is_unlimited
     }
 
-    /// Returns whether one pattern has two different rights.
+    /// Returns whether one pattern has two different access levels.
     pub(crate) fn has_contradiction(&self) -> bool {
         let mut seen = HashMap::new();
         self.patterns
@@ -196,10 +200,10 @@ fn resembles_pattern(word: &str) -> bool {
     })
 }
 
-/// Returns a user's name as one segment of a document name. Different names give different segments.
+/// Escapes a user name as one segment of a document name. Different names give different segments.
 pub(crate) fn segment(name: &str) -> String {
     match name {
-        // Clients remove such segments from an address.
+        // HTTP clients remove dot segments when they normalize a URL.
         "." | ".." => name.replace('.', "%2E"),
         _ => name.replace('%', "%25").replace('/', "%2F"),
     }

@@ -1,4 +1,4 @@
-//! The command line and the environment.
+//! Parses the command line and the environment variables.
 
 use std::ffi::{OsStr, OsString};
 
@@ -10,7 +10,7 @@ use super::help;
 use super::options::{self, Opt};
 use super::settings::Settings;
 
-/// The options of version 0.1.1. Its commands accepted all of them, so they only warn about those without effect.
+/// The options of version 0.1.1. Its commands accepted all of them, so an inapplicable one only causes a warning.
 const OLD: [&str; 16] = [
     "data",
     "http",
@@ -82,7 +82,7 @@ pub(crate) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Invocati
         settings: Settings::default(),
         warnings: Vec::new(),
     };
-    // One of these two on the command line replaces the variables of both.
+    // Either option on the command line overrides the environment variables of both.
     let has_token = is_given("token") || is_given("token-file");
     invocation.read_environment(command, |name| {
         is_given(name) || has_token && matches!(name, "token" | "token-file")
@@ -111,7 +111,8 @@ pub(crate) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Invocati
 }
 
 impl Invocation {
-    /// Reads the variables of the options that the command uses. One environment serves all commands.
+    /// Reads the variables of the options that the command uses. The rest are ignored, so commands can share an
+    /// environment.
     fn read_environment(&mut self, command: &Command, is_given: impl Fn(&str) -> bool) -> Result<(), String> {
         for option in options::all().filter(|option| command.uses(option) && !is_given(option.name)) {
             // Version 0.1.4 reads these variables only for `import` and `export`, so a shell can still have them set.
@@ -177,7 +178,7 @@ impl Invocation {
     }
 }
 
-/// An empty variable counts as none.
+/// Returns an environment variable. An empty one counts as unset.
 fn variable(name: &str) -> Option<OsString> {
     std::env::var_os(name).filter(|value| !value.is_empty())
 }

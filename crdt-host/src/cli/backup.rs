@@ -13,7 +13,7 @@ use super::progress::Progress;
 use super::settings::Settings;
 use super::{block_on, counted, megabytes, print, remote, text};
 
-/// Copies the documents of a host that does not run. Changes no byte of its store, and overwrites no file.
+/// Backs up a stopped host. Never modifies its store or overwrites a file.
 pub(crate) fn copy(settings: &Settings, to: &Path) -> Result<(), String> {
     let running = "get a copy from it with `crdt-host backup --url URL FILE`, or from URL/backup";
     let backup =
@@ -23,8 +23,8 @@ pub(crate) fn copy(settings: &Settings, to: &Path) -> Result<(), String> {
     print(&format!("{}: {}\n", to.display(), describe(to)?))
 }
 
-/// Copies the documents of a running host. The file appears when it is complete and checked. Returns the members that
-/// did not answer, if there are any.
+/// Backs up a running host. The file appears only after it is complete and verified. Returns the names of any
+/// unresponsive members.
 pub(crate) fn download(settings: &Settings, to: &Path) -> Result<Option<String>, String> {
     if to.symlink_metadata().is_ok() {
         return Err(format!("{} exists; a backup overwrites no file", to.display()));
@@ -40,7 +40,7 @@ pub(crate) fn download(settings: &Settings, to: &Path) -> Result<Option<String>,
     print(&format!("{}: {content}\n", to.display())).map(|()| silent)
 }
 
-/// Returns the members that did not answer the host.
+/// Streams the backup into `file`. Returns the members that did not respond to the host.
 async fn receive(settings: &Settings, mut file: &File) -> Result<Option<String>, String> {
     let path = if settings.is_forced { "/backup?force=true" } else { "/backup" };
     let response = remote::request(settings, Method::GET, path).await?;
@@ -66,7 +66,7 @@ async fn receive(settings: &Settings, mut file: &File) -> Result<Option<String>,
     Ok(silent)
 }
 
-/// Makes the store of a data directory from a backup. Replaces no store.
+/// Creates the store of a data directory from a backup. Never replaces an existing store.
 pub(crate) fn restore(settings: &Settings, from: &Path, prefixes: &[String]) -> Result<(), String> {
     let store = settings.store_file();
     if store.metadata().is_ok_and(|file| file.len() > 0) {
@@ -90,7 +90,7 @@ pub(crate) fn restore(settings: &Settings, from: &Path, prefixes: &[String]) -> 
     print(&format!("{}: {}\n", store.display(), describe(&store)?))
 }
 
-/// Shortens the store of a host that does not run, and removes its copy for queries.
+/// Compacts the store of a stopped host, and removes the SQLite copy that serves queries.
 pub(crate) fn compact(settings: &Settings) -> Result<(), String> {
     let store = existing_store(settings)?;
     let sizes = RedbStore::compact_file(&store).map_err(|error| explain(&error, "stop it first"))?;
@@ -104,7 +104,7 @@ pub(crate) fn compact(settings: &Settings) -> Result<(), String> {
     ))
 }
 
-/// Checks all documents of a store or a backup, and returns their number as a text. Changes no byte.
+/// Verifies all documents of a store or a backup, read-only. Returns a summary with their count.
 pub(crate) fn describe(file: &Path) -> Result<String, String> {
     let mut opened = StoreFile::open(file).map_err(text)?;
     if opened.lacks_writes() {

@@ -7,7 +7,7 @@ use crdt_host::certificates;
 use super::print;
 use super::settings::{CLUSTER, Settings};
 
-/// Makes or renews certificates, and prints a line for each name.
+/// Creates or renews certificates, and prints a line for each name.
 pub(crate) fn make(settings: &Settings, dir: &Path, names: &[String]) -> Result<(), String> {
     let cluster = cluster(settings, dir)?;
     let lines: String = names.iter().map(|name| report_line(settings, dir, &cluster, name)).collect();
@@ -19,7 +19,8 @@ pub(crate) fn make(settings: &Settings, dir: &Path, names: &[String]) -> Result<
     print(&lines)
 }
 
-/// Returns the cluster for new certificates in a directory. Hosts of different clusters refuse each other.
+/// Returns the cluster name for new certificates in a directory. It must match the existing certificates, because hosts
+/// of different clusters reject each other.
 pub(crate) fn cluster(settings: &Settings, dir: &Path) -> Result<String, String> {
     if let Some(cluster) = &settings.cluster {
         return Ok(cluster.clone());
@@ -34,7 +35,7 @@ pub(crate) fn cluster(settings: &Settings, dir: &Path) -> Result<String, String>
     Ok(found.into_iter().next().unwrap_or_else(|| CLUSTER.to_owned()))
 }
 
-/// Returns the line that tells what happens to the certificate of one host. Call it before the files are written.
+/// Describes the outcome for one host's certificate. Call this before the files are written.
 fn report_line(settings: &Settings, dir: &Path, cluster: &str, name: &str) -> String {
     match (dir.join(format!("{name}.pem")).exists(), settings.renews) {
         (true, false) => format!("{name}: kept; --renew replaces it\n"),

@@ -1,4 +1,4 @@
-//! The table of all commands. It gives each one its options and its help.
+//! The table of all commands, with their options and help texts.
 
 use super::options::{self, Opt};
 
@@ -18,11 +18,13 @@ pub(crate) struct Command {
 /// The target of a command.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
-    /// It has all options of a host.
+    /// Accepts all options of a host.
     Host,
-    /// It writes files for a later start.
+    /// Writes files that a host needs at startup.
     Setup,
+    /// Works on the data directory of a stopped host.
     Stopped,
+    /// Sends requests to a running host.
     Running,
 }
 
@@ -192,7 +194,7 @@ pub(crate) fn find(name: &str, has_url: bool) -> Option<&'static Command> {
     named(name).max_by_key(|command| (command.kind == Kind::Running) == has_url)
 }
 
-/// The task of the program.
+/// A parsed command with its positional arguments.
 #[derive(Debug)]
 pub(crate) enum Task {
     /// The text of `--help` or `--help-all`.
@@ -236,7 +238,7 @@ pub(crate) enum Task {
     },
 }
 
-/// Returns the task of the arguments that are no options.
+/// Parses the positional arguments.
 pub(crate) fn task(words: &[String], has_url: bool) -> Result<Task, String> {
     let Some((command, rest)) = words.split_first() else { return Ok(Task::Serve) };
     Ok(match (command.as_str(), rest) {

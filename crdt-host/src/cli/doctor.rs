@@ -1,4 +1,4 @@
-//! Checks of the settings before a start.
+//! The `doctor` command: preflight checks of a host's settings.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, ToSocketAddrs, UdpSocket};
 use std::path::Path;
@@ -12,22 +12,22 @@ use crdt_sync::certs::Ca;
 use super::settings::{CLUSTER, Settings};
 use super::{backup, block_on, counted, log, open_files, options, print, text};
 
-/// The number of packets to a peer.
+/// The maximum number of probe packets per peer address.
 const PROBES: u32 = 3;
-/// The wait for an answer to each packet.
+/// The response timeout of each probe.
 const PROBE_WAIT: Duration = Duration::from_secs(1);
-/// The warning time before a certificate ends.
+/// A certificate that expires within this time fails the check.
 const SOON: Duration = Duration::from_secs(30 * 24 * 60 * 60);
 
 /// The outcome of one check.
 struct Check {
     topic: &'static str,
     result: Result<String, String>,
-    /// A host would start, and log these.
+    /// Problems that a host would log, but that do not prevent startup.
     warnings: Vec<String>,
 }
 
-/// Prints a line for each check or warning. It changes no file and makes no link to another host.
+/// Prints a line for each check or warning. Modifies no file and opens no link to another host.
 pub(crate) fn examine(settings: &Settings) -> Result<(), String> {
     let mut failed = 0;
     for Check { topic, result, warnings } in checks(settings) {
@@ -128,7 +128,7 @@ fn data(settings: &Settings) -> Result<String, String> {
     Ok(format!("{} has {}", file.display(), backup::describe(&file)?))
 }
 
-/// Checks that a host can make this folder, or files in it.
+/// Checks that a host can create this directory, or files in it.
 fn check_writable(folder: &Path) -> Result<(), String> {
     let existing = folder.ancestors().find(|path| path.exists()).unwrap_or(Path::new("."));
     if !existing.is_dir() {
@@ -145,7 +145,7 @@ fn port(bound: std::io::Result<()>, address: SocketAddr) -> Result<String, Strin
     bound.map(|()| format!("{address} is free")).map_err(|error| format!("{address}: {error}"))
 }
 
-/// Starts a host without peers and store on a free port of this machine. It checks the limits, the networks and the
+/// Starts a host without peers or a store on a free loopback port. Startup validates the limits, the networks and the
 /// signature of the certificate.
 fn options(settings: &Settings) -> Result<String, String> {
     options::check_limits(settings)?;
@@ -159,7 +159,7 @@ fn options(settings: &Settings) -> Result<String, String> {
 fn peer(settings: &Settings, peer: &str) -> Result<String, String> {
     let addresses: Vec<SocketAddr> =
         peer.to_socket_addrs().map_err(|error| format!("{peer}: {error}"))?.map(unmapped).collect();
-    // All hosts can have the same list of peers.
+    // All hosts may share one peer list, so it can include this host.
     if addresses.iter().any(|address| is_own(settings.listen, *address)) {
         return Ok(format!("{peer} is this host"));
     }
@@ -176,7 +176,7 @@ fn peer(settings: &Settings, peer: &str) -> Result<String, String> {
     }
 }
 
-/// Turns an IPv4 address in the form of IPv6 into a plain one, as a host does.
+/// Converts an IPv4-mapped IPv6 address to IPv4, as a host does.
 fn unmapped(address: SocketAddr) -> SocketAddr {
     match address.ip().to_canonical() {
         IpAddr::V4(ip) => (ip, address.port()).into(),
@@ -185,12 +185,12 @@ fn unmapped(address: SocketAddr) -> SocketAddr {
     }
 }
 
-/// Only an address of this machine can be bound.
+/// Returns whether `ip` belongs to this machine. Only such an address can be bound.
 fn is_of_this_machine(ip: IpAddr) -> bool {
     ip.is_loopback() || UdpSocket::bind((ip, 0)).is_ok()
 }
 
-/// Returns the address from which a host sends to a peer, if it has one with the peer's version of IP.
+/// Returns the source address for packets to a peer, or `None` if the host lacks the peer's IP version.
 fn source(listen: IpAddr, peer: SocketAddr) -> Option<IpAddr> {
     if listen.is_ipv4() == peer.is_ipv4() {
         Some(listen)
@@ -201,8 +201,8 @@ fn source(listen: IpAddr, peer: SocketAddr) -> Option<IpAddr> {
     }
 }
 
-/// Returns whether a QUIC server listens. It answers a packet of a reserved version with a list of its versions, and
-/// keeps no state (RFC 9000, sections 6.1 and 15).
+/// Returns whether a QUIC server listens at `address`. A packet with a reserved version triggers a stateless Version
+/// Negotiation response (RFC 9000, sections 6.1 and 15).
 fn answers(source: IpAddr, address: SocketAddr) -> std::io::Result<bool> {
     let socket = UdpSocket::bind((source, 0))?;
     socket.connect(address)?;

@@ -1,4 +1,4 @@
-//! The log of a running host, and its warnings for `doctor`.
+//! Sets up logging for a running host, and captures warnings for `doctor`.
 
 use std::fmt::Debug;
 use std::sync::mpsc::{Sender, channel};
@@ -14,7 +14,7 @@ pub(crate) fn start(is_json: bool) {
     let wanted = std::env::var("RUST_LOG").ok().filter(|text| !text.is_empty());
     let parsed = wanted.as_deref().unwrap_or("info").parse::<Targets>();
     let levels = match &parsed {
-        // A misspelled level is the name of a module, and must not hide all warnings.
+        // A misspelled level parses as a module name, and must not hide all warnings.
         Ok(levels) if levels.default_level().is_none() => levels.clone().with_default(Level::WARN),
         Ok(levels) => levels.clone(),
         Err(_) => Targets::new().with_default(Level::INFO),
@@ -39,7 +39,7 @@ pub(crate) fn with_warnings<T>(task: impl FnOnce() -> T) -> (T, Vec<String>) {
     (result, warnings.try_iter().collect())
 }
 
-/// Sends the text of each event.
+/// A layer that sends the text of each event to a channel.
 struct Texts(Sender<String>);
 
 impl<S: Subscriber> Layer<S> for Texts {

@@ -39,7 +39,7 @@ pub(crate) mod transfer;
 use std::fmt::Display;
 use std::io::{Write, stdout};
 
-/// Writes to the standard output. A closed pipe is an error, and no panic.
+/// Writes to standard output. Unlike `print!`, returns an error if the pipe is closed.
 pub(crate) fn print(text: &str) -> Result<(), String> {
     stdout().write_all(text.as_bytes()).map_err(self::text)
 }
@@ -53,7 +53,7 @@ fn block_on<T>(task: impl Future<Output = Result<T, String>>) -> Result<T, Strin
     tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(text)?.block_on(task)
 }
 
-/// Returns a size for people.
+/// Formats a size for display.
 fn megabytes(bytes: u64) -> String {
     format!("{:.1} MB", bytes as f64 / 1e6)
 }

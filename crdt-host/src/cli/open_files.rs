@@ -2,7 +2,7 @@
 
 use crdt_host::http::Limits;
 
-/// The files for the store, the copy for queries, the sockets and the runtime.
+/// File descriptors reserved for the store, the SQLite query copy, the sockets and the runtime.
 const RESERVE: usize = 64;
 
 /// Raises the limit as far as the system allows. If that is too low, lowers the limits of the host, because its store would
@@ -13,7 +13,7 @@ pub(super) fn fit(limits: Limits) -> Limits {
     if connections >= limits.connections {
         return limits;
     }
-    // Followers keep their connections, so they must leave some for requests.
+    // Subscribers keep their connections open, so reserve half for other requests.
     let followers = limits.followers.min(connections / 2);
     tracing::warn!(
         files,
@@ -29,7 +29,7 @@ pub(super) fn fit(limits: Limits) -> Limits {
 fn raise() -> Option<usize> {
     use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-    /// macOS has no hard limit, but can refuse more than this.
+    /// macOS has no hard limit, but can reject a higher soft limit.
     const OPEN_MAX: u64 = 10_240;
 
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);

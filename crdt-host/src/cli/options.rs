@@ -14,10 +14,10 @@ use super::settings::{Format, Settings};
 /// One option.
 pub(crate) struct Opt {
     pub(crate) name: &'static str,
-    /// The value in the help. It is empty for a flag, and ends with `...` if the option can be repeated.
+    /// The value placeholder in the help. It is empty for a flag, and ends with `...` for a repeatable option.
     pub(crate) value: &'static str,
     pub(crate) help: &'static str,
-    /// Whether only `--help-all` shows it.
+    /// Whether the option appears only in `--help-all`.
     pub(crate) is_rare: bool,
     pub(crate) set: fn(&mut Settings, &OsStr) -> Result<(), String>,
 }
@@ -161,7 +161,7 @@ pub(crate) const HOST: [(&str, &[Opt]); 5] = [
     ),
 ];
 
-/// The options that only other commands have.
+/// The options that apply only to subcommands.
 pub(crate) const COMMANDS: &[Opt] = options! {
     "url" "URL", url = text, "the running host; default the address of --http";
     "url-ca" "FILE", url_ca = path, "the authorities for an https URL; default those of the system";
@@ -195,7 +195,7 @@ pub(crate) fn check_limits(settings: &Settings) -> Result<(), String> {
     checked.map_err(|error| explain(error, settings))
 }
 
-/// Returns the error of a setting of the library, with the names of the options.
+/// Formats a configuration error of the library, with option names in place of field names.
 fn explain(error: ConfigError, settings: &Settings) -> String {
     let rule = match error.field {
         "max_frame" if u32::try_from(settings.config.max_frame).is_ok() => {
@@ -274,7 +274,7 @@ fn seconds(value: &OsStr) -> Result<Duration, String> {
     }
 }
 
-/// Reads a number of seconds that can be years.
+/// Parses whole seconds. Unlike `seconds`, it accepts more than one day.
 fn period(value: &OsStr) -> Result<Duration, String> {
     parsed::<u32>(value).map(|seconds| Duration::from_secs(seconds.into()))
 }

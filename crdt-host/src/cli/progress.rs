@@ -5,10 +5,10 @@ use std::time::{Duration, Instant};
 
 use super::megabytes;
 
-/// Shows the copied bytes. A terminal gets one line that changes, and a log gets a line every few seconds.
+/// Shows the number of bytes copied. Updates one line on a terminal, and otherwise prints a line every two seconds.
 pub(crate) struct Progress {
     verb: &'static str,
-    /// 0 if it is unknown.
+    /// The total number of bytes, or 0 if unknown.
     total: u64,
     is_terminal: bool,
     /// The time and the bytes of the last line.
@@ -33,7 +33,7 @@ impl Progress {
         let percent = done.saturating_mul(100).checked_div(self.total);
         let share =
             percent.map(|percent| format!(" of {} ({percent} %)", megabytes(self.total))).unwrap_or_default();
-        // The copy continues without a reader of its progress.
+        // A closed standard error must not abort the copy.
         let _ = write!(stderr(), "{start}{} {}{share}{end}", self.verb, megabytes(done));
     }
 

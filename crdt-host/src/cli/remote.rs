@@ -16,24 +16,25 @@ use tokio::time::timeout;
 use super::settings::Settings;
 use super::{block_on, print, text};
 
-/// The longest silence of the host. It reads all documents before it begins a backup.
+/// The idle timeout for responses. It is long because the host reads all documents before it sends a backup.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(300);
-/// The largest JSON answer in bytes.
+/// The maximum size of a JSON response.
 const MAX_ANSWER: usize = 32 << 20;
 pub(crate) const NEEDS_TOKEN: &str = "set CRDT_HOST_TOKEN or --token-file to a valid token";
 pub(crate) const FOREIGN_ANSWER: &str = "the answer is not from crdt-host";
 pub(crate) const JSON: &[(&str, &str)] = &[("content-type", "application/json")];
-/// Lets a list or the feed wait for the changes of the linked hosts. Any value except `all` has this effect there.
+/// Makes a listing or the feed wait for the changes of the linked hosts. On these routes, any value except `all` does
+/// so.
 pub(crate) const AFTER_LINKED: &[(&str, &str)] = &[("crdt-after", "linked")];
 
-/// One connection for many requests, so that a load balancer keeps the host.
+/// A persistent connection, so that a load balancer routes all requests to the same host.
 #[derive(Default)]
 pub(crate) struct Connection(Option<SendRequest<Body>>);
 
 impl Connection {
-    /// The time for the head of an answer, with the wait for a change. A host that has lost power sends no error.
+    /// The timeout for the response headers, including a long poll. A host that has lost power sends no error.
     const HEAD: Duration = Duration::from_secs(60);
-    /// The largest answer in bytes: a full page, and then the largest value.
+    /// The maximum size of a response: a full page plus the largest value.
     const MAX_PAGE: usize = 72 << 20;
 
     pub(crate) async fn send(
@@ -54,7 +55,8 @@ impl Connection {
         };
         let (head, body) = timeout(patience, answer).await.map_err(|_| "timed out")??.into_parts();
         let body = pace::read_answer(Body::new(body), Self::MAX_PAGE, PATIENCE).await?;
-        // After a failure of the host, a load balancer can choose another one. A body that is too large ends the connection.
+        // Reconnect after a server error, so that a load balancer can choose another host. After 413, the host closes
+        // the connection.
         if !head.status.is_server_error() && head.status != 413 {
             self.0 = connection;
         }
@@ -69,12 +71,12 @@ pub(crate) fn command(settings: &Settings, command: &str, argument: Option<&str>
     print(&format!("{}\n", one_line(answer["result"].as_str().ok_or(FOREIGN_ANSWER)?)))
 }
 
-/// Returns the JSON of a successful answer.
+/// Sends a blocking request, and returns the JSON body of a successful response.
 pub(crate) fn ask(settings: &Settings, method: Method, path: &str) -> Result<Value, String> {
     block_on(async { json(request(settings, method, path).await?.into_body()).await })
 }
 
-/// Returns a successful answer.
+/// Sends a request. Any status other than 2xx is an error.
 pub(crate) async fn request(
     settings: &Settings,
     method: Method,
@@ -100,7 +102,7 @@ pub(crate) async fn request(
     Err(format!("{base} answers {status}: {reason}"))
 }
 
-/// Returns the address of a path on the host at `base`, and a request for it with the token.
+/// Builds the URI and the authenticated request for `path` on the host at `base`.
 pub(crate) fn prepare(
     settings: &Settings,
     base: &str,
@@ -129,7 +131,7 @@ async fn json(body: Body) -> Result<Value, String> {
     serde_json::from_slice(&bytes).map_err(|_| FOREIGN_ANSWER.to_owned())
 }
 
-/// Returns `--url`, or the address at which a host with these settings answers on this machine.
+/// Returns `--url`, or else the local URL of a host with these settings.
 pub(crate) fn url(settings: &Settings) -> String {
     let mut address = settings.http;
     match address.ip() {
@@ -155,7 +157,7 @@ fn token(settings: &Settings) -> Result<Option<String>, String> {
     }
 }
 
-/// Returns a text as one part of a path.
+/// Percent-encodes a path segment or query value.
 pub(crate) fn encoded(text: &str) -> String {
     text.bytes().map(encoded_byte).collect()
 }

@@ -1,4 +1,4 @@
-//! A running host.
+//! Runs a host: startup, reload on SIGHUP, and graceful shutdown.
 
 use std::io;
 use std::net::{Ipv6Addr, SocketAddr};
@@ -24,10 +24,10 @@ use tokio::time::timeout;
 use super::settings::{DOCUMENTS, Settings};
 use super::{certs, counted, open_files, print, text};
 
-/// The time for running requests after the port has closed. The handover then begins, and refuses later writes.
+/// The grace period for in-flight requests after the port closes. The host then drains, and rejects later writes.
 const LAST_REQUESTS: Duration = Duration::from_secs(1);
 
-/// The connections that the system queues for the host. `TcpListener::bind` would queue only 128.
+/// The listen backlog. `TcpListener::bind` would queue only 128 connections.
 const BACKLOG: u32 = 1024;
 
 /// Runs a host until a signal stops it.
@@ -49,7 +49,7 @@ pub(crate) fn run(settings: &Settings) -> Result<(), String> {
     let identity = settings.identity()?;
     let runtime = tokio::runtime::Runtime::new().map_err(text)?;
     let done = runtime.block_on(serve(settings, users, jwt, rules, yjs, identity, tls));
-    // If a disk hangs, its thread never ends. The program ends without it.
+    // Do not wait for blocking threads, because one that is stuck on a hung disk never ends.
     runtime.shutdown_background();
     done
 }
@@ -63,7 +63,7 @@ async fn serve(
     identity: Identity,
     tls: Option<Arc<Tls>>,
 ) -> Result<(), String> {
-    // From here on, a signal causes an orderly stop.
+    // From here on, a signal triggers a graceful shutdown.
     let mut signals = Signals::new().map_err(text)?;
     let listener = bind(settings.http);
     let listener = listener.map_err(|error| format!("cannot serve HTTP on {}: {error}", settings.http))?;
@@ -74,7 +74,7 @@ async fn serve(
     if settings.config.store_format == StoreFormat::Old {
         convert(&host).await?;
     }
-    // The store has locked the data directory, so no earlier host still writes the usage.
+    // The store has locked the data directory, so no previous process is still writing `usage.json`.
     let app = app(settings, &host, users, yjs, metrics).with_rules(rules).with_quotas(settings.quotas()?);
     let app = app.with_placement(placement);
     let app = Arc::new(match jwt {
@@ -98,7 +98,7 @@ async fn serve(
         }
         app.announce_stop();
         tracing::info!("stopping");
-        // A second signal ends the notice early.
+        // A second signal skips the rest of `--stop-notice`.
         let _ =
             timeout(settings.stop_notice, async { while signals.next().await == Signal::HangUp {} }).await;
     };
@@ -106,7 +106,7 @@ async fn serve(
     hand_over(&host).await
 }
 
-/// Returns the address for a browser on this machine. Browsers refuse `0.0.0.0`.
+/// Returns the address for a local browser. Browsers reject `0.0.0.0`.
 fn browsable(address: SocketAddr) -> String {
     if address.ip().is_unspecified() { format!("localhost:{}", address.port()) } else { address.to_string() }
 }
@@ -138,7 +138,7 @@ async fn convert(host: &Host) -> Result<(), String> {
     for name in host.all_documents().into_iter().filter(|name| !name.starts_with("volatile/")) {
         let converted = async {
             let node = match host.open::<Json>(&name).await {
-                // The host has handed the document over meanwhile.
+                // The document has moved to another host in the meantime.
                 Err(OpenError::Elsewhere { .. }) => return Ok(()),
                 opened => opened.map_err(text)?,
             };
@@ -172,7 +172,7 @@ fn app(settings: &Settings, host: &Host, users: Users, yjs: YjsOptions, metrics:
         .with_options(options)
 }
 
-/// Warns about settings that work, but that are easily a mistake.
+/// Warns about settings that are valid, but often a mistake.
 fn warn(settings: &Settings) {
     if settings.tokens.is_none() && !settings.has_jwt() {
         tracing::warn!(
@@ -209,7 +209,7 @@ async fn hand_over(host: &Host) -> Result<(), String> {
     }
 }
 
-/// Reads tokens, rules, placement and certificates again, and keeps those of which a file is invalid.
+/// Reloads tokens, rules, placement and certificates. If a file is invalid, its previous content stays in effect.
 fn reload(settings: &Settings, app: &App, tls: Option<&Tls>) {
     let renewed = settings.identity().and_then(|new| app.documents.host().reload(&new).map_err(text));
     for (files, reloaded) in [
@@ -228,7 +228,8 @@ fn reload(settings: &Settings, app: &App, tls: Option<&Tls>) {
     }
 }
 
-/// Binds the port for HTTP. One on `[::]` also takes IPv4, which is not the default of Windows and of some other systems.
+/// Binds the HTTP port. A socket on `[::]` is made dual-stack, which is not the default on Windows and some other
+/// systems.
 fn bind(address: SocketAddr) -> io::Result<TcpListener> {
     let socket = if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
     if address.ip() == Ipv6Addr::UNSPECIFIED

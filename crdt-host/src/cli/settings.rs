@@ -18,9 +18,9 @@ use crdt_host::tls::Tls;
 use crdt_sync::certs::CertError;
 use crdt_sync::{Config, Host, HostBuilder, Identity, NetConfig};
 
-/// The cluster in new certificates.
+/// The default cluster name in new certificates.
 pub(crate) const CLUSTER: &str = "crdt-host";
-/// The default of `--max-documents`: half of what a peer accepts.
+/// The default of `--max-documents`: half the number that a peer accepts.
 pub(crate) const DOCUMENTS: usize = 500_000;
 /// The default of `--max-user-documents`, unless `--max-documents` is set.
 const USER_DOCUMENTS: usize = 1000;
@@ -54,7 +54,7 @@ pub(crate) struct Settings {
     pub(crate) peers: Vec<String>,
     pub(crate) must_join: bool,
     pub(crate) placement: Option<PathBuf>,
-    /// `None` for the default directory, in which the first start makes certificates.
+    /// `None` selects the default directory, in which the host generates certificates on its first start.
     pub(crate) certs: Option<PathBuf>,
     pub(crate) secret_file: Option<PathBuf>,
     pub(crate) revoked: Vec<String>,
@@ -63,7 +63,7 @@ pub(crate) struct Settings {
     pub(crate) rate: Option<u32>,
     pub(crate) limits: Limits,
     pub(crate) user_limits: UserLimits,
-    /// Its cluster is replaced with that of the certificate.
+    /// The cluster name in this config is replaced with the one from the certificate.
     pub(crate) config: Config,
     pub(crate) net: NetConfig,
     pub(crate) url: Option<String>,
@@ -106,7 +106,7 @@ pub(crate) enum Format {
 /// The options of a mirror.
 #[derive(Clone, Default)]
 pub(crate) struct MirrorOptions {
-    /// It can contain a password.
+    /// The connection string. It can contain a password, so `Debug` omits it.
     pub(crate) database: Option<String>,
     pub(crate) password_file: Option<PathBuf>,
     pub(crate) authorities: Option<PathBuf>,
@@ -181,10 +181,10 @@ impl Settings {
         self.data.join("documents.redb")
     }
 
-    /// Refuses a store file without content, such as the rest of a failed copy. The store would take it for a new one.
+    /// Rejects an empty store file, for example from a failed copy. The store would mistake it for a new one.
     pub(crate) fn check_store_file(&self) -> Result<(), String> {
         let file = self.store_file();
-        // A first start that is interrupted leaves both files.
+        // An interrupted first start leaves both files.
         let is_being_made = self.data.join("documents.redb.making").exists();
         if !is_being_made && file.metadata().is_ok_and(|file| file.is_file() && file.len() == 0) {
             let file = file.display();
@@ -203,14 +203,14 @@ impl Settings {
         self.certs.clone().unwrap_or_else(|| self.data.join("certs"))
     }
 
-    /// Returns whether the next start makes the certificate of the host.
+    /// Returns whether the host must generate its certificate at startup.
     pub(crate) fn lacks_certificate(&self) -> bool {
         self.certs.is_none()
             && self.secret_file.is_none()
             && !self.certs_dir().join(format!("{}.pem", self.name)).exists()
     }
 
-    /// Makes the data directory if it is missing. Only its owner can enter it.
+    /// Creates the data directory if it is missing, with access for its owner only.
     pub(crate) fn make_data_dir(&self) -> Result<(), String> {
         let mut builder = std::fs::DirBuilder::new();
         #[cfg(unix)]
@@ -237,7 +237,7 @@ impl Settings {
     }
 
     fn identity_from_secret(&self, file: &Path) -> Result<Identity, String> {
-        /// Of 32 random bytes, about 30 are different.
+        /// Rejects low-entropy secrets. Of 32 random bytes, about 30 are distinct.
         const LEAST_DIFFERENT: usize = 18;
         if self.certs.is_some() {
             return Err("--secret-file and --certs exclude each other".to_owned());
@@ -337,7 +337,7 @@ impl Settings {
         })
     }
 
-    /// Returns the trust in pages. Options that only checks can keep need them.
+    /// Returns whether browser clients are validated. `--rules` and `--guest-quota` require validation.
     pub(crate) fn guests(&self) -> Result<Guests, String> {
         let needs_checks = self.rules.is_some() || self.guest_quota.is_some();
         match self.guests {
@@ -354,7 +354,7 @@ impl Settings {
         self.jwt != JwtOptions::default()
     }
 
-    /// Returns the check for signed tokens, if the host accepts them.
+    /// Returns the JWT verifier, if JWT authentication is configured.
     pub(crate) fn jwt(&self) -> Result<Option<Verifier>, String> {
         if !self.has_jwt() {
             return Ok(None);
@@ -387,7 +387,7 @@ impl Settings {
         }
     }
 
-    /// Refuses a folder of pages that would publish data, keys or tokens.
+    /// Rejects a `--pages` directory that would publish data, keys or tokens.
     pub(crate) fn check_pages(&self) -> Result<(), String> {
         let Some(pages) = &self.pages else { return Ok(()) };
         let folder = resolved(pages);
@@ -420,7 +420,7 @@ fn has_secret(file: &Path) -> bool {
     set["keys"].as_array().into_iter().flatten().any(|key| key.get("k").is_some() || key.get("d").is_some())
 }
 
-/// Returns an absolute path without links. Its last parts need not exist yet.
+/// Returns an absolute path with symlinks resolved. Its last components need not exist yet.
 fn resolved(path: &Path) -> PathBuf {
     let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
     let found = path
@@ -429,7 +429,7 @@ fn resolved(path: &Path) -> PathBuf {
     found.unwrap_or(path)
 }
 
-/// Raises a limit to `least`, unless it differs from its default.
+/// Raises a limit to `min`, unless it differs from its default.
 fn raise(limit: &mut usize, default: usize, least: usize) {
     if *limit == default {
         *limit = least.max(default);

@@ -1,4 +1,4 @@
-//! The command `status`: the state of a running host, for people.
+//! The `status` command: a human-readable summary of a running host.
 
 use axum::http::Method;
 use crdt_host::health::one_line;
@@ -75,7 +75,7 @@ fn blocking_member(member: &Value) -> String {
     format!("warning: {name} {state}, and blocks {}; {help}", blocked.join(", "))
 }
 
-/// Returns the head of the table, a row for each member, and one for each configured peer that is no member.
+/// Returns the header row, a row for each member, and one for each linked or configured peer that is not a member.
 fn members(status: &Value) -> Vec<[String; 6]> {
     let peers = list(&status["peers"]);
     let members = list(&status["members"]);
@@ -106,7 +106,7 @@ fn members(status: &Value) -> Vec<[String; 6]> {
     rows
 }
 
-/// A configured peer has no name until it answers, but a member may have its address.
+/// Matches a member to a peer by name. A configured peer has no name until it responds, so it matches by address.
 fn is_same(member: &Value, peer: &Value) -> bool {
     if member["name"] == peer["name"] {
         return true;

@@ -1,4 +1,4 @@
-//! Random draws of a simulation.
+//! Independent, seeded random number streams for a simulation.
 
 use std::hash::Hasher;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use siphasher::sip::SipHasher13;
 
 use super::SimRng;
 
-/// The purpose of a draw.
+/// The purpose of a random number stream.
 #[derive(Clone, Copy, Debug)]
 #[repr(u8)]
 pub(super) enum Chance {
@@ -32,10 +32,10 @@ pub(super) enum Chance {
     Seed,
 }
 
-/// Returns a generator for one purpose, for two nodes or for one of them, and for one time.
+/// Derives a generator from the seed, the purpose, a pair of nodes and the virtual time.
 ///
-/// The draws depend on nothing else, and in particular not on earlier draws. If a run is repeated without one
-/// of its steps, only the effects of that step change.
+/// Its output does not depend on earlier draws. This keeps shrinking stable: if a run is repeated without one of its
+/// steps, only the effects of that step change.
 pub(super) fn draws(seed: u64, what: Chance, who: (usize, usize), at: Duration) -> SimRng {
     let mut hash = SipHasher13::default();
     let at = u64::try_from(at.as_nanos()).unwrap_or(u64::MAX);

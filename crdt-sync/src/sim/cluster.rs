@@ -1,4 +1,4 @@
-//! The simulated nodes and the schedule of coming events.
+//! The simulated cluster: its nodes and its discrete event queue.
 
 mod connections;
 mod disks;
@@ -29,7 +29,7 @@ use crate::store::FaultyStore;
 /// Engines over a simulated network, in virtual time.
 ///
 /// Nodes are numbered from 0. [`SimConfig::links`] says which nodes are linked, by default all to all.
-/// Partitions cut links between their groups.
+/// A partition drops the links between its groups.
 ///
 /// A crashed node loses its memory. After a restart it is a new replica. It recovers the data on its disk if
 /// nodes have disks ([`SimConfig::disk`]). Otherwise it starts empty.
@@ -65,6 +65,7 @@ pub struct Cluster<T: Wire> {
     links: BTreeMap<(usize, usize), Link>,
     /// Sorted by time, then by the order of scheduling.
     agenda: BTreeMap<(Duration, u64), Happening>,
+    /// The sequence number of the last scheduled event. It breaks ties in `queue`.
     planned: u64,
     connections: u64,
     /// The partition group of each node. Messages pass only within a group.
@@ -86,28 +87,28 @@ struct Node<T: Wire> {
     line: Line,
 }
 
-/// A scheduled event.
+/// An entry of the event queue. `epoch` identifies a connection, and `side` is 0 or 1, an index into `pair`.
 enum Happening {
     Wake {
         node: usize,
     },
-    /// `side` dialled.
+    /// A connection is established. `side` is the dialler.
     Connect {
         pair: (usize, usize),
         side: usize,
     },
-    /// A node reads its member list. `start` counts the starts of the node.
+    /// A node checks its member list. The event is ignored if the node has restarted since.
     Look {
         node: usize,
         start: usize,
     },
-    /// One side notices the end of its connection.
+    /// One side detects that its connection has ended.
     Notice {
         pair: (usize, usize),
         epoch: u64,
         side: usize,
     },
-    /// The line of a node has carried a frame.
+    /// The downlink of a node has finished transmitting a frame.
     Carried {
         node: usize,
     },
@@ -116,7 +117,8 @@ enum Happening {
         node: usize,
         batch: Batch,
     },
-    /// `settles` is the number of bytes that the arrival frees in the sender's window.
+    /// A frame arrives, or is lost if `bytes` is `None`. It releases `window_bytes` of the sender's flow control
+    /// window.
     Frame {
         pair: (usize, usize),
         epoch: u64,
@@ -244,9 +246,10 @@ impl<T: Wire> Cluster<T> {
         self.trace.hash()
     }
 
-    /// Returns the next error with which an engine refused a connection. All simulated nodes are honest, so
-    /// every such error is a bug in the protocol.
+    /// Returns the next error with which an engine rejected a connection. All simulated nodes are honest, so every such
+    /// error is a bug in the protocol.
     #[must_use]
+    #[doc(alias = "next_rejection")]
     pub fn next_refusal(&mut self) -> Option<String> {
         self.refusals.pop_front().map(|refusal| refusal.to_string())
     }
@@ -255,7 +258,7 @@ impl<T: Wire> Cluster<T> {
     ///
     /// # Errors
     ///
-    /// If the node is down, or if its engine refuses the write.
+    /// If the node is down, or if its engine rejects the write.
     pub fn write<R>(
         &mut self,
         node: usize,
@@ -269,8 +272,8 @@ impl<T: Wire> Cluster<T> {
         Ok(written)
     }
 
-    /// Prepares a node for an orderly stop: see [`Engine::leave`]. Let some time pass, then stop the node
-    /// with [`crash`](Self::crash).
+    /// Prepares a node for a graceful shutdown: see [`Engine::leave`]. Let some time pass, then stop the node with
+    /// [`crash`](Self::crash).
     pub fn leave(&mut self, node: usize) {
         let now = self.time(node);
         if let Some(engine) = self.nodes.get_mut(node).and_then(|state| state.engine.as_mut()) {
@@ -279,8 +282,8 @@ impl<T: Wire> Cluster<T> {
         }
     }
 
-    /// Lets messages pass only within each of these groups, and cuts all connections between groups. The
-    /// nodes that are not listed form one more group.
+    /// Partitions the network into these groups, and drops all connections between groups. Unlisted nodes form one more
+    /// group.
     pub fn partition(&mut self, groups: &[&[usize]]) {
         self.groups = vec![groups.len(); self.nodes.len()];
         for (group, nodes) in groups.iter().enumerate() {
@@ -301,13 +304,14 @@ impl<T: Wire> Cluster<T> {
         self.connect_all();
     }
 
-    /// Cuts the connection between two nodes. Messages in flight are lost. Both sides notice the cut after a
-    /// while, and then connect again.
+    /// Drops the connection between two nodes. Messages in flight are lost. Both sides detect this after a delay, and
+    /// then reconnect.
+    #[doc(alias = "disconnect")]
     pub fn cut(&mut self, a: usize, b: usize) {
         self.end((a.min(b), a.max(b)), self.config.detection);
     }
 
-    /// Ends a connection. Both sides notice it within this time.
+    /// Closes a connection. Each side detects that within `max_delay`.
     fn end(&mut self, pair: (usize, usize), notice: Duration) {
         let Some(link) = self.links.get_mut(&pair).filter(|link| link.alive) else { return };
         link.alive = false;
@@ -430,8 +434,8 @@ impl<T: Wire> Cluster<T> {
 
     fn start(&mut self, node: usize) -> Result<(), SimError> {
         let state = &mut self.nodes[node];
-        // The number of starts is part of the draw. Otherwise two starts at the same time would get the same
-        // replica id.
+        // The seed depends on the incarnation. Otherwise two restarts at the same instant would get the same replica
+        // id.
         state.starts += 1;
         let starts = state.starts;
         let mut seed = [0; 32];
@@ -471,6 +475,7 @@ impl<T: Wire> Cluster<T> {
     fn wake(&mut self, node: usize) {
         let now = self.time(node);
         let state = &mut self.nodes[node];
+        // Rescheduling leaves the old timer event in the queue, so ignore stale ones.
         if state.wake != Some(self.now) {
             return;
         }
@@ -526,7 +531,7 @@ impl<T: Wire> Cluster<T> {
         self.pump(node);
     }
 
-    /// Takes all output from an engine, in the order that its contract requires.
+    /// Drains all output of an engine, in the order that its contract requires.
     fn pump(&mut self, node: usize) {
         let now = self.time(node);
         let Some(mut engine) = self.nodes[node].engine.take() else { return };
@@ -538,7 +543,7 @@ impl<T: Wire> Cluster<T> {
             }
         }
         self.advance_join(node, &mut engine);
-        // The driver also polls only the peers that the engine names.
+        // Like the real driver, poll only the peers that the engine reports as ready.
         let ready = engine.ready(now);
         for neighbour in 0..self.graph.neighbours(node).len() {
             let other = self.graph.neighbours(node)[neighbour];

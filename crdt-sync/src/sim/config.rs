@@ -25,13 +25,13 @@ pub struct SimConfig {
     pub links: Links,
     /// The configuration of every engine.
     pub engine: Config,
-    /// Whether nodes have names: `node-0`, `node-1` and so on. They then keep lists of members, free the memory of
-    /// removed keys, and can retire members. Default: off, which saves messages.
+    /// Whether nodes have names: `node-0`, `node-1` and so on. They then track membership, garbage-collect removed
+    /// keys, and can retire members. Default: off, which saves messages.
     pub names: bool,
     /// Whether a new node waits for the data of its cluster, as a real node with configured peers does: see
     /// [`Cluster::probe_readiness`](super::Cluster::probe_readiness). It needs [`names`](Self::names). Default: off.
     pub joins: bool,
-    /// The shortest and the longest time that a message takes from one node to another.
+    /// The minimum and maximum one-way latency.
     pub latency: (Duration, Duration),
     /// The bandwidth of a stream in each direction. Frames queue up to the `window`, and then take the `latency`. Default:
     /// no limit.
@@ -47,21 +47,18 @@ pub struct SimConfig {
     pub datagram_loss: f64,
     /// The share of datagrams that arrive twice, from 0 to 1.
     pub datagram_duplication: f64,
-    /// The longest time until a side notices the end of its connection. All messages that it sends until then
-    /// are lost.
+    /// The maximum time until a side detects that its connection has ended. Messages that it sends until then are lost.
     pub detection: Duration,
-    /// The shortest and the longest time until two nodes connect again.
+    /// The minimum and maximum delay before two nodes reconnect.
     pub reconnect: (Duration, Duration),
-    /// The longest pause between two calls to one member, with [`Links::Members`]. All absent members together get three
-    /// calls in this time. Default 1 s, so that nodes meet soon after a partition. Real nodes have 30 s.
+    /// The maximum backoff between dials to one member, with [`Links::Members`]. All unreachable members share three
+    /// dials in this period. Default: 1 s, so that nodes reconnect soon after a partition. Real nodes use 30 s.
     pub dial_backoff_max: Duration,
-    /// The number of bytes in flight at which a stream accepts no more frames, for each direction of a
-    /// connection.
+    /// The flow control window of each direction. A stream accepts no more frames once this many bytes are in flight.
     pub window: usize,
     /// The size budget for each frame that the simulator requests from an engine, in bytes.
     pub frame_budget: usize,
-    /// The shortest and the longest time that a disk takes to write a batch. `None`, the default, means that
-    /// nodes have no disks.
+    /// The minimum and maximum latency of a disk write. `None`, the default, means that nodes have no disks.
     pub disk: Option<(Duration, Duration)>,
     /// The largest difference between two wall clocks.
     pub skew: Duration,

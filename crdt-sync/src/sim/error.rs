@@ -16,7 +16,7 @@ pub enum SimError {
         /// The number of the node.
         node: usize,
     },
-    /// The engine refused the write.
+    /// The engine rejected the write.
     #[error("{0}")]
     Update(UpdateError),
     /// The configuration of the engine is invalid.
@@ -52,7 +52,7 @@ impl From<ConfigError> for SimError {
     "no convergence after {after:?}: {fingerprints} different states, updates applied by node: {updates:?}"
 )]
 pub struct NotConverged {
-    /// The time that the nodes had.
+    /// The timeout that expired.
     pub after: Duration,
     /// The number of updates that each running node has applied.
     pub updates: Vec<(usize, u64)>,
@@ -76,7 +76,7 @@ pub struct Failure {
     /// The remaining steps, for [`play`](super::play). Nodes that the failure does not need are absent from
     /// the start.
     pub story: Vec<(Duration, Act)>,
-    /// The trace in words.
+    /// The human-readable trace.
     pub lines: Vec<String>,
 }
 
@@ -103,7 +103,7 @@ impl fmt::Display for Failure {
     }
 }
 
-/// An engine refused a message of another engine. All nodes are honest, so this is a bug in the protocol.
+/// An engine rejected a message from another engine. All nodes are honest, so this is a bug in the protocol.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Refusal {
     pub(super) node: usize,

@@ -27,9 +27,9 @@ use super::shrink::shorten;
 ///
 /// # Errors
 ///
-/// If an invariant fails, the cluster does not converge, two replicas diverge, or a node refuses an honest
-/// peer. The first failed run ends the search. The simulator then repeats it without some of its steps and
-/// nodes, as long as the failure stays of the same kind. [`Failure`] contains the steps that remain.
+/// If an invariant fails, the cluster does not converge, two replicas diverge, or a node rejects an honest peer. The
+/// first failed run ends the search. The simulator then shrinks that run by removing steps and nodes, as long as the
+/// same kind of failure occurs. [`Failure`] contains the remaining steps.
 pub fn explore<T: Wire, R: fmt::Debug>(
     config: &SimConfig,
     plan: &Plan,
@@ -53,9 +53,9 @@ pub fn explore<T: Wire, R: fmt::Debug>(
     Ok(report)
 }
 
-/// Plays a given list of steps, as [`explore`] plays those of a plan. It can be the [trace](Failure::story)
-/// of a failure or a scenario of your own. The cluster must converge at the end. If the list cuts or stops
-/// anything, end it with [`Act::Repair`].
+/// Runs a given list of steps, as [`explore`] runs those of a plan. The list can be the [trace](Failure::story) of a
+/// failure or a custom scenario. The cluster must converge at the end, so end the list with [`Act::Repair`] if it
+/// partitions or stops any node.
 ///
 /// ```
 /// use crdt_core::OrSet;
@@ -78,6 +78,7 @@ pub fn explore<T: Wire, R: fmt::Debug>(
 /// # Errors
 ///
 /// If the run fails, for the same reasons as in [`explore`]. The trace then contains all steps.
+#[doc(alias = "replay")]
 pub fn play<T: Wire, R: fmt::Debug>(
     config: &SimConfig,
     seed: u64,

@@ -1,15 +1,17 @@
-//! Hosts with many documents in virtual time.
+//! Simulates hosts with many documents, in virtual time.
 //!
-//! This file has the network and the time. The hosts only perform: each decision is one of `proto` (I17).
+//! This file implements the network and the clock. The simulated hosts only perform effects, and `proto` makes every
+//! decision (I17). A *cluster host* also runs membership, expiry and placement. A *plain host* only exchanges
+//! documents.
 //!
 //! - `disk`: the disk of a host, and its commits
 //! - `host`: the documents of one host, and its commits
 //! - `link`: one link of a host
-//! - `context`: a whole host, as `proto` sees it
-//! - `effects`: its memory and its disk, for the duties in `proto`
-//! - `duties`: the timers of these duties
-//! - `cluster`: the calls for whole hosts
-//! - `absence`: the questions of their requests about members that are away
+//! - `context`: the view of a host that `proto` decides on
+//! - `effects`: memory and disk operations for the background tasks in `proto`
+//! - `duties`: the scheduling of these tasks
+//! - `cluster`: fault injection and operator actions for cluster hosts
+//! - `absence`: per-request checks for unreachable members
 
 mod absence;
 mod cluster;
@@ -40,15 +42,15 @@ use crate::proto::Written;
 use crate::proto::multidoc::output::FRAME;
 use crate::proto::multidoc::policy;
 
-/// The time of a frame from one host to another, at least and at most, on a link without a speed.
+/// The minimum and maximum one-way latency of a link without a configured speed.
 const LATENCY: (u64, u64) = (5, 50);
 /// The preferred size of a frame on such a link. Even small documents then need several.
 const SMALL_FRAME: usize = 1_200;
 
 /// Simulates hosts that each have some of many documents, all of one type.
 ///
-/// The links deliver frames in order, and can be cut. Unused documents leave memory, and hosts can crash. The
-/// same seed gives the same run. [`cluster`](Self::cluster) simulates whole hosts, with members, deadlines and a placement.
+/// Links deliver frames in order, and can be dropped. Idle documents are evicted, and hosts can crash. The same seed
+/// gives the same run. [`cluster`](Self::cluster) adds membership, expiry and placement.
 ///
 /// ```
 /// use crdt_core::OrSet;
@@ -74,16 +76,16 @@ pub struct Hosts<T: Wire> {
     /// The number of the current link of each pair, the lower host first.
     links: BTreeMap<(usize, usize), u64>,
     last_link: u64,
-    /// Frames on their way, by the time of their arrival.
+    /// The frames in flight, by arrival time.
     flying: BTreeMap<(Duration, u64), Flying>,
-    /// The last arrival in each direction, on each of the two streams.
+    /// The latest arrival time per direction and stream, which keeps each stream in order.
     arrivals: BTreeMap<(usize, usize, bool), Duration>,
-    /// The directions that have a speed, and the time at which the sender continues if the queue is full.
+    /// The send queue of each rate-limited direction, and the time at which a blocked sender resumes.
     queues: BTreeMap<(usize, usize), (Queue, Option<Duration>)>,
     /// The frozen hosts, each with the frames that wait in its socket.
     frozen: BTreeMap<usize, Vec<Flying>>,
     events: VecDeque<HostEvent<T>>,
-    /// The number of the last wait for the keepers.
+    /// The id of the most recent `catch_up` call.
     last_wait: u64,
     frames: u64,
     bytes: u64,
@@ -148,14 +150,16 @@ impl<T: Wire> Hosts<T> {
         self.act(b, |host| host.linked(a, false));
     }
 
-    /// Sets the speed of the link between two hosts, also for later links. Without one, any amount arrives within 50 ms.
+    /// Sets the speed of the current and future links between two hosts. By default, bandwidth is unlimited and latency
+    /// is at most 50 ms.
     pub fn set_speed(&mut self, a: usize, b: usize, speed: LinkSpeed) {
         for direction in [(a, b), (b, a)] {
             self.queues.entry(direction).or_insert((Queue::new(speed), None)).0.speed = speed;
         }
     }
 
-    /// Cuts a link. Frames on their way are lost.
+    /// Drops a link. Frames in flight are lost.
+    #[doc(alias = "disconnect")]
     pub fn cut(&mut self, a: usize, b: usize) {
         let was_linked = self.links.remove(&(a.min(b), a.max(b))).is_some();
         for (at, to) in [(a, b), (b, a)] {
@@ -171,7 +175,7 @@ impl<T: Wire> Hosts<T> {
         self.links.contains_key(&(a.min(b), a.max(b)))
     }
 
-    /// Stops a host at once, and starts it again without links. It loses everything that its disk lacks.
+    /// Crashes a host, and restarts it without links. Data that is not on its disk is lost.
     ///
     /// # Errors
     /// If the host cannot start from its disk.
@@ -182,7 +186,7 @@ impl<T: Wire> Hosts<T> {
         Ok(())
     }
 
-    /// Retires a host for good. It has no links from now on, and its rights of bounded counters move to the others.
+    /// Retires a host permanently. It accepts no more links, and its escrow rights move to the other hosts.
     pub fn retire(&mut self, host: usize) {
         for other in 0..self.hosts.len() {
             self.cut(host, other);
@@ -192,7 +196,7 @@ impl<T: Wire> Hosts<T> {
         }
     }
 
-    /// Lets a host decline the documents of its peers while it has more than this many in memory.
+    /// Makes a host decline its peers' documents while it has more than this many loaded.
     pub fn limit_memory(&mut self, host: usize, documents: usize) {
         self.hosts[host].settings.memory = documents;
     }
@@ -202,20 +206,21 @@ impl<T: Wire> Hosts<T> {
         self.hosts[host].settings.readers.push(peer);
     }
 
-    /// Ends the exchange of a document with a peer, as after a broken rule. Returns whether there was an exchange.
+    /// Closes a document's substream with a peer, as after a protocol violation. Returns whether one was open.
+    #[doc(alias = "reject")]
     pub fn refuse(&mut self, host: usize, peer: usize, name: &str) -> bool {
         self.is_linked(host, peer) && self.act(host, |host| host.link_context(peer).refuse(name))
     }
 
-    /// Returns how many documents a host still lacks of those that a peer had when they were linked, and how many the peer
-    /// has not confirmed. Returns `None` until the host has compared all documents.
+    /// Returns two counts: the documents that the peer had at connection time and the host still lacks, and those that
+    /// the peer has not acknowledged. Returns `None` until the host has compared all documents.
     #[must_use]
     pub fn backlog(&self, host: usize, peer: usize) -> Option<(usize, usize)> {
         let backlog = &self.hosts[host].links.get(&peer)?.backlog;
         backlog.is_compared().then(|| (backlog.missing(), backlog.total(self.now).documents))
     }
 
-    /// Opens a document on a host, as a program does.
+    /// Opens a document on a host, as an application does.
     ///
     /// # Errors
     /// If the document cannot be read from the disk.
@@ -223,7 +228,7 @@ impl<T: Wire> Hosts<T> {
         self.act(host, |host| host.open(name))
     }
 
-    /// Drops the handle of a document. It leaves memory when all is said.
+    /// Drops the handle of a document. It is evicted once it is idle and has nothing left to send.
     pub fn close(&mut self, host: usize, name: &str) {
         self.hosts[host].close(name);
     }
@@ -231,7 +236,7 @@ impl<T: Wire> Hosts<T> {
     /// Edits a document, and opens it if necessary.
     ///
     /// # Errors
-    /// If the document cannot be read from the disk, or the engine refuses the update.
+    /// If the document cannot be read from the disk, or the engine rejects the update.
     pub fn write<R>(
         &mut self,
         host: usize,
@@ -241,7 +246,8 @@ impl<T: Wire> Hosts<T> {
         self.act(host, |host| Ok(host.write(name, |machine, now| machine.update(now, None, edit))??))
     }
 
-    /// Asks the peers to store a document at once, as `Node::replicated` does. Returns how many have stored its present state.
+    /// Requests that the peers store a document immediately, as `Node::replicated` does. Returns how many have stored
+    /// its current state.
     pub fn copies(&mut self, host: usize, name: &str) -> usize {
         self.act(host, |host| {
             host.each_link(|link| {
@@ -281,8 +287,9 @@ impl<T: Wire> Hosts<T> {
         self.hosts[host].names()
     }
 
-    /// Returns how many documents of a host are in memory.
+    /// Returns the number of loaded documents on a host.
     #[must_use]
+    #[doc(alias = "loaded")]
     pub fn awake(&self, host: usize) -> usize {
         self.hosts[host].loaded.len()
     }
@@ -293,20 +300,20 @@ impl<T: Wire> Hosts<T> {
         (self.frames, self.bytes)
     }
 
-    /// Lets this time pass.
+    /// Advances the virtual time by `time`.
     ///
     /// # Panics
-    /// If a host refuses a frame of another one.
+    /// If a host rejects a frame from another host.
     pub fn run_for(&mut self, time: Duration) {
         let end = self.now + time;
         while self.step(end) {}
     }
 
-    /// Delivers the next frame or runs the next timer. Returns `false` if this [`elapsed`](Self::elapsed) time comes first,
-    /// which has then passed.
+    /// Delivers the next frame or fires the next timer. If neither is due by `end`, advances [`elapsed`](Self::elapsed)
+    /// to `end` and returns `false`.
     ///
     /// # Panics
-    /// If a host refuses a frame of another one.
+    /// If a host rejects a frame from another host.
     pub fn step(&mut self, end: Duration) -> bool {
         let arrival = self.flying.first_key_value().map(|((at, _), _)| (*at, None));
         let timers = self.hosts.iter().enumerate().filter_map(|(at, host)| Some((host.due?, Some(at))));
@@ -349,7 +356,7 @@ impl<T: Wire> Hosts<T> {
         let outdated = host.outdated.take();
         let closed = std::mem::take(&mut host.closed);
         if let Some(host) = outdated {
-            // Both sides learn the reason for the end of a link.
+            // Both sides learn why the link was closed.
             self.events.push_back(HostEvent::Refused { host });
             self.hosts[host].completeness.refuse();
             for side in closed.iter().chain([&at]) {
@@ -365,7 +372,7 @@ impl<T: Wire> Hosts<T> {
         result
     }
 
-    /// Takes frames from a host while the queue of the link has room.
+    /// Sends a host's pending frames until the queue of the link is full.
     fn transmit(&mut self, from: usize, to: usize) {
         loop {
             let mut budget = SMALL_FRAME;

@@ -1,4 +1,4 @@
-//! Which simulated nodes are linked.
+//! The topology of a simulated cluster.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -27,6 +27,7 @@ use super::chance::{Chance, draws};
 /// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
+#[doc(alias = "topology")]
 pub enum Links {
     /// Links every node to every other node. This is the default.
     #[default]
@@ -46,10 +47,10 @@ pub enum Links {
     },
 }
 
-/// The links of one cluster, sorted in two ways.
+/// The links of one cluster, as an edge list and as adjacency lists.
 #[derive(Debug)]
 pub(super) struct Graph {
-    /// The links that always exist: (lower, higher) node, by the higher and then the lower one.
+    /// The static links as (lower, higher) node, sorted by the higher and then the lower node.
     pairs: Vec<(usize, usize)>,
     /// The neighbours of each node, in ascending order.
     neighbours: Vec<Vec<usize>>,
@@ -101,7 +102,7 @@ impl Graph {
         }
     }
 
-    /// Removes such a link.
+    /// Removes a link that a node has chosen.
     pub(super) fn unlink(&mut self, (a, b): (usize, usize)) {
         for (here, there) in [(a, b), (b, a)] {
             self.neighbours[here].retain(|neighbour| *neighbour != there);

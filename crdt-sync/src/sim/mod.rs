@@ -1,15 +1,15 @@
-//! Simulates a cluster in virtual time, for repeatable tests with many kinds of faults.
+//! Deterministic simulation of a cluster in virtual time, with fault injection.
 //!
-//! [`Cluster`] runs any number of engines over a simulated network. It simulates latency, loss, duplicates,
-//! reordering, cut connections and partitions. Nodes can crash and lose their memory, disks can fail or
-//! return to an old backup, and clocks can jump. No code sleeps or reads a real clock, so an hour passes in
-//! milliseconds. The same seed gives the same run, byte for byte.
+//! [`Cluster`] runs any number of engines over a simulated network with latency, loss, duplication, reordering, dropped
+//! connections and partitions. Nodes can crash and lose their memory, disks can fail or roll back to an old backup, and
+//! clocks can jump. No code sleeps or reads a real clock, so an hour passes in milliseconds. The same seed gives the
+//! same run, byte for byte.
 //!
-//! [`explore`] plays a plan of random writes and faults over many seeds. It checks your invariant after every
-//! change of every node. If the invariant fails, it repeats the run without some of its steps and nodes,
-//! until it can omit no more. The remaining steps are the trace of the failure.
+//! [`explore`] runs a plan of random writes and faults over many seeds. It checks your invariant after every change on
+//! every node. If the invariant fails, it shrinks the run by removing steps and nodes for as long as the failure
+//! persists. The remaining steps are the trace of the failure.
 //!
-//! The example keeps a stock twice: in a counter, and in a last-writer-wins register:
+//! The example tracks inventory twice, in a counter and in a last-writer-wins register:
 //!
 //! ```
 //! use crdt_core::{Crdt, LwwRegister, PnCounter};

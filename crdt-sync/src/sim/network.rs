@@ -1,4 +1,4 @@
-//! The links between simulated nodes.
+//! The network model: latency, loss, duplication, reordering and flow control on one connection.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ pub struct Traffic {
     pub frames: u64,
     /// Bytes in these frames.
     pub frame_bytes: u64,
-    /// Lost frames, including those in flight on cut connections.
+    /// Lost frames, including those in flight on dropped connections.
     pub frames_lost: u64,
     /// Frames that arrived twice.
     pub frames_doubled: u64,
@@ -29,11 +29,11 @@ pub struct Traffic {
     pub datagrams_lost: u64,
     /// Connections opened.
     pub connections: u64,
-    /// Connections cut.
+    /// Connections dropped.
     pub cuts: u64,
 }
 
-/// The connection between two nodes. It exists until both sides have noticed its end.
+/// The connection between two nodes. It exists until both sides have detected that it ended.
 #[derive(Debug)]
 pub(super) struct Link {
     /// Distinguishes this connection from earlier ones between the same nodes.
@@ -45,7 +45,7 @@ pub(super) struct Link {
     pub(super) sides: [Option<PeerId>; 2],
     /// The side that dialled.
     pub(super) dialler: usize,
-    /// Since when each side does not need the link.
+    /// The time at which each side stopped needing the link.
     pub(super) spare_since: [Option<Duration>; 2],
     directions: [Direction; 2],
     rng: SimRng,
@@ -55,18 +55,18 @@ pub(super) struct Link {
 #[derive(Debug, Default)]
 struct Direction {
     in_flight: usize,
-    /// Replaces the bandwidth of the configuration.
+    /// Overrides the configured bandwidth.
     bits_per_second: Option<u64>,
     /// The time at which the last byte leaves.
     empty_at: Duration,
-    /// The arrival time of the last frame in order.
+    /// The arrival time of the last in-order frame.
     last: Duration,
     /// Whether the hello has been sent. The network always delivers this first frame once and in order,
     /// because it is part of the connection setup.
     greeted: bool,
 }
 
-/// The fate of one message.
+/// When a message arrives, and whether it is lost or duplicated.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Fate {
     pub(super) arrives: Duration,
@@ -87,7 +87,7 @@ impl Link {
         }
     }
 
-    /// Returns whether the stream of this side accepts a frame.
+    /// Returns whether the flow control window of this side allows another frame.
     pub(super) fn takes(&self, side: usize, config: &SimConfig) -> bool {
         self.directions[side].in_flight < config.window
     }
@@ -102,7 +102,7 @@ impl Link {
         self.directions[side].bits_per_second = bits_per_second;
     }
 
-    /// Lets no further frame from this side leave before this time.
+    /// Delays all further frames from this side until `until`.
     pub(super) fn stall(&mut self, side: usize, until: Duration) {
         let direction = &mut self.directions[side];
         direction.empty_at = direction.empty_at.max(until);

@@ -30,7 +30,7 @@ pub struct Plan {
     pub writes: usize,
     /// The number of partitions into two groups. Each ends after up to a third of the duration.
     pub partitions: usize,
-    /// The number of times that a single connection is cut.
+    /// The number of times that a single connection is dropped.
     pub cuts: usize,
     /// The number of crashes with loss of memory. Each node restarts within a third of the duration.
     pub crashes: usize,
@@ -88,14 +88,14 @@ pub enum Act {
         /// same if other steps are omitted.
         seed: u64,
     },
-    /// A group of nodes is cut off from all others.
+    /// A group of nodes is partitioned from all others.
     Partition {
         /// One of the two groups.
         group: Vec<usize>,
     },
     /// All partitions end.
     Heal,
-    /// The connection between two nodes is cut.
+    /// The connection between two nodes is dropped.
     Cut {
         /// One of the two nodes.
         a: usize,
@@ -133,7 +133,7 @@ pub enum Act {
         /// How far the clock is now ahead of the slowest possible clock.
         ahead: Duration,
     },
-    /// A node is frozen. It defers the updates of other nodes and refuses writes.
+    /// A node is frozen. It defers the updates of other nodes and rejects writes.
     Freeze {
         /// The number of the node.
         node: usize,
@@ -154,7 +154,7 @@ pub enum Act {
 }
 
 impl Act {
-    /// Returns the same step for a cluster without the node `gone`, or `None` if nothing of the step is left.
+    /// Returns this step for a cluster without the node `removed`, or `None` if the step no longer applies.
     pub(super) fn without(&self, gone: usize) -> Option<Self> {
         let stays = match self {
             Self::Partition { group } => {

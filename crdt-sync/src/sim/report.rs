@@ -18,7 +18,7 @@ pub struct Report {
     pub writes: u64,
     /// Partitions.
     pub partitions: u64,
-    /// Single connections that were cut.
+    /// Single connections that were dropped.
     pub cuts: u64,
     /// Crashes.
     pub crashes: u64,
@@ -31,8 +31,10 @@ pub struct Report {
     /// Times that a node was frozen.
     pub freezes: u64,
     /// Updates that frozen nodes deferred.
+    #[doc(alias = "deferred")]
     pub held: u64,
     /// Completed state transfers.
+    #[doc(alias = "state_transfers")]
     pub walks: u64,
     /// Lost frames.
     pub frames_lost: u64,
@@ -63,7 +65,7 @@ impl Report {
         }
     }
 
-    /// Adds the totals of a run. It converged this long after the end of all faults.
+    /// Adds the totals of a run that converged `convergence_time` after the last fault was repaired.
     pub(super) fn ended<T: Wire>(&mut self, cluster: &Cluster<T>, took: Duration) {
         let traffic = cluster.traffic();
         self.runs += 1;

@@ -17,7 +17,7 @@ use super::report::Report;
 use super::story::Story;
 use crate::proto::{Event, UpdateError};
 
-/// The inputs that stay the same if steps of a run are omitted.
+/// Executes lists of steps. Holds the inputs that stay fixed while a run is shrunk.
 pub(super) struct Stage<'a, T, R, W, I> {
     config: &'a SimConfig,
     seed: u64,
@@ -35,7 +35,7 @@ pub(super) struct Broken {
     reason: String,
 }
 
-/// The kind of a failure. A shortened run must fail with the same kind, because another kind is another bug.
+/// The kind of a failure. A shrunk run must fail with the same kind, because a different kind is a different bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     Invariant,
@@ -76,7 +76,7 @@ where
         self.run(acts, report, &mut None)
     }
 
-    /// Plays failing steps. Returns the failure and the trace until then.
+    /// Replays a failing run. Returns the failure and the trace up to it.
     pub(super) fn tell(&self, acts: &[Timed]) -> Option<(Broken, Vec<String>)> {
         let mut story = Some(Story::default());
         let broken = self.run(acts, &mut Report::default(), &mut story).err()?;

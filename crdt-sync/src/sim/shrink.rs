@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use super::plan::{Act, Timed};
 
-/// The largest number of runs to shorten one. A run takes milliseconds.
+/// The maximum number of replays while shrinking one run. A replay takes milliseconds.
 const REPLAYS: usize = 400;
 
 /// Returns the steps of a failing run without those that the failure does not need.
 ///
-/// It removes nodes and steps, and repeats this until it can remove no more. A removed node is gone from the
-/// start. `fails` plays steps and returns whether that run fails in the same way.
+/// Alternately removes nodes and steps until neither succeeds. A removed node is absent from the start. `fails` replays
+/// steps and returns whether that run fails in the same way.
 ///
 /// The repair at the end stays. Without it, a run could fail to converge only because of an unrepaired fault.
 pub(super) fn shorten(

@@ -1,4 +1,4 @@
-//! The bandwidth, the delay and the queue of a link.
+//! The bandwidth, latency and send queue of a link.
 
 use std::time::Duration;
 
@@ -25,9 +25,9 @@ use std::time::Duration;
 pub struct LinkSpeed {
     /// The bandwidth. 0 counts as 1.
     pub bits_per_second: u64,
-    /// The round trip of the idle link.
+    /// The round-trip time of the idle link.
     pub round_trip: Duration,
-    /// A sender gives no further frame while more than this many bytes wait for the link.
+    /// The send queue limit. A sender is blocked while more than this many bytes are queued.
     pub queue_bytes: usize,
 }
 
@@ -40,7 +40,7 @@ impl LinkSpeed {
     }
 }
 
-/// One direction of a link with a speed.
+/// The send queue of one direction of a rate-limited link.
 #[derive(Debug)]
 pub(super) struct Queue {
     pub(super) speed: LinkSpeed,
@@ -59,14 +59,14 @@ impl Queue {
         self.empty_at + self.speed.round_trip / 2
     }
 
-    /// Returns the time at which a full queue has room again.
+    /// Returns when the queue accepts frames again, or `None` if it is not full.
     pub(super) fn full_until(&self, now: Duration) -> Option<Duration> {
         let at = self.empty_at.saturating_sub(time_for(self.speed.queue_bytes, self.speed.bits_per_second));
         (at > now).then_some(at)
     }
 }
 
-/// Returns the time in which these bytes enter a link.
+/// Returns the transmission delay of `bytes` at this bandwidth.
 pub(super) fn time_for(bytes: usize, bits_per_second: u64) -> Duration {
     Duration::from_nanos((bytes as u64).saturating_mul(8_000_000_000) / bits_per_second.max(1))
 }

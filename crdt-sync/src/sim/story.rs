@@ -33,7 +33,7 @@ impl Story {
         self.line(at, &format!("{} writes{value}", name(node)));
     }
 
-    /// Adds a line if an update or a part of a state from another node has arrived.
+    /// Adds a line if an update or a state transfer from another node was applied.
     pub(super) fn took(&mut self, at: Duration, node: usize, event: &Event) {
         let node = name(node);
         match event {

@@ -10,7 +10,7 @@ use siphasher::sip::SipHasher13;
 pub(super) struct Trace(SipHasher13);
 
 impl Trace {
-    /// Adds something that happened to a node. `what` is its kind, and `bytes` are its details.
+    /// Hashes one event of a node. `tag` is its kind, and `bytes` are its details.
     pub(super) fn note(&mut self, at: Duration, node: usize, what: u8, bytes: &[u8]) {
         self.0.write_u64(u64::try_from(at.as_nanos()).unwrap_or(u64::MAX));
         self.0.write_u64(node as u64);

@@ -1,50 +1,53 @@
-//! The list of changed documents, as all stores keep it.
+//! The change feed logic that all stores share.
 //!
-//! The list has one row for each name, under the number of its last change. It changes in the transaction of the document.
+//! The feed has one row per name, keyed by the sequence number of its latest change. It is updated in the same
+//! transaction as the document.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{DeletionBatch, NamedBatch};
 
-/// A list keeps at least this many removed names, or as many as it has documents.
+/// The feed retains this many removals, or as many as it has documents if that is more.
 const REMOVALS: u64 = 10_000;
-/// A list continues the positions of this many starts.
+/// The number of recent incarnations whose feed positions stay valid.
 const STARTS: usize = 256;
-/// The end of a start that still runs.
+/// The end marker of the running incarnation.
 const OPEN: u64 = u64::MAX;
 
 /// The last change of a name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ChangeKind {
-    /// The document is new, or its content or deadline has changed.
+    /// The document is new, or its content or expiry time has changed.
     Changed,
     /// The document was deleted or has expired.
     Deleted,
-    /// This host has forgotten the document. Other hosts can still have it.
+    /// This host has dropped its copy of the document. Other hosts can still have it.
     Dropped,
 }
 
-/// A part of the list of changed documents, from [`Store::changes`](super::Store::changes).
+/// A page of the change feed, from [`Store::changes`](super::Store::changes).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct StoredChanges {
-    /// The number, the name and the kind of each change, in the order of the numbers. Numbers begin at 1.
+    /// The sequence number, name and kind of each change, in order. Sequence numbers begin at 1.
     pub rows: Vec<(u64, String, ChangeKind)>,
-    /// The highest number in the whole list, or 0.
+    /// The highest sequence number in the feed, or 0.
     pub last: u64,
-    /// The highest number of a removed name that the list no longer has, or 0.
+    /// The highest sequence number of a removal that was purged from the feed, or 0.
     pub purged: u64,
-    /// The id of each start that has read the list, with the last number at its end. The running start has `u64::MAX`.
-    /// A copy of the store continues under a new start, so its numbers never pass for those of the original.
+    /// The id of each incarnation that has read the feed, with its final sequence number. The running one has
+    /// `u64::MAX`. A copy of the store continues under a new incarnation, so its numbers are never mistaken for those
+    /// of the original.
+    #[doc(alias = "incarnations")]
     pub starts: Vec<(u64, u64)>,
 }
 
-/// A possible change of the list.
+/// A write that may add a row to the feed.
 #[derive(Clone, Copy)]
 pub(super) enum Note {
     Content,
-    /// A batch without content. It counts if it creates the document.
+    /// A batch without content. It adds a row only if it creates the document.
     Roster,
     Deadline,
     Removal(ChangeKind),
@@ -75,31 +78,31 @@ impl Note {
     }
 }
 
-/// Returns how many removed names a list of this many rows purges.
+/// Returns how many of the oldest removals to purge from a feed with this many rows.
 pub(super) fn surplus(rows: u64, removals: u64) -> u64 {
     removals.saturating_sub(REMOVALS.max(rows.saturating_sub(removals)))
 }
 
-/// Returns whether this start is the running one.
+/// Returns whether `id` is the running incarnation.
 fn is_running(starts: &[(u64, u64)], start: u64) -> bool {
     starts.last() == Some(&(start, OPEN))
 }
 
-/// Ends the running start at this number.
+/// Ends the running incarnation at the sequence number `last`.
 pub(super) fn end_start(starts: &mut [(u64, u64)], last: u64) {
     if let Some((_, end @ OPEN)) = starts.last_mut() {
         *end = last;
     }
 }
 
-/// Ends the running start at this number, and adds another one.
+/// Ends the running incarnation at `last`, and begins a new one.
 pub(super) fn add_start(starts: &mut Vec<(u64, u64)>, start: u64, last: u64) {
     end_start(starts, last);
     starts.drain(..starts.len().saturating_sub(STARTS - 1));
     starts.push((start, OPEN));
 }
 
-/// The list of a store in memory.
+/// The change feed of an in-memory store.
 #[derive(Clone, Debug, Default)]
 pub(super) struct InMemory {
     rows: BTreeMap<u64, (String, ChangeKind)>,

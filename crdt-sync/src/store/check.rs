@@ -23,7 +23,7 @@ impl StoreFile {
     ///
     /// # Errors
     ///
-    /// If the file cannot be read. A damaged document is no error: see [`DocumentCheck::damage`].
+    /// If the file cannot be read. A corrupt document is not an error: see [`DocumentCheck::damage`].
     pub fn check(&mut self) -> Result<Vec<DocumentCheck>, StoreError> {
         let mut checks = Vec::new();
         for document in self.documents() {
@@ -87,7 +87,7 @@ fn difference(
     }
 }
 
-/// Returns `None` for an empty document without a name. Every file has one.
+/// Loads the content of a document. Returns `None` for an empty unnamed document, which every file has.
 fn content(document: StoredDocument) -> Option<Result<Content, RecoverError>> {
     if document.name.is_empty() {
         let updates = document.stored.updates();

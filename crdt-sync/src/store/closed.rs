@@ -1,4 +1,4 @@
-//! Reads the file of a stopped node, or a backup, and changes no byte of it.
+//! Read-only access to the store file of a stopped node, or to a backup.
 
 use std::fmt;
 use std::fs::File;
@@ -15,8 +15,8 @@ use crate::proto::Stored;
 
 /// The file of a stopped [`RedbStore`](super::RedbStore), or a backup, opened for reading only.
 ///
-/// No method changes a byte of the file or creates another one, also if its node has crashed. No node can open the file
-/// of a store while this value exists. All methods block.
+/// No method modifies the file or creates another one, even if its node has crashed. No node can open the store file
+/// while this value exists. All methods block.
 ///
 /// - [`check`](Self::check) verifies all documents.
 /// - [`compare`](Self::compare) names the documents in which two files differ.
@@ -69,8 +69,8 @@ impl StoreFile {
         Ok(Self { place, source, lacks_writes })
     }
 
-    /// Returns whether the journal beside the file is empty or was cut short. The last acknowledged writes before a crash
-    /// can then be missing, and a start treats the file like an older copy.
+    /// Returns whether the file's write-ahead log is empty or truncated. The last acknowledged writes before a crash
+    /// can then be missing, and a node treats the file like an older copy.
     #[must_use]
     pub fn lacks_writes(&self) -> bool {
         self.lacks_writes

@@ -1,7 +1,7 @@
 //! The database of a store, and its recovery after an error of the disk.
 //!
-//! After a failed `fsync`, the cache of the operating system can show data that the disk lacks. So every failed write closes
-//! the database, and the next call opens and verifies it again. Each transaction counts itself in the file. This count shows
+//! After a failed `fsync`, the page cache can show data that is not on disk. So every failed write closes the database,
+//! and the next call reopens and verifies it. Each transaction increments a commit counter in the file, which shows
 //! whether the file still has all acknowledged data.
 
 use std::fs::File;
@@ -49,17 +49,17 @@ pub(super) struct DatabaseFile {
     _lock: Option<File>,
     /// Identifies the open file. If another file is at the path, data written to this one is lost when the process ends.
     id: Option<FileId>,
-    /// The number of transactions that all starts have acknowledged.
+    /// The number of acknowledged transactions, across all incarnations.
     commits: u64,
     open: Open,
 }
 
-/// The fate of the transaction whose error closed the database.
+/// The outcome of the transaction whose error closed the database.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum FailedCommit {
-    /// The file lacks it, or no transaction has failed.
+    /// The transaction is not in the file, or none has failed.
     Absent,
-    /// The disk has written it completely, although it reported an error.
+    /// The transaction was written completely, although the disk reported an error.
     Written,
 }
 
@@ -71,7 +71,7 @@ impl DatabaseFile {
         Ok(Self { path: path.to_owned(), state: State::Open(opened), _lock: lock, id, commits, open })
     }
 
-    /// Opens the database again after an error. Refuses a file that lacks acknowledged data.
+    /// Reopens the database after an error. Rejects a file that lacks acknowledged data.
     pub(super) fn reopen(&mut self) -> Result<FailedCommit, StoreFault> {
         // After a failed read, redb rejects each access to the file until it is opened again.
         if let State::Open(Opened { file: Some(file), .. }) = &self.state
@@ -98,7 +98,7 @@ impl DatabaseFile {
         Ok(failed)
     }
 
-    /// Writes a batch and the additions of `also` in one transaction. An error closes the database.
+    /// Writes a batch and runs `extra_writes` in one transaction. An error closes the database.
     pub(super) fn commit<R>(
         &mut self,
         batch: &Batch,
@@ -118,7 +118,7 @@ impl DatabaseFile {
         written
     }
 
-    /// Runs work that needs the database alone, such as a compaction. An error closes the database.
+    /// Runs work that needs exclusive access, such as a compaction. An error closes the database.
     pub(super) fn maintain<R>(
         &mut self,
         work: impl FnOnce(&mut Database) -> Result<R, StoreFault>,
@@ -131,7 +131,7 @@ impl DatabaseFile {
         done
     }
 
-    /// Runs work on the open database. A panic of the database becomes an error. No error closes the database.
+    /// Runs work on the open database, and converts a panic into an error. Errors leave the database open.
     pub(super) fn read<R>(
         &self,
         work: impl FnOnce(&Database) -> Result<R, StoreFault>,
@@ -144,7 +144,7 @@ impl DatabaseFile {
         guarded(|| work(&opened.database))
     }
 
-    /// Returns whether the database is open, and a new start would find this very file.
+    /// Returns whether the database is open, and a restart would open this same file.
     pub(super) fn is_in_place(&self) -> bool {
         matches!(self.state, State::Open(_)) && !self.is_lost()
     }

@@ -20,7 +20,7 @@ pub(super) enum Entry {
     Piece(Vec<u8>),
     Record(Record),
     Members(Vec<u8>),
-    /// A replica id of a start of a document.
+    /// A replica id of one incarnation of a document.
     Start {
         document: String,
         id: ReplicaId,
@@ -31,7 +31,7 @@ pub(super) enum Entry {
 /// Entries that are read on demand. The caller stops at the first error.
 pub(super) type Entries<'a> = Box<dyn Iterator<Item = Result<Entry, StoreFault>> + 'a>;
 
-/// Returns these entries, or only the error.
+/// Flattens an error into an iterator that yields only that error.
 pub(super) fn or_fault(entries: Result<Entries<'_>, StoreFault>) -> Entries<'_> {
     entries.unwrap_or_else(|fault| Box::new(iter::once(Err(fault))))
 }

@@ -8,7 +8,8 @@ use std::io;
 #[error("{place}: {fault}")]
 #[non_exhaustive]
 pub struct StoreError {
-    /// The name of the store, such as the path of its file.
+    /// The location of the store, such as the path of its file.
+    #[doc(alias = "path")]
     pub place: String,
     /// The kind of the error.
     pub fault: StoreFault,
@@ -36,18 +37,18 @@ pub enum StoreFault {
         /// The difference that was found.
         reason: String,
     },
-    /// The file is a store with damaged content.
+    /// The file is a store, but its content is corrupt.
     #[error(
         "the file is damaged ({reason}) and unchanged; move it away, and the node gets all data from its peers"
     )]
     Damaged {
-        /// The damage that was found.
+        /// A description of the corruption.
         reason: String,
     },
     /// While the file was open, it was replaced or lost written data.
     #[error("the file was replaced or lost stored data; start the node again")]
     Replaced,
-    /// A backup is cut short, damaged or of a later version. Nothing was restored from it.
+    /// A backup is truncated, corrupt or from a newer version. Nothing was restored from it.
     #[error("the backup cannot be used ({reason}); copy it again, or take another one")]
     BadBackup {
         /// The defect that was found.

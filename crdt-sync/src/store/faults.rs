@@ -1,4 +1,4 @@
-//! Converts errors and panics of the database to faults of a store.
+//! Converts errors and panics of the database into `StoreFault`.
 
 use std::any::Any;
 use std::io;
@@ -8,7 +8,7 @@ use redb::{DatabaseError, Error, StorageError};
 
 use super::StoreFault;
 
-/// Runs a call of the database. A damaged file can make it panic, which becomes an error.
+/// Calls the database, and converts a panic into an error. A corrupt file can make redb panic.
 pub(super) fn guarded<R>(work: impl FnOnce() -> Result<R, StoreFault>) -> Result<R, StoreFault> {
     catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|panic| Err(panicked(panic.as_ref())))
 }

@@ -20,7 +20,7 @@ pub enum DiskFault {
     ReadOnly,
     /// The batch is written, but the commit returns an error.
     FsyncAfterWrite,
-    /// The batch is not written, and the error does not tell.
+    /// The batch is not written. The error is the same as for `FsyncAfterWrite`.
     FsyncBeforeWrite,
 }
 
@@ -48,7 +48,7 @@ struct Disk {
     before: VecDeque<Content>,
     commits: u64,
     fault: Option<DiskFault>,
-    /// By document: the ids of all starts from this disk, without its copies.
+    /// The ids of all incarnations that ran from this disk, by document. Copies do not inherit them.
     starts: BTreeMap<String, Vec<ReplicaId>>,
     is_moved: bool,
 }
@@ -78,7 +78,7 @@ impl FaultyStore {
         Self(Arc::new(Mutex::new(Disk { now, starts, ..Disk::default() })))
     }
 
-    /// Says that no other copy of this disk is in use, like
+    /// Declares that no other copy of this disk is in use, like
     /// [`RedbOptions::moved`](crate::store::RedbOptions::moved).
     pub fn moved(&self, moved: bool) {
         self.disk().is_moved = moved;
@@ -162,7 +162,7 @@ impl Store for FaultyStore {
     }
 
     fn documents_with_starts(&mut self) -> Result<Vec<String>, StoreError> {
-        // A copy of this disk has no list.
+        // A copy of this disk has no incarnation lists, so return all documents.
         Ok(self.documents()?.unwrap_or_default().into_keys().collect())
     }
 

@@ -1,6 +1,7 @@
-//! The list of changed documents in the file of a [`RedbStore`](super::RedbStore).
+//! The change feed tables of a [`RedbStore`](super::RedbStore).
 //!
-//! The first read makes the list. It is *current* while each commit has maintained it. Version 0.1.1 does not.
+//! The first read builds the feed. It stays *current* as long as every commit maintains it. Version 0.1.1 does not, so
+//! the feed is rebuilt after that version has written to the file.
 
 use redb::{Error, ReadTransaction, ReadableTable, ReadableTableMetadata, TableDefinition, WriteTransaction};
 
@@ -8,21 +9,21 @@ use super::changes::{ChangeKind, Note, StoredChanges, add_start, end_start, surp
 use super::named;
 use super::root::{COMMITS, META};
 
-/// By number: the name, and the place of the kind in [`KINDS`].
+/// Maps a sequence number to the name and the index of its kind in [`KINDS`].
 const ROWS: TableDefinition<'_, u64, (&str, u8)> = TableDefinition::new("changes");
 const NUMBERS: TableDefinition<'_, &str, u64> = TableDefinition::new("numbers of changes");
-/// The numbers of the rows without a document.
+/// The sequence numbers of the rows whose document was removed.
 const REMOVALS: TableDefinition<'_, u64, ()> = TableDefinition::new("removals");
 /// [`StoredChanges::purged`] and [`StoredChanges::starts`].
 const HEAD: TableDefinition<'_, (), Head> = TableDefinition::new("head of changes");
-/// The key in [`META`] for the last commit that has maintained the list.
+/// The key in [`META`] for the last commit that maintained the feed.
 const MAINTAINED: &str = "changes";
 const KINDS: [ChangeKind; 3] = [ChangeKind::Changed, ChangeKind::Deleted, ChangeKind::Dropped];
 
 type Head = (u64, Vec<(u64, u64)>);
 
-/// Keeps a current list current in this commit, and returns whether there is one. The first commit after opening the
-/// file ends the start that ran before: the file can be an older copy.
+/// Marks the feed as maintained by this commit, if it is current, and returns whether it is. The first commit after
+/// opening ends the previous incarnation, because the file can be an older copy.
 pub(super) fn maintain(write: &WriteTransaction, commit: u64, is_first: bool) -> Result<bool, Error> {
     let mut meta = write.open_table(META)?;
     if meta.get(MAINTAINED)?.map(|last| last.value() + 1) != Some(commit) {
@@ -36,7 +37,7 @@ pub(super) fn maintain(write: &WriteTransaction, commit: u64, is_first: bool) ->
     Ok(true)
 }
 
-/// Adds a start. If the list is not current, replaces it by one with all documents.
+/// Registers an incarnation. If the feed is not current, first rebuilds it from all documents.
 pub(super) fn begin(write: &WriteTransaction, start: u64) -> Result<(), Error> {
     let mut meta = write.open_table(META)?;
     let commit = meta.get(COMMITS)?.map_or(0, |commit| commit.value());
@@ -58,7 +59,7 @@ pub(super) fn begin(write: &WriteTransaction, start: u64) -> Result<(), Error> {
     edit_head(write, |(_, starts)| add_start(starts, start, last))
 }
 
-/// Changes a current list. Returns its last number.
+/// Applies events to a current feed. Returns its last sequence number.
 pub(super) fn record<'a>(
     write: &WriteTransaction,
     notes: impl Iterator<Item = (&'a str, Note)>,
@@ -96,7 +97,7 @@ pub(super) fn record<'a>(
     Ok(last)
 }
 
-/// Reads the list. Call it after [`begin`].
+/// Reads a page of the feed. Call [`begin`] first.
 pub(super) fn read(read: &ReadTransaction, after: u64, limit: usize) -> Result<StoredChanges, Error> {
     let table = read.open_table(ROWS)?;
     let (purged, starts) = read.open_table(HEAD)?.get(())?.map(|head| head.value()).unwrap_or_default();
@@ -117,7 +118,7 @@ fn edit_head(write: &WriteTransaction, edit: impl FnOnce(&mut Head)) -> Result<(
     Ok(())
 }
 
-/// The newest row is never purged, so it has the last number.
+/// Returns the last sequence number, which is that of the newest row because that row is never purged.
 fn last(rows: &impl ReadableTable<u64, (&'static str, u8)>) -> Result<u64, Error> {
     Ok(rows.last()?.map_or(0, |(number, _)| number.value()))
 }

@@ -18,7 +18,7 @@ use super::faults::{disk, opening};
 /// The device and the inode of a file, or its volume and its index on Windows.
 pub(super) type FileId = (u64, u64);
 
-/// The content of a path.
+/// The kind of file at a path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Found {
     /// No file, or an empty one.
@@ -76,13 +76,14 @@ fn create_database(file: File) -> Result<(), StoreFault> {
     Database::builder().create_with_backend(backend).and_then(Database::close).map_err(opening)
 }
 
-/// Writes the new file. It gets the old file and the new one.
+/// A callback that writes the new file. Its arguments are the old file and the new one.
 pub(super) type Fill<'a> = &'a mut dyn FnMut(&File, File) -> Result<(), StoreFault>;
 
-/// Replaces the content of a path, if it is as expected. Returns `false` if it is not: another process was faster.
+/// Atomically replaces the file at `path`, if it has the expected kind. Otherwise returns `false`, for example because
+/// another process won the race.
 ///
-/// The process that locks the old file writes the new one. It does not use the rest of an interrupted attempt. The new
-/// file gets the permissions of an empty file that an operator has prepared. Otherwise it is private.
+/// The process that locks the old file writes the new one, and discards any remains of an interrupted attempt. If an
+/// operator has prepared an empty file, the new one inherits its permissions. Otherwise only the owner has access.
 pub(super) fn replace(path: &Path, expected: Found, fill: Fill<'_>) -> Result<bool, StoreFault> {
     if Found::at(path).map_err(disk)? != expected {
         return Ok(false);
@@ -106,6 +107,7 @@ pub(super) fn replace(path: &Path, expected: Found, fill: Fill<'_>) -> Result<bo
     // Follow a symbolic link, so that the rename does not replace it.
     let path = path.canonicalize().map_err(disk)?;
     let like = old.metadata().map_err(disk)?;
+    // Check again under the lock, because another process may have replaced the file in the meantime.
     if Found::of(&old).map_err(disk)? != expected || file_at(&path) != id(&old) {
         return Ok(false);
     }
@@ -114,10 +116,10 @@ pub(super) fn replace(path: &Path, expected: Found, fill: Fill<'_>) -> Result<bo
     }
     let beside = beside(&path, ".making");
     let made = lay_out(&beside, &old, (expected == Found::Nothing).then_some(&like), fill);
-    // Other systems cannot replace an open file.
+    // Keep the lock only on Unix, because other systems cannot replace an open file.
     let _lock = cfg!(unix).then_some(old);
     if let Err(fault) = made.and_then(|()| fs::rename(&beside, &path).map_err(disk)) {
-        // The first error is the one that counts.
+        // Cleanup is best effort. The original error is returned.
         let _ = fs::remove_file(&beside);
         if is_new {
             let _ = fs::remove_file(&path);
@@ -128,7 +130,7 @@ pub(super) fn replace(path: &Path, expected: Found, fill: Fill<'_>) -> Result<bo
     Ok(true)
 }
 
-/// Writes the new file to the disk, with the permissions of `like`.
+/// Writes and syncs the temporary file, with the permissions of `template`.
 fn lay_out(beside: &Path, old: &File, like: Option<&Metadata>, fill: Fill<'_>) -> Result<(), StoreFault> {
     match fs::remove_file(beside) {
         Err(error) if error.kind() != ErrorKind::NotFound => return Err(disk(error)),
@@ -148,7 +150,7 @@ pub(super) fn absolute(path: &Path) -> PathBuf {
     std::path::absolute(path).unwrap_or_else(|_| path.to_owned())
 }
 
-/// Returns the path with an ending added.
+/// Appends a suffix to a path.
 pub(super) fn beside(path: &Path, ending: &str) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(ending);
@@ -226,7 +228,7 @@ fn lacks_locks(file: &File) -> bool {
     cfg!(unix) && file.unlock().is_err_and(|error| error.kind() == ErrorKind::Unsupported)
 }
 
-/// Identifies the file at this path. Each system can remove or rename an open file.
+/// Identifies the file that is at this path now. On every platform, an open file can be removed or renamed.
 pub(super) fn file_at(path: &Path) -> Option<FileId> {
     #[cfg(unix)]
     return path.metadata().ok().as_ref().map(inode);

@@ -1,17 +1,17 @@
-//! The takeover of the rights of earlier starts from a store.
+//! Takes over the escrow rights of earlier incarnations that ran from the same store.
 
 use super::{DocumentInfo, NamedBatch, Store, StoreError};
 use crate::proto::Now;
 use crate::proto::machine::Machine;
 
-/// A store that lists more ids forgets them when their rights are taken over.
+/// If the store lists more ids than this, they are pruned after the takeover.
 const MANY_STARTS: usize = 64;
 
-/// Lists this start of a document in the store, and takes over the rights of earlier starts. `is_struct` is for the
-/// [`DocumentInfo`] of a named document.
+/// Registers this incarnation of a document in the store, and takes over the escrow rights of earlier ones. `is_struct`
+/// is for the [`DocumentInfo`] of a named document.
 ///
 /// # Errors
-/// If the store cannot be written. This start then has no rights of earlier ones.
+/// If the store cannot be written. This incarnation then inherits no rights.
 pub(crate) fn inherit(
     engine: &mut Machine,
     store: &mut dyn Store,
@@ -28,7 +28,7 @@ pub(crate) fn inherit(
     if let Some(ended) = ended
         && write_all(engine, store, (document, is_struct), now)
     {
-        // Together these ids have no rights any more. If this fails, they are listed for longer.
+        // The takeover is durable, so the rights of these ids sum to zero. On failure, they merely stay listed.
         let _ = store.forget_starts(document, &ended);
     }
     Ok(())

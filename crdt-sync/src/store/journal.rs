@@ -1,8 +1,8 @@
 //! A write-ahead log for the named documents of a [`RedbStore`](super::RedbStore), while commits are frequent.
 //!
-//! A transaction of the database writes several pages and syncs twice. An entry of the journal is one write and one sync.
-//! Each transaction is a *checkpoint*: it stores the batches of the journal, and a new random *epoch*. Only entries of that
-//! epoch count, so the journal begins again behind its id. `docs/internals/store-format.md` has the layout.
+//! A database transaction writes several pages and syncs twice, whereas a journal entry needs one write and one sync.
+//! Each transaction is a *checkpoint*: it stores the batches of the journal, and a new random *epoch*. Only entries of
+//! that epoch are valid, so the journal restarts right after its id. `docs/internals/store-format.md` has the layout.
 
 mod encoding;
 #[cfg(fuzzing)]
@@ -19,22 +19,22 @@ use super::file::{self, FileId, file_at};
 use super::named::Logged;
 use super::{NamedBatch, StoreFault, root};
 
-/// The length of the file. It is fixed, so that a file that was cut short differs from one with a torn last entry. Commits
-/// wait while a checkpoint stores this much.
+/// The size of the file. It is fixed, so that truncation can be distinguished from a torn last entry. It also bounds
+/// the data that a checkpoint writes while commits wait.
 const MOST_BYTES: usize = 2 << 20;
-/// The file begins with its id.
+/// The offset of the first entry, which follows the id.
 const FIRST_ENTRY: usize = size_of::<u64>();
 
 /// The journal of one store.
 pub(super) struct Journal {
     path: PathBuf,
-    /// Whether the file can exist, and the database can name it.
+    /// Whether the file may exist and the database may refer to it.
     is_open: bool,
-    /// `None` after an error, because such a handle can report a false success.
+    /// `None` after an error, because a handle can report a false success after a failed sync.
     file: Option<(File, Option<FileId>)>,
-    /// Tells this file from the journals of other stores and other times.
+    /// Distinguishes this file from the journals of other stores, and from earlier ones of this store.
     id: u64,
-    /// `None` while the database may name another epoch, or none.
+    /// `None` while the database may have recorded a different epoch, or none.
     epoch: Option<u64>,
     /// The end of the last entry.
     end: usize,
@@ -60,7 +60,7 @@ impl Journal {
         Self { path, is_open: false, file: None, id: random(), epoch: None, end: 0, batches: Logged::new() }
     }
 
-    /// Reads the entries that a crash has left.
+    /// Replays the entries that remain after a crash.
     pub(super) fn recover(&mut self, database: &Database) -> Result<Recovered, StoreFault> {
         let Some((id, epoch, has_fixed_length)) = root::journal(database)? else {
             return Ok(Recovered::Nothing);
@@ -111,7 +111,7 @@ impl Journal {
         self.batches.values().flatten()
     }
 
-    /// Makes these batches durable. If it returns `false`, they need a transaction.
+    /// Appends and syncs these batches. On `false`, the caller must write them in a transaction instead.
     pub(super) fn append(&mut self, batches: &[NamedBatch]) -> bool {
         let (Some(epoch), Some((file, id))) = (self.epoch, &mut self.file) else { return false };
         let Some(entry) = encoding::entry(batches, epoch, self.end, MOST_BYTES - self.end) else {
@@ -130,7 +130,7 @@ impl Journal {
         true
     }
 
-    /// Adds a batch to the others of its document, so that a checkpoint writes less.
+    /// Coalesces a batch with the pending ones of its document, so that a checkpoint writes less.
     fn keep(&mut self, new: &NamedBatch) {
         let Some(known) = self.batches.get_mut(&new.name) else {
             self.batches.insert(new.name.clone(), vec![new.clone()]);
@@ -151,7 +151,8 @@ impl Journal {
         }
     }
 
-    /// Ends the epoch before a transaction. Returns the id and the next epoch if a journal is wanted and possible.
+    /// Ends the epoch before a transaction. Pass `store_path` to continue journaling. Returns the id and the next epoch
+    /// in that case, unless the file cannot be opened.
     pub(super) fn begin_checkpoint(&mut self, wanted_for: Option<&Path>) -> Option<(u64, u64)> {
         self.epoch = None;
         let store = wanted_for?;
@@ -162,7 +163,8 @@ impl Journal {
         self.file.as_ref().map(|_| (self.id, random()))
     }
 
-    /// A file with the present id keeps its entries, because they count until the transaction has succeeded.
+    /// Opens or creates the file. A file with the current id keeps its entries, which stay valid until the checkpoint
+    /// commits.
     fn open(&mut self, store: &Path) -> io::Result<(File, Option<FileId>)> {
         let mut file = file::private().create(true).truncate(false).open(&self.path)?;
         let mut found = Vec::new();
@@ -180,7 +182,7 @@ impl Journal {
         Ok((file, id))
     }
 
-    /// Notes that the database has all batches.
+    /// Discards the pending batches, once the database has them.
     pub(super) fn clear(&mut self) {
         self.batches.clear();
     }
@@ -192,17 +194,18 @@ impl Journal {
         self.end = FIRST_ENTRY;
     }
 
-    /// Removes the file. Call it only while the database names no journal.
+    /// Removes the file. The database must no longer refer to it.
     pub(super) fn remove(&mut self) {
         self.is_open = false;
         self.file = None;
         self.id = random();
-        // A file that stays has no effect.
+        // A file that cannot be removed is harmless.
         let _ = fs::remove_file(&self.path);
     }
 }
 
-/// Users choose the bytes of documents. They must not be able to guess an epoch, and so the head of an entry.
+/// Returns an unpredictable number. Users control document bytes, so they could forge an entry header if they could
+/// guess the epoch.
 fn random() -> u64 {
     RandomState::new().hash_one(())
 }

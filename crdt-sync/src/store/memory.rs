@@ -22,11 +22,11 @@ pub(super) struct Content {
     /// The named documents.
     pub(super) named: BTreeMap<String, Named>,
     tombstones: BTreeMap<[u8; 16], Vec<u8>>,
-    /// `None` until its first read.
+    /// The change feed. `None` until it is first read.
     changes: Option<InMemory>,
 }
 
-/// A named document: its description, its content, and its last member list.
+/// A named document: its metadata, its content, and its latest membership list.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Named {
     info: DocumentInfo,

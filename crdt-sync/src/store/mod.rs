@@ -16,7 +16,7 @@
 
 // The files, from the general ones to those that build on them.
 // - `error`: the errors of a store
-// - `inherit`: the takeover of rights from earlier starts, for any store
+// - `inherit`: the takeover of escrow rights from earlier incarnations, for any store
 // - `changes`: the list of changed documents, for any store
 // - `memory`: a store in memory
 // - `faulty`: a disk that fails on demand
@@ -25,15 +25,15 @@
 // - `root`: the tables of the document without a name
 // - `named`: the tables of named documents
 // - `tombstones`: the table of deleted names
-// - `summaries`: the table of facts about stored states
+// - `summaries`: the table of cached per-document summaries
 // - `feed`: the tables of changed documents
-// - `starts`: the starts from one file, and whether the file is a copy
+// - `incarnations`: the incarnations that ran from one file, and whether the file is a copy
 // - `source`: reads entries from a database or a backup
 // - `backup`: writes and restores backups
 // - `file`: creates and replaces the file of a store
 // - `part_file`: a file that appears only when it is complete
 // - `journal`: the write-ahead log for frequent commits
-// - `watched_file`: notices a file that is overwritten in place
+// - `watched_file`: detects a file that is overwritten in place
 // - `database_file`: the open database, and its recovery after an error
 // - `options`: the settings of a store in a file
 // - `redb`: a store in one file
@@ -159,26 +159,26 @@ impl NamedBatch {
     }
 }
 
-/// A tombstone as a store keeps it: a hash of a document's name, and bytes that only the host can read.
+/// A stored tombstone: the hash of a document's name, and bytes that are opaque to the store.
 pub type TombstoneRow = ([u8; 16], Vec<u8>);
 
 /// Deletions of named documents, for [`Store::commit_deletions`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct DeletionBatch {
-    /// The names of the documents to remove, each with the list of its starts.
+    /// The documents to remove, together with their incarnation lists.
     pub documents: BTreeSet<String>,
     /// The tombstones to replace. `None` removes one.
     pub tombstones: BTreeMap<[u8; 16], Option<Vec<u8>>>,
-    /// The names of the documents whose deadline has changed or passed, for [`Store::changes`].
+    /// The documents whose expiry time has changed or passed, for [`Store::changes`].
     pub deadlines: BTreeSet<String>,
 }
 
 /// Stores the state and the updates of one node. All calls come from one thread and may block it.
 ///
-/// A store needs only [`place`](Store::place), [`load`](Store::load) and [`commit`](Store::commit). The other methods add
-/// the list of members, the takeover of rights, named documents, deletions, the list of changes and backups, in this order.
-/// Each names its default.
+/// Only [`place`](Store::place), [`load`](Store::load) and [`commit`](Store::commit) are required. The other methods
+/// add the membership list, escrow takeover, named documents, deletions, the change feed and backups, in this order.
+/// Each documents its default.
 ///
 /// ```
 /// use crdt_sync::proto::Stored;
@@ -190,7 +190,7 @@ pub struct DeletionBatch {
 /// # Ok::<(), crdt_sync::store::StoreError>(())
 /// ```
 pub trait Store: Send {
-    /// Returns the name of the store for error texts, such as the path of its file.
+    /// Returns the location of the store for error messages, such as the path of its file.
     fn place(&self) -> String;
 
     /// Reads all data. A node calls this once, before the first commit.
@@ -200,8 +200,8 @@ pub trait Store: Send {
     /// If the data cannot be read or is not a store. It is unchanged.
     fn load(&mut self) -> Result<Stored, StoreError>;
 
-    /// Writes a batch. Returns when the batch survives a crash. After an error, the node calls the store
-    /// again, which must then recover if the disk works.
+    /// Writes a batch atomically, and returns once it is durable. After an error, the node retries, and the store must
+    /// recover if the disk works again.
     ///
     /// # Errors
     ///
@@ -210,8 +210,8 @@ pub trait Store: Send {
 
     /// Returns the last [`Batch::members`] that was written. Called once, after [`load`](Store::load).
     ///
-    /// Default empty: the store does not keep it. Retired members are then forgotten at a restart, and the nodes
-    /// free the memory of removed keys only after a call of
+    /// Default: empty, for a store that does not keep the list. Retired members are then forgotten on restart, and
+    /// nodes garbage-collect removed keys only after a call to
     /// [`retire_unlisted`](crate::proto::Engine::retire_unlisted).
     ///
     /// # Errors
@@ -221,19 +221,20 @@ pub trait Store: Send {
         Ok(Vec::new())
     }
 
-    /// Lists the replica ids of a new start of a document, before the node uses them. The document of
-    /// [`load`](Store::load) has an empty name. Returns the ids of earlier starts from this very store: the new start
-    /// takes over their rights of bounded counters. A copy of a store returns none, because the original may use these
-    /// rights.
+    /// Registers the replica ids of a document's new incarnation, before the node uses them. The document of
+    /// [`load`](Store::load) has an empty name.
+    ///
+    /// Returns the ids of earlier incarnations that ran from this same store, whose escrow rights the new one takes
+    /// over. A copy of a store returns none, because the original may still spend these rights.
     ///
     /// The ids of a named document may become durable later, with the next
     /// [`commit_documents`](Store::commit_documents). The host does not show them to peers before that call.
     ///
-    /// Default `None`: the store keeps no list, and the rights of a start end with it.
+    /// Default: `None`. The store keeps no list, and an incarnation's rights are stranded when it ends.
     ///
     /// # Errors
     ///
-    /// Nothing was listed. The node starts without the rights of earlier starts.
+    /// Nothing was registered. The node starts without the rights of earlier incarnations.
     fn begin_start(
         &mut self,
         document: &str,
@@ -243,9 +244,10 @@ pub trait Store: Send {
         Ok(None)
     }
 
-    /// Returns the names of the documents with a list of starts, also in a copy. A host finds resting stock by them.
+    /// Returns the documents that have an incarnation list, even in a copy. A host uses this to find bounded counters
+    /// in evicted documents.
     ///
-    /// Default none: the host hands over, counts and reclaims the units of a stock only while its document is in memory.
+    /// Default: none. The host then hands over, counts and reclaims escrow rights only for loaded documents.
     ///
     /// # Errors
     ///
@@ -254,7 +256,7 @@ pub trait Store: Send {
         Ok(Vec::new())
     }
 
-    /// Removes starts from the list. Their rights together are zero. Default: nothing happens.
+    /// Unregisters incarnations whose escrow rights sum to zero. Default: does nothing.
     ///
     /// # Errors
     ///
@@ -264,18 +266,18 @@ pub trait Store: Send {
         Ok(())
     }
 
-    /// Returns whether an operator has said that no other copy of this store runs. The node then takes over the rights that
-    /// starts from other copies have left.
+    /// Returns whether an operator has declared that no other copy of this store is running. The node then takes over
+    /// the escrow rights of incarnations that ran from other copies.
     ///
-    /// Default no.
+    /// Default: `false`.
     fn is_moved(&self) -> bool {
         false
     }
 
-    /// Returns whether [`confirm`](Store::confirm) was called for this store, and not only for the original of a copy. A node
-    /// admits changes of checked guests without that only after an exchange with its peers.
+    /// Returns whether [`confirm`](Store::confirm) was called on this store. A copy does not inherit the flag. Without
+    /// it, a node accepts changes from validated clients only after it has synced with its peers.
     ///
-    /// Default yes. A node with an empty store always needs that exchange.
+    /// Default: `true`. A node with an empty store always needs that sync.
     fn is_confirmed(&mut self) -> bool {
         true
     }
@@ -289,27 +291,27 @@ pub trait Store: Send {
         Ok(())
     }
 
-    /// Checks that a new start would still find the committed data. A node calls this every five seconds and before it
-    /// stops, so it must be quick.
+    /// Checks that a restart would still find the committed data. A node calls this every five seconds and at shutdown,
+    /// so it must be fast.
     ///
     /// Default: the data is there. A store that wraps another one forwards this call.
     ///
     /// # Errors
     ///
-    /// [`StoreFault::Replaced`] if the data is gone, for example with a removed file. Until it is back, the node tells no
-    /// caller that an update is durable.
+    /// [`StoreFault::Replaced`] if the data is gone, for example because the file was deleted. Until it is back, the
+    /// node acknowledges no update as durable.
     fn check_presence(&mut self) -> Result<(), StoreError> {
         Ok(())
     }
 
-    /// Returns how long a node may gather updates before it calls [`commit`](Store::commit), if no caller
-    /// waits for them. Default zero: the node commits again as soon as the previous commit has returned.
+    /// Returns the group commit delay: how long a node may batch updates that no caller waits for, before it calls
+    /// [`commit`](Store::commit). Default: zero, so the node commits as soon as the previous commit has returned.
     fn longest_wait(&self) -> Duration {
         Duration::ZERO
     }
 
-    /// Returns whether the data is lost when the process ends. A node with such a store does not acknowledge
-    /// updates as durable, and tells its peers so. Default no.
+    /// Returns whether the data is lost when the process ends. A node with such a store does not acknowledge updates as
+    /// durable, and announces that to its peers. Default: `false`.
     fn is_volatile(&self) -> bool {
         false
     }
@@ -348,7 +350,7 @@ pub trait Store: Send {
         Ok(Vec::new())
     }
 
-    /// Writes batches of named documents, all of them or none, and returns when they will outlive a crash.
+    /// Writes batches of named documents atomically, and returns once they are durable.
     ///
     /// # Errors
     ///
@@ -358,7 +360,7 @@ pub trait Store: Send {
         Err(StoreError::new(self.place(), StoreFault::NotAStore { reason }))
     }
 
-    /// Removes a named document, and the list of its starts. Default: nothing happens.
+    /// Removes a named document and its incarnation list. Default: does nothing.
     ///
     /// # Errors
     ///
@@ -370,7 +372,8 @@ pub trait Store: Send {
 
     /// Returns the rows of [`commit_summaries`](Store::commit_summaries), by the names of their documents.
     ///
-    /// Default none: a host that [counts conflicts](crate::HostBuilder::count_conflicts) reads each document after a start.
+    /// Default: none. A host that [counts conflicts](crate::HostBuilder::count_conflicts) then reads every document at
+    /// startup.
     ///
     /// # Errors
     ///
@@ -379,8 +382,8 @@ pub trait Store: Send {
         Ok(Vec::new())
     }
 
-    /// Keeps a few bytes for each of these documents, until it is removed. Only the host can read them. They are a cache, so
-    /// lost and outdated rows do no harm. Default: nothing happens.
+    /// Stores a small opaque summary for each of these documents, until the document is removed. Summaries are a cache,
+    /// so lost or stale rows are harmless. Default: does nothing.
     ///
     /// # Errors
     ///
@@ -390,7 +393,7 @@ pub trait Store: Send {
         Ok(())
     }
 
-    /// Returns all tombstones. A host calls this once, at its start.
+    /// Returns all tombstones. A host calls this once, at startup.
     ///
     /// Default `None`: the store keeps none. No member of the cluster can delete documents then.
     ///
@@ -401,7 +404,7 @@ pub trait Store: Send {
         Ok(None)
     }
 
-    /// Removes documents and writes tombstones, all of them or none, and returns when they will outlive a crash.
+    /// Removes documents and writes tombstones atomically, and returns once that is durable.
     ///
     /// # Errors
     ///
@@ -411,15 +414,16 @@ pub trait Store: Send {
         Err(StoreError::new(self.place(), StoreFault::NotAStore { reason }))
     }
 
-    /// Returns up to `limit` rows after a number from the list of changed documents. `start` is the random id of the running
-    /// host. A store can make the list at the first call, and then changes it in the transaction of each named document.
+    /// Returns up to `limit` rows of the change feed after the sequence number `after`. `start` is the random id of the
+    /// host's incarnation. A store may build the feed on the first call, and then updates it in the same transaction as
+    /// each named document.
     ///
     /// Default `None`: the store keeps no list, and the host has no [feed](crate::Host::feed). A store that wraps another one
     /// forwards this call and [`last_change`](Store::last_change).
     ///
     /// # Errors
     ///
-    /// If the data cannot be read, or the start cannot be listed.
+    /// If the data cannot be read, or the incarnation cannot be recorded.
     fn changes(&mut self, start: u64, after: u64, limit: usize) -> Result<Option<StoredChanges>, StoreError> {
         let _ = (start, after, limit);
         Ok(None)
@@ -431,8 +435,9 @@ pub trait Store: Send {
         0
     }
 
-    /// Moves the data of a [journal](RedbOptions::journal) into the store itself. Returns whether the journal continues. A
-    /// host calls this a second after a commit of named documents, and then each second until it returns `false`.
+    /// Checkpoints the [write-ahead log](RedbOptions::journal) into the main store. Returns whether the log is still
+    /// active. A host calls this a second after a commit of named documents, and then every second until it returns
+    /// `false`.
     ///
     /// Default: there is no journal. A store that wraps another one forwards this call.
     ///
@@ -443,8 +448,8 @@ pub trait Store: Send {
         Ok(false)
     }
 
-    /// Returns the space of removed documents to the system, if that is worth its time. A host calls this when deletions
-    /// pause, and before it closes the store. Default: nothing happens.
+    /// Returns the space of removed documents to the file system, if the gain justifies the cost. A host calls this
+    /// when deletions pause, and before it closes the store. Default: does nothing.
     ///
     /// # Errors
     ///
@@ -467,7 +472,7 @@ pub trait Store: Send {
 
     /// Writes a copy of everything to a new file, from which a new store can be opened.
     ///
-    /// Default: the store has no form that a file could hold.
+    /// Default: fails, because the store has no file format.
     ///
     /// # Errors
     ///

@@ -1,7 +1,8 @@
 //! The named documents in the file of a [`RedbStore`](super::RedbStore).
 //!
-//! Each document has a row in one table and all its bytes in another. A new state gets the next *generation*. It
-//! counts when the row has this generation, and the same transaction removes the previous state.
+//! Each document has a row in one table, and all its bytes in another. A new snapshot is written under the next
+//! *generation*. It takes effect when the row switches to that generation, and the same transaction removes the
+//! previous snapshot.
 
 use std::collections::BTreeMap;
 use std::ops::{Bound, RangeInclusive};
@@ -17,16 +18,18 @@ use crate::proto::{Batch, Record, Snapshot, Stored};
 /// By name: the number of the document, the generation of its state, its state hash, and whether its
 /// type is a struct.
 pub(super) const DOCUMENTS: TableDefinition<'_, &str, Row> = TableDefinition::new("documents");
-/// Pieces of states and records.
+/// Snapshot pieces, log records and membership lists.
 const PARTS: TableDefinition<'_, Key, &[u8]> = TableDefinition::new("parts");
 /// The number of the next document. Numbers are never used again.
 const NEXT: TableDefinition<'_, (), u64> = TableDefinition::new("next document");
 
 pub(super) type Row = (u64, u64, u64, bool);
-/// The number of the document, then [`PIECE`] and the generation or another kind and 0, then the place or the index.
+/// The document number, the kind, the generation (0 unless the kind is [`PIECE`]), and the index of the piece or
+/// record.
 type Key = (u64, u8, u64, u64);
 
-/// Durable batches that are newer than the tables, by name. Reads include them, so that they need no room on the disk.
+/// The journal's batches, by name. They are durable, and newer than the tables. Reads overlay them instead of
+/// checkpointing, so reads work on a full disk.
 pub(super) type Logged = BTreeMap<String, Vec<NamedBatch>>;
 
 const PIECE: u8 = 0;
@@ -34,12 +37,12 @@ const RECORD: u8 = 1;
 /// The last list of members.
 const MEMBERS: u8 = 2;
 
-/// Returns the rows with all places of one kind and generation.
+/// Returns the key range of all parts with this kind and generation.
 fn all(number: u64, kind: u8, generation: u64) -> RangeInclusive<Key> {
     (number, kind, generation, 0)..=(number, kind, generation, u64::MAX)
 }
 
-/// Returns the names of all documents, with their descriptions.
+/// Returns the names of all documents, with their metadata.
 pub(super) fn list(
     read: &ReadTransaction,
     logged: &Logged,
@@ -195,7 +198,7 @@ fn next_number(write: &WriteTransaction) -> Result<u64, Error> {
     Ok(number)
 }
 
-/// Adds to a state that is not complete yet.
+/// Appends pieces to an unfinished snapshot.
 fn add_pieces(
     parts: &mut Table<'_, Key, &'static [u8]>,
     (number, generation): (u64, u64),

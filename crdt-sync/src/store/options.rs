@@ -48,47 +48,50 @@ impl Default for RedbOptions {
 
 const LONGEST_WAIT: Duration = Duration::from_secs(2);
 
-/// A start reads the file once, and a commit touches a few pages.
+/// A small cache is enough: startup reads the file once, and a commit touches only a few pages.
 const CACHE_BYTES: usize = 8 << 20;
 
 impl RedbOptions {
-    /// Sets how long a node may gather updates before it commits them. Default two seconds.
+    /// Sets the group commit delay: how long a node may batch updates before it commits them. Default: two seconds.
     ///
-    /// Each commit writes about 30 kB, even for small updates. A longer wait therefore writes less. A
-    /// crash can lose the updates of this time, unless a peer has them. No caller waits for the end of this time:
-    /// [`durable`](crate::Node::durable) and [`shutdown`](crate::Node::shutdown) start a commit at once, and
-    /// [`replicated`](crate::Node::replicated) starts one on each linked peer. So does a full batch, and a sale
-    /// from a [`BoundedCounter`](crdt_core::BoundedCounter). While a peer with an older version is linked, updates
-    /// of other nodes are committed at once. Zero commits as often as the disk can.
+    /// Each commit writes about 30 kB, even for small updates, so a longer delay reduces write amplification. A crash
+    /// can lose the updates of this period, unless a peer has them. Zero commits as often as the disk allows.
+    ///
+    /// The delay adds no latency for callers. [`durable`](crate::Node::durable) and [`shutdown`](crate::Node::shutdown)
+    /// start a commit immediately, and [`replicated`](crate::Node::replicated) starts one on each linked peer. A full
+    /// batch or a sale from a [`BoundedCounter`](crdt_core::BoundedCounter) also starts a commit. While a peer with an
+    /// older version is linked, remote updates are committed immediately.
+    #[doc(alias = "commit_interval")]
     pub fn longest_wait(mut self, wait: Duration) -> Self {
         self.longest_wait = wait;
         self
     }
 
-    /// Sets the memory for pages of the file. Default 8 MiB. More helps only if you compact the store.
+    /// Sets the size of the page cache. Default: 8 MiB. A larger cache helps only compaction.
     pub fn cache_bytes(mut self, bytes: usize) -> Self {
         self.cache_bytes = bytes;
         self
     }
 
-    /// Says that this file is a copy, and that its original will never start again. Default no.
+    /// Declares that this file is a copy whose original will never run again. Default: `false`.
     ///
-    /// A copy takes over no rights of a [`BoundedCounter`](crdt_core::BoundedCounter), because the original may
-    /// use them. With this setting it takes them over. If the original has sold or transferred anything since the
-    /// copy was made, units can be sold twice until the node has got the newer updates from a peer.
+    /// A copy normally inherits no escrow rights of a [`BoundedCounter`](crdt_core::BoundedCounter), because the
+    /// original may still spend them. With this setting it takes them over. If the original has sold or transferred
+    /// anything since the copy was made, units can be sold twice until the node has received the newer updates from a
+    /// peer.
     ///
-    /// A store notices `cp`, `rsync` and restored backups. A clone of the whole disk is noticed when both nodes are
+    /// A store detects `cp`, `rsync` and restored backups. A clone of the whole disk is detected when both nodes are
     /// linked to one cluster: see [`Reason::StoreCloned`](crate::Reason::StoreCloned).
     pub fn moved(mut self, moved: bool) -> Self {
         self.is_moved = moved;
         self
     }
 
-    /// Says that several machines can start from clones of this disk, such as snapshots of a virtual machine.
-    /// Default no.
+    /// Declares that several machines can start from clones of this disk, such as snapshots of a virtual machine.
+    /// Default: `false`.
     ///
-    /// No start then takes over rights of a [`BoundedCounter`](crdt_core::BoundedCounter) from an earlier one, so
-    /// clones cannot sell the same units. A node hands its rights to a peer when it shuts down. A crash loses them.
+    /// No incarnation then inherits escrow rights of a [`BoundedCounter`](crdt_core::BoundedCounter), so clones cannot
+    /// sell the same units. A node transfers its rights to a peer in a graceful shutdown. A crash loses them.
     pub fn cloned_disks(mut self, cloned: bool) -> Self {
         self.has_clones = cloned;
         self
@@ -96,14 +99,16 @@ impl RedbOptions {
 
     /// Lets a [`Host`](crate::Host) commit named documents to a write-ahead log while commits are frequent. Default no.
     ///
-    /// Such a commit is as durable as others, and takes a fraction of their time. The log is the file `NAME.journal`. Its
-    /// data moves into the store each second, and the file disappears when commits become rare or the store closes.
+    /// Such a commit is as durable as a transaction, at a fraction of the latency. The log is the file `NAME.journal`.
+    /// It is checkpointed into the store every second, and removed when commits become rare or the store closes.
     ///
     /// The journal does not cover the document of [`Node::builder`](crate::Node::builder). Each commit of that document is a
     /// transaction, so use [`Host::open`](crate::Host::open) for data with frequent commits.
     ///
-    /// After a crash, keep the two files together. Each store reads a journal that it finds, whatever this setting is.
-    /// Without it, the store refuses to open. So does version 0.1.1, until a later version has opened the file.
+    /// After a crash, keep the two files together. A store always replays its journal, regardless of this setting, and
+    /// fails to open if the journal is missing. Version 0.1.1 cannot open the file until a later version has recovered
+    /// it.
+    #[doc(alias = "wal")]
     pub fn journal(mut self, journal: bool) -> Self {
         self.has_journal = journal;
         self
@@ -163,8 +168,7 @@ impl RedbOptions {
         self.has_clones
     }
 
-    /// Returns the settings of the database. It verifies the file at every start. By default, redb does so
-    /// only after a crash.
+    /// Returns a database builder that verifies the file on every open. By default, redb does so only after a crash.
     pub(super) fn database(&self) -> Builder {
         let mut builder = Database::builder();
         builder.set_cache_size(self.cache_bytes).set_check_integrity_on_open(true);
@@ -172,7 +176,7 @@ impl RedbOptions {
     }
 }
 
-/// Makes a database of a missing file, an empty file or a backup.
+/// Ensures that `path` is a database. Creates one if the file is missing or empty, and imports a backup in place.
 fn prepare(path: &Path) -> Result<(), StoreFault> {
     match Found::at(path).map_err(|error| StoreFault::from(&error))? {
         Found::Nothing => file::make(path),

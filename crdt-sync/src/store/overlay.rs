@@ -1,7 +1,7 @@
-//! A backend that reads a file and keeps all changes in memory.
+//! A copy-on-write backend that reads a file and keeps all writes in memory.
 //!
 //! redb writes when it verifies a file, repairs it after a crash, and closes it. Its read-only mode does none of this,
-//! so it trusts damaged pages and refuses the file of a killed node.
+//! so it trusts corrupt pages and rejects the file of a killed node.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -25,7 +25,7 @@ pub(super) struct Overlay {
 #[derive(Debug)]
 struct Changes {
     len: u64,
-    /// The bytes of the file from here on were cut off, and read as zero.
+    /// The length of the file's prefix that was never truncated. Later bytes of the file read as zero.
     kept: u64,
     /// Written pages by their number.
     pages: BTreeMap<u64, Vec<u8>>,
@@ -50,7 +50,8 @@ impl Overlay {
     }
 }
 
-/// Returns the pages under `len` bytes at `offset`: the number of each, the range within it, and the range of the bytes.
+/// Splits `len` bytes at `offset` into pages. Yields each page number, the range within the page, and the range within
+/// the buffer.
 fn pages(offset: u64, len: usize) -> impl Iterator<Item = (u64, Range<usize>, Range<usize>)> {
     let end = offset + len as u64;
     (offset / PAGE..end.div_ceil(PAGE)).map(move |page| {

@@ -7,7 +7,8 @@ use std::path::{Path, PathBuf};
 
 use super::file::{Lock, absolute, file_at, id, private, sync_directory, try_lock};
 
-/// The file `.NAME.part` beside a target. It goes when it is dropped, or with the next attempt after a kill.
+/// A temporary file `.NAME.part` next to its target. It is removed on drop, or by the next attempt if the process was
+/// killed.
 #[derive(Debug)]
 #[doc(hidden)]
 pub struct PartFile {
@@ -32,13 +33,14 @@ impl PartFile {
         }
         let file = private().create_new(true).open(&path)?;
         if cfg!(unix) {
-            // A shared lock admits the check of the content. Without locks, `finish` notices a second writer.
+            // A shared lock lets the caller open the file to verify it. Without locks, `finish` detects a second
+            // writer.
             let _ = try_lock(&file, Lock::Shared);
         }
         Ok(Self { file, path, target })
     }
 
-    /// Renames the file, and returns when it is on the disk.
+    /// Syncs the file, and durably renames it to its target.
     ///
     /// # Errors
     /// If the disk fails, or another process has written the target meanwhile.
@@ -60,7 +62,7 @@ impl PartFile {
 impl Drop for PartFile {
     fn drop(&mut self) {
         if self.is_at_path() {
-            // The error that has ended the writing is the one that counts.
+            // Cleanup is best effort. The caller reports the error that aborted the write.
             let _ = fs::remove_file(&self.path);
         }
     }

@@ -6,8 +6,9 @@
 //! - Each transaction also stores all batches of the journal. So the journal has only batches that are newer than the database.
 //! - Each read of a named document also sees the batches of the journal.
 //!
-//! The store also lists the *starts* of each document, which are the replica ids that wrote it from this file. A later start takes
-//! over their *rights*, the units of a bounded counter that each may sell. A copy of the file must not, or units would sell twice.
+//! The store also lists the *incarnations* of each document, which are the replica ids that wrote it from this file. A
+//! later incarnation takes over their *escrow rights*, the units of a bounded counter that each may sell. A copy of the
+//! file must not, or units would be sold twice.
 //!
 //! [`DatabaseFile`] handles errors of the disk. The modules `root`, `named` and their siblings know the tables.
 
@@ -35,9 +36,9 @@ use super::{
 };
 use crate::proto::{Batch, Stored};
 
-/// A file does not shrink by itself for fewer free bytes than this.
+/// The minimum number of free bytes for automatic compaction.
 const MIN_SHRINK_GAIN: u64 = 1 << 20;
-/// A file with more bytes in use does not shrink by itself, because commits wait while these bytes move.
+/// The maximum number of used bytes for automatic compaction, because commits wait while these bytes move.
 const MAX_SHRINK_MOVED: u64 = 256 << 20;
 /// This many commits of named documents between two [checkpoints](Store::checkpoint) start the journal. The number is low,
 /// because a slow disk must reach it too.
@@ -45,10 +46,10 @@ const FREQUENT_COMMITS: u32 = 8;
 
 /// Stores the data of a node in one file. Each batch is one transaction, or an entry of a [journal](RedbOptions::journal).
 ///
-/// A second process that opens the file is refused. If the file is removed, replaced or overwritten while it is open,
-/// commits fail until a file with all acknowledged data is back. After an error of the disk, the store opens the file again
-/// at the next call, because the cache of the operating system is unreliable after a failed `fsync`. If the file then
-/// lacks acknowledged data, the store returns an error and does not change the file.
+/// A second process cannot open the file. If the file is removed, replaced or overwritten while it is open, commits
+/// fail until a file with all acknowledged data is back. After a disk error, the next call reopens the file, because
+/// the page cache is unreliable after a failed `fsync`. If the file then lacks acknowledged data, the store returns an
+/// error and leaves the file unchanged.
 ///
 /// The store writes a new state before it deletes the old one. A file therefore needs two to five times the
 /// size of its content. Later writes use the free space again. Closing the store frees the space at the end
@@ -59,13 +60,14 @@ const FREQUENT_COMMITS: u32 = 8;
 /// [`RedbOptions::longest_wait`].
 ///
 /// # Damage
-/// Opening verifies the checksum of every page, so a changed byte is an error or has no effect. This reads the
-/// whole file once more, as a start does in any case.
+/// Opening verifies the checksum of every page, so a corrupt byte either causes an error or has no effect. This costs
+/// one more pass over the file, which startup reads in any case.
 ///
 /// # Backups
 /// [`Node::back_up`](crate::Node::back_up) writes a [`Backup`] of a running node, and [`StoreFile`](super::StoreFile) one
 /// of a closed file. You can start a node from a copy of any age, because peers send the missing data.
-/// Peers refuse it only if it is older than [tombstones](crate::NetConfig::keep_tombstones) that they have purged.
+/// Peers reject the copy only if it is older than [tombstones](crate::NetConfig::keep_tombstones) that they have
+/// garbage-collected.
 /// One copy is enough to restore a cluster that has lost all files. A copy does not undo later changes: they return
 /// from any peer that has them.
 ///
@@ -88,13 +90,13 @@ pub struct RedbStore {
     options: RedbOptions,
     /// The commits of named documents since the last call of [`Store::checkpoint`].
     recent_commits: u32,
-    /// Whether this process has counted itself as a start of this file.
+    /// Whether this process has incremented the incarnation count of the file.
     has_counted_start: bool,
-    /// The replica ids that the next transaction lists, so that opening a document needs no transaction of its own.
+    /// The replica ids that the next transaction registers, so that opening a document needs no separate transaction.
     unlisted_starts: Unlisted,
     /// The bytes of the documents that were removed since the last check of the free space.
     freed_bytes: u64,
-    /// The last number in the *feed*, the list of changed documents. `None` until this process has committed or read the feed.
+    /// The last sequence number of the change feed. `None` until this process has committed or read the feed.
     last_change: Option<u64>,
     /// The id of the running host, once it has read the feed.
     feed_reader: Option<u64>,
@@ -128,8 +130,8 @@ impl RedbStore {
     /// must exist and be writable: the store writes a new file as `NAME.making` and then renames it. A relative
     /// path is resolved once, so the program can change its working directory later.
     ///
-    /// If the file is a [`Backup`], the store replaces it by a file with the same documents, in the same way. The disk
-    /// needs room for both. After an error or a crash, the backup is still there.
+    /// If the file is a [`Backup`], the store replaces it in the same way by a store with the same documents. The disk
+    /// needs space for both. After an error or a crash, the backup is still there.
     ///
     /// # Errors
     ///
@@ -180,8 +182,8 @@ impl RedbStore {
         self.maintain(|database| database.compact().map_err(reading))
     }
 
-    /// Shrinks the file of a stopped node, like [`compact`](Self::compact). It works in place, and the file stays the
-    /// original, with its rights of bounded counters.
+    /// Compacts the file of a stopped node, like [`compact`](Self::compact). It works in place, so the file does not
+    /// count as a copy and keeps its escrow rights.
     ///
     /// # Errors
     ///
@@ -201,7 +203,7 @@ impl RedbStore {
         Ok(Compacted { before, after: size()? })
     }
 
-    /// Opens the database with `open`, and completes it with the journal of a crashed process.
+    /// Opens the database with `open`, and replays the journal of a crashed process.
     pub(super) fn open_by(path: &Path, options: RedbOptions, open: Open) -> Result<Self, StoreError> {
         let failed = |fault| StoreError::new(path.display().to_string(), fault);
         let file = DatabaseFile::open(path, open).map_err(failed)?;
@@ -226,7 +228,7 @@ impl RedbStore {
     fn finish_recovery(&mut self, recovered: Recovered) -> Result<(), StoreError> {
         match recovered {
             Recovered::Nothing => {}
-            // A full disk must not prevent a start. The next transaction tries again.
+            // A full disk must not prevent startup. The next transaction retries.
             Recovered::Batches => _ = self.end_journal(|_| Ok(())),
             // In the last two cases, acknowledged sales can be missing. The store must record that before the node starts,
             // or the node would take over rights that it has used already.
@@ -250,8 +252,8 @@ impl RedbStore {
         Ok(())
     }
 
-    /// Runs a transaction with a batch of the document without a name, and with the further changes of `also`. `notes`
-    /// names the documents that `also` changes, for the feed.
+    /// Runs a transaction with a batch of the unnamed document, and with `extra_writes`. `events` lists the documents
+    /// that `extra_writes` changes, for the feed.
     fn transact<R>(
         &mut self,
         batch: &Batch,
@@ -264,8 +266,8 @@ impl RedbStore {
         // The file can be an older copy, so the feed must note where the numbers of this process begin.
         let is_first = self.last_change.is_none();
 
-        // This ends the epoch of the journal. After an error, the database may name the old epoch or the new one, so the
-        // journal takes no entry until a transaction has succeeded.
+        // This ends the epoch of the journal. After an error, the database may have the old epoch or the new one, so
+        // the journal accepts no entry until a transaction has succeeded.
         let wanted_for = (journal_use == JournalUse::Continue).then_some(self.file.path());
         let next_journal = self.journal.begin_checkpoint(wanted_for);
 
@@ -277,8 +279,8 @@ impl RedbStore {
             let notes = Note::of_batches(self.journal.batches()).chain(notes.iter().copied());
             let last_change = if has_feed { feed::record(write, notes)? } else { 0 };
 
-            // The batches of the journal are older than the changes of `also`. In the other order, they would restore a
-            // document that `also` removes.
+            // The batches of the journal are older than `extra_writes`. In the other order, they would restore a
+            // document that `extra_writes` removes.
             if !self.journal.logged().is_empty() {
                 named::write(write, self.journal.batches(), encode)?;
             }
@@ -288,7 +290,7 @@ impl RedbStore {
             Ok((also(write)?, last_change))
         });
 
-        // After an error, the starts and the batches of the journal stay for the next transaction.
+        // After an error, the pending ids and the batches of the journal stay for the next transaction.
         let (result, last_change) = written.map_err(|fault| self.error(fault))?;
         self.unlisted_starts.clear();
         self.last_change = Some(last_change);
@@ -319,7 +321,7 @@ impl RedbStore {
         &mut self,
         also: impl FnOnce(&WriteTransaction) -> Result<(), Error>,
     ) -> Result<(), StoreError> {
-        // The file goes last, because a database refuses to open without the journal that it names.
+        // Remove the file last, because the store cannot open while the database refers to a missing journal.
         self.transact(&Batch::default(), &[], JournalUse::End, also)?;
         self.journal.remove();
         Ok(())
@@ -384,7 +386,7 @@ impl RedbStore {
 impl Drop for RedbStore {
     fn drop(&mut self) {
         if self.journal.is_open() {
-            // After an error, the next start reads the journal.
+            // After an error, the next open replays the journal.
             let _ = self.end_journal(|_| Ok(()));
         }
     }
@@ -439,7 +441,7 @@ impl Store for RedbStore {
             return Ok(None);
         }
         if !self.has_counted_start {
-            // If the file is a copy, this transaction ends the claim to the rights of the earlier starts.
+            // If the file is a copy, this transaction gives up the escrow rights of earlier incarnations.
             let identity = FileIdentity::of(self.file.path());
             let is_moved = self.options.is_moved();
             let starts = self.write(&[], |write| starts::begin(write, identity, is_moved))?;
@@ -447,12 +449,12 @@ impl Store for RedbStore {
             self.has_counted_start = true;
         }
 
-        // A document that this process opens again also succeeds its starts that no transaction has listed yet.
+        // If this process reopens a document, its predecessors include the ids that no transaction has registered yet.
         let mut earlier = self.read(|read| starts::earlier(read, document))?;
         let unlisted = self.unlisted_starts.entry(document.to_owned()).or_default();
         earlier.extend(&*unlisted);
         unlisted.extend(ids);
-        // A transaction that reported a failure can have listed some of them.
+        // A transaction that reported a failure may still have registered some of them.
         earlier.sort_unstable();
         earlier.dedup();
 
@@ -460,7 +462,7 @@ impl Store for RedbStore {
         if document.is_empty()
             && let Err(error) = self.commit(&Batch::default())
         {
-            // The node now sells without waiting for the store. So no later start may take over its rights.
+            // The node now sells without waiting for the store, so no later incarnation may take over its rights.
             self.unlisted_starts.remove(document);
             return Err(error);
         }
@@ -493,8 +495,8 @@ impl Store for RedbStore {
 
     fn commit_documents(&mut self, documents: &[NamedBatch]) -> Result<(), StoreError> {
         self.recent_commits = self.recent_commits.saturating_add(1);
-        // The journal has no room for starts, and they must be durable with the first batch of their document. It is also
-        // worthless without its database.
+        // The journal format cannot hold incarnation ids, which must become durable with the first batch of their
+        // document. The journal is also useless without its database.
         let may_append = self.journal.is_open() && self.unlisted_starts.is_empty() && self.file.is_in_place();
         if may_append && self.journal.append(documents) {
             return Ok(());
@@ -564,7 +566,7 @@ impl Store for RedbStore {
 
     fn shrink(&mut self) -> Result<(), StoreError> {
         let size = self.file.path().metadata().map_or(0, |file| file.len());
-        // Only a file that is half empty shrinks, so half of its size is the gain that is sure.
+        // Only a file that is half empty is compacted, so the gain is at least half of its size.
         let is_worthwhile = size >= 2 * MIN_SHRINK_GAIN;
         // Counting the used pages reads the whole file, so wait until a sixteenth of it was freed.
         if !is_worthwhile || self.freed_bytes < size / 16 {
@@ -586,7 +588,7 @@ impl Store for RedbStore {
     }
 }
 
-/// Removes a document and the list of its starts. Returns its size in bytes.
+/// Removes a document with its summary and its incarnation list. Returns its size in bytes.
 fn forget(write: &WriteTransaction, name: &str) -> Result<u64, Error> {
     starts::forget_all(write, name)?;
     summaries::forget(write, name)?;

@@ -16,7 +16,7 @@ pub struct DocumentCheck {
     pub bytes: u64,
     /// The number of updates that it contains, or 0 if it is damaged.
     pub updates: u64,
-    /// The reason why no node can load it.
+    /// The corruption that prevents loading the document, if any.
     pub damage: Option<RecoverError>,
 }
 
@@ -38,7 +38,8 @@ pub enum DifferenceKind {
     OnlyHere,
     /// This file lacks the document.
     OnlyThere,
-    /// Both files have the document, with other content. If both numbers are 0, the same updates gave different states.
+    /// Both files have the document, with different content. If both counts are 0, the same updates gave different
+    /// states.
     Differs {
         /// The number of updates that only this file has.
         only_here: u64,

@@ -24,14 +24,14 @@ const LOG: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("log");
 const MEMBERS: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("members");
 
 const FORM: &str = "form";
-/// The id and the epoch of the journal, while there is one. The last row repeats the id if the file has a fixed length.
-/// Version 0.1.2 neither writes nor removes it.
+/// The keys for the id and the epoch of the active journal. The third repeats the id if the file has a fixed length.
+/// Version 0.1.2 neither writes nor removes that key.
 const JOURNAL: [&str; 3] = ["journal", "epoch", "journal of fixed length"];
 pub(super) const COMMITS: &str = "commits";
 const VERSION: u64 = 2;
-/// The version while a journal can have further data.
+/// The format version while a journal may hold newer data.
 const WITH_JOURNAL: u64 = 3;
-/// Bytes before the update in a record.
+/// The size of a record header: replica id and sequence number.
 const HEAD: usize = 24;
 
 /// Checks that the database is a store or new. Returns the number of batches written to it.
@@ -52,7 +52,7 @@ pub(super) fn check(database: &Database) -> Result<u64, StoreFault> {
     }
 }
 
-/// Returns the id and the epoch of the journal that has further data, and whether its file has a fixed length.
+/// Returns the id and the epoch of the active journal, and whether its file has a fixed length.
 pub(super) fn journal(database: &Database) -> Result<Option<(u64, u64, bool)>, StoreFault> {
     let read = database.begin_read().map_err(reading)?;
     let Some(meta) = table(&read, META)? else { return Ok(None) };
@@ -61,7 +61,8 @@ pub(super) fn journal(database: &Database) -> Result<Option<(u64, u64, bool)>, S
     Ok(id.map_err(reading)?.zip(epoch.map_err(reading)?).map(|(id, epoch)| (id, epoch, fixed == Some(id))))
 }
 
-/// Names a journal in a transaction. Programs that know no journal then refuse the file.
+/// Records the active journal. This raises the format version, so that releases without journal support reject the
+/// file.
 pub(super) fn name_journal(write: &WriteTransaction, (id, epoch): (u64, u64)) -> Result<(), Error> {
     let mut meta = write.open_table(META)?;
     for (key, value) in [(FORM, WITH_JOURNAL), (JOURNAL[0], id), (JOURNAL[1], epoch), (JOURNAL[2], id)] {
@@ -104,7 +105,7 @@ fn pieces(read: &ReadTransaction) -> Result<Vec<Vec<u8>>, StoreFault> {
     pieces.map(|piece| Ok(piece.map_err(reading)?.1.value().to_vec())).collect()
 }
 
-/// Returns the live data. The pieces of an unfinished state are left out, because a start ignores them.
+/// Returns the live data. The pieces of an unfinished snapshot are omitted, because recovery ignores them.
 pub(super) fn entries(read: &ReadTransaction) -> Result<Entries<'_>, StoreFault> {
     let rows = |definition| -> Result<_, StoreFault> {
         let rows =
@@ -123,8 +124,8 @@ pub(super) fn entries(read: &ReadTransaction) -> Result<Entries<'_>, StoreFault>
 
 /// Writes one transaction and syncs it twice: first its pages, then the root that refers to them.
 ///
-/// redb's quick repair stays off. It saves a scan of the file after a crash, but a start reads the whole file
-/// anyway. Each batch would cost 2.7 times as many instructions.
+/// redb's quick repair stays off. It saves a scan of the file after a crash, but startup reads the whole file anyway.
+/// Each batch would cost 2.7 times as many instructions.
 pub(super) fn write<R>(
     database: &Database,
     batch: &Batch,

@@ -11,12 +11,12 @@ use super::faults::{guarded, reading};
 use super::named::Logged;
 use super::{StoreFault, backup, named, root, starts, tombstones};
 
-/// The content of a store at one moment.
+/// A point-in-time snapshot of a store.
 pub(super) enum Source {
     Database {
         read: Box<ReadTransaction>,
         logged: Logged,
-        /// Keeps a closed file open. A running store owns its database.
+        /// Keeps the database of a stopped node open. `None` if a running store owns the database.
         _owned: Option<Database>,
     },
     Backup(File),

@@ -1,12 +1,12 @@
-//! The starts of a node from one file, and whether the file is a copy.
+//! Tracks the incarnations that ran from one file, and detects whether the file is a copy.
 //!
-//! A file lists the replica ids of its starts, so that the next one takes over their rights. A copy must take
-//! over nothing: the original may use the rights. Three signs show a copy:
+//! A file lists the replica ids of its incarnations, so that the next one can take over their escrow rights. A copy
+//! must take over nothing, because the original may still spend these rights. Three signs identify a copy:
 //!
-//! - another inode or time of creation
-//! - fewer starts than the file `NAME.starts` beside it counts: a backup was written over the original
-//! - another time of modification of `NAME.starts` than the one that this program set: a backup of both files was
-//!   written over the originals
+//! - a different inode or creation time
+//! - a lower incarnation count than in the sidecar file `NAME.starts`: a backup was written over the original
+//! - a modification time of `NAME.starts` that this program did not set: backups of both files were written over the
+//!   originals
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -22,19 +22,19 @@ use super::StoreFault;
 use super::entry::{Entries, Entry, table};
 use super::faults::{damaged, reading};
 
-/// By document and replica id: whether its rights belong to the next start.
+/// By document and replica id: whether the next incarnation inherits the rights of that id.
 const STARTS: TableDefinition<'_, (&str, &[u8]), bool> = TableDefinition::new("starts of documents");
 
-/// By name: where the file was at its last start, and how many starts there were.
+/// The identity of the file at its last startup, and its incarnation count.
 const PLACE: TableDefinition<'_, &str, u64> = TableDefinition::new("place");
 
-/// A file on its file system, and the count beside it.
+/// The identity of a file on its file system, and the incarnation count in its sidecar file.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct FileIdentity {
     inode: u64,
     born: u64,
     counted: u64,
-    /// Whether another program has written the count.
+    /// Whether another program has written the sidecar file.
     is_restored: bool,
 }
 
@@ -68,17 +68,17 @@ fn beside(path: &Path) -> PathBuf {
     name.into()
 }
 
-/// The end of a count whose file has a [time](time_of) of modification that belongs to it.
+/// Ends a sidecar file whose modification time was set to [`expected_mtime`].
 const MARK: char = '\n';
 
-/// The time of modification of a file with this count. It is long ago, so a copy has another one. It has whole and
-/// even seconds, because some file systems store no others.
+/// Returns the modification time for a sidecar file with this count. It is far in the past, so a copy gets a different
+/// one. It is a multiple of two seconds, which is the resolution of some file systems.
 fn time_of(starts: u64) -> SystemTime {
     UNIX_EPOCH + Duration::from_secs(1_000_000_000 + 2 * (starts % 100_000_000))
 }
 
-/// Counts a start beside the file, after the file has counted it. If this fails, only a backup that is written
-/// over the original can go unnoticed.
+/// Writes the incarnation count to the sidecar file, after the database has committed it. If this fails, only a backup
+/// that is written over the original can go undetected.
 pub(super) fn count(path: &Path, starts: u64) {
     if path.exists() {
         let beside = beside(path);
@@ -99,8 +99,8 @@ fn write_count(path: &Path, starts: u64) -> io::Result<()> {
     Ok(())
 }
 
-/// Notes that a process uses the file. If the file is a copy, no listed start counts until an operator says that the
-/// original is gone. Returns how many such processes there were.
+/// Records a new incarnation, and returns the new count. If the file is a copy, the rights of earlier incarnations are
+/// not inherited until an operator declares that the original is gone.
 pub(super) fn begin(write: &WriteTransaction, place: FileIdentity, is_moved: bool) -> Result<u64, Error> {
     let mut known = write.open_table(PLACE)?;
     let starts = value(&known, "starts")?;
@@ -119,7 +119,7 @@ pub(super) fn begin(write: &WriteTransaction, place: FileIdentity, is_moved: boo
     Ok(next)
 }
 
-/// The row with the identity of the file that had all data of its node.
+/// The key for the identity of the file that is known to be complete.
 const CONFIRMED: &str = "confirmed";
 
 pub(super) fn confirm(write: &WriteTransaction, place: FileIdentity) -> Result<(), Error> {
@@ -134,12 +134,12 @@ pub(super) fn is_confirmed(read: &ReadTransaction, place: FileIdentity) -> Resul
     Ok(!is_overwritten && value(CONFIRMED)? == Some(place.inode ^ place.born))
 }
 
-/// Marks the file as a copy: the rights of all listed starts belong to the original.
+/// Marks the file as a copy: the rights of all listed incarnations belong to the original.
 pub(super) fn disown(write: &WriteTransaction) -> Result<(), Error> {
     set_all(write, false)
 }
 
-/// Notes that the file lacks acknowledged data, like an older copy.
+/// Records that the file lacks acknowledged data, like an older copy.
 pub(super) fn note_loss(write: &WriteTransaction) -> Result<(), Error> {
     write.open_table(PLACE)?.remove(CONFIRMED)?;
     disown(write)
@@ -157,7 +157,7 @@ fn set_all(write: &WriteTransaction, are_ours: bool) -> Result<(), Error> {
     Ok(())
 }
 
-/// Returns all listed starts for a backup. The entries do not say whose rights they are: a backup is a copy.
+/// Returns all incarnations for a backup. The entries omit the inheritance flag, because a backup is always a copy.
 pub(super) fn entries(read: &ReadTransaction) -> Result<Entries<'_>, StoreFault> {
     let rows = table(read, STARTS)?.map(|table| table.range::<(&str, &[u8])>(..));
     Ok(Box::new(rows.transpose().map_err(reading)?.into_iter().flatten().map(|row| {
@@ -168,13 +168,13 @@ pub(super) fn entries(read: &ReadTransaction) -> Result<Entries<'_>, StoreFault>
     })))
 }
 
-/// Lists a start from a backup. Its rights belong to the original.
+/// Registers an incarnation from a backup. Its rights belong to the original.
 pub(super) fn list_of_original(write: &WriteTransaction, document: &str, id: ReplicaId) -> Result<(), Error> {
     write.open_table(STARTS)?.insert((document, &id.as_bytes()[..]), false)?;
     Ok(())
 }
 
-/// Returns the ids of the earlier starts of a document.
+/// Returns the ids of a document's earlier incarnations whose rights can be inherited.
 pub(super) fn earlier(read: &ReadTransaction, document: &str) -> Result<Vec<ReplicaId>, Error> {
     let listed = match read.open_table(STARTS) {
         Err(TableError::TableDoesNotExist(_)) => return Ok(Vec::new()),
@@ -190,7 +190,7 @@ pub(super) fn earlier(read: &ReadTransaction, document: &str) -> Result<Vec<Repl
     Ok(earlier)
 }
 
-/// Returns the names of the documents with listed starts.
+/// Returns the names of the documents with registered incarnations.
 pub(super) fn documents(read: &ReadTransaction) -> Result<Vec<String>, Error> {
     let listed = match read.open_table(STARTS) {
         Err(TableError::TableDoesNotExist(_)) => return Ok(Vec::new()),
@@ -207,10 +207,10 @@ pub(super) fn documents(read: &ReadTransaction) -> Result<Vec<String>, Error> {
     Ok(names)
 }
 
-/// The ids of new starts, by document.
+/// The ids of new incarnations that are not stored yet, by document.
 pub(super) type Unlisted = BTreeMap<String, Vec<ReplicaId>>;
 
-/// Lists the ids of new starts.
+/// Registers the ids of new incarnations.
 pub(super) fn list(write: &WriteTransaction, unlisted: &Unlisted) -> Result<(), Error> {
     if unlisted.is_empty() {
         return Ok(());
@@ -224,7 +224,7 @@ pub(super) fn list(write: &WriteTransaction, unlisted: &Unlisted) -> Result<(), 
     Ok(())
 }
 
-/// Removes starts from the list after their rights were taken over.
+/// Removes incarnations whose rights have been taken over.
 pub(super) fn forget(write: &WriteTransaction, document: &str, ids: &[ReplicaId]) -> Result<(), Error> {
     let mut listed = write.open_table(STARTS)?;
     for id in ids {
@@ -233,13 +233,13 @@ pub(super) fn forget(write: &WriteTransaction, document: &str, ids: &[ReplicaId]
     Ok(())
 }
 
-/// Forgets all starts of a document.
+/// Removes all incarnations of a document.
 pub(super) fn forget_all(write: &WriteTransaction, document: &str) -> Result<(), Error> {
     write.open_table(STARTS)?.retain_in(all_of(document), |_, _| false)?;
     Ok(())
 }
 
-/// The rows of one document. Ids have 16 bytes.
+/// Returns the key range of one document. Ids have 16 bytes, so the 17-byte bound exceeds them all.
 fn all_of(document: &str) -> RangeInclusive<(&str, &[u8])> {
     (document, &[])..=(document, &[u8::MAX; 17])
 }

@@ -1,4 +1,4 @@
-//! A backend that notices when another program overwrites the file in place, or when a read fails.
+//! A backend that detects when another program overwrites the file in place, or when a read fails.
 //!
 //! `cp old store` keeps the inode and ignores locks. The database would go on with its cached pages, and mix its writes
 //! into the copy. Each commit changes the header of the file, so a copy from another time has another header.
@@ -18,7 +18,8 @@ const HEADER_BYTES: usize = 512;
 
 type Header = [u8; HEADER_BYTES];
 
-/// A file that refuses writes while its header is not the one that this process has left. Clones share the file.
+/// A file that rejects writes while its header differs from the one that this process last wrote. Clones share the
+/// file.
 #[derive(Clone, Debug)]
 pub(super) struct WatchedFile {
     file: Arc<FileBackend>,
@@ -43,7 +44,7 @@ impl WatchedFile {
         self.has_failed_read.load(Ordering::Relaxed)
     }
 
-    /// Returns whether another program has changed the header, or has cut it off.
+    /// Returns whether another program has changed or truncated the header.
     pub(super) fn is_overwritten(&self) -> bool {
         let Some(expected) = *self.header() else { return false };
         match self.read_header() {

@@ -1,4 +1,4 @@
-//! The way to PostgreSQL: its servers, and the password for each.
+//! Connects to PostgreSQL: server selection and password lookup.
 
 use std::cell::Cell;
 use std::net::IpAddr;
@@ -19,9 +19,9 @@ use super::session::{FIRST_PATIENCE, Session};
 use super::tls::Tls;
 use crate::cli::settings::MirrorOptions;
 
-/// The time for a connection to one address, and for its first sign of life when it is quiet.
+/// The default connect timeout per address, and the default idle time before the first TCP keepalive.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// The keywords that the library reads.
+/// The keywords that `tokio_postgres` parses itself.
 const DELEGATED: &str = "user dbname options application_name connect_timeout tcp_user_timeout keepalives \
     keepalives_idle keepalives_interval keepalives_count keepalives_retries target_session_attrs load_balance_hosts \
     channel_binding sslnegotiation";
@@ -33,7 +33,7 @@ pub(super) struct Database<'a> {
     servers: Vec<Server>,
     tls: Tls,
     password_file: Option<&'a Path>,
-    /// The wait for an answer. It outlives a session.
+    /// The current response timeout. It persists across sessions.
     pub(super) patience: Cell<Duration>,
 }
 
@@ -59,14 +59,14 @@ impl<'a> Database<'a> {
         Ok(Self { given, config, servers, tls, password_file, patience: Cell::new(FIRST_PATIENCE) })
     }
 
-    /// Connects to the first server that accepts the mirror. Reads passwords and certificates again.
+    /// Connects to the first server that accepts the connection. Reloads passwords and certificates on each call.
     pub(super) async fn connect(&self) -> Result<Session<'_>, Failure> {
         let mut servers: Vec<_> = self.servers.iter().collect();
         if self.given.get("load_balance_hosts") == Some("random") {
             servers
                 .sort_by_cached_key(|_| generate::<[u8; 4]>(&SystemRandom::new()).map(|it| it.expose()).ok());
         }
-        // A name can have several addresses, and signing in takes time too.
+        // A host name can resolve to several addresses, and authentication takes time too.
         let patience = self.config.get_connect_timeout().unwrap_or(&PATIENCE).saturating_mul(3);
         let mut last = Failure::lasting("--database names no server");
         for server in servers {
@@ -90,7 +90,7 @@ impl<'a> Database<'a> {
         }
         let patience = &self.patience;
         let mut refusal = None;
-        // The client reports the errors of its connection.
+        // The result of the connection task is ignored, because queries on a failed connection return errors.
         if self.tls.mode != SslMode::Disable && !server.is_socket() {
             let tls = MakeRustlsConnect::new(self.tls.config(&self.given).map_err(Failure::lasting)?);
             match config.ssl_mode(self.tls.mode).connect(tls).await {
@@ -102,6 +102,7 @@ impl<'a> Database<'a> {
             }
         }
         let plain = config.ssl_mode(SslMode::Disable).connect(NoTls).await;
+        // Report the TLS error, unless only the plaintext attempt got an SQLSTATE from the server.
         let (client, connection) = plain.map_err(|error| match refusal {
             Some(first) if first.code().is_some() || error.code().is_none() => first,
             _ => error,
@@ -197,7 +198,7 @@ fn servers(given: &Parameters) -> Result<Vec<Server>, String> {
     Ok(servers)
 }
 
-/// Returns the folder of the socket in the usual builds of libpq.
+/// Returns the socket directory that common builds of libpq use, or `localhost` without Unix sockets.
 fn default_host() -> &'static str {
     match "/var/run/postgresql" {
         _ if !cfg!(unix) => "localhost",

@@ -5,9 +5,11 @@ use std::time::Duration;
 
 use tokio_postgres::error::SqlState;
 
-/// The SQLSTATE classes of wrong settings: signing in, a missing database or schema, rights or columns, and values.
+/// The SQLSTATE classes of misconfiguration: authentication, a missing database or schema, privileges or columns, and
+/// invalid parameter values.
 const SETTINGS: [&str; 5] = ["28", "3D", "3F", "42", "22023"];
-/// The words of other wrong settings. The library has no types for them, and PgBouncer has one SQLSTATE for all errors.
+/// Message fragments of other permanent errors. The driver has no types for them, and PgBouncer uses one SQLSTATE for
+/// all errors.
 const WORDS: [&str; 11] = [
     "invalid configuration",
     "invalid peer certificate",
@@ -28,9 +30,9 @@ const CERTIFICATE_HINT: &str =
 #[derive(Debug)]
 pub(super) struct Failure {
     pub(super) text: String,
-    /// Whether a person must change a setting or a right.
+    /// Whether the error persists until an operator changes a setting or a permission.
     pub(super) is_lasting: bool,
-    /// Whether a time limit has ended a statement, so that a smaller one can help.
+    /// Whether a statement timed out, so that a smaller batch may succeed.
     pub(super) is_slow: bool,
     state: Option<SqlState>,
 }
@@ -69,7 +71,7 @@ impl From<tokio_postgres::Error> for Failure {
     }
 }
 
-/// Returns an error with its cause. The details of a server's error can quote a whole value, and are left out.
+/// Formats an error with its cause. Omits the details of a server error, which can quote a whole value.
 fn describe(error: &tokio_postgres::Error) -> String {
     match (error.as_db_error(), error.source()) {
         (Some(error), _) => error.message().chars().take(300).collect(),

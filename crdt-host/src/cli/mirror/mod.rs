@@ -1,18 +1,19 @@
-//! A table in PostgreSQL that follows the feed of a host.
+//! Mirrors the change feed of a host into a PostgreSQL table.
 //!
-//! A *pass* begins without a position, and writes its number into each row. When it has reached the end of the feed, the
-//! rows with other numbers are *leftovers*: the host has not named their documents.
+//! A *pass* reads the feed from the beginning, and writes its pass number into each row. At the end of the feed, rows
+//! with other numbers are *stale*: the feed did not list their documents. A sweep then deletes or marks them. The
+//! `has_leftovers` column records whether any may remain.
 //!
-//! - `failure`: errors, and whether a new attempt can help
+//! - `failure`: errors, and whether a retry can help
 //! - `source`: the requests to the host
 //! - `row`: turns a change into a row that PostgreSQL can store
 //! - `parameters`: the settings and variables of libpq
-//! - `passfile`: its password file
+//! - `passfile`: the password file of libpq
 //! - `verifier`: the check of a server's certificate
 //! - `tls`: the meaning of `sslmode`
-//! - `session`: one connection, with time limits
-//! - `database`: the servers, and signing in
-//! - `table`: the statements
+//! - `session`: one connection, with timeouts
+//! - `database`: server selection and authentication
+//! - `table`: the SQL statements
 
 mod database;
 mod failure;
@@ -39,19 +40,20 @@ use self::table::{Names, Table};
 use super::settings::Settings;
 use super::{block_on, text};
 
-/// The shortest time between two requests at the end of the feed. Changes in between share a transaction.
+/// The minimum interval between requests at the end of the feed. Changes in between share a transaction.
 const PACE: Duration = Duration::from_millis(50);
-/// The longest wait for a change, in seconds. Each page shows a standby that this mirror runs, even an empty one.
+/// The long-poll timeout. Every page, even an empty one, serves as a heartbeat for a standby mirror.
 const WAIT: u64 = 1;
-/// The most documents in one statement. A timeout leaves a quarter, and each written page adds one.
+/// The maximum number of documents per statement. A timeout divides the page size by four, and each written page adds
+/// one.
 const MAX_PAGE: usize = 1000;
-/// The first and the longest pause after a failure.
+/// The initial and maximum backoff after a failure.
 const FIRST_RETRY: Duration = Duration::from_millis(100);
 const MAX_RETRY: Duration = Duration::from_secs(5);
-/// The first and the longest pause between two checks of leftovers.
+/// The initial and maximum interval between sweeps of stale rows.
 const FIRST_SWEEP: Duration = Duration::from_secs(1);
 const MAX_SWEEP: Duration = Duration::from_secs(30);
-/// The interval in which the log repeats a failure.
+/// The interval at which an unchanged failure is logged again.
 const REMINDER: Duration = Duration::from_secs(60);
 
 /// Runs a mirror until a signal stops it.
@@ -68,7 +70,7 @@ pub(crate) fn run(settings: &Settings, url: &str) -> Result<(), String> {
         let mut signals = Signals::new().map_err(text)?;
         tokio::select! {
             error = mirror.keep_trying() => Err(error),
-            // The database takes an open transaction back.
+            // The database rolls back any open transaction.
             () = async { while signals.next().await == Signal::HangUp {} } => Ok(()),
         }
     })
@@ -85,7 +87,8 @@ struct Mirror<'a> {
 }
 
 impl Mirror<'_> {
-    /// Returns only for a wrong setting at the start. Later, a person can repair the other side while the mirror waits.
+    /// Retries with exponential backoff. Returns only for a permanent error before the first page, which indicates a
+    /// wrong setting. After that, an operator can fix the host or the database while the mirror waits.
     async fn keep_trying(&mut self) -> String {
         let mut pause = FIRST_RETRY;
         let mut logged = None::<(String, Instant)>;
@@ -124,7 +127,7 @@ impl Mirror<'_> {
             let next = Instant::now() + PACE;
             let wait = if has_more { 0 } else { WAIT };
             let page = self.source.page(table.position(), wait, self.page_size).await;
-            // The whole prefix has moved, so the feed names no single document.
+            // The whole prefix has moved to other hosts, so the feed lists no individual documents.
             if self.source.is_redirected && self.pages > 0 && table.position().is_some() {
                 table.begin_pass().await?;
                 table.mark_leftovers(self.page_size).await?;
@@ -155,7 +158,7 @@ impl Mirror<'_> {
             }
             let is_sweep_due = table.has_leftovers() && sweep_at <= Instant::now();
             if is_sweep_due && !has_caught_up {
-                // Documents can still be on their way to the host. The sweep follows their pages.
+                // Documents can still be in flight to the host. Read their pages before the sweep.
                 has_caught_up = self.source.has_caught_up().await?;
                 has_more = has_caught_up;
             } else if is_sweep_due {
@@ -164,7 +167,7 @@ impl Mirror<'_> {
                 sweep_at = Instant::now() + sweep_pause;
                 sweep_pause = MAX_SWEEP.min(2 * sweep_pause);
             }
-            // The long statements are over.
+            // No long-running statements remain, so reset the timeout.
             if !table.has_leftovers() {
                 self.database.patience.set(FIRST_PATIENCE);
             }
@@ -173,10 +176,10 @@ impl Mirror<'_> {
     }
 }
 
-/// Removes the leftovers whose documents are gone, and marks the others.
+/// Deletes the stale rows whose documents no longer exist, and marks the others.
 ///
-/// A tombstone proves that. Without one, the host may only lack the document. Its word counts if it has the data of all
-/// members, and at least half of the table.
+/// A tombstone proves a deletion. Without one, the host may merely lack the document. Its response is trusted only if
+/// it has the data of all members, and at least half of the table's documents.
 async fn sweep(source: &mut Source<'_>, table: &mut Table<'_>, size: usize) -> Result<(), Failure> {
     let mut after = String::new();
     let mut unknown = Vec::new();

@@ -1,6 +1,6 @@
-//! The settings of a connection, as libpq takes them: from `--database`, then from a service, then from variables.
+//! Connection parameters, with the precedence of libpq: `--database`, then a service file, then the environment.
 //!
-//! No error has a value in it, because any part of a malformed text can be a password.
+//! Errors never include a value, because any part of a malformed connection string could be a password.
 
 use std::collections::BTreeMap;
 use std::env;
@@ -11,7 +11,7 @@ use crdt_host::file::read_text;
 const OPTION: &str = "--database";
 const ANY: &str = "*";
 const VERSIONS: &str = "TLSv1 TLSv1.1 TLSv1.2 TLSv1.3";
-/// Each keyword of libpq, with its variable and the values that the mirror can honour.
+/// Each libpq keyword, with its environment variable and the values that the mirror supports.
 const KEYWORDS: &[(&str, &str, &str)] = &[
     ("host", "PGHOST", ANY),
     ("hostaddr", "PGHOSTADDR", ANY),
@@ -63,9 +63,9 @@ const KEYWORDS: &[(&str, &str, &str)] = &[
 
 struct Parameter {
     value: String,
-    /// The keyword with its place, or the variable.
+    /// The label for errors: the keyword and where it was set, or the environment variable.
     name: String,
-    /// Whether `--database` has the value, or names its service.
+    /// Whether the value comes from `--database`, or from a service that it names.
     is_explicit: bool,
 }
 
@@ -79,6 +79,7 @@ impl Parameters {
                 "{OPTION}: invalid connection string; use postgresql://USER@HOST/DATABASE or key=value pairs"
             )
         })?;
+        // `add` keeps the first value, so iterate in reverse to let the last occurrence win.
         for (key, value) in pairs.iter().rev() {
             let can_be_secret = text.matches('@').count() > 1
                 || text.split_once("password").is_some_and(|(_, rest)| rest.contains(key));
@@ -106,7 +107,7 @@ impl Parameters {
         self.0.get(key).map(|parameter| parameter.value.as_str()).filter(|value| !value.is_empty())
     }
 
-    /// Returns the words with which an error names a setting.
+    /// Returns the label of a setting for error messages.
     pub(super) fn name<'a>(&'a self, key: &'a str) -> &'a str {
         self.0.get(key).map_or(key, |parameter| &parameter.name)
     }
@@ -180,7 +181,8 @@ pub(super) fn in_home(name: &str) -> Option<PathBuf> {
 
 type Pairs = Vec<(String, String)>;
 
-/// As in 0.1.2, a repeated `host` adds a server, which can have its own port and address.
+/// Joins repeated server keywords with commas. As in 0.1.2, each `host` adds a server, which can have its own port and
+/// address.
 fn list(pairs: &Pairs, key: &str) -> Option<String> {
     let values =
         |key: &str| pairs.iter().filter(|pair| pair.0 == key).map(|pair| &*pair.1).collect::<Vec<_>>();
@@ -264,7 +266,7 @@ fn parse_url(url: &str) -> Option<Pairs> {
     Some(pairs.into_iter().map(|(key, value)| (decode(key), decode(value))).collect())
 }
 
-/// Decodes `%XX`. The other signs of a form have no meaning here.
+/// Decodes `%XX` escapes. Unlike in form encoding, `+`, `&` and `=` are literal.
 fn decode(text: &str) -> String {
     let form = text.replace('+', "%2B").replace('&', "%26").replace('=', "%3D");
     form_urlencoded::parse(form.as_bytes()).map(|(text, _)| text).collect()

@@ -1,4 +1,4 @@
-//! A change as a row. PostgreSQL has no NUL in `text` or `jsonb`.
+//! Converts a change into a row. PostgreSQL cannot store NUL in `text` or `jsonb`, so it is escaped or replaced.
 
 use std::collections::BTreeMap;
 
@@ -8,10 +8,10 @@ use serde_json::value::RawValue;
 use super::source::Change;
 
 const REPLACED: &str = "NUL characters were replaced by U+FFFD";
-/// Bounds the stack. Documents are less deep.
+/// The recursion limit, which exceeds the maximum depth of a document.
 const MAX_DEPTH: usize = 256;
 
-/// The new state of a name.
+/// A pending change to the row of one document.
 #[derive(Debug, PartialEq)]
 pub(super) struct Row {
     pub(super) name: String,
@@ -54,7 +54,7 @@ fn write(json: &str) -> Action {
     }
 }
 
-/// Parses one level at a time, so that each key stays a key.
+/// Parses one level at a time, because the parser of `Value` treats the key `$serde_json::private::RawValue` specially.
 fn parse(json: &str, depth: usize) -> serde_json::Result<Value> {
     let child = |raw: &RawValue| parse(raw.get(), depth + 1);
     match json.as_bytes().first() {
@@ -68,18 +68,19 @@ fn parse(json: &str, depth: usize) -> serde_json::Result<Value> {
     }
 }
 
-/// Returns the name in the table. Different names stay different, and a prefix stays a prefix. A name from HTTP has no
-/// control character, and is unchanged.
+/// Escapes a document name for the `name` column. The mapping is injective and preserves prefixes. Names from HTTP have
+/// no control characters, so they are unchanged.
 pub(super) fn table_name(document: &str) -> String {
     document.replace('\u{1}', "\u{1}1").replace('\0', "\u{1}0")
 }
 
-/// The reverse of [`table_name`].
+/// The inverse of [`escape_name`].
 pub(super) fn document_name(row: &str) -> String {
     row.replace("\u{1}0", "\0").replace("\u{1}1", "\u{1}")
 }
 
-/// Returns whether a string or a key had a NUL. A changed key gets further U+FFFD until it is free.
+/// Replaces NUL with U+FFFD in strings and keys, and returns whether there was any. A changed key is padded with U+FFFD
+/// until it is unique.
 fn replace_nul(value: &mut Value) -> bool {
     let mut is_changed = false;
     match value {

@@ -1,7 +1,8 @@
-//! One connection to PostgreSQL, with a time limit for each answer.
+//! One connection to PostgreSQL, with a timeout for each response.
 //!
-//! A pooler can give each transaction another process of the server. So no lock, setting or prepared statement outlives
-//! its transaction. After an error, the caller drops the session, and the server takes an open transaction back.
+//! A connection pooler can run each transaction on a different backend, so no lock, setting or prepared statement
+//! outlives its transaction. After an error, the caller drops the session, and the server rolls back any open
+//! transaction.
 
 use std::cell::Cell;
 use std::time::Duration;
@@ -13,10 +14,11 @@ use tokio_postgres::{Client, Row};
 
 use super::failure::Failure;
 
-/// The first and the longest wait for an answer. Each timeout doubles the wait, because a statement can be that slow.
+/// The initial and maximum response timeout. The timeout doubles whenever it expires, because a statement can
+/// legitimately be that slow.
 pub(super) const FIRST_PATIENCE: Duration = Duration::from_secs(30);
 const MAX_PATIENCE: Duration = Duration::from_secs(3600);
-/// The server frees the locks of a mirror that hangs or has lost power after half a minute.
+/// Begins a transaction whose locks the server releases after 30 seconds if the mirror hangs or loses power.
 const BEGIN: &str = "BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL client_min_messages = warning;
     SET LOCAL tcp_keepalives_idle = 10; SET LOCAL tcp_keepalives_interval = 5; SET LOCAL tcp_keepalives_count = 4;
     SET LOCAL tcp_user_timeout = 30000;
@@ -25,7 +27,7 @@ const BEGIN: &str = "BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL client_min_
 /// The variables that libpq turns into settings of the server. Triggers can depend on them.
 const VARIABLES: [(&str, &str); 3] = [("PGTZ", "timezone"), ("PGDATESTYLE", "datestyle"), ("PGGEQO", "geqo")];
 
-/// The value of a placeholder. With its type, a statement needs no name.
+/// A statement parameter. The explicit type avoids a named prepared statement.
 pub(super) type Argument<'a> = (&'a (dyn ToSql + Sync), Type);
 
 pub(super) struct Session<'a> {
@@ -60,7 +62,7 @@ impl Session<'_> {
         self.wait(self.client.query_typed(statement, arguments)).await
     }
 
-    /// Returns the first row. Its absence means that the table of positions is not as the mirror has left it.
+    /// Returns the first row. An empty result is an error: another writer has modified the position table.
     pub(super) async fn row(&self, statement: &str, arguments: &[Argument<'_>]) -> Result<Row, Failure> {
         let first = self.query(statement, arguments).await?.into_iter().next();
         first.ok_or_else(|| Failure::passing("somebody else has changed the position or emptied the table"))
@@ -72,7 +74,7 @@ impl Session<'_> {
     ) -> Result<T, Failure> {
         let patience = self.patience.get();
         let Ok(answer) = timeout(patience, answer).await else {
-            // The task would keep the socket until the answer comes.
+            // Otherwise the task would keep the socket open until the response arrives.
             self.task.abort();
             self.patience.set(MAX_PATIENCE.min(2 * patience));
             return Err(Failure::silence(patience));

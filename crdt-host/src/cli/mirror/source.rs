@@ -1,4 +1,4 @@
-//! The requests to the host. They share one connection, so that a load balancer keeps the host.
+//! Requests to the host. They share one connection, so that a load balancer routes them all to the same host.
 
 use std::time::Duration;
 
@@ -25,7 +25,7 @@ pub(super) struct Page {
 pub(super) struct Change {
     pub(super) name: String,
     pub(super) kind: String,
-    /// The parser of `Value` gives the key `$serde_json::private::RawValue` a meaning, so this stays text.
+    /// Kept as raw JSON, because the parser of `Value` treats the key `$serde_json::private::RawValue` specially.
     pub(super) value: Option<Box<RawValue>>,
     pub(super) error: Option<String>,
 }
@@ -40,7 +40,7 @@ pub(super) struct Absent {
 pub(super) struct Source<'a> {
     settings: &'a Settings,
     connection: Connection,
-    /// Whether the last answer has named another holder of the prefix.
+    /// Whether the last response redirected to another replica host of the prefix.
     pub(super) is_redirected: bool,
 }
 
@@ -66,7 +66,7 @@ impl<'a> Source<'a> {
             .extend_pairs(after.map(|after| ("after", after)))
             .finish();
         match self.ask(Method::GET, &format!("/changes?{query}"), &[], Body::empty()).await? {
-            // 400 means that somebody has edited the stored position.
+            // 400 means that the stored position was edited.
             (StatusCode::GONE | StatusCode::BAD_REQUEST, body) if after.is_some() => Ok(Err(reason(&body))),
             answer => self.parse(answer).map(Ok),
         }
@@ -86,7 +86,7 @@ impl<'a> Source<'a> {
     pub(super) async fn absent(&mut self, names: Vec<String>) -> Result<Absent, Failure> {
         loop {
             match self.ask(Method::POST, "/changes/absent", &[], json!(names).to_string().into()).await? {
-                // A new attempt would begin with the first name again.
+                // Retry here, because an error would restart the sweep from the first name.
                 (StatusCode::TOO_MANY_REQUESTS, _) => tokio::time::sleep(Duration::from_secs(1)).await,
                 answer => return self.parse(answer),
             }
@@ -101,7 +101,7 @@ impl<'a> Source<'a> {
         body: Body,
     ) -> Result<(StatusCode, Bytes), Failure> {
         let url = remote::url(self.settings);
-        // This reads the file of the token again.
+        // This reloads the token file.
         let (uri, request) =
             remote::prepare(self.settings, &url, method, path, &[remote::JSON, headers].concat(), body)
                 .map_err(Failure::lasting)?;
@@ -121,7 +121,7 @@ impl<'a> Source<'a> {
             }
             StatusCode::UNAUTHORIZED => remote::NEEDS_TOKEN.to_owned(),
             StatusCode::NOT_FOUND => "the server is no crdt-host with a feed".to_owned(),
-            // The token goes only to the address that the operator has named.
+            // Do not follow redirects: the token must go only to the address that the operator configured.
             StatusCode::TEMPORARY_REDIRECT => {
                 let answer: Value = serde_json::from_slice(&body).unwrap_or_default();
                 let holder =

@@ -1,8 +1,8 @@
-//! The table of documents, and the table of positions beside it.
+//! The document table, and the position table that stores the feed position of each prefix.
 //!
-//! Each transaction checks that the row of the position is as this mirror has left it, and changes its `updated_at`. So of
-//! two mirrors only one can write, and none with a database that has lost commits. The other one waits as a standby while
-//! `updated_at` moves. Times decide only which mirror tries to write.
+//! Each transaction does a compare-and-swap on the position row, and advances its `updated_at`. So only one of two
+//! mirrors can write, and neither continues on a database that has lost commits. The other mirror waits as a standby
+//! while `updated_at` advances. Clocks decide only which mirror tries to write, so safety does not depend on them.
 
 use std::time::{Duration, SystemTime};
 
@@ -13,21 +13,23 @@ use super::failure::Failure;
 use super::row::{Action, Row, table_name};
 use super::session::{Session, number, text, texts};
 
-/// PostgreSQL shortens longer names without an error.
+/// PostgreSQL silently truncates longer identifiers.
 const MAX_NAME: usize = 63;
 const SUFFIX: &str = "_position";
-/// The SQLSTATE classes with which a row is refused: data, constraints, limits, and errors of triggers.
+/// The SQLSTATE classes that reject a single row: data, constraint, limit and trigger errors.
 /// An allocation above 1 GB is an internal error.
 const REFUSALS: [&str; 7] = ["22", "23", "27", "44", "54", "P0", "XX000"];
 /// The SQLSTATE of `statement_timeout`.
 const CANCELLED: &str = "57014";
-/// The interval in which a standby reads the position.
+/// The interval at which a standby polls the position row.
 const STANDBY: Duration = Duration::from_millis(250);
-/// The age of the position at which a mirror begins to write, if it has seen no other one. The position can be its own.
+/// The age of the position row at which a mirror starts to write, if it has seen no other writer. It is short because
+/// the last write may be this mirror's own.
 const QUIET: Duration = Duration::from_secs(2);
 /// The age at which a standby takes over.
 const LEASE: Duration = Duration::from_secs(10);
-/// The same while a session has the lock of 0.1.2. That release writes every ten seconds, and leaves its lock in a pooler.
+/// The lease while a session holds the advisory lock of 0.1.2. That release writes every ten seconds, and leaks its
+/// lock in a pooler.
 const LOCKED_LEASE: Duration = Duration::from_secs(30);
 const LACKING: &str = "the host lacks this document; the value can be old";
 /// Selects the rows of the prefix `$1`.
@@ -116,7 +118,7 @@ impl<'a> Table<'a> {
         self.has_leftovers
     }
 
-    /// Drops the position, and makes all rows leftovers.
+    /// Resets the position, and makes all rows stale.
     pub(super) async fn begin_pass(&mut self) -> Result<(), Failure> {
         let rows = &self.names.rows;
         // The rows can come from another database, or from a mirror with another prefix.
@@ -128,7 +130,8 @@ impl<'a> Table<'a> {
         self.commit().await
     }
 
-    /// Writes rows and the position after them in one transaction. `is_smallest` tells that pages cannot shrink further.
+    /// Writes rows and the next feed position in one transaction. `is_min_page` means that the page size cannot shrink
+    /// further.
     pub(super) async fn write(
         &mut self,
         rows: Vec<Row>,
@@ -169,7 +172,7 @@ impl<'a> Table<'a> {
         Ok(count)
     }
 
-    /// Gives all leftovers a problem, `size` at a time, and returns their number.
+    /// Sets the `problem` column of all stale rows, `size` at a time, and returns their number.
     pub(super) async fn mark_leftovers(&mut self, size: usize) -> Result<i64, Failure> {
         let Names { rows, positions } = self.names;
         self.begin(self.position.clone()).await?;
@@ -192,7 +195,8 @@ impl<'a> Table<'a> {
         self.begin_with(next, "", &format!("file IS NOT DISTINCT FROM {FILE}")).await
     }
 
-    /// Begins a transaction with further changes of the position's row. Fails if that row is not the known one.
+    /// Begins a transaction that also applies `changes` to the position row. Fails if another writer has modified that
+    /// row.
     async fn begin_with(
         &mut self,
         next: Option<String>,
@@ -201,7 +205,8 @@ impl<'a> Table<'a> {
     ) -> Result<(), Failure> {
         let Names { rows, positions } = self.names;
         self.begun_at = Instant::now();
-        // Constraints must fail at their row. The lock keeps a `TRUNCATE` from coming between the check and the rows.
+        // Immediate constraints fail at the offending row. The lock prevents a `TRUNCATE` between the check and the
+        // writes.
         self.session
             .begin(&format!("SET CONSTRAINTS ALL IMMEDIATE; LOCK {rows} IN ROW EXCLUSIVE MODE"))
             .await?;
@@ -229,7 +234,8 @@ impl<'a> Table<'a> {
     }
 
     async fn commit(&mut self) -> Result<(), Failure> {
-        // Otherwise a slow transaction would end with an old position, and a standby would take over.
+        // Renew the lease. Otherwise a slow transaction would commit an old `updated_at`, and a standby would take
+        // over.
         if self.begun_at.elapsed() > QUIET / 4 {
             let positions = &self.names.positions;
             let update = format!(
@@ -261,7 +267,8 @@ impl<'a> Table<'a> {
         Ok(self.session.row(&select, &[text(&self.prefix), number(&self.pass)]).await?.try_get(0)?)
     }
 
-    /// Writes all rows at once. If the database refuses that, it gets each one alone, and then the problem of a refused one.
+    /// Writes all rows in one batch. If the database rejects it, retries each row alone, and records the error of a
+    /// rejected row in `problem`.
     async fn store(&self, rows: &[Row], is_smallest: bool) -> Result<(), Failure> {
         let is_slow_refused = is_smallest && matches!(rows, [Row { action: Action::Write { .. }, .. }]);
         if rows.is_empty() || (rows.len() > 1 && self.attempt(rows, false).await?.is_none()) {
@@ -274,13 +281,13 @@ impl<'a> Table<'a> {
             let action =
                 Action::Write { json: None, problem: Some(format!("refused by the database: {error}")) };
             let is_marked = self.attempt(&[Row { name: row.name.clone(), action }], false).await?.is_none();
-            // The time can have passed in the wait for a lock, which the mirror has now.
+            // The statement may have timed out waiting for a lock that the mirror now holds, so retry once.
             if refusal.is_slow && self.attempt(alone, true).await?.is_none() {
                 continue;
             }
             tracing::warn!(document = row.name, error, "the database refuses a document");
             if !is_marked {
-                // An old value must not pass for the present one.
+                // Delete the row, so that readers do not mistake the old value for the current one.
                 self.attempt(&[Row { name: row.name.clone(), action: Action::Delete }], false).await?;
                 tracing::error!(document = row.name, "the database also refuses a row without a value");
             }
@@ -288,7 +295,7 @@ impl<'a> Table<'a> {
         Ok(())
     }
 
-    /// Writes all of these rows or none. Returns a refusal.
+    /// Writes the rows atomically under a savepoint. Returns `Ok(Some(_))` if the database rejects them.
     async fn attempt(&self, rows: &[Row], is_slow_refused: bool) -> Result<Option<Failure>, Failure> {
         self.session.run("SAVEPOINT attempt").await?;
         let refusal = match self.execute(rows).await {
@@ -324,7 +331,7 @@ impl<'a> Table<'a> {
             session.query(&format!("DELETE FROM {table} WHERE name = ANY($1)"), &[texts(&deleted)]).await?;
         }
         if !abandoned.is_empty() {
-            // The rows become leftovers, because the feed does not name a deletion on their new holders.
+            // The rows become stale, because this feed does not list deletions on their new replica hosts.
             let mark = format!("UPDATE {table} SET problem = $2, pass = 0 WHERE name = ANY($1)");
             session.query(&mark, &[texts(&abandoned), text(&LACKING)]).await?;
             let note = format!("UPDATE {positions} SET has_leftovers = true WHERE prefix = $1");
@@ -342,7 +349,7 @@ impl<'a> Table<'a> {
     }
 }
 
-/// Returns the row of the position when no other mirror changes it.
+/// Waits until the lease of any other mirror has expired, and returns the position row.
 async fn wait_for_turn(
     session: &Session<'_>,
     names: &Names,
@@ -376,7 +383,7 @@ async fn wait_for_turn(
     }
 }
 
-/// Creates missing tables, and the row of the prefix. Refuses a prefix that overlaps another one.
+/// Creates missing tables and the position row. Rejects a prefix that overlaps another one.
 async fn create(
     session: &Session<'_>,
     Names { rows, positions }: &Names,
@@ -393,7 +400,7 @@ async fn create(
         ),
     ];
     for (table, columns) in columns {
-        // `IF NOT EXISTS` would need the right to create tables.
+        // `IF NOT EXISTS` would need the privilege to create tables.
         if session.row("SELECT to_regclass($1) IS NULL", &[text(table)]).await?.try_get(0)? {
             session.run(&format!("CREATE TABLE {table} ({columns})")).await?;
         }

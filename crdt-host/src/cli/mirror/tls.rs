@@ -1,6 +1,6 @@
-//! The meaning of `sslmode`, and the files of TLS.
+//! Builds the TLS configuration from `sslmode` and the certificate files.
 //!
-//! The mirror is stricter than libpq: it never uses a network without checking the server, unless `--database` says so.
+//! The mirror is stricter than libpq: it always verifies a remote server, unless `--database` disables TLS.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -23,13 +23,13 @@ pub(super) struct Tls {
     /// `Prefer` allows a second attempt without TLS.
     pub(super) mode: SslMode,
     is_checked: bool,
-    /// The file of the user's authorities, and the setting that names it.
+    /// The custom CA file, and the setting that names it.
     own: Option<(PathBuf, String)>,
     trusts_system: bool,
 }
 
 impl Tls {
-    /// `option` is `--database-ca`, and `is_local` tells whether all servers are on this machine.
+    /// `ca_file` is `--database-ca`, and `is_local` is true if all servers are on this machine.
     pub(super) fn new(given: &Parameters, option: Option<&Path>, is_local: bool) -> Result<Self, String> {
         if option.is_some() && given.is_explicit("sslrootcert") {
             return Err(format!("--database-ca and {} both name authorities", given.name("sslrootcert")));
@@ -44,7 +44,8 @@ impl Tls {
         };
         let can_be_plain = is_local && option.is_none() && !given.is_explicit("sslrootcert");
         let has_authorities = own.is_some() || given.get("sslrootcert").is_some();
-        // 0.1.2 ignores variables. They must not weaken its command lines, nor break them needlessly.
+        // 0.1.2 ignores environment variables, so they must not weaken or needlessly break a command line written for
+        // it.
         let (mode, is_checked) =
             match (given.get("sslmode").unwrap_or("prefer"), given.is_explicit("sslmode")) {
                 ("disable", true) if option.is_some() => {
@@ -72,7 +73,7 @@ impl Tls {
         Ok(Self { mode, is_checked, own, trusts_system })
     }
 
-    /// Reads the files again.
+    /// Builds the client configuration. Reloads the certificate files on each call.
     pub(super) fn config(&self, given: &Parameters) -> Result<ClientConfig, String> {
         #[allow(deprecated, reason = "newer versions of rustls prefer a provider that needs a larger build")]
         let provider = Arc::new(rustls::crypto::ring::default_provider());
@@ -115,7 +116,7 @@ impl Tls {
     }
 }
 
-/// Returns the certificate of the mirror. It can have version 1, which `CertifiedKey::from_der` refuses.
+/// Loads the client certificate. It can be X.509 version 1, which `CertifiedKey::from_der` rejects.
 fn identity(given: &Parameters, provider: &CryptoProvider) -> Result<Option<CertifiedKey>, String> {
     if given.get("sslcertmode") == Some("disable") {
         return Ok(None);
@@ -136,7 +137,7 @@ fn identity(given: &Parameters, provider: &CryptoProvider) -> Result<Option<Cert
     Ok(Some(CertifiedKey::new(chain, key)))
 }
 
-/// Returns one certificate or more.
+/// Loads the certificates of a PEM file. Fails if there are none.
 fn certificates(file: &Path, name: &str) -> Result<Vec<CertificateDer<'static>>, String> {
     match CertificateDer::pem_slice_iter(&read(file, name)?).collect::<Result<Vec<_>, _>>() {
         Ok(certificates) if !certificates.is_empty() => Ok(certificates),
@@ -144,7 +145,8 @@ fn certificates(file: &Path, name: &str) -> Result<Vec<CertificateDer<'static>>,
     }
 }
 
-/// A key can be binary, and the comments between certificates can have any encoding.
+/// Reads a file as text, or else as raw bytes. A key can be binary, and comments between certificates can have any
+/// encoding.
 fn read(file: &Path, name: &str) -> Result<Vec<u8>, String> {
     let bytes = read_text(file).map(String::into_bytes).or_else(|_| std::fs::read(file));
     bytes.map_err(|error| format!("{name} {}: {error}", file.display()))

@@ -1,7 +1,8 @@
-//! The check of a server's certificate.
+//! Verifies the certificate of a PostgreSQL server.
 //!
-//! rustls accepts only certificates of the kind that public authorities issue. The manual of PostgreSQL makes others:
-//! self-signed authorities, version 1, and a name only in the subject. These count if the user has named their authority.
+//! rustls accepts only the kind of certificate that public CAs issue. The PostgreSQL manual creates other kinds:
+//! self-signed CA certificates, X.509 version 1, and a host name only in the subject. These are accepted if the user
+//! has configured their CA.
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
@@ -12,16 +13,16 @@ use rustls::{CertificateError, DigitallySignedStruct, Error, RootCertStore, Sign
 use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::{GeneralName, ParsedExtension};
 
-/// The most certificates that a server can put between its own and an authority.
+/// The maximum number of intermediate certificates in a server's chain.
 const MAX_INTERMEDIATES: usize = 6;
 
 #[derive(Debug)]
 pub(super) struct Verifier {
-    /// The authorities of the user.
+    /// The CA certificates that the user configured.
     pub(super) own: Vec<CertificateDer<'static>>,
-    /// Whether a certificate of these authorities must name the server.
+    /// Whether a certificate from a custom CA must match the host name.
     pub(super) checks_name: bool,
-    /// Anybody can get a certificate of these authorities, so it must always name the server.
+    /// The system's roots. Anyone can get a certificate from them, so the host name is always verified.
     pub(super) system: Option<RootCertStore>,
     /// Whether any certificate is accepted.
     pub(super) is_off: bool,
@@ -60,7 +61,7 @@ impl Verifier {
                 self.algorithms.all,
             )?;
         }
-        // rustls does not apply the constraints of an authority to the subject.
+        // rustls does not apply a CA's name constraints to the subject, so trust the subject only if there are none.
         let is_free = sent.len() == between.len()
             && own.iter().chain(&between).all(|issuer| matches!(issuer.name_constraints(), Ok(None)));
         if !self.checks_name || (is_free && subject_matches(&leaf, name)) {
@@ -70,7 +71,7 @@ impl Verifier {
         verify_server_name(&leaf, name)
     }
 
-    /// Returns whether signatures lead from a certificate to an authority of the user.
+    /// Returns whether a chain of signatures leads from a certificate to a custom CA.
     fn has_chain<'a>(
         &self,
         mut last: &'a X509Certificate<'a>,
@@ -180,7 +181,7 @@ fn check_dates(certificate: &X509Certificate<'_>, now: UnixTime) -> Result<(), C
     }
 }
 
-/// Returns whether an authority is within its dates and its limit of intermediates. libpq checks both, and rustls neither.
+/// Returns whether a CA meets its validity period and path length constraint. libpq checks both, and rustls neither.
 fn is_within_limits(authority: &CertificateDer<'_>, between: &[X509Certificate<'_>], now: UnixTime) -> bool {
     let Ok(authority) = parse(authority) else { return true };
     // A server can also send the authority, and those above it.
@@ -204,7 +205,8 @@ fn allows(certificate: &X509Certificate<'_>, below: Option<usize>) -> bool {
     })
 }
 
-/// Returns whether the subject names the server. As in libpq, it counts only without an alternative name of that kind.
+/// Returns whether the subject's common name matches the server. As in libpq, it is ignored if there is a subject
+/// alternative name of the same type.
 fn subject_matches(leaf: &X509Certificate<'_>, name: &ServerName<'_>) -> bool {
     let Ok(alternatives) = leaf.subject_alternative_name() else { return false };
     let is_address = matches!(name, ServerName::IpAddress(_));

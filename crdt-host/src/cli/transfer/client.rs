@@ -1,6 +1,6 @@
-//! Requests and batches, with retries and redirects. Each request is safe to repeat.
+//! Requests and batches, with retries and redirects. Every request is idempotent.
 //!
-//! A retry begins at the host of `--url`, because that host names another holder if one is away.
+//! A retry starts again at the host of `--url`, which redirects to another replica host if one is unreachable.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -21,20 +21,21 @@ use crate::cli::remote::{self, Connection, FOREIGN_ANSWER, JSON, NEEDS_TOKEN};
 use crate::cli::settings::Settings;
 use crate::cli::text;
 
-/// The most items of a batch, and the default of `--max-request`.
+/// The maximum number of items per batch.
 pub(super) const BATCH_ITEMS: usize = 1_000;
+/// The initial size limit of a batch, which is the default of `--max-request`.
 pub(super) const BATCH_BYTES: usize = 1 << 20;
-/// The time for which a host may be unavailable.
+/// How long the client retries while a host is unavailable.
 const OUTAGE: Duration = Duration::from_secs(30);
-/// The time for which a command waits for a member without an answer, whose link may be about to return.
+/// How long a command waits for an unresponsive member, which may be about to reconnect.
 const RECONNECTION: Duration = Duration::from_secs(3);
 const MAX_REDIRECTS: usize = 8;
 /// The commands visit each document once, so the hosts need not keep it in memory.
 const SINGLE_USE: (&str, &str) = ("prefer", "use=once");
-/// The status that stands for a failed connection. The body has the cause.
+/// The pseudo-status of a failed connection. The body holds the cause.
 const NO_ANSWER: u16 = 0;
 
-/// The answer to a request, or to an item of a batch.
+/// The response to a request, or to one item of a batch.
 #[derive(Clone, Default)]
 pub(super) struct Answer {
     pub(super) status: u16,
@@ -52,19 +53,19 @@ pub(super) struct Found {
 
 /// The result of a wait for the changes of linked hosts.
 pub(super) struct CaughtUp {
-    /// The names of the members that have not answered.
+    /// The names of the members that did not respond.
     pub(super) silent: Option<String>,
-    /// The parts of the prefix that only other hosts hold. The wait does not cover them.
+    /// The sub-prefixes that only other hosts store. The wait does not cover them.
     pub(super) elsewhere: Vec<String>,
 }
 
 pub(super) struct Client {
     settings: Settings,
-    /// The routes of a host in this process. They replace the network.
+    /// The router of an in-process host, used instead of the network.
     local: Option<Router>,
     connections: BTreeMap<String, Connection>,
     has_answered: bool,
-    /// It shrinks when a host refuses a batch as too large.
+    /// The size limit of a batch. It shrinks when a host rejects a batch as too large.
     batch_bytes: usize,
 }
 
@@ -89,7 +90,7 @@ impl Answer {
         serde_json::from_slice::<Value>(&self.body).unwrap_or_default()[name].clone()
     }
 
-    /// Returns the parts of a listed prefix that only other hosts hold.
+    /// Returns the sub-prefixes of a listing that only other hosts store.
     pub(super) fn parts_elsewhere(&self) -> Vec<String> {
         let query = self.headers.get("crdt-elsewhere").map(String::as_bytes).unwrap_or_default();
         form_urlencoded::parse(query).map(|(_, prefix)| prefix.into_owned()).collect()
@@ -106,7 +107,7 @@ impl Answer {
         format!("the host answers {}: {reason}", self.status)
     }
 
-    /// Returns whether a repeat can have a better result.
+    /// Returns whether a retry may succeed.
     fn is_temporary(&self) -> bool {
         match self.status {
             503 => self.field("reason") != "written" || self.field("retry") == true,
@@ -122,7 +123,7 @@ impl Answer {
         Some(self.field("location").as_str()?.strip_suffix(path)?.to_owned())
     }
 
-    /// Returns the answers to the items of a batch.
+    /// Splits the response to a batch into one reply per item.
     fn results(&self, count: usize) -> Result<Vec<Self>, String> {
         #[derive(Deserialize)]
         struct Batch<T> {
@@ -148,12 +149,12 @@ impl Answer {
     }
 }
 
-/// The start of a series of attempts without success.
+/// Tracks when a series of failed attempts began.
 #[derive(Default)]
 struct Outage(Option<Instant>);
 
 impl Outage {
-    /// Pauses before the next attempt, or gives up. A rate limit is no outage.
+    /// Sleeps before the next attempt, or fails after `MAX_OUTAGE`. Rate limiting does not count as an outage.
     async fn pause(&mut self, failure: &Answer) -> Result<(), String> {
         if failure.status != 429 {
             let cause = failure.cause();
@@ -185,8 +186,8 @@ impl Client {
         }
     }
 
-    /// Waits until the holder of a prefix has all changes that its linked peers have now. Fails if they still arrive after
-    /// the time for an outage.
+    /// Waits until the replica host of a prefix has all changes that its linked peers have now. Fails if changes are
+    /// still arriving after `MAX_OUTAGE`.
     pub(super) async fn catch_up(&mut self, prefix: &str) -> Result<CaughtUp, String> {
         let path = format!("/documents?limit=1&prefix={}", remote::encoded(prefix));
         let begun = Instant::now();
@@ -201,7 +202,7 @@ impl Client {
         }
     }
 
-    /// Asks for a list of names, and waits while the host lacks documents of its peers.
+    /// Requests a list of names, and retries while the host lacks documents of its peers.
     pub(super) async fn complete_list(&mut self, path: &str) -> Result<Answer, String> {
         let mut outage = Outage::default();
         loop {
@@ -235,7 +236,7 @@ impl Client {
         }
     }
 
-    /// Fails only if a retry cannot help.
+    /// Sends one request. Returns an error only if a retry cannot help.
     async fn attempt(
         &mut self,
         url: &str,
@@ -271,7 +272,7 @@ impl Client {
         Ok(Answer::of(response))
     }
 
-    /// Returns the answer to each item. It sends as many batches as their size and their holders need.
+    /// Returns the reply to each item. Splits the items into batches by size and by replica host.
     pub(super) async fn batch(&mut self, items: &[String]) -> Result<Vec<Answer>, String> {
         if !self.has_answered {
             // A host that fails during the first batch would otherwise look like a wrong address.
@@ -281,7 +282,7 @@ impl Client {
         let mut outage = Outage::default();
         loop {
             let unanswered = Vec::from_iter((0..items.len()).filter(|index| !answers.contains_key(index)));
-            // The indexes of the open items, by the number of their redirects and by their host.
+            // The indexes of the pending items, grouped by redirect count and host.
             let mut open = BTreeMap::from([((0, remote::url(&self.settings)), unanswered)]);
             let mut failure = None;
             while let Some(((redirects, url), mut indexes)) = open.pop_first() {
@@ -307,7 +308,8 @@ impl Client {
         }
     }
 
-    /// Sends the first item, and the next ones that fit into its batch. An outage is the answer to all items.
+    /// Sends as many leading items as fit into one batch, and at least one. A retryable failure of the batch is
+    /// returned for all items.
     async fn send_first(&mut self, url: &str, items: Vec<&str>) -> Result<Vec<Answer>, String> {
         loop {
             let mut bytes = 1;
@@ -321,14 +323,14 @@ impl Client {
             match answer.status {
                 413 if count == 1 => return Ok(vec![answer]),
                 413 => self.batch_bytes = body.len() / 2,
-                // The items have their own reasons for 202.
+                // With 202, each item has its own status.
                 status if status != 202 && answer.is_temporary() => return Ok(vec![answer; items.len()]),
                 _ => return answer.results(count),
             }
         }
     }
 
-    /// Reads the first document, and the next ones that fit into its answer. `None` is a missing document.
+    /// Reads as many leading documents as fit into one response, and at least one. `None` marks a missing document.
     pub(super) async fn read_first(&mut self, names: &[String]) -> Result<Vec<Option<Found>>, String> {
         #[derive(Deserialize)]
         struct Read {
@@ -363,7 +365,8 @@ impl Client {
         Ok(all)
     }
 
-    /// Works like `read_first`, but waits for partial documents. With `--force` or in a backup, it only warns of them.
+    /// Like `read_batch`, but waits for partial documents to complete. With `--force` or on a backup, it only warns
+    /// about them.
     pub(super) async fn read_whole(&mut self, mut names: &[String]) -> Result<Vec<Option<Found>>, String> {
         let mut outage = Outage::default();
         loop {
@@ -387,7 +390,7 @@ impl Client {
         }
     }
 
-    /// Returns a Yjs document with one update in place of its stored parts, unless it is gone.
+    /// Reads a Yjs document as one merged update. Returns `None` if the document no longer exists.
     pub(super) async fn read_yjs(
         &mut self,
         Record { name, expires, .. }: &Record,

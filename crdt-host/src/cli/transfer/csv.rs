@@ -20,29 +20,29 @@ const TOTALS: &str =
 
 pub(super) struct Table {
     rows: Rows,
-    /// Only without `--format`.
+    /// Detects a database dump that is being read as CSV. Set only without `--format`.
     lookalike: Option<Lookalike>,
     keys: Vec<String>,
-    /// The column in which a row of totals has its label: the first of the id, or of the table.
+    /// The column that would hold the label of a totals row: the first id column, or else the first column.
     label: usize,
-    /// Whether `--id` lists all columns. Version 0.1.4 took such a header for one column.
+    /// Whether `--id` lists all columns. Version 0.1.4 parsed such a header as a single column.
     is_all_id: bool,
     numbers: Vec<String>,
-    /// The decimal mark, if the beginning of the file shows it.
+    /// The decimal separator, if the first rows reveal it.
     mark: Option<char>,
     nulls: Nulls,
-    /// The first row that was skipped as the filler of a spreadsheet, although it can be a record.
+    /// The line of the first blank row that was skipped as spreadsheet padding, although it could be a record.
     filler_line: Option<u64>,
 }
 
-/// The value of a row, and the value that version 0.1.4 gave to it, if that is another one.
+/// The value of a row, and the value that version 0.1.4 imported for it, if that differs.
 pub(super) type Values = (Box<RawValue>, Option<Box<RawValue>>);
 
-/// The cells that stand for `null`.
+/// Recognizes the cells that mean `null`, and collects statistics for warnings.
 #[derive(Default)]
 struct Nulls {
     marks: Vec<String>,
-    /// Whether a mark can also be a text, and no option has decided.
+    /// Whether the markers are defaults that no option confirms, so a match could also be plain text.
     is_guessed: bool,
     count: u64,
     first_line: Option<u64>,
@@ -51,7 +51,7 @@ struct Nulls {
 }
 
 impl Table {
-    /// Reads up to the header, and gives `id` the spelling of its columns.
+    /// Reads through the header row, and updates `id` to match the spelling of its columns.
     pub(super) fn open(
         input: &mut Input,
         head: &str,
@@ -79,7 +79,7 @@ impl Table {
         if let Some(key) = keys.iter().find(|key| !key.is_empty() && !seen.insert(*key)) {
             return Err(Fault::File(format!("the header has the column {key:?} twice; rename one of them")));
         }
-        // A comma separates columns, unless it is a part of a column's name.
+        // A comma separates column names, unless the whole argument is itself a column name.
         let numbers =
             options.numbers.iter().flat_map(|list| list.split(|mark| mark == ',' && !keys.contains(list)));
         let column = |name: &str| {
@@ -163,7 +163,7 @@ impl Table {
         Ok(Some((value, former)))
     }
 
-    /// Returns the next row, if it has a cell for each named column.
+    /// Returns the next row. Fails unless it has a cell for each named column.
     fn row(&mut self, input: &mut Input) -> Result<Option<Vec<Cell>>, Fault> {
         let advise = |fault| if self.lookalike.is_some() { with_advice(fault) } else { fault };
         let row = loop {
@@ -208,7 +208,7 @@ impl Nulls {
     fn new(options: &TransferOptions, is_escaped: bool) -> Self {
         let is_guessed = options.null.is_none() && options.format != Some(Format::Postgresql);
         let given = options.null.as_deref().filter(|mark| *mark != "none");
-        // With escapes, the text `\N` has a second backslash, so the mark is certain.
+        // In escaped formats, a literal `\N` has a second backslash, so the marker is unambiguous.
         let marks = [given, is_guessed.then_some("NULL"), (is_guessed || is_escaped).then_some(ESCAPED_NULL)];
         Self {
             marks: marks.into_iter().flatten().map(str::to_owned).collect(),
@@ -227,7 +227,7 @@ impl Nulls {
             "read {cells} with NULL or \\N as null, from this line on; --null none keeps them as text, and --null TEXT names the only mark"
         );
         let empty = "an empty cell without quotes became \"\"; if it stands for NULL, as in PostgreSQL's CSV, use --null ''";
-        // A writer that quotes some empty cells means something else by the others.
+        // If the exporter quotes only some empty cells, the unquoted ones probably mean NULL.
         let empty_line = empty_lines[1].and(empty_lines[0]);
         first_line.zip(Some(marks)).into_iter().chain(empty_line.zip(Some(empty.to_owned()))).collect()
     }
@@ -236,7 +236,7 @@ impl Nulls {
         !is_literal && self.marks.iter().any(|mark| mark == cell)
     }
 
-    /// Works like `has`, and notes the cell for the warnings.
+    /// Like `is_null`, but also counts the cell for the warnings.
     fn take(&mut self, cell: &str, is_literal: bool, line: u64) -> bool {
         let is_null = self.has(cell, is_literal);
         if is_null {
@@ -249,11 +249,11 @@ impl Nulls {
     }
 }
 
-/// Returns a warning if a header that no name confirms can be a record or a title.
+/// Returns a warning if a header without a known id column looks like a record or a title.
 fn doubt_of_header(keys: &[String], is_escaped: bool) -> Result<Option<String>, Fault> {
     let is_value = |key: &String| !key.is_empty() && number(key, Some('.')).is_ok();
     let row = format!("{keys:?}");
-    // A spreadsheet can have a year there, but a database that prints a header begins it with a name.
+    // A spreadsheet header can start with a year, but a database header always starts with a name.
     if is_escaped && keys.first().is_some_and(is_value) {
         return Err(Fault::File(format!(
             "the first row is no header, as after INTO OUTFILE or `mysql -N`; add a row with the names of the columns above {row:.200}"

@@ -1,4 +1,4 @@
-//! Fits the records of an import to `--kinds`, and finds the declarations without an effect.
+//! Adapts imported records to `--kinds`, and finds declarations that have no effect.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,7 +8,7 @@ use super::record::{Kinds, places};
 
 pub(super) struct Declared {
     pub(super) kinds: Kinds,
-    /// The pointers that no record has had so far.
+    /// The pointers that have not matched any record yet.
     pub(super) unused: BTreeSet<String>,
 }
 
@@ -17,7 +17,7 @@ impl Declared {
         Self { unused: kinds.keys().cloned().collect(), kinds }
     }
 
-    /// Writes `5.0` as `5` in each stock and counter. MongoDB and pandas often keep integers as doubles.
+    /// Rewrites `5.0` as `5` in counters and bounded counters. MongoDB and pandas often store integers as doubles.
     pub(super) fn fit(&mut self, value: Box<RawValue>) -> Box<RawValue> {
         let mut fractions = Vec::new();
         for (pointer, kind) in &self.kinds {
@@ -42,7 +42,8 @@ impl Declared {
     }
 }
 
-/// Returns a place in a document that lacks its declared kind. Rules can add further kinds, so those do not count.
+/// Returns the first path in a document that lacks its declared kind. Additional kinds are ignored, because rules can
+/// add them.
 pub(super) fn lacking_kind<'a>(
     declared: &'a Kinds,
     value: &RawValue,
@@ -67,7 +68,7 @@ pub(super) fn lacking_kind<'a>(
     wanted.pop_first().map(|(at, kinds)| (at, kinds[0]))
 }
 
-/// Returns the end of a number such as `5.00`, from its point on.
+/// Returns the all-zero fraction of a number, such as the `.00` of `5.00`.
 fn zero_fraction(value: &RawValue) -> Option<&str> {
     let whole = value.get().trim_end_matches('0').strip_suffix('.')?;
     Some(&value.get()[whole.len()..])

@@ -1,6 +1,6 @@
-//! Tells a repeat of an import from a record that differs from its document.
+//! Distinguishes a repeated import from a record that conflicts with an existing document.
 //!
-//! The idempotency key cannot tell alone: a document keeps it only for minutes, and it does not cover the kinds.
+//! The idempotency key is not enough: a document keeps it only for minutes, and it does not cover the kinds.
 
 use crdt_core::json::Value;
 use serde::Deserialize;
@@ -21,26 +21,27 @@ pub(super) struct Stored {
 
 pub(super) enum Likeness {
     Same,
-    /// The document has the name or the values that version 0.1.4 gave to the record.
+    /// The document matches the record as version 0.1.4 imported it.
     Former,
     Different(String),
 }
 
-/// Returns each document, or `None` if the host does not give it. One bad name must not stop an import.
+/// Returns each document, or `None` if it cannot be read. One bad name must not stop an import.
 pub(super) async fn read(client: &mut Client, names: Vec<&str>) -> Result<Vec<Option<Stored>>, String> {
     let item = |name| json!({"method": "GET", "name": name, "kinds": true}).to_string();
     let items: Vec<_> = names.into_iter().map(item).collect();
     let mut all = Vec::new();
     while all.len() < items.len() {
         let answers = client.batch(&items[all.len()..]).await?;
-        // The documents that do not fit into the answer get 413.
+        // Documents that do not fit into the response get status 413.
         let fitting = 1 + answers.iter().skip(1).take_while(|answer| answer.status != 413).count();
         all.extend(answers[..fitting].iter().map(|answer| answer.parse().ok()));
     }
     Ok(all)
 }
 
-/// Compares a record with its document. If `is_repeated`, the document has had this value, and can have later changes.
+/// Compares a record with its document. `is_repeated` means that the record was imported before, so later changes to
+/// the value are not a conflict.
 pub(super) fn compare(document: &Document, stored: &Stored, declared: &Kinds, is_repeated: bool) -> Likeness {
     let parse = |json| serde_json::from_str::<Value>(json).ok();
     let value = parse(stored.value.get());

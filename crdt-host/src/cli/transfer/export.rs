@@ -12,7 +12,7 @@ use crate::cli::remote::encoded;
 use crate::cli::settings::Settings;
 use crate::cli::{block_on, counted};
 
-/// Prints the documents as JSON Lines, sorted by name. Returns the members that did not answer, if there are any.
+/// Prints the documents as JSON Lines, sorted by name. Returns the names of any unresponsive members.
 pub(crate) fn run(settings: &Settings) -> Result<Option<String>, String> {
     block_on(async {
         let mut client = Client::new(settings, None);
@@ -21,7 +21,7 @@ pub(crate) fn run(settings: &Settings) -> Result<Option<String>, String> {
             client.check_ready().await?;
             silent = client.catch_up(&settings.prefix).await?.silent;
         }
-        // The documents of a silent member do not arrive, and the exit code already says so.
+        // Do not wait for the documents of an unresponsive member. The exit code already reports the gap.
         let needs_all = !settings.is_forced && silent.is_none();
         let count = export(client, settings, needs_all).await?;
         eprintln!("exported {}", counted(count, "document"));
@@ -66,7 +66,7 @@ async fn export(mut client: Client, settings: &Settings, needs_all: bool) -> Res
     out.flush().map(|()| count).map_err(unwritable)
 }
 
-/// Returns the next names.
+/// Returns the next page of document names.
 async fn page(
     client: &mut Client,
     settings: &Settings,
@@ -90,7 +90,8 @@ async fn page(
     answer.parse()
 }
 
-/// Returns the value with its name as `_id`. It wraps a value that is no object, or whose own `_id` would be lost.
+/// Returns the value with its name as `_id`. Wraps a value that is not an object, or whose existing `_id` would be
+/// lost.
 fn plain(record: &Record) -> Box<RawValue> {
     let Some(value) = &record.value else { return raw(&json!({"_id": record.name, "yjs": record.yjs})) };
     let name = raw(&record.name);

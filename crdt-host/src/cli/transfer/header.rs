@@ -5,7 +5,7 @@ use super::input::Fault;
 use super::rows::{Dialect, Rows};
 
 const DELIMITERS: [u8; 4] = *b"|\t;,";
-/// The most rows above the header.
+/// The number of rows that are searched for the header.
 const MAX_TITLE: usize = 50;
 
 pub(super) struct Header {
@@ -34,7 +34,7 @@ impl Header {
         });
         let mut found = samples.clone().filter_map(|table| table.with_id(id)).max_by_key(Self::width);
         if found.is_none() && id.is_numbered {
-            // No name confirms the delimiter, so the rows must.
+            // No column name confirms the delimiter, so choose it by the row widths.
             found = samples.filter(|table| table.sample.len() > table.title_rows).max_by_key(Self::rank);
         }
         let Some(mut found) = found else {
@@ -71,9 +71,10 @@ impl Header {
         title.all(|row| filled(row) < filled(&self.sample[at])).then_some(Self { title_rows: at, ..self })
     }
 
-    /// Ranks the delimiters if the first row is the header. Of equal ones, the last wins, which is the comma.
+    /// Scores the delimiter, assuming that the first row is the header. On a tie the last one wins, which is the comma.
     fn rank(&self) -> (bool, i64, usize) {
-        // One cell above mostly wider rows can be a title. Their delimiter wins, so that they are refused.
+        // A single cell above mostly wider rows may be a title. Prefer their delimiter, so that the rows are rejected
+        // instead of being imported as one column.
         let fit = if self.width() > 1 { self.fit() } else { i64::from(self.fit() < 0) };
         (self.width() > 1, fit, self.width())
     }

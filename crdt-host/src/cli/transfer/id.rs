@@ -10,9 +10,10 @@ use crate::cli::text;
 const NUMBER: &str = "#";
 
 pub(super) struct Id {
-    /// The first of these fields that a record has is its id. They come first, because a field can have any name.
+    /// The first of these fields that a record has is its id. They take precedence, because a field name can itself
+    /// contain `,` or be `#`.
     pub(super) names: Vec<String>,
-    /// Otherwise, these fields or pointers are the id together.
+    /// Otherwise, these fields or pointers form a composite id.
     pub(super) parts: Vec<String>,
     /// Otherwise, the number of the record is its id.
     pub(super) is_numbered: bool,
@@ -87,7 +88,7 @@ fn step(id: &RawValue) -> Result<String, String> {
     Ok(raw(&serde_json::from_str::<Value>(id.get()).map_err(text)?).to_string())
 }
 
-/// Returns the cell of a header with one of these names. An exact match comes before one in another case.
+/// Finds the header cell with one of these names. Prefers an exact match to a case-insensitive one.
 pub(super) fn find_column<'a>(row: &'a [String], names: &[String]) -> Option<&'a String> {
     let exact = names.iter().find_map(|name| row.iter().find(|cell| cell.trim() == name));
     exact.or_else(|| row.iter().find(|cell| names.iter().any(|name| cell.trim().eq_ignore_ascii_case(name))))

@@ -1,4 +1,4 @@
-//! The command `import`. A thread reads the next batch while the host works on the present one.
+//! The `import` command. A thread reads the next batch while the host processes the current one.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -21,10 +21,11 @@ use crate::cli::progress::Progress;
 use crate::cli::settings::Settings;
 use crate::cli::{block_on, counted, print};
 
-/// The number of different records that get a message. After a day of work, all of them can differ.
+/// The maximum number of warnings about records that differ from their documents. On a host in use, all of them can
+/// differ.
 const MAX_LISTED: u64 = 10;
 
-/// The records for one request, and the results of reading those between them.
+/// The records for one request, with the skips, errors and warnings from the same part of the file.
 #[derive(Default)]
 struct Batch {
     writes: Vec<(Write, Document)>,
@@ -43,11 +44,11 @@ struct Totals {
     different: u64,
     /// The existing documents with a name or values from version 0.1.4.
     former: u64,
-    /// The messages of the present batch, with their lines.
+    /// The messages of the current batch, with their line numbers.
     notes: Vec<(u64, String)>,
 }
 
-/// Counts the bytes of the file, before they are unpacked or decoded.
+/// Counts the bytes read from the file, before decompression and decoding.
 struct Counted(Box<dyn Read + Send>, Arc<AtomicU64>);
 
 impl Read for Counted {
@@ -224,9 +225,9 @@ struct Reader {
     batch: Batch,
     /// The line of each name, by its hash.
     seen: BTreeMap<[u8; 16], u64>,
-    /// A document of CouchDB, until a record with another id shows that no better revision follows.
+    /// A CouchDB document, buffered until a different id shows that no higher revision follows.
     held: Option<Document>,
-    /// The line and the digits of the first number that a document rounds, and the count of records with such a number.
+    /// The line and text of the first number that loses precision, and the count of records with such a number.
     rounded: Option<(u64, String, u64)>,
     declared: Declared,
 }
@@ -285,7 +286,7 @@ impl Reader {
         self.batch.warnings.push((line, format!("warning: {text}")));
     }
 
-    /// Keeps CouchDB's winner of adjacent revisions. A full backup has all revisions that are in conflict.
+    /// Keeps CouchDB's winning revision among adjacent ones. A full backup contains all conflicting revisions.
     fn choose(&mut self, mut document: Document) {
         let is_rival =
             |held: &mut Document| held.record.name == document.record.name && document.revision.is_some();
@@ -324,7 +325,7 @@ impl Reader {
                 record.name
             ));
         }
-        // The document with the former name can belong to another record of this file, as with the ids `a` and `"a"`.
+        // The legacy name can belong to another record of this file, as with the ids `a` and `"a"`.
         former.take_if(|former| self.seen.contains_key(&write::hash(&[&former.name])));
         self.seen.insert(hash, *line);
         for record in former.iter_mut().chain([&mut *record]) {

@@ -1,4 +1,4 @@
-//! A file as UTF-8, with line numbers.
+//! Reads an import file as UTF-8, and tracks line numbers. Decodes gzip and UTF-16.
 
 use std::io::{self, BufRead, BufReader, Cursor, Read};
 
@@ -6,12 +6,12 @@ use flate2::read::MultiGzDecoder;
 
 use crate::cli::text;
 
-/// The bytes at the beginning of a file that decide its format.
+/// The number of leading bytes that are sampled to detect the format.
 pub(super) const HEAD: usize = 64 << 10;
 /// Bounds the memory for a record that never ends.
 const MAX_RECORD: usize = 64 << 20;
 
-/// The beginnings of files that are given by mistake.
+/// The magic bytes of unsupported formats, each with advice for the user.
 const SIGNATURES: [(&[u8], &str); 8] = [
     (b"PK\x03\x04", "a ZIP archive or a spreadsheet such as .xlsx; unpack it, or save it as CSV"),
     (b"\xd0\xcf\x11\xe0", "an Excel workbook; save it as CSV"),
@@ -23,7 +23,7 @@ const SIGNATURES: [(&[u8], &str); 8] = [
     (b"SQLite format 3", "an SQLite database; save a table as CSV"),
 ];
 
-/// The reason why there is no next record.
+/// An error while reading a record.
 pub(super) enum Fault {
     /// This record is bad, and the next one can be read.
     Record(String),
@@ -35,8 +35,9 @@ type Stream = Box<dyn Read>;
 
 pub(super) struct Input {
     reader: BufReader<Stream>,
-    /// The line of the next byte, and the line on which the present record begins.
+    /// The line of the next byte.
     pub(super) line: u64,
+    /// The line on which the current record begins.
     pub(super) start: u64,
     /// Whether a CR alone ends a line.
     pub(super) counts_cr: bool,
@@ -44,7 +45,7 @@ pub(super) struct Input {
 }
 
 impl Input {
-    /// Unpacks and decodes a stream. Also returns its beginning.
+    /// Decompresses and decodes a stream. Also returns its first bytes, for format detection.
     pub(super) fn open(mut stream: Stream) -> Result<(Self, String), String> {
         if look_ahead(&mut stream, 2)? == b"\x1f\x8b" {
             stream = Box::new(MultiGzDecoder::new(stream));
@@ -69,7 +70,7 @@ impl Input {
         if head.trim_ascii().is_empty() {
             return Err("the file is empty".to_owned());
         }
-        // Other control bytes are no sign, because MySQL prints them for a column of bits.
+        // Only NUL indicates a binary file, because MySQL prints other control bytes for `BIT` columns.
         if head.iter().take(256).filter(|byte| **byte == 0).count() > 2 {
             return Err(
                 "the file is binary; a backup needs `crdt-host recover`, and BSON needs `bsondump` first"
@@ -88,12 +89,12 @@ impl Input {
         Self { reader, line: 1, start: 1, counts_cr: true, previous: 0 }
     }
 
-    /// Returns as much of the file's beginning as a record can have. It must be called before the first read.
+    /// Peeks at the start of the file, up to the maximum record size. Must be called before the first read.
     pub(super) fn long_head(&mut self) -> Result<Vec<u8>, Fault> {
         look_ahead(self.reader.get_mut(), MAX_RECORD).map_err(Fault::File)
     }
 
-    /// Returns the next bytes without taking them. They are empty only at the end.
+    /// Returns the buffered bytes without consuming them. The slice is empty only at the end of the file.
     pub(super) fn buffer(&mut self) -> Result<&[u8], Fault> {
         self.reader.fill_buf().map_err(|error| Fault::File(format!("cannot read further: {error}")))
     }
@@ -106,7 +107,7 @@ impl Input {
         Ok(self.previous == b'\r' && self.peek()?.is_some_and(|byte| byte != b'\n'))
     }
 
-    /// Takes the second half of a CR LF.
+    /// Consumes the LF of a CR LF.
     pub(super) fn finish_line(&mut self) -> Result<(), Fault> {
         if self.previous == b'\r' {
             self.eat(b'\n')?;
@@ -114,7 +115,7 @@ impl Input {
         Ok(())
     }
 
-    /// Takes the next byte if it is wanted.
+    /// Consumes the next byte if it satisfies the predicate.
     pub(super) fn take_if(&mut self, is_wanted: impl FnOnce(u8) -> bool) -> Result<Option<u8>, Fault> {
         let Some(byte) = self.peek()?.filter(|byte| is_wanted(*byte)) else { return Ok(None) };
         let is_cr = |byte| self.counts_cr && byte == b'\r';
@@ -139,7 +140,7 @@ impl Input {
         self.copy(to, |_| left.next().is_some())
     }
 
-    /// Appends the next bytes, as long as they are wanted.
+    /// Appends bytes to `to` while they satisfy the predicate.
     pub(super) fn copy(
         &mut self,
         to: &mut Vec<u8>,
@@ -159,7 +160,7 @@ pub(super) fn is_line_end(byte: u8) -> bool {
     byte == b'\n' || byte == b'\r'
 }
 
-/// Refuses other encodings, because the bytes do not tell their code page.
+/// Validates UTF-8. Other encodings are rejected, because a code page cannot be detected from the bytes.
 pub(super) fn utf8(bytes: &[u8]) -> Result<&str, Fault> {
     str::from_utf8(bytes).map_err(|error| {
         let byte = bytes[error.valid_up_to()];

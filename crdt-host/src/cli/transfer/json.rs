@@ -6,13 +6,13 @@ use serde_json::value::RawValue;
 use super::input::{Fault, HEAD, Input, is_line_end, utf8};
 use super::record::{Fields, raw};
 
-/// An answer of CouchDB or a body for `_bulk_docs`, up to its array.
+/// Matches a CouchDB response or a `_bulk_docs` body, up to its array.
 const COUCHDB: &str = r#"^\s*\{(?:\s*"(?:total_rows|offset|update_seq|new_edits|bookmark|warning)"\s*:\s*(?:"[^"]*"|[0-9a-z]+)\s*,)*\s*"(rows|docs)"\s*:\s*\["#;
 /// The first item of phpMyAdmin's array.
 const PHPMYADMIN: &str = r#"^\[\s*\{\s*"type"\s*:\s*"header"[^}]*(?i)phpmyadmin"#;
-/// The start of a value in each line that `couchbackup` writes about itself.
+/// Identifies the metadata lines of `couchbackup`.
 const COUCHBACKUP: &[u8] = br#""@cloudant/couchbackup"#;
-/// Tells GeoJSON from a record with a list `features`. The type can follow the list.
+/// Distinguishes GeoJSON from a record with a `features` list. The type can follow the list.
 const GEOJSON: &str = r#""FeatureCollection"|"geometry"\s*:"#;
 /// Precedes each record of a JSON text sequence (RFC 7464), as in a sequence of GeoJSON.
 pub(super) const SEPARATOR: char = '\x1e';
@@ -47,7 +47,7 @@ pub(super) struct Splitter {
 }
 
 impl Splitter {
-    /// Finds the layout from the beginning of a file. `ids` are the fields that can name a record.
+    /// Detects the layout from the beginning of a file. `ids` are the fields that can name a record.
     pub(super) fn new(
         input: &mut Input,
         head: &str,
@@ -102,7 +102,7 @@ impl Splitter {
 
     pub(super) fn next(&mut self, input: &mut Input) -> Result<Option<Box<RawValue>>, Fault> {
         self.record(input).map_err(|fault| match fault {
-            // The fault can show only on the line after the cut, so the advice does not say "this line".
+            // The error may surface only on the line after the truncated one, so the advice avoids "this line".
             Fault::File(cause) if self.has_revisions => Fault::File(format!(
                 "{cause}; if couchbackup was resumed, delete the cut line, which begins with `[` but does not end with `]`, and repeat"
             )),
@@ -124,7 +124,7 @@ impl Splitter {
         } else {
             copy_value(input, &mut bytes, 0)?;
         }
-        // Files that were joined can have a byte order mark in the middle.
+        // Concatenated files can have a byte order mark in the middle.
         let json = utf8(&bytes)?.trim_start_matches('\u{feff}');
         serde_json::from_str(json).map(Some).map_err(|error| {
             input.start += error.line().saturating_sub(1) as u64;
@@ -166,7 +166,7 @@ impl Splitter {
         if self.is_in_array || self.is_in_list { Err(truncated()) } else { Ok(false) }
     }
 
-    /// Reads the next thing outside the arrays of records. Returns whether that has opened such an array.
+    /// Reads the next token or object outside the record arrays. Returns whether it opened such an array.
     fn open_array(&mut self, input: &mut Input) -> Result<bool, Fault> {
         let key = match self.layout {
             Layout::Rows => "rows",
@@ -294,7 +294,7 @@ fn copy_value(input: &mut Input, to: &mut Vec<u8>, mut depth: usize) -> Result<(
     }
 }
 
-/// Returns a syntax error with the text at its place, such as `NaN` or `ObjectId(`.
+/// Formats a syntax error with the surrounding text, such as `NaN` or `ObjectId(`.
 fn explain(json: &str, error: &serde_json::Error) -> String {
     let line = json.lines().nth(error.line().saturating_sub(1)).unwrap_or_default();
     let near = line.char_indices().skip_while(|(at, _)| at + 16 < error.column()).take(36);

@@ -1,7 +1,8 @@
 //! Turns the kinds of a read into declarations for a write.
 //!
-//! A read names each place. The host compares each declaration with each key, so thousands of equal ones become one with
-//! the step `*`. That step has no escape, so a place below the key `*` needs a write of its own.
+//! A read lists the kind of every path. The host compares each declaration with each key, so identical siblings are
+//! collapsed into one declaration with the wildcard `*`. The wildcard cannot be escaped, so a path under a literal `*`
+//! key needs a separate write.
 
 use crdt_core::json::{Value, escape_key};
 
@@ -9,9 +10,9 @@ use super::record::{Kinds, Record};
 
 #[derive(Default)]
 pub(super) struct Declarations {
-    /// Those for the write of the document.
+    /// The declarations for the main write of the document.
     pub(super) common: Kinds,
-    /// The pointer, the kind and the value of each place that needs its own write.
+    /// The pointer, kind and value of each path that needs a separate write.
     pub(super) separate: Vec<(String, serde_json::Value, Value)>,
 }
 
@@ -26,7 +27,8 @@ impl Declarations {
         all
     }
 
-    /// Takes the kinds at and below a place out of `common`. Returns their declarations, relative to the place.
+    /// Removes the kinds at and under `pointer` from `common`. Returns their collapsed declarations, relative to
+    /// `pointer`.
     fn take_below(&mut self, value: &Value, pointer: &str, has_star: bool) -> Kinds {
         let children: Vec<(String, &Value)> = match (self.common.remove(pointer), value) {
             (Some(kind), _) if has_star => {

@@ -1,6 +1,6 @@
-//! Notices a table of MySQL or PostgreSQL that is read as CSV.
+//! Detects a MySQL or PostgreSQL dump that is being read as CSV.
 //!
-//! Both can have tabs, and most rows mean the same in both. A row that does not stops the import.
+//! Both formats can be tab-separated, and most rows parse identically in both. An ambiguous row stops the import.
 
 use super::header::{Header, line_end};
 use super::input::{Fault, Input};
@@ -16,12 +16,12 @@ pub(super) struct Lookalike {
 }
 
 impl Lookalike {
-    /// Returns `None` if the beginning of the file shows that no database has written it with escapes.
+    /// Returns `None` if the beginning of the file rules out a database dump with backslash escapes.
     pub(super) fn of(head: &str, header: &Header, input: &mut Input) -> Result<Option<Self>, Fault> {
         let Dialect::Quoted { delimiter, .. } = header.dialect else { return Ok(None) };
         let has_tabs = delimiter == b'\t' || header.sample[header.title_rows].len() == 1;
         let has_crlf = line_end(head) == "\r\n";
-        // The head can end inside an escape.
+        // The sample can end inside an escape.
         let head = head.trim_end_matches('\\');
         let rows = Rows::sample(Dialect::Escaped { has_crlf }, head);
         let has_quotes = rows.get(header.title_rows).into_iter().flatten().any(|key| key.starts_with('"'));
@@ -29,7 +29,8 @@ impl Lookalike {
         if !has_tabs || !is_possible {
             return Ok(None);
         }
-        // An early refusal also protects the rows that show no sign, such as one whose last value ends with a CR.
+        // Rejecting early also protects rows whose ambiguity is undetectable, such as one whose last value ends with a
+        // CR.
         let has_escape =
             |line: &str| line.split('\t').any(|cell| cell.contains('\\') && cell != ESCAPED_NULL);
         if let Some(index) = head.lines().position(has_escape) {
@@ -39,7 +40,7 @@ impl Lookalike {
         Ok(Some(Self { delimiter, has_crlf }))
     }
 
-    /// Refuses the row that `input` has just given, if it has another meaning with escapes.
+    /// Rejects the row just read from `input` if it would parse differently with backslash escapes.
     pub(super) fn check(&self, row: &[Cell], input: &mut Input) -> Result<(), Fault> {
         let contents: Option<Vec<_>> = row.iter().map(|cell| unescape(&cell.bytes)).collect();
         let Some(contents) = contents else { return Ok(()) };
@@ -71,7 +72,7 @@ fn ambiguous(sign: &str) -> Fault {
     Fault::File(format!("the row has {sign}; {ADVICE}"))
 }
 
-/// Adds the other formats to the cause of a bad row.
+/// Appends a hint about `--format` to the error of a bad row.
 pub(super) fn with_advice(mut fault: Fault) -> Fault {
     let (Fault::File(cause) | Fault::Record(cause)) = &mut fault;
     *cause += &format!("; {ADVICE}");

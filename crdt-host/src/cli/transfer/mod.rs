@@ -4,19 +4,19 @@
 // - `record`: a document in an export, and the parts of JSON text
 // - `client`: requests and batches, with retries and redirects
 // - `kinds`: turns the kinds of a read into declarations for a write
-// - `write`: writes records, so that a repeat counts once
+// - `write`: writes records idempotently
 // - `input`: a file as UTF-8, with line numbers
 // - `id`: the fields or columns that name a record
 // - `json`: splits JSON into records
 // - `rows`: splits a table into rows and cells
 // - `header`: finds the dialect and the header of a table
-// - `lookalike`: notices a table of MySQL or PostgreSQL that is read as CSV
+// - `lookalike`: detects a MySQL or PostgreSQL dump that is being read as CSV
 // - `numbers`: the conversions of `--numbers`
 // - `csv`: turns the rows of a table into records
 // - `mongo`: MongoDB's Extended JSON
 // - `source`: recognises the format of a file, and names its records
 // - `declared`: fits the records of an import to `--kinds`
-// - `existing`: tells a repeat from a record that differs
+// - `existing`: distinguishes a repeated import from a conflicting record
 // - `export`: the command `export`
 // - `import`: the command `import`
 // - `stocks`: keeps sold units out of a recovery

@@ -1,4 +1,4 @@
-//! Replaces the wrappers of MongoDB's Extended JSON with plain values. A wrapper without such a value stays.
+//! Replaces the wrappers of MongoDB's Extended JSON with plain values. Wrappers without a plain equivalent are kept.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +22,7 @@ pub(super) fn plain(value: &RawValue) -> Box<RawValue> {
     convert(value, 0, Rules::Present)
 }
 
-/// Returns the value that version 0.1.4 gave to a record, if that can be another one.
+/// Returns the value that version 0.1.4 imported for a record, if that may differ.
 pub(super) fn former(value: &RawValue) -> Option<Box<RawValue>> {
     let is_affected =
         [r#""$date""#, r#""$binary""#, r#""$uuid""#].iter().any(|key| value.get().contains(key));
@@ -75,7 +75,8 @@ fn content(wrapper: &str, inner: &RawValue, rules: Rules) -> Option<Box<RawValue
     }
 }
 
-/// Returns a date in UTC with three decimals, because such texts sort by time. A finer date would lose digits.
+/// Formats a date in UTC with milliseconds, so that the strings sort by time. Returns `None` if that would lose
+/// precision.
 fn sortable(date: OffsetDateTime, rules: Rules) -> Option<String> {
     if rules == Rules::Former || !date.nanosecond().is_multiple_of(1_000_000) {
         return None;
@@ -84,7 +85,8 @@ fn sortable(date: OffsetDateTime, rules: Rules) -> Option<String> {
     Some(format!("{text:.19}.{:03}Z", date.millisecond()))
 }
 
-/// Returns the usual text of a UUID. The old subtype 3 stays, because each driver has its own order of the bytes.
+/// Returns the canonical text of a UUID. The legacy subtype 3 is not converted, because its byte order depends on the
+/// driver.
 fn uuid(wrapper: &BTreeMap<String, Box<RawValue>>) -> Option<Box<RawValue>> {
     let inner = wrapper.values().next()?;
     let (bytes, subtype) = match wrapper.keys().map(String::as_str).collect::<Vec<_>>()[..] {

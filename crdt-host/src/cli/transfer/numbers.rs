@@ -60,6 +60,7 @@ pub(super) fn number(cell: &str, mark: Option<char>) -> Result<Box<RawValue>, &'
         return Err(INVALID);
     }
     let whole = whole.trim_start_matches('0');
+    // `1,234` can be a fraction or a thousands group, unless the decimal separator is known.
     let is_group = fraction.is_some_and(|digits| digits.len() == 3 && digits.parse::<u16>().is_ok());
     if is_group && (1..=3).contains(&whole.len()) && rest.chars().next() != mark {
         return Err("is ambiguous; remove a thousands separator, or append a 0 to a fraction");

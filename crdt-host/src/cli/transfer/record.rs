@@ -1,4 +1,4 @@
-//! A document in an export, and the parts of JSON text.
+//! The record format of an export, and helpers for raw JSON.
 
 use std::collections::BTreeMap;
 
@@ -26,7 +26,7 @@ pub(super) struct Record {
     pub(super) yjs: Option<String>,
     #[serde(default, skip_serializing_if = "Kinds::is_empty")]
     pub(super) kinds: Kinds,
-    /// The deadline in Unix seconds.
+    /// The expiry time in Unix seconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) expires: Option<u64>,
 }
@@ -38,7 +38,7 @@ impl Record {
     }
 }
 
-/// Reads `null` as a value.
+/// Deserializes `null` as `Some`, to distinguish it from a missing field.
 fn present<'a, D: Deserializer<'a>>(field: D) -> Result<Option<Box<RawValue>>, D::Error> {
     Deserialize::deserialize(field).map(Some)
 }
@@ -59,7 +59,7 @@ pub(super) fn fields(value: &RawValue) -> Result<Fields<'_>, String> {
     serde_json::from_str(value.get()).map_err(|error| format!("invalid JSON: {error}"))
 }
 
-/// Returns the places that a pointer of `--kinds` names, each with its plain pointer.
+/// Returns the values that a `--kinds` pointer matches, each with its concrete JSON Pointer.
 pub(super) fn places<'a>(value: &'a RawValue, pointer: &str) -> Vec<(String, &'a RawValue)> {
     let mut places = vec![(String::new(), value)];
     for step in pointer.split('/').skip(1) {
@@ -78,7 +78,7 @@ fn children<'a>(value: &'a RawValue, step: &str) -> Vec<(String, &'a RawValue)> 
     let fields: Fields<'_> = serde_json::from_str(value.get()).unwrap_or_default();
     let items: Vec<&RawValue> = serde_json::from_str(value.get()).unwrap_or_default();
     let fields = fields.into_iter().map(|(key, field)| (escape_key(&key), field));
-    // An import appends all items.
+    // An import appends all items, so `-` matches each of them.
     let items = (0_usize..).map(|index| index.to_string()).zip(items);
     let items =
         items.filter(|(index, item)| step == "*" || step == "-" || index == step || is_selected(item, step));

@@ -28,25 +28,27 @@ const EMPTY_UPDATE: &str = "AAA=";
 /// The documents of a backup that the patterns match.
 struct Chosen {
     names: Vec<String>,
-    /// The names of the others, with the reason why this command cannot read them.
+    /// The matching documents that cannot be read, each with the reason.
     unreadable: Vec<(String, String)>,
-    /// In Unix seconds.
+    /// Expiry times in Unix seconds, by document name.
     deadlines: BTreeMap<String, u64>,
 }
 
 struct Recovery<'a> {
     backup: Client,
-    /// The backup without the removed content of Yjs documents. Only the cluster knows whether it keeps that.
+    /// Reads the backup with deleted Yjs content garbage-collected. Only the cluster knows whether it keeps that
+    /// content.
     compacted: Client,
     cluster: Client,
     writes: bool,
     prefix: &'a str,
-    /// The names that the user has given one by one. To leave one out is a failure.
+    /// The names given exactly, not by prefix. Skipping one of them is a failure.
     named: BTreeSet<&'a str>,
-    /// The id fields of `--kinds`, and the pointers among them that have named no list so far.
+    /// The id field declarations of `--kinds`.
     ids: Kinds,
+    /// The pointers in `ids` that have not matched a list yet.
     unused: BTreeSet<String>,
-    /// Makes the idempotency keys new, because a document can need the same recovery twice.
+    /// Makes the idempotency keys unique to this run, because a document can need the same recovery twice.
     run: String,
     totals: Totals,
 }
@@ -61,7 +63,7 @@ struct Totals {
     failed: usize,
 }
 
-/// Lists the documents that differ from a backup, and with `--write` gives them their old values.
+/// Lists the documents that differ from a backup. With `--write`, restores their old values.
 pub(crate) fn run(settings: &Settings, file: &Path, patterns: &[String]) -> Result<(), String> {
     let runtime = tokio::runtime::Runtime::new().map_err(text)?;
     let signals = runtime.block_on(async { Signals::new() }).map_err(text)?;
@@ -105,7 +107,7 @@ pub(crate) fn run(settings: &Settings, file: &Path, patterns: &[String]) -> Resu
     if failed == 0 { Ok(()) } else { Err(format!("{} could not be recovered", counted(failed, "document"))) }
 }
 
-/// Returns the declarations of id fields. Any other one could turn an old number into units on sale.
+/// Keeps only the declarations of id fields. Any other kind could turn an old number into spendable escrow rights.
 fn id_fields(declared: &Kinds) -> Kinds {
     let (ids, others): (Kinds, Kinds) = declared.clone().into_iter().partition(|(_, kind)| kind.is_object());
     for pointer in others.keys() {
@@ -116,7 +118,7 @@ fn id_fields(declared: &Kinds) -> Kinds {
     ids
 }
 
-/// Returns the longest beginning that all names have, unless there is no name.
+/// Returns the longest common prefix of the names, or `None` if there are none.
 fn common_prefix(names: &[String]) -> Option<&str> {
     let first = names.iter().min()?;
     let last = names.iter().max()?;
@@ -124,7 +126,8 @@ fn common_prefix(names: &[String]) -> Option<&str> {
     Some(&first[..shared.map(|(letter, _)| letter.len_utf8()).sum()])
 }
 
-/// Removes the copy of the backup, and exits. It needs its own task, because reading a backup blocks the main one.
+/// On a termination signal, removes the temporary copy of the backup and exits. Runs as a separate task, because
+/// reading a backup blocks the main one.
 async fn remove_at_signal(mut signals: Signals, dir: PathBuf) {
     while signals.next().await == Signal::HangUp {}
     // The store can add a file during the first attempt.
@@ -135,7 +138,7 @@ async fn remove_at_signal(mut signals: Signals, dir: PathBuf) {
     std::process::exit(1);
 }
 
-/// Returns the beginning of the names that a pattern matches, and whether it is a whole name.
+/// Returns the name or prefix in a pattern, and whether it must match exactly.
 fn parse_pattern(pattern: &str) -> (&str, bool) {
     match (pattern.strip_prefix("exact:"), pattern.strip_suffix('*')) {
         (None, Some(start)) => (start, false),
@@ -143,7 +146,7 @@ fn parse_pattern(pattern: &str) -> (&str, bool) {
     }
 }
 
-/// Starts a host with the chosen documents of a backup. None of them expires there.
+/// Starts a private host with the selected documents of a backup, without their expiry times.
 async fn open(private: &Settings, file: &Path, patterns: &[String]) -> Result<(Host, Chosen), String> {
     let path = private.store_file();
     let starts: Vec<_> = patterns.iter().map(|pattern| parse_pattern(pattern).0).collect();
@@ -176,7 +179,8 @@ async fn open(private: &Settings, file: &Path, patterns: &[String]) -> Result<(H
     Ok((host, chosen))
 }
 
-/// Takes the deadlines out of the private store, because a host would delete documents whose life the cluster has extended.
+/// Removes the expiry times from the private store, and returns them. Otherwise the private host would delete documents
+/// whose TTL the cluster has since extended.
 async fn take_deadlines(
     private: &Settings,
     identity: Identity,
@@ -188,7 +192,7 @@ async fn take_deadlines(
     let mut batch = DeletionBatch::default();
     batch.tombstones = rows.iter().map(|(key, _)| (*key, None)).collect();
     store.commit_deletions(&batch).map_err(text)?;
-    // Only a host can read the rows. This one has no documents, and keeps old rows, so it changes none.
+    // Only a host can decode tombstones. This one has no documents and never prunes tombstones, so it changes none.
     let mut only_rows = MemoryStore::default();
     batch.tombstones = rows.into_iter().map(|(key, row)| (key, Some(row))).collect();
     only_rows.commit_deletions(&batch).map_err(text)?;
@@ -206,7 +210,7 @@ fn seconds(time: SystemTime) -> u64 {
     time.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs()
 }
 
-/// Returns a client that calls the routes of a host directly, so that no port shows the backup.
+/// Returns a client that calls the host's router in-process, so that no port exposes the backup.
 fn client_of(host: &Host, mut settings: Settings, keeps_removed: bool) -> Result<Client, String> {
     if cfg!(feature = "yjs") {
         // Only the cluster knows which names are Yjs documents.
@@ -233,8 +237,8 @@ fn client_of(host: &Host, mut settings: Settings, keeps_removed: bool) -> Result
 }
 
 impl Recovery<'_> {
-    /// Lets the holders of these documents get the changes of their peers. A document that is still on its way would count as
-    /// missing, and its old value would be added to the present one.
+    /// Waits until the replica hosts of these documents have their peers' changes. A document that is still in flight
+    /// would count as missing, and its old value would be merged into the current one.
     async fn catch_up(&mut self, names: &[String]) -> Result<(), String> {
         let targets: Vec<String> = names.iter().map(|name| format!("{}{name}", self.prefix)).collect();
         let Some(prefix) = common_prefix(&targets) else { return Ok(()) };
@@ -270,7 +274,7 @@ impl Recovery<'_> {
                     self.leave_out(name, "the backup has no value for it", false)?;
                     continue;
                 };
-                // The old deadline could delete a document whose life was extended.
+                // An existing document keeps its expiry time, because the old one could undo an extension.
                 if present.is_none()
                     && let Some(deadline) = chosen.deadlines.get(name)
                 {
@@ -300,7 +304,8 @@ impl Recovery<'_> {
         print(&format!("left out {}\n", one_line(&format!("{name}: {reason}"))))
     }
 
-    /// Returns the old deadline, or for a copy that of its original, if the original still exists.
+    /// Returns the expiry time for a missing document. A copy under `--prefix` inherits it from its original if that
+    /// still exists. Otherwise `old` applies.
     async fn deadline_of_missing(&mut self, name: &str, old: u64) -> Result<Option<u64>, String> {
         if self.prefix.is_empty() {
             return Ok(Some(old));
@@ -309,7 +314,7 @@ impl Recovery<'_> {
         Ok(original.map_or(Some(old), |found| found.record.expires))
     }
 
-    /// Prints the plan for a document, and makes `old` the record to write. Returns whether it needs a write.
+    /// Prints the plan for a document, and turns `old` into the record to write. Returns whether a write is needed.
     async fn plan(&mut self, old: &mut Record, present: Option<&Found>) -> Result<bool, String> {
         let name = one_line(&old.name);
         if let Some(Found { is_yjs: true, record, .. }) = present {
@@ -353,7 +358,7 @@ impl Recovery<'_> {
         Ok(needs_write)
     }
 
-    /// Lists a different document that stays as it is.
+    /// Reports a document that differs, but cannot be recovered.
     fn refuse(&mut self, name: &str, cause: &str) -> Result<(), String> {
         self.totals.different += 1;
         self.totals.failed += usize::from(self.writes);
@@ -387,7 +392,7 @@ impl Recovery<'_> {
     async fn write(&mut self, planned: Vec<(Record, Option<String>)>) -> Result<(), String> {
         let mut json = Vec::new();
         for (record, etag) in planned {
-            // If `--yjs` does not cover the new name, the host would take the stored parts for JSON.
+            // If `--yjs` does not cover the new name, the host would mistake the stored parts for JSON.
             if !self.prefix.is_empty() && self.is_yjs(&record).await? {
                 self.finish(&record, Outcome::NeedsYjs).await?;
             } else {

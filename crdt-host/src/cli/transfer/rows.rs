@@ -4,7 +4,7 @@ use csv_core::{ReadFieldResult, Reader, ReaderBuilder};
 
 use super::input::{Fault, Input, is_line_end};
 
-/// The mark for `NULL` in a file with escapes.
+/// The `NULL` marker in formats with backslash escapes.
 pub(super) const ESCAPED_NULL: &str = r"\N";
 /// Bounds the memory for a row of empty cells that never ends.
 const MAX_CELLS: usize = 1 << 20;
@@ -19,9 +19,9 @@ pub(super) enum Dialect {
 
 pub(super) struct Cell {
     pub(super) bytes: Vec<u8>,
-    /// Whether it had quotes or escapes. Such a cell is no mark for `NULL`.
+    /// Whether the cell had quotes or escapes. Such a cell is never a `NULL` marker.
     pub(super) is_literal: bool,
-    /// The text that version 0.1.4 read, if that is another one. It took each table for CSV.
+    /// The text that version 0.1.4 read, if it differs. That version parsed every table as CSV.
     pub(super) former: Option<String>,
 }
 
@@ -113,7 +113,8 @@ impl Rows {
         if !source.starts_with(b"\"") {
             return Ok((Cell { bytes, is_literal: false, former: None }, is_last));
         }
-        // The reader accepts text after a closing quote, so one stray quote would join rows. The lengths show such text.
+        // `csv-core` accepts text after a closing quote, so one stray quote would join rows. Detect that by comparing
+        // lengths.
         let spaces = source.iter().rev().take_while(|byte| **byte == b' ').count();
         let quotes = bytes.iter().filter(|byte| **byte == b'"').count();
         if source[..source.len() - spaces].ends_with(b"\"") && source.len() == bytes.len() + quotes + 2 {
@@ -138,13 +139,13 @@ fn push(cells: &mut Vec<Cell>, cell: Cell) -> Result<(), Fault> {
     Ok(())
 }
 
-/// Reads a row with escapes. `csv-core` knows them only between quotes.
+/// Reads a row with backslash escapes. `csv-core` supports escapes only inside quotes.
 fn escaped_row(input: &mut Input, has_crlf: bool) -> Result<Vec<Cell>, Fault> {
     let mut line = Vec::new();
     let mut is_end = unescaped(b'\n');
     input.copy(&mut line, |byte| !is_end(&byte))?;
     input.eat(b'\n')?;
-    // MySQL does not escape a CR, so only that of a line end of Windows is no content.
+    // MySQL does not escape CR, so a CR is content unless it is part of a Windows line ending.
     line.pop_if(|byte| has_crlf && *byte == b'\r');
     let mut cells = Vec::new();
     for source in line.split(unescaped(b'\t')) {
@@ -164,7 +165,7 @@ fn as_csv(source: &[u8]) -> String {
     quoted.map_or_else(|| text.to_owned(), |inner| inner.replace("\"\"", "\""))
 }
 
-/// Returns a test that finds a byte without a backslash before it. It must see all bytes in order.
+/// Returns a stateful predicate that matches an unescaped `wanted`. It must be called on all bytes in order.
 fn unescaped(wanted: u8) -> impl FnMut(&u8) -> bool {
     let mut is_escaped = false;
     move |byte| {

@@ -15,7 +15,8 @@ use crate::cli::settings::{Format, TransferOptions};
 #[derive(Default)]
 pub(super) struct Document {
     pub(super) record: Record,
-    /// The record as version 0.1.4 read it, if that can differ. A repeat of such an import must find its document.
+    /// The record as version 0.1.4 read it, if that may differ. A repeated import must recognize that version's
+    /// document.
     pub(super) former: Option<Record>,
     pub(super) line: u64,
     /// The number and the hash of CouchDB's revision. Of two live revisions, the greater one wins.
@@ -23,7 +24,7 @@ pub(super) struct Document {
 }
 
 impl Document {
-    /// Returns the name that version 0.1.4 gave to the record, if that is another one.
+    /// Returns the name under which version 0.1.4 imported the record, if it differs.
     pub(super) fn former_name(&self) -> Option<&str> {
         self.former.as_ref().map(|former| former.name.as_str()).filter(|name| *name != self.record.name)
     }
@@ -50,11 +51,11 @@ pub(super) struct Source {
     id: Id,
     /// Only for JSON, because a table converts its own cells.
     numbers: NumberFields,
-    /// The records so far, with the bad ones, so that a repair does not change the numbers of the others.
+    /// The number of the current record. Bad records count too, so that fixing one does not renumber the others.
     number: u64,
-    /// The records since the first line of an export, until its last line.
+    /// The number of records since the header line of an export. `None` outside an export.
     count: Option<u64>,
-    /// Remarks with their lines, until the caller takes them.
+    /// Warnings with their line numbers, for the caller to drain.
     pub(super) warnings: Vec<(u64, String)>,
 }
 
@@ -252,7 +253,7 @@ fn recognise(file: &str, head: &str, layout: Layout) -> Format {
     } else if matches!(layout, Layout::Rows | Layout::Docs) {
         Format::Couchdb
     } else {
-        // The first wrapper can be anywhere in the file, and a record without one stays as it is.
+        // An Extended JSON wrapper can appear anywhere in the file, and plain JSON passes through unchanged.
         Format::Mongo
     }
 }

@@ -1,7 +1,8 @@
-//! Gives each stock of an old value its present number, or 0, because the old units may be sold.
+//! Sets each bounded counter in a recovered value to its current value, or to 0, because the old units may have been
+//! sold.
 //!
-//! The host creates a new list item with any number that the write has. So an item gets the number of a present one only if
-//! both are certainly the same.
+//! The host creates a new list item with any count that the write contains. So an old item inherits the count of a
+//! current one only if they are certainly the same item.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,27 +15,29 @@ pub(super) struct Stocks<'a> {
     pub(super) root: &'a Value,
     pub(super) old: &'a mut Kinds,
     pub(super) present: &'a Kinds,
-    /// The id fields of `--kinds`, and the pointers among them that have named no list so far.
+    /// The id field declarations of `--kinds`.
     pub(super) ids: &'a Kinds,
+    /// The pointers in `ids` that have not matched a list yet.
     pub(super) unused: &'a mut BTreeSet<String>,
-    /// A line for each number that is not recovered.
+    /// One line for each counter whose old value is not recovered.
     pub(super) notes: String,
-    /// The cause and its remedy, if a number would be a guess. The value must not be written then.
+    /// The error message if list items cannot be matched. The value must then not be written.
     pub(super) doubt: Option<String>,
 }
 
-/// The parts by which a list item is recognised.
+/// The keys by which old and current list items are matched.
 struct Item {
     id: Option<String>,
-    /// Its value without the numbers of its stocks.
+    /// The item's JSON, with all bounded counters set to 0.
     content: String,
-    /// The same without the keys and inner lists that have stock, because these are matched on their own.
+    /// The item's JSON without bounded counters and the inner lists that contain them, which are matched separately.
     outline: String,
     has_stock: bool,
 }
 
 impl<'a> Stocks<'a> {
-    /// `now` is the same place in the present document, with its pointer there.
+    /// Replaces the bounded counters in `value`. `current` is the corresponding value in the current document, with its
+    /// pointer there.
     pub(super) fn keep(&mut self, value: &mut Value, at: &str, now: Option<(&Value, String)>) {
         let units =
             now.as_ref().filter(|(_, at)| is_stock(self.present, at)).map(|(units, _)| (*units).clone());
@@ -77,7 +80,7 @@ impl<'a> Stocks<'a> {
         }
     }
 
-    /// Returns the field that identifies the items of a list. As on the host, the pointer with the fewest `*` counts.
+    /// Returns the field that identifies the items of a list. As on the host, the pointer with the fewest `*` wins.
     fn id_field(&mut self, at: &str) -> &'a str {
         let declared = Vec::from_iter(self.ids.iter().filter(|(pointer, _)| names(pointer, at, self.root)));
         for (pointer, _) in &declared {
@@ -89,7 +92,7 @@ impl<'a> Stocks<'a> {
     }
 }
 
-/// Returns whether a pointer with steps such as `*` and `id=7` names a place.
+/// Returns whether a pointer with steps such as `*` and `id=7` matches `path`.
 fn names(pointer: &str, at: &str, root: &Value) -> bool {
     let Some((before, step)) = pointer.rsplit_once('/') else { return pointer == at };
     let Some((parent, key)) = at.rsplit_once('/') else { return pointer == at };
@@ -109,7 +112,7 @@ fn is_stock(kinds: &Kinds, at: &str) -> bool {
     kinds.get(at).is_some_and(|kind| kind == "stock")
 }
 
-/// Returns whether there is a stock at or below a place.
+/// Returns whether there is a bounded counter at or under `path`.
 fn has_stock(kinds: &Kinds, at: &str) -> bool {
     // `0` is the character after `/`.
     is_stock(kinds, at) || kinds.range(format!("{at}/")..format!("{at}0")).any(|(_, kind)| kind == "stock")
@@ -151,7 +154,8 @@ fn without_stock(value: &Value, at: &str, kinds: &Kinds, is_outline: bool) -> Op
     }
 }
 
-/// Returns the present index of each old item that still exists, or `None` if that is uncertain for a stock.
+/// Maps the index of each surviving old item to its current index. Returns `None` if that is ambiguous for an item with
+/// a bounded counter.
 fn pair(old: &[Item], present: &[Item]) -> Option<BTreeMap<usize, usize>> {
     let mut partners = BTreeMap::new();
     let mut open = [old, present].map(|items| BTreeMap::from_iter(items.iter().enumerate()));
@@ -164,7 +168,7 @@ fn pair(old: &[Item], present: &[Item]) -> Option<BTreeMap<usize, usize>> {
             }
         }
         for [before, now] in groups.into_values() {
-            // Only their order tells equal items apart, so none of them may have changed.
+            // Items with equal keys can be matched only by order, so none of them may have changed.
             let is_unchanged =
                 before.iter().map(|at| &old[*at].content).eq(now.iter().map(|at| &present[*at].content));
             if is_unchanged || (before.len(), now.len()) == (1, 1) {
@@ -176,7 +180,7 @@ fn pair(old: &[Item], present: &[Item]) -> Option<BTreeMap<usize, usize>> {
             }
         }
     }
-    // An item that is left can be an edit of an old one or its replacement, unless their ids differ.
+    // An unmatched item could be either an edit or a replacement of an old one, unless their ids differ.
     let lost = BTreeSet::from_iter(open[0].values().map(|item| &item.id));
     let is_uncertain = open[1].values().any(|item| item.has_stock && lost.contains(&item.id));
     (!is_uncertain).then_some(partners)

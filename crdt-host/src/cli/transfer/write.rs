@@ -1,4 +1,4 @@
-//! Writes records with a condition and an idempotency key, so that a repeat counts once.
+//! Writes records with a precondition and an idempotency key, so that a retry takes effect only once.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -20,23 +20,23 @@ pub(super) struct Write {
 }
 
 enum Content {
-    /// The fields of the item for a batch, and the items that follow its success.
+    /// The fields of the batch item, and the follow-up items to send after it succeeds.
     Json(String, Vec<String>),
     Yjs(Vec<u8>),
 }
 
 pub(super) enum Outcome {
     Written,
-    /// An earlier attempt has written it.
+    /// An earlier attempt already wrote the record.
     Repeated,
-    /// The condition does not hold.
+    /// The `If-Match` or `If-None-Match` precondition failed.
     Taken,
     Expired,
-    /// The record is JSON, and the name is one of a Yjs document.
+    /// The record is JSON, but its name is reserved for a Yjs document.
     NeedsYjs,
     Refused(String),
     TooLarge(String),
-    /// The host takes no further documents.
+    /// The host has no capacity for more documents.
     Full(String),
 }
 
@@ -50,7 +50,8 @@ pub(super) fn hash(parts: &[&str]) -> [u8; 16] {
 }
 
 impl Write {
-    /// Creates the document, or replaces the value with `etag`. Writes of one record with the same `run` count once.
+    /// Prepares a write that creates the document, or replaces the version `etag`. Writes of one record with the same
+    /// `run` share an idempotency key.
     pub(super) fn new(
         record: &Record,
         declared: &Kinds,
@@ -58,7 +59,8 @@ impl Write {
         etag: Option<&str>,
     ) -> Result<Self, String> {
         let name = record.name.clone();
-        // As a repeat, a record with a deadline would pass it to an equal document that was imported without one.
+        // Without this in the key, a record with an expiry time would count as a retry, and make an equal document
+        // expire that was imported without one.
         let lifetime = if record.expires.is_some() { "expires" } else { "stays" };
         let key = BASE64_STANDARD.encode(hash(&[run, &name, record.content(), lifetime]));
         let content = match (&record.value, &record.yjs) {
@@ -84,7 +86,7 @@ impl Write {
         Ok(Self { name, key, deadline: record.expires, content })
     }
 
-    /// Returns about the size in a request.
+    /// Returns the approximate size in a request.
     pub(super) fn bytes(&self) -> usize {
         match &self.content {
             Content::Json(fields, _) => fields.len() + if self.deadline.is_some() { 24 } else { 3 },
@@ -152,7 +154,7 @@ impl Outcome {
     }
 }
 
-/// Tries an empty change. Returns its refusal, if the name takes no JSON from this token.
+/// Sends an empty change. Returns the rejection if this token cannot write JSON under this name.
 async fn refusal_of_name(client: &mut Client, name: &str) -> Result<Option<Outcome>, String> {
     let answers = client.batch(&[json!({"method": "POST", "name": name, "body": []}).to_string()]).await?;
     Ok(answers.first().and_then(|answer| match answer.status {
@@ -184,8 +186,8 @@ pub(super) async fn send(client: &mut Client, writes: &[Write]) -> Result<Vec<Ou
                         .unwrap_or(answer);
                 }
                 let outcome = Outcome::of(&answer);
-                // After 413, the host has not read the name, which can be one of a Yjs document with a higher limit. A
-                // host of version 0.1.4 gives no reason with 409.
+                // With 413, the host has not read the name, which may belong to a Yjs document with a higher limit. A
+                // 0.1.4 host gives no reason with 409.
                 if matches!((answer.status, &outcome), (413, _) | (409, Outcome::Refused(_))) {
                     refusal_of_name(client, &write.name).await?.unwrap_or(outcome)
                 } else {

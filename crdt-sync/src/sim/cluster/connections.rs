@@ -1,4 +1,4 @@
-//! Connections between simulated nodes: their beginning and their end.
+//! Opens and closes the connections between simulated nodes.
 
 use crdt_core::codec::Wire;
 
@@ -31,7 +31,7 @@ impl<T: Wire> Cluster<T> {
         }
         let is_full = |node| self.graph.neighbours(node).len() >= self.config.engine.max_peers;
         if self.is_free && (is_full(pair.0) || is_full(pair.1)) {
-            // The node dials again at its next look.
+            // The node dials again when it next polls its member list.
             return;
         }
         self.connections += 1;
@@ -57,7 +57,7 @@ impl<T: Wire> Cluster<T> {
         self.links.get(&pair).filter(|link| link.alive && link.epoch == epoch)
     }
 
-    /// Tells one side that its connection has ended. Once both sides know, they may connect again.
+    /// Notifies one side that its connection has ended. Once both sides are notified, they may reconnect.
     pub(super) fn notice(&mut self, pair: (usize, usize), epoch: u64, side: usize) {
         let node = if side == 0 { pair.0 } else { pair.1 };
         let now = self.time(node);

@@ -9,7 +9,8 @@ use crate::sim::chance::Chance;
 use crate::sim::network::between;
 use crate::store::{DiskFault, FaultyStore, Store, inherit};
 
-/// Starts an engine from a disk as a driver does, with the list of members and the rights of earlier starts.
+/// Recovers an engine from a disk as the driver does, including the membership list and the escrow rights of earlier
+/// incarnations.
 pub(super) fn recover<T: Wire>(
     config: Config,
     seed: [u8; 32],
@@ -31,9 +32,9 @@ impl<T: Wire> Cluster<T> {
         self.nodes.get(node)?.disk.as_ref()
     }
 
-    /// Puts another disk into a node that is down. The node will start from it. The disk can be an older copy
-    /// of its own ([`FaultyStore::as_of`]), a copy of another node's disk, or a new one. Returns `false` if
-    /// the node is running, because it then keeps its disk.
+    /// Replaces the disk of a node that is down. The new disk can be an older copy of the same one
+    /// ([`FaultyStore::as_of`]), a copy of another node's disk, or empty. Returns `false` and changes nothing if the
+    /// node is running.
     pub fn replace_disk(&mut self, node: usize, disk: FaultyStore) -> bool {
         let Some(state) = self.nodes.get_mut(node) else { return false };
         if state.engine.is_some() || state.disk.is_none() {
@@ -69,7 +70,7 @@ impl<T: Wire> Cluster<T> {
         }
     }
 
-    /// Commits a batch to the disk, and tells the engine whether that succeeded.
+    /// Commits a batch to the disk, and passes the result to the engine.
     pub(super) fn stored(&mut self, node: usize, batch: &Batch) {
         let now = self.time(node);
         let state = &mut self.nodes[node];
@@ -83,7 +84,7 @@ impl<T: Wire> Cluster<T> {
         self.pump(node);
     }
 
-    /// Ends the disk write of a node that has crashed. At random, the batch is on the disk or lost.
+    /// Interrupts the disk write of a crashed node. The batch is either committed or lost, at random.
     pub(super) fn interrupt(&mut self, node: usize) {
         let key = self.agenda.iter().find_map(|(key, happening)| match happening {
             Happening::Stored { node: writer, .. } if *writer == node => Some(*key),

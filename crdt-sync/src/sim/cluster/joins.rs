@@ -19,8 +19,8 @@ pub(super) struct Joiner {
 }
 
 impl<T: Wire> Cluster<T> {
-    /// Returns whether a node runs, and does not wait for the data of its cluster. Without
-    /// [`SimConfig::joins`](crate::sim::SimConfig::joins), each running node is ready.
+    /// Returns whether a node is running and no longer waits for the data of its cluster. Without
+    /// [`SimConfig::joins`](crate::sim::SimConfig::joins), every running node is ready.
     pub fn probe_readiness(&mut self, node: usize) -> bool {
         if self.engine(node).is_none() {
             return false;

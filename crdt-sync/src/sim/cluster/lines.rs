@@ -1,4 +1,4 @@
-//! Slow networks: a single connection, or the downlink of a node, which all its connections share.
+//! Bandwidth limits for a single connection, or for a node's downlink, which all its connections share.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -10,25 +10,26 @@ use super::{Cluster, Happening};
 use crate::sim::chance::Chance;
 use crate::sim::speed::time_for;
 
-/// The headers of a packet, in bytes.
+/// The header overhead of a packet.
 const HEADERS: usize = 60;
 
-/// The frames on their way to one node.
+/// The shared inbound link of one node.
 #[derive(Default)]
 pub(super) struct Line {
     bits_per_second: Option<u64>,
-    /// The waiting frames of each sender.
+    /// The queued frames of each sender.
     queues: BTreeMap<usize, VecDeque<Happening>>,
-    /// The frame that the line carries now.
+    /// The frame that is being transmitted.
     carried: Option<Happening>,
 }
 
 impl<T: Wire> Cluster<T> {
-    /// Limits the rate at which a node receives frames, from all its peers together. `None` ends the limit. With a rate of
-    /// 0, the frames wait and the connections stay, as in a short outage.
+    /// Limits the downlink bandwidth of a node, which all its peers share. `None` removes the limit. At a rate of 0,
+    /// frames queue up and connections stay open, as in a short outage.
     ///
-    /// The links take turns at random, so a frame can pass the backlog of another link. A frame costs 60 bytes more than its
-    /// size. The limit also models a node that lacks processor time.
+    /// Links are served in random order, so a frame can overtake the backlog of another link. Each frame has 60 bytes
+    /// of overhead. The limit can also model a CPU-starved node.
+    #[doc(alias = "bandwidth")]
     pub fn set_line(&mut self, node: usize, bits_per_second: Option<u64>) {
         if let Some(state) = self.nodes.get_mut(node) {
             state.line.bits_per_second = bits_per_second;
@@ -36,23 +37,23 @@ impl<T: Wire> Cluster<T> {
         }
     }
 
-    /// Limits the bandwidth of the present connection between two nodes, in one direction. `None` ends the limit. Returns whether
-    /// there is such a connection.
+    /// Limits the bandwidth of the current connection between two nodes, in one direction. `None` removes the limit.
+    /// Returns whether the connection exists.
     pub fn throttle(&mut self, from: usize, to: usize, bits_per_second: Option<u64>) -> bool {
         let Some(link) = self.links.get_mut(&(from.min(to), from.max(to))) else { return false };
         link.throttle(usize::from(from > to), bits_per_second);
         true
     }
 
-    /// Holds back the next frames of the present connection for this time, in one direction. Packet loss has that effect on a
-    /// QUIC stream. Returns whether there is such a connection.
+    /// Delays the next frames of the current connection by `time`, in one direction. This models head-of-line blocking
+    /// after packet loss on a QUIC stream. Returns whether the connection exists.
     pub fn stall(&mut self, from: usize, to: usize, time: Duration) -> bool {
         let Some(link) = self.links.get_mut(&(from.min(to), from.max(to))) else { return false };
         link.stall(usize::from(from > to), self.now.saturating_add(time));
         true
     }
 
-    /// Lets a frame wait for the line of its receiver. Returns the happening if it need not wait.
+    /// Queues a frame on its receiver's downlink. Returns the event if it need not wait.
     pub(super) fn pass_line(&mut self, happening: Happening) -> Option<Happening> {
         let Happening::Frame { pair, side, .. } = happening else { return Some(happening) };
         let (node, sender) = if side == 0 { pair } else { (pair.1, pair.0) };
@@ -65,7 +66,7 @@ impl<T: Wire> Cluster<T> {
         None
     }
 
-    /// Delivers the frame that the line has carried.
+    /// Delivers the frame in flight, and starts the next one.
     pub(super) fn carried(&mut self, node: usize) {
         if let Some(frame) = self.nodes[node].line.carried.take() {
             self.happen(frame);

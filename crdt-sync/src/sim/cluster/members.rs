@@ -16,13 +16,13 @@ use crate::sim::network::between;
 
 /// The interval at which a node reads its member list.
 const LOOK: Duration = Duration::from_secs(1);
-/// The same if the node has many links, or if a call is due earlier.
+/// The shorter interval for a node with many links, or with a dial that is due soon.
 const SOON: Duration = Duration::from_millis(250);
-/// The shortest pause between two calls to one member.
+/// The minimum backoff between dials to one member.
 const BACKOFF_MIN: Duration = Duration::from_millis(100);
 
 impl<T: Wire> Cluster<T> {
-    /// Schedules the first look of a node that has just started.
+    /// Schedules the first member list poll of a node that has just started.
     pub(super) fn look_soon(&mut self, node: usize) {
         if matches!(self.config.links, Links::Members { .. }) {
             let at = self.now
@@ -31,7 +31,7 @@ impl<T: Wire> Cluster<T> {
         }
     }
 
-    /// Makes the links that a node wants, and ends those that no side needs.
+    /// Dials the members that a node wants, and closes the links that neither side needs.
     pub(super) fn look(&mut self, node: usize, start: usize) {
         let Links::Members { seeds } = self.config.links else { return };
         if self.nodes[node].starts != start {
@@ -53,7 +53,7 @@ impl<T: Wire> Cluster<T> {
         let is_crowded = self.graph.neighbours(node).len() > self.config.engine.max_peers / 2;
         self.end_spare(node, &spare);
         let pause = if self.graph.neighbours(node).is_empty() {
-            // Nodes that a full seed has turned away do not all return at once.
+            // Add jitter, so that nodes rejected by a full seed node do not all retry at once.
             between((SOON, LOOK), &mut self.draws(Chance::Reconnect, (node, node)))
         } else if is_crowded || plan.then.is_some_and(|then| then < self.now + LOOK) {
             SOON
@@ -63,7 +63,7 @@ impl<T: Wire> Cluster<T> {
         self.plan(self.now + pause, Happening::Look { node, start });
     }
 
-    /// Returns the calls and the spare links of a running node.
+    /// Returns the dial plan and the spare links of a running node.
     fn plan_calls(&mut self, node: usize) -> Option<(Plan, Vec<PeerId>)> {
         let links: BTreeSet<String> =
             self.graph.neighbours(node).iter().map(|other| format!("node-{other}")).collect();
@@ -86,7 +86,7 @@ impl<T: Wire> Cluster<T> {
         Some((calls.plan(wanted, &links, &BTreeSet::new(), self.now, jitter), spare))
     }
 
-    /// Ends the spare links whose time is over.
+    /// Closes the spare links whose grace period has expired.
     fn end_spare(&mut self, node: usize, spare: &[PeerId]) {
         let links = self.graph.neighbours(node).len();
         let mut ended = Vec::new();

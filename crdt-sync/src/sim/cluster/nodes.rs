@@ -41,8 +41,8 @@ impl<T: Wire> Cluster<T> {
         }
     }
 
-    /// Stops a node like [`crash`](Self::crash), but tells its linked peers that the stop is orderly. Call
-    /// [`leave`](Self::leave) earlier if the node must deliver its data.
+    /// Stops a node like [`crash`](Self::crash), but notifies its linked peers of a graceful shutdown. Call
+    /// [`leave`](Self::leave) first if the node must deliver its data.
     pub fn stop(&mut self, node: usize) {
         for other in self.graph.neighbours(node).to_vec() {
             let pair = (node.min(other), node.max(other));

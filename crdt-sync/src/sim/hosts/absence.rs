@@ -1,4 +1,4 @@
-//! The questions that `crdt-host` asks for a request. The methods of `Host` with the same names describe them.
+//! The availability checks that `crdt-host` runs for a request. See the `Host` methods of the same names.
 
 use crdt_core::codec::Wire;
 

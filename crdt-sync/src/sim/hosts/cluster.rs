@@ -1,4 +1,4 @@
-//! The calls for whole hosts: their faults, and the actions of an operator.
+//! Fault injection and operator actions for cluster hosts.
 
 use std::time::Duration;
 
@@ -21,23 +21,24 @@ use crate::sim::error::SimError;
 pub struct HostsConfig {
     /// The number of hosts.
     pub hosts: usize,
-    /// The placement at the first start. By default all hosts hold all names.
+    /// The initial placement. By default, every host stores every document.
     pub placement: Placement,
-    /// The least lifetime of a tombstone. Default one minute.
+    /// The minimum lifetime of a tombstone. Default: one minute.
     pub keep_tombstones: Duration,
-    /// The idle time after which a document leaves memory. Default five seconds.
+    /// The idle time after which a document is evicted. Default: five seconds.
+    #[doc(alias = "evict_after")]
     pub rest_after: Duration,
     /// See [`Config::batch_bytes`]. With a low value, a state transfer has many chunks.
     pub batch_bytes: usize,
-    /// See [`Config::store_log_bytes`]. With a low value, a returning host needs state transfers.
+    /// See [`Config::store_log_bytes`]. With a low value, a rejoining host needs state transfers.
     pub store_log_bytes: usize,
 }
 
-/// Something that a whole host has done by itself, from [`Hosts::next_event`].
+/// An event from the background tasks of a cluster host. See [`Hosts::next_event`].
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum HostEvent<T: Wire> {
-    /// A host has removed a document whose deadline has passed.
+    /// A host has removed an expired document.
     Expired {
         /// The host.
         host: usize,
@@ -45,34 +46,34 @@ pub enum HostEvent<T: Wire> {
         name: String,
         /// The removed copy.
         doc: Box<Doc<T>>,
-        /// The deletion, as in [`NameRecord::deletions`].
+        /// The timestamp of the deletion, as in [`NameRecord::deletions`].
         stamp: u64,
     },
-    /// A host has dropped a document that it no longer holds.
+    /// A host has dropped a document that the placement no longer assigns to it.
     HandedOver {
         /// The host.
         host: usize,
         /// The name of the document.
         name: String,
     },
-    /// A host removes an old tombstone. Its disk still has it.
+    /// A host is garbage-collecting an old tombstone. The removal is not on disk yet.
     Purged {
         /// The host.
         host: usize,
     },
-    /// A link has ended, because a store has missed deletions whose tombstones are gone.
+    /// A link was rejected, because a store has missed deletions whose tombstones were garbage-collected.
     Refused {
         /// The host with that store.
         host: usize,
     },
-    /// A [wait for the keepers](Hosts::catch_up) has succeeded.
+    /// A [wait for the replica hosts](Hosts::catch_up) has succeeded.
     CaughtUp {
         /// The host.
         host: usize,
-        /// The number of the wait.
+        /// The id that `catch_up` returned.
         number: u64,
     },
-    /// A [stop](Hosts::stop) has ended.
+    /// A [graceful shutdown](Hosts::stop) has completed.
     Stopped {
         /// The host.
         host: usize,
@@ -98,11 +99,11 @@ impl HostsConfig {
 }
 
 impl<T: Wire> Hosts<T> {
-    /// Returns whole hosts without links, as `crdt-host` runs them.
+    /// Creates unlinked cluster hosts, which behave like those of `crdt-host`.
     ///
-    /// Each one keeps all documents that it holds, and has all others as configured peers. Unlike the hosts of
-    /// [`new`](Self::new), they exchange their rosters and clocks, remove expired documents and old tombstones, and follow a
-    /// placement. Each commit takes a random time.
+    /// Each host stores all documents that are placed on it, and has all other hosts as configured peers. Unlike the
+    /// hosts of [`new`](Self::new), they exchange membership lists and clock readings, remove expired documents and old
+    /// tombstones, and follow a placement. Commits have random latency.
     ///
     /// ```
     /// use crdt_core::OrSet;
@@ -130,11 +131,11 @@ impl<T: Wire> Hosts<T> {
         Self::of((0..config.hosts).map(|at| Settings::whole(at, config)), seed)
     }
 
-    /// Lets time pass until the next event, but not beyond this [`elapsed`](Self::elapsed) time. Events wait until they are
-    /// taken.
+    /// Returns the next queued event. If there is none, runs until one occurs or [`elapsed`](Self::elapsed) reaches
+    /// `until`.
     ///
     /// # Panics
-    /// If a host refuses a frame of another one.
+    /// If a host rejects a frame from another host.
     pub fn next_event(&mut self, until: Duration) -> Option<HostEvent<T>> {
         while self.events.is_empty() && self.step(until) {}
         self.events.pop_front()
@@ -146,13 +147,13 @@ impl<T: Wire> Hosts<T> {
         self.now
     }
 
-    /// Returns the true time in milliseconds since 1970.
+    /// Returns the wall-clock time without skew, in Unix milliseconds.
     #[must_use]
     pub fn wall_ms(&self) -> u64 {
         EPOCH_MS + self.now.as_millis() as u64
     }
 
-    /// Sets the clock of a host this many milliseconds ahead of the true time. It stays so after a restart.
+    /// Sets the clock skew of a host in milliseconds. The skew persists across restarts.
     pub fn set_clock(&mut self, host: usize, ahead_ms: i64) {
         let host = &mut self.hosts[host];
         host.duties.has_news |= std::mem::replace(&mut host.settings.ahead_ms, ahead_ms) != ahead_ms;
@@ -175,23 +176,24 @@ impl<T: Wire> Hosts<T> {
         }
     }
 
-    /// Lets a document expire after this time, or never. Returns whether the host has set the deadline.
+    /// Sets the TTL of a document, or clears it with `None`. Returns whether the host accepted the change.
     pub fn expire(&mut self, host: usize, name: &str, after: Option<Duration>) -> bool {
         self.act(host, |host| host.is_up && run(deletions::expire(host, name, after)))
     }
 
-    /// Returns whether a host hides a name, because its deadline has passed.
+    /// Returns whether a host hides a name because it has expired.
     pub fn is_expired(&mut self, host: usize, name: &str) -> bool {
         self.act(host, |host| expiry::is_expired(host, name))
     }
 
-    /// Asks the keepers of an expired name and then removes its document, as a host does before a write to it.
+    /// Syncs with the replica hosts of an expired name and then removes its document, as a host does before it reuses
+    /// the name.
     pub fn reap(&mut self, host: usize, name: &str) {
         self.act(host, |host| host.reap(name));
     }
 
-    /// Begins to wait for the keepers of a name, or for all members and documents. Returns the number of the wait for
-    /// [`HostEvent::CaughtUp`]. The host gives up after ten seconds.
+    /// Starts to sync with the replica hosts of `name`, or with all members for `None`. Returns an id that
+    /// [`HostEvent::CaughtUp`] repeats. Times out after ten seconds.
     pub fn catch_up(&mut self, host: usize, name: Option<&str>) -> u64 {
         self.last_wait += 1;
         let number = self.last_wait;
@@ -199,7 +201,7 @@ impl<T: Wire> Hosts<T> {
         number
     }
 
-    /// Returns whether a host runs.
+    /// Returns whether a host is running.
     #[must_use]
     pub fn is_up(&self, host: usize) -> bool {
         self.hosts[host].is_up
@@ -218,7 +220,9 @@ impl<T: Wire> Hosts<T> {
         self.is_up(host) && self.act(host, Host::is_ready)
     }
 
-    /// Returns whether a host knows that it has lost no data of a name. Requests with a key or a deadline need that.
+    /// Returns whether a host's data for a name is known to be complete. Requests with an idempotency key or a TTL
+    /// require that.
+    #[doc(alias = "is_complete")]
     pub fn is_sure(&mut self, host: usize, name: &str) -> bool {
         self.is_up(host) && self.act(host, |host| host.is_sure(name))
     }
@@ -230,14 +234,14 @@ impl<T: Wire> Hosts<T> {
         self.hosts[host].engine(name).is_some_and(|engine| engine.has_old_fragment())
     }
 
-    /// Returns whether a loaded document has a part of a state transfer beside it.
+    /// Returns whether a loaded document has buffered chunks of an unfinished state transfer.
     #[doc(hidden)]
     #[must_use]
     pub fn has_pending_chunks(&self, host: usize, name: &str) -> bool {
         self.hosts[host].engine(name).is_some_and(|engine| engine.has_pending_chunks())
     }
 
-    /// Returns how many confirmations of a mesh the documents of a host have received since its start.
+    /// Returns how many mesh confirmations the documents of a host have received in this incarnation.
     #[doc(hidden)]
     #[must_use]
     pub fn confirmations(&self, host: usize) -> u64 {
@@ -250,7 +254,7 @@ impl<T: Wire> Hosts<T> {
         self.act(host, |host| ClusterView::of(host).all_keep_promises())
     }
 
-    /// Ends a host at once. It loses everything that its disk lacks, and is down until its [`restart`](Self::restart).
+    /// Crashes a host. It loses all data that is not on disk, and stays down until its [`restart`](Self::restart).
     pub fn crash(&mut self, host: usize) {
         self.frozen.remove(&host);
         self.hosts[host].crash();
@@ -261,13 +265,13 @@ impl<T: Wire> Hosts<T> {
 
     /// Pauses the process of a host, as `SIGSTOP` does. Make no calls on it until its [`thaw`](Self::thaw).
     ///
-    /// A [`cut`](Self::cut) meanwhile ends only the peer's side of a link, like a timeout there. The thawed host keeps its side
-    /// until the next `cut` or [`link`](Self::link).
+    /// While the host is frozen, a [`cut`](Self::cut) closes only the peer's side of a link, like a timeout on the
+    /// peer. The thawed host keeps its half-open side until the next `cut` or [`link`](Self::link).
     pub fn freeze(&mut self, host: usize) {
         self.frozen.entry(host).or_default();
     }
 
-    /// Lets a frozen host continue. It first reads the frames that have arrived meanwhile.
+    /// Resumes a frozen host. It first reads the frames that arrived in the meantime.
     pub fn thaw(&mut self, host: usize) {
         for Flying { from, stream, frame, .. } in self.frozen.remove(&host).unwrap_or_default() {
             if self.hosts[host].links.contains_key(&from) {
@@ -276,14 +280,14 @@ impl<T: Wire> Hosts<T> {
         }
     }
 
-    /// Begins an orderly stop, which ends with [`HostEvent::Stopped`].
+    /// Begins a graceful shutdown, which ends with [`HostEvent::Stopped`].
     pub fn stop(&mut self, host: usize) {
         if self.is_up(host) {
             self.act(host, Host::stop);
         }
     }
 
-    /// Gives a host another placement, which closes its links. A host that is down uses it at its next start.
+    /// Changes the placement of a host, which closes its links. A host that is down applies it on restart.
     pub fn place(&mut self, host: usize, placement: Placement) {
         self.hosts[host].settings.placement = placement;
         if self.is_up(host) {
@@ -291,7 +295,8 @@ impl<T: Wire> Hosts<T> {
         }
     }
 
-    /// Lets a host take over the stranded units of all stocks, as `crdt-host reclaim` does. It tries for a minute.
+    /// Makes a host take over the stranded escrow rights of all bounded counters, as `crdt-host reclaim` does. Times
+    /// out after a minute.
     pub fn reclaim(&mut self, host: usize) {
         if self.is_up(host) {
             self.act(host, Host::reclaim);
@@ -306,12 +311,12 @@ impl<T: Wire> Hosts<T> {
         self.act(host, Host::back_up)
     }
 
-    /// Ends a host, and replaces its disk by an empty one.
+    /// Crashes a host, and replaces its disk with an empty one.
     pub fn wipe(&mut self, host: usize) {
         self.restore(host, &HostDisk::empty());
     }
 
-    /// Ends a host, and replaces its disk by a copy of this one.
+    /// Crashes a host, and replaces its disk with a copy of `backup`.
     pub fn restore(&mut self, host: usize, backup: &HostDisk<T>) {
         self.hosts[host].disk = backup.clone();
         // A single host has no cluster that it must join.
@@ -319,7 +324,7 @@ impl<T: Wire> Hosts<T> {
         self.crash(host);
     }
 
-    /// Ends both hosts, and puts the disk of the first one into the second one. So its store gets a new name.
+    /// Crashes both hosts, and moves the disk of `from` into `to`. The store then runs under a new host name.
     pub fn move_disk(&mut self, from: usize, to: usize) {
         self.hosts[to].disk = self.hosts[from].disk.shared();
         self.crash(to);
@@ -339,7 +344,7 @@ impl<T: Wire> Hosts<T> {
         &self.hosts[host].disk
     }
 
-    /// Returns what a host knows about the deletions and the deadline of a name.
+    /// Returns the deletions and the expiry time that a host has recorded for a name.
     #[must_use]
     pub fn record(&self, host: usize, name: &str) -> NameRecord {
         let host = &self.hosts[host];

@@ -1,4 +1,4 @@
-//! A whole host, as the decisions in `proto` about all its links see it.
+//! Implements `HostContext`, the view of a host and all its links on which `proto` decides.
 
 use std::time::Duration;
 
@@ -16,11 +16,11 @@ use crate::proto::multidoc::backlog::Backlog;
 use crate::proto::tombstones::{HEAD, Tombstones};
 use crate::proto::{Now, PeerId};
 
-/// A host waits this long after its start for the first link to each configured peer.
+/// How long a host waits after startup for the first link to each configured peer.
 pub(super) const HANDSHAKE: Duration = Duration::from_secs(5);
 
 impl<T: Wire> Host<T> {
-    /// Reads the tombstones, and finds out how far the host can rely on its disk.
+    /// Loads the tombstones, and determines whether the data on disk is known to be complete.
     pub(super) fn recover(&mut self) {
         let mut rows = self.disk.rows();
         let history = rows.iter().position(|(key, _)| *key == HISTORY).map(|at| rows.swap_remove(at).1);

@@ -19,21 +19,21 @@ use crate::store::{DeletionBatch, DocumentInfo, FaultyStore, NamedBatch, Store, 
 pub(super) const CLUSTER: &str = "simulated";
 pub(super) const FAULTLESS: &str = "a disk without faults";
 
-/// The disk of one of the [`Hosts`](super::Hosts), or a backup. A clone is a backup: it takes over no rights.
+/// The disk of one of the [`Hosts`](super::Hosts), or a backup. A clone is a backup, and inherits no escrow rights.
 pub struct HostDisk<T> {
     pub(super) store: FaultyStore,
-    /// Whether a host has recorded that this disk, and not only its original, has lost no data.
+    /// Whether a host has recorded that this disk is complete. A copy does not inherit the flag.
     pub(super) is_confirmed: bool,
     value: PhantomData<fn() -> T>,
 }
 
-/// The deletions and the deadline of a name. Times are milliseconds since 1970.
+/// The deletions and the expiry time of a name. Times are Unix milliseconds.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct NameRecord {
     /// The times of the deletions whose tombstone remains, in order.
     pub deletions: Vec<u64>,
-    /// The deadline, if one was set. It is `u64::MAX` for a document that was set to never expire.
+    /// The expiry time, if one was set. It is `u64::MAX` for a document that was set to never expire.
     pub deadline_ms: Option<u64>,
 }
 
@@ -62,7 +62,7 @@ impl<T: Wire> HostDisk<T> {
         Self { store: FaultyStore::default(), is_confirmed: false, value: PhantomData }
     }
 
-    /// Returns this disk itself, for the next start.
+    /// Returns another handle to the same disk, for a restart.
     pub(super) fn shared(&self) -> Self {
         Self { store: self.store.clone(), ..*self }
     }
@@ -75,7 +75,7 @@ impl<T: Wire> HostDisk<T> {
         self.store.clone().tombstones().expect(FAULTLESS).unwrap_or_default()
     }
 
-    /// Reads a stored document. Returns `None` if the disk has none of this name, or an unreadable one.
+    /// Reads a stored document. Returns `None` if it is missing or unreadable.
     pub fn read<R>(&self, name: &str, read: impl FnOnce(&Doc<T>) -> R) -> Option<R> {
         if !self.documents().contains_key(name) {
             return None;
@@ -87,7 +87,7 @@ impl<T: Wire> HostDisk<T> {
         Some(read(machine.doc()))
     }
 
-    /// Returns the stored deletions and the deadline of a name.
+    /// Returns the stored deletions and the expiry time of a name.
     #[must_use]
     pub fn record(&self, name: &str) -> NameRecord {
         let key = key_of(CLUSTER, name);

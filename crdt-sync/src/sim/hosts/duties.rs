@@ -1,7 +1,7 @@
-//! The timers of the duties of a whole host. `proto::duties` has their steps.
+//! Schedules the background tasks of a cluster host. Their logic is in `proto::duties`.
 //!
-//! The driver polls each of them in a task. Here they are polled after news of a link, and a few times a second while one
-//! is under way. So idle time costs little.
+//! The real driver polls each one in its own async task. The simulator polls them after link activity, and a few times
+//! a second while one is in progress, so idle virtual time is cheap.
 
 use std::time::Duration;
 
@@ -24,9 +24,9 @@ use crate::proto::keepers::context::HostContext;
 use crate::proto::keepers::review::{self, Review};
 use crate::proto::multidoc::policy;
 
-/// The interval of polls without news, while something is under way.
+/// The poll interval while a task is in progress and no input arrives.
 const AGAIN: Duration = Duration::from_millis(250);
-/// The time for a stop, and for `reclaim`.
+/// The timeout of a graceful shutdown.
 const DRAIN: Duration = Duration::from_secs(2);
 const RECLAIM: Duration = Duration::from_secs(60);
 
@@ -36,22 +36,23 @@ pub(super) struct Duties {
     pub(super) due: Option<Duration>,
     /// Whether a link or the clock has changed since the last review.
     pub(super) has_news: bool,
-    /// Whether a link has ended with the refusal of a store.
+    /// Whether a link was closed because one side's store is outdated.
     pub(super) is_rejected: bool,
-    /// Whether a stop has begun, and whether it has ended, so that the process ends.
+    /// Whether a graceful shutdown has begun.
     pub(super) is_stopping: bool,
+    /// Whether the shutdown has completed, so that the process exits.
     pub(super) has_ended: bool,
     pub(super) review: ReviewTask,
     stock: StockReview,
     upkeep: ExpiryTask,
-    /// Whether the upkeep waits for answers.
+    /// Whether the expiry task is waiting for responses.
     is_asking: bool,
     waits: Vec<Wait>,
     /// Whether a handover is under way.
     is_moving: bool,
 }
 
-/// A wait for the keepers of a document, or for all members.
+/// A pending sync with the replica hosts of a document, or with all members.
 struct Wait {
     number: u64,
     question: SyncBarrier,
@@ -59,9 +60,9 @@ struct Wait {
     until: Duration,
 }
 
-/// The polls.
+/// Polling.
 impl<T: Wire> Host<T> {
-    /// Notes an input that can end a wait.
+    /// Schedules a poll after an input that may unblock a task.
     pub(super) fn poll_soon(&mut self) {
         if self.is_whole()
             && (self.is_busy() || !self.duties.review.is_confirmed || self.completeness.is_in_doubt())
@@ -97,7 +98,7 @@ impl<T: Wire> Host<T> {
         self.duties.due = self.is_busy().then_some(self.now.mono + AGAIN);
     }
 
-    /// Does the work of each second.
+    /// Runs the periodic tasks, once a second.
     pub(super) fn tick(&mut self) {
         let resumed = review::tick(self);
         let may_have_news = self.now.mono < 2 * HANDSHAKE
@@ -126,7 +127,7 @@ impl<T: Wire> Host<T> {
         review
     }
 
-    /// Answers the *sync* of a peer, at once or after the next commit.
+    /// Responds to a peer's *sync* request, immediately or after the next commit.
     pub(super) fn sync(&mut self, to: usize, number: u64) {
         if !self.is_whole() {
             return self.link_context(to).link().mux.answer_sync(number);
@@ -143,7 +144,7 @@ impl<T: Wire> Host<T> {
     }
 }
 
-/// The questions of programs.
+/// Application requests.
 impl<T: Wire> Host<T> {
     pub(super) fn is_ready(&mut self) -> bool {
         !self.is_whole() || self.review().state.is_ready()
@@ -211,7 +212,7 @@ impl<T: Wire> Host<T> {
     pub(super) fn place(&mut self) {
         if self.completeness.place(self.settings.placement.clone()) {
             self.closed.extend(self.links.keys());
-            // The comparisons have left out the names that a peer did not hold.
+            // Compare again, because earlier comparisons skipped the names that were not placed on a peer.
             let linked = self.links.values_mut().map(|link| &mut link.backlog);
             for backlog in linked.chain(self.absent.values_mut()) {
                 backlog.restart();
@@ -228,7 +229,7 @@ impl<T: Wire> Host<T> {
     }
 }
 
-/// Stranded units, and the stop.
+/// Reclaiming stranded escrow rights, and graceful shutdown.
 impl<T: Wire> Host<T> {
     pub(super) fn reclaim(&mut self) {
         self.reclaim = Some((run(Reclaim::begin(self)).expect(FAULTLESS), self.now.mono));

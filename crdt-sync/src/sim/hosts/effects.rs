@@ -1,4 +1,4 @@
-//! The memory and the disk of a host, for the duties in `proto`.
+//! Implements `HostEffects`: the memory and disk operations that the background tasks in `proto` request.
 
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
@@ -27,7 +27,7 @@ use crate::store::Store;
 
 pub(super) const IN_MEMORY: &str = "a document in use stays in memory";
 
-/// Runs one poll of a duty.
+/// Runs one step of a background task to completion. Simulated effects never suspend, so one poll is enough.
 pub(super) fn run<R>(duty: impl Future<Output = R>) -> R {
     match std::pin::pin!(duty).poll(&mut Context::from_waker(Waker::noop())) {
         Poll::Ready(result) => result,
@@ -35,7 +35,7 @@ pub(super) fn run<R>(duty: impl Future<Output = R>) -> R {
     }
 }
 
-/// Returns whether a document has a guard beside those of the host and the caller.
+/// Returns whether anything other than the host and the caller holds the document's guard.
 pub(super) fn is_shared(document: &Arc<str>) -> bool {
     Arc::strong_count(document) > 2
 }

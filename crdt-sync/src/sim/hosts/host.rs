@@ -1,4 +1,4 @@
-//! One simulated host: its documents in memory, those at rest, its tombstones and its timers.
+//! One simulated host: its loaded and evicted documents, its tombstones and its timers.
 
 use std::collections::BTreeMap;
 use std::ops::{Deref, DerefMut};
@@ -34,19 +34,19 @@ use crate::proto::{Config, Event, Now, PeerId, Placement, UpdateError};
 use crate::sim::error::SimError;
 use crate::store::{DeletionBatch, DocumentInfo, NamedBatch, Store, inherit};
 
-/// The true time at the beginning.
+/// The wall-clock time at the start of the simulation, in Unix milliseconds.
 pub(super) const EPOCH_MS: u64 = 1_700_000_000_000;
-/// The interval of the sweeps of a whole host. Its commits have their own timer.
+/// The sweep interval of a cluster host. Commits have a separate timer.
 const TICK: Duration = Duration::from_secs(1);
-/// The longest time until a commit in milliseconds: if a caller waits for it, and otherwise.
+/// The maximum commit delay in milliseconds, for urgent and for ordinary commits.
 const COMMIT: (u64, u64) = (30, 250);
 
-/// Everything that outlives a start, except the disk.
+/// The state that survives a restart, apart from the disk.
 #[derive(Clone)]
 pub(super) struct Settings {
     pub(super) at: usize,
     pub(super) keeps_all: bool,
-    /// The configured peers of a whole host. Any other one only exchanges documents.
+    /// The configured peers of a cluster host. `None` for a plain host, which only exchanges documents.
     pub(super) peers: Option<Vec<usize>>,
     pub(super) placement: Placement,
     pub(super) keep_tombstones: Duration,
@@ -54,7 +54,7 @@ pub(super) struct Settings {
     batch_bytes: usize,
     store_log_bytes: usize,
     pub(super) ahead_ms: i64,
-    /// Whether the host has got another disk, and so knows that it has a cluster.
+    /// Whether the disk was replaced, so that the host must rejoin its cluster.
     pub(super) is_replaced: bool,
     /// The names of retired hosts.
     pub(super) retired: NameSet,
@@ -70,10 +70,11 @@ pub(super) struct Host<T: Wire> {
     pub(super) config: Config,
     pub(super) is_up: bool,
     rng: ChaCha12Rng,
-    /// The time of the simulation at the start, and the time of this host now.
+    /// The simulation time at which this incarnation started.
     started: Duration,
+    /// The host's local clock.
     pub(super) now: Now,
-    /// The engine without a document, which keeps the roster.
+    /// The engine without a document, which maintains the membership list.
     pub(super) root: Root,
     pub(super) loaded: BTreeMap<String, Loaded<T>>,
     pub(super) evicted: BTreeMap<String, Evicted>,
@@ -85,19 +86,19 @@ pub(super) struct Host<T: Wire> {
     /// The tombstones and removals that wait for the next commit.
     pub(super) unsaved: DeletionBatch,
     pub(super) links: BTreeMap<usize, Link>,
-    /// The backlogs of former peers.
+    /// The backlogs of disconnected peers.
     pub(super) absent: BTreeMap<usize, Backlog>,
     /// The link and the document of each engine's peer.
     pub(super) substreams: BTreeMap<PeerId, (usize, String)>,
     pub(super) next_peer: u64,
-    /// The number of confirmations of a mesh that its documents have received.
+    /// The number of mesh confirmations that its documents have received.
     pub(super) confirmations: u64,
     pub(super) duties: Duties,
-    /// The duties that keep documents in memory, each with the time of its beginning.
+    /// The tasks that pin documents in memory, each with its start time.
     pub(super) reclaim: Option<(Reclaim<Self>, Duration)>,
     pub(super) drain: Option<(Drain<Self>, Duration)>,
     pub(super) reuses: BTreeMap<String, (ExpiredNameWait<Self>, Duration)>,
-    /// `None` during its poll.
+    /// The placement task. `None` while it is being polled.
     pub(super) moves: Option<MoveTask<Self>>,
     /// The last removed document, for an event.
     pub(super) removed: Option<Loaded<T>>,
@@ -106,13 +107,15 @@ pub(super) struct Host<T: Wire> {
     pub(super) root_due: Option<Duration>,
     sweep_at: Duration,
     commit_at: Option<Duration>,
-    /// The outputs that are not frames: events, the links to close, and the host whose store is the reason.
+    /// Events for the simulator to collect.
     pub(super) events: Vec<HostEvent<T>>,
+    /// The peers whose links the simulator must close.
     pub(super) closed: Vec<usize>,
+    /// The host whose outdated store caused those links to close.
     pub(super) outdated: Option<usize>,
 }
 
-/// With a `Box<Machine>`, the hosts would not be `Send` and `Sync`.
+/// The root engine as a concrete type. With a `Box<Machine>`, the hosts would not be `Send` and `Sync`.
 pub(super) struct Root(Machine<Nothing>);
 
 impl Deref for Root {
@@ -131,18 +134,18 @@ impl DerefMut for Root {
 
 pub(super) struct Loaded<T: Wire> {
     pub(super) machine: Machine<Typed<T>>,
-    /// The name. A duty keeps the document in memory with a clone.
+    /// The document's name. A task pins the document in memory by holding a clone.
     pub(super) guard: Arc<str>,
     pub(super) is_open: bool,
     /// Whether the next change opens substreams.
     pub(super) is_quiet: bool,
     /// The next timer of the engine.
     pub(super) due: Option<Duration>,
-    /// The number of times that a program has opened it.
+    /// The number of times that an application has opened the document.
     pub(super) visits: u64,
     /// The number of updates that the backlogs include.
     tracked: u64,
-    /// The number of updates, peers and visits, and since when they are the same.
+    /// The counts of updates, peers and opens, and the time at which they last changed.
     active: ((u64, usize, u64), Duration),
 }
 
@@ -184,7 +187,7 @@ impl Settings {
     }
 }
 
-/// The life of a host.
+/// Lifecycle.
 impl<T: Wire> Host<T> {
     /// Starts with the content of a disk, at this time of the simulation.
     pub(super) fn start(
@@ -256,7 +259,7 @@ impl<T: Wire> Host<T> {
         self.recover();
     }
 
-    /// Ends the host. Readers then see the content of its disk.
+    /// Crashes the host. Reads then return the content of its disk.
     pub(super) fn crash(&mut self) {
         self.read_disk();
         self.is_up = false;
@@ -265,7 +268,7 @@ impl<T: Wire> Host<T> {
 
     pub(super) fn retire(&mut self, other: usize) {
         let name = name_of_host(other);
-        // The roster lacks the name if the two hosts have never met.
+        // This fails harmlessly if the two hosts have never met, because the membership list then lacks the name.
         let _ = self.input_root(|root, now| root.retire(&name, now));
         self.settings.retired.insert(&name);
         self.duties.has_news = true;
@@ -317,7 +320,7 @@ impl<T: Wire> Host<T> {
         }
     }
 
-    /// Ends silent substreams, and moves unused documents out of memory.
+    /// Closes idle substreams, and evicts idle documents.
     fn sweep(&mut self) {
         if self.is_whole() {
             self.tick();
@@ -348,7 +351,7 @@ impl<T: Wire> Host<T> {
         self.each_link(|link| policy::open(link, name));
     }
 
-    /// Passes an input to the engine of the roster.
+    /// Passes an input to the root engine, which handles membership.
     pub(super) fn input_root<R>(&mut self, input: impl FnOnce(&mut Machine, Now) -> R) -> R {
         let result = input(&mut self.root, self.now);
         if !self.is_whole() {
@@ -379,7 +382,7 @@ impl<T: Wire> Host<T> {
         if !self.completeness.holds(name)
             && let Some(moves) = &mut self.moves
         {
-            // The driver refuses to create such a document.
+            // The real driver would reject the creation of a document that is placed elsewhere.
             moves.leaving.entry(name.to_owned()).or_default();
         }
         let is_whole = self.is_whole();
@@ -435,7 +438,7 @@ impl<T: Wire> Host<T> {
         self.loaded.len() > self.settings.memory
     }
 
-    /// Moves a document into memory. It is empty if the disk does not have it.
+    /// Loads a document. It is empty if the disk does not have it.
     pub(super) fn load(&mut self, name: &str) -> Result<Arc<str>, SimError> {
         if let Some(document) = self.find(name) {
             return Ok(document);
@@ -527,7 +530,7 @@ impl<T: Wire> Host<T> {
     fn evict_if_idle(&mut self, document: &Arc<str>) {
         let name = &**document;
         if !self.is_whole() && self.engine(name).is_some_and(Machine::needs_keepers) {
-            // Such a host knows only the members that have exchanged the document.
+            // A plain host knows only the members that have exchanged the document.
             self.input(name, |machine, now| machine.set_keepers(Vec::new(), now));
         }
         let (usage, _) = idle::sweep(self, document, |host| host.usage(name));
@@ -573,7 +576,7 @@ impl<T: Wire> Host<T> {
 
 /// The commits.
 impl<T: Wire> Host<T> {
-    /// Passes a row of the tombstones to the disk.
+    /// Queues a tombstone row for the next commit.
     pub(super) fn save(&mut self, key: Key) {
         self.unsaved.tombstones.insert(key, self.tombstones.row(&key));
         if self.is_whole() { self.commit_soon(false) } else { self.commit_deletions() }

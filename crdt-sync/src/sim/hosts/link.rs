@@ -1,4 +1,4 @@
-//! One link of a simulated host. All decisions are those of the [`policy`].
+//! One link of a simulated host. The [`policy`] module makes all decisions.
 
 use std::collections::VecDeque;
 use std::ops::RangeInclusive;
@@ -22,7 +22,7 @@ use crate::proto::multidoc::policy::{self, Action, LinkContext, News, RESUME_AFT
 use crate::proto::tombstones::Tombstones;
 use crate::proto::{Now, PeerError, PeerId};
 
-/// The ways of a frame on a link. The roster and the named documents can overtake each other.
+/// The channels of a link. Membership frames and document frames can overtake each other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Stream {
     Roster,
@@ -31,20 +31,21 @@ pub(super) enum Stream {
 }
 
 pub(super) struct Link {
-    /// The name of the peer, and its id in the engine of the roster.
+    /// The name of the peer.
     pub(super) name: String,
+    /// The id of the peer in the root engine.
     pub(super) peer: PeerId,
     pub(super) is_root_ready: bool,
     pub(super) mux: Mux<PeerId>,
     pub(super) backlog: Backlog,
-    /// The frames that an engine has given.
+    /// Frames that an engine has produced, waiting to be sent.
     outbox: VecDeque<(Stream, Vec<u8>)>,
-    /// A *sync* that waits for the next commit.
+    /// The number of a *sync* request whose response waits for the next commit.
     pub(super) sync: Option<u64>,
-    /// Whether the peer has said that this host may only read.
+    /// Whether the peer has restricted this host to read-only access.
     is_read_only: bool,
     resume_at: Option<Duration>,
-    /// Documents to open again after a fault, and when.
+    /// The documents to reopen after an error, each with its retry time.
     retries: Vec<(Duration, String)>,
 }
 
@@ -141,7 +142,7 @@ impl<T: Wire> HostLink<'_, T> {
         self.host.links.get_mut(&self.to).expect("a context exists only for a link")
     }
 
-    /// Returns whether the peer holds a name, by the placement of this host.
+    /// Returns whether this host's placement assigns a name to the peer.
     pub(super) fn peer_holds(&self, name: &str) -> bool {
         self.host.settings.placement.holds(&self.host.links[&self.to].name, name)
     }
@@ -208,7 +209,7 @@ impl<T: Wire> HostLink<'_, T> {
         policy::track(self, name, news, measured);
     }
 
-    /// Notes whether the disk of the peer has a document.
+    /// Records whether the peer has stored a document durably.
     fn track_store(&mut self, name: &str, peer: PeerId) {
         if let Some(is_stored) =
             self.host.engine(name).and_then(|engine| engine.has_stored(peer, engine.vector()))
@@ -254,7 +255,7 @@ impl<T: Wire> HostLink<'_, T> {
         }
     }
 
-    /// Returns the terms of a substream, whether or not the peer holds the name.
+    /// Returns this side's terms for a substream, whether or not the name is placed on the peer.
     fn own_terms(&self, name: &str) -> Option<Terms> {
         let is_used = self.host.is_open(name);
         let deletions = self.host.tombstones.record(&self.key_of(name)).deletions_hash();
@@ -262,8 +263,8 @@ impl<T: Wire> HostLink<'_, T> {
         self.host.has(name).then_some(Terms { is_used, is_struct: true, is_read_only, deletions })
     }
 
-    /// Returns the state hash for a comparison. It is inverted while the disk lacks the state, because a peer takes an equal
-    /// hash for a stored copy.
+    /// Returns the state hash for anti-entropy. It is inverted until the state is durable, because a peer treats an
+    /// equal hash as proof of a stored copy.
     fn compared_hash(&self, name: &str) -> Option<u64> {
         match self.host.engine(name) {
             Some(engine) if !engine.is_stored() => Some(!engine.state_hash()),
@@ -271,7 +272,7 @@ impl<T: Wire> HostLink<'_, T> {
         }
     }
 
-    /// Ends the substream of a document, as after a frame that the engine refuses.
+    /// Closes the substream of a document, as if the engine had rejected a frame.
     pub(super) fn refuse(&mut self, name: &str) -> bool {
         let reason = CloseReason::Fault("a simulated fault");
         let Some(peer) = self.link().mux.release(name, reason) else { return false };

@@ -13,8 +13,8 @@ use crate::store::entry::Entry;
 use crate::store::{StoreError, StoreFault};
 
 impl Backup {
-    /// Creates the file of a store with the documents and their deadlines, but without the identity and the age of the old
-    /// store. With prefixes, it takes only the documents whose names begin with one of them.
+    /// Creates a store file with the documents and their expiry times, but without the identity and age of the old
+    /// store. If `prefixes` is not empty, only matching documents are restored.
     ///
     /// Peers accept this store even if the backup is older than their tombstones, or from a retired member. So **documents
     /// that were deleted after the backup can return.** Prefer [`RedbStore::restore`](crate::store::RedbStore::restore).
@@ -53,7 +53,7 @@ impl Backup {
         made.map_err(|fault| StoreError::new(path.display().to_string(), fault))
     }
 
-    /// Returns the keys under which the chosen documents have their tombstones.
+    /// Returns the tombstone keys of the selected documents.
     fn keys(&self, prefixes: &[&str]) -> Result<BTreeSet<Key>, StoreFault> {
         let mut names = Vec::new();
         let mut cluster = None;
@@ -78,7 +78,7 @@ impl Backup {
     }
 }
 
-/// Returns what the new store gets of an entry. `is_taken` tells whether it gets the current document.
+/// Filters and rewrites an entry for the new store. `is_included` tracks whether the current document is restored.
 fn select(
     entry: Entry,
     is_taken: &mut bool,
@@ -96,9 +96,10 @@ fn select(
         }
         Entry::Piece(_) | Entry::Record(_) => *is_taken,
         Entry::Members(_) => false,
-        // The host finds the documents with stock by these rows. They give it no rights.
+        // The host uses these rows to find documents with bounded counters. They grant no escrow rights.
         Entry::Start { document, .. } => is_chosen(document, prefixes),
-        // The other rows have the age of the store, its placements, and old deadlines that could end newer documents.
+        // Drop the other rows: the age of the store, its placements, and old expiry times that could delete newer
+        // documents.
         Entry::Tombstone((key, _)) => keys.contains(key),
     };
     Ok(stays.then_some(entry))

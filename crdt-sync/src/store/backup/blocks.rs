@@ -1,7 +1,8 @@
 //! The outer layer of a backup: a signature, then blocks with checksums.
 //! `docs/internals/store-format.md` has the layout.
 //!
-//! A reader gets no byte before its checksum was verified. So a damaged length of an entry costs no memory.
+//! The reader verifies each block's checksum before it returns any of its bytes, so a corrupt entry length cannot cause
+//! a large allocation.
 
 use std::hash::Hasher;
 use std::io::{self, ErrorKind, Read, Write};
@@ -13,7 +14,7 @@ pub(in crate::store) const SIGNATURE: &[u8] = b"crdt-sync backup";
 const VERSION: u8 = 1;
 /// The largest payload of a block.
 const BLOCK: usize = 64 << 10;
-/// The bytes of a block beside its payload: the length and the checksum.
+/// The framing bytes of a block: the length and the checksum.
 const OVERHEAD: u64 = 12;
 
 /// Returns whether a file with these first bytes is a backup, or the beginning of one.
@@ -26,7 +27,7 @@ pub(super) fn size(payload: u64) -> u64 {
     SIGNATURE.len() as u64 + 1 + payload + OVERHEAD * (payload.div_ceil(BLOCK as u64) + 1)
 }
 
-/// The checksum of the previous block is the key. So a missing, repeated or foreign block is noticed.
+/// Computes a checksum keyed with that of the previous block. This chain detects missing, repeated and foreign blocks.
 fn checksum(previous: u64, payload: &[u8]) -> u64 {
     let mut hasher = SipHasher13::new_with_keys(previous, 0);
     hasher.write(payload);
@@ -38,7 +39,7 @@ pub(super) fn invalid(reason: impl Into<String>) -> io::Error {
     io::Error::new(ErrorKind::InvalidData, reason.into())
 }
 
-/// Writes blocks.
+/// Splits a byte stream into checksummed blocks.
 pub(super) struct BlockWriter<'a> {
     to: &'a mut dyn Write,
     progress: &'a mut dyn FnMut(u64),
@@ -98,7 +99,7 @@ impl Write for BlockWriter<'_> {
     }
 }
 
-/// Reads the payload of blocks. It ends only at the empty block, with no bytes behind it.
+/// Reads and verifies the payload of blocks. The stream must end with the empty block, without trailing data.
 pub(super) struct BlockReader<R> {
     from: R,
     payload: io::Cursor<Vec<u8>>,

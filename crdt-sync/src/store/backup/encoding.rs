@@ -55,7 +55,7 @@ fn fault(error: io::Error) -> StoreFault {
     }
 }
 
-/// Reads the next entry. `last` is the name of the last document.
+/// Reads the next entry. `last_name` is the previous document, for the order check.
 fn next(from: &mut dyn Read, last: &mut Option<String>) -> io::Result<Option<Entry>> {
     let mut kind = [0];
     if from.read(&mut kind)? == 0 {

@@ -18,19 +18,20 @@ use super::StoreError;
 use super::part_file::PartFile;
 use super::source::Source;
 
-/// All documents of a store at one moment, ready to be written as a backup.
+/// A point-in-time snapshot of all documents of a store, ready to be written as a backup.
 ///
 /// [`Host::begin_backup`](crate::Host::begin_backup) returns one for a running host, and
 /// [`StoreFile::into_backup`](super::StoreFile::into_backup) for a closed file. All methods block, so an async
 /// program calls them in `spawn_blocking`.
 ///
-/// A backup has the live data only, with checksums. Writing it needs no temporary file, and memory for one stored
-/// update. To restore it, call [`RedbStore::restore`](super::RedbStore::restore), or copy it to the path of the store
-/// and open that. The result is a copy: it takes over no rights of a [`BoundedCounter`](crdt_core::BoundedCounter).
+/// A backup contains only live data, with checksums. Writing it needs no temporary file, and buffers one stored update
+/// at a time. To restore it, call [`RedbStore::restore`](super::RedbStore::restore), or copy it to the path of the
+/// store and open that. The result is a copy, so it inherits no escrow rights of a
+/// [`BoundedCounter`](crdt_core::BoundedCounter).
 ///
 /// The store continues to commit while this value exists. But it cannot reuse free space until the value is dropped, so
-/// its file grows with each commit. Give up on a receiver that stops reading. If the store is closed or its disk
-/// fails, the backup fails.
+/// its file grows with each commit. Time out a receiver that stops reading. If the store is closed or its disk fails,
+/// the backup fails.
 ///
 /// ```
 /// use crdt_sync::store::{RedbStore, StoreFile};
@@ -104,7 +105,7 @@ impl Backup {
         part.finish().map(|()| size).map_err(failed)
     }
 
-    /// `place` is the name of the writer in errors.
+    /// `location` names the writer in errors.
     fn write(
         self,
         to: &mut dyn Write,
@@ -117,7 +118,7 @@ impl Backup {
         blocks.finish().map_err(failed)
     }
 
-    /// Returns the size of the entries.
+    /// Writes all entries, and returns their size in bytes.
     fn write_entries(&self, to: &mut dyn Write, place: &str) -> Result<u64, StoreError> {
         let mut size = 0;
         for entry in self.source.entries() {

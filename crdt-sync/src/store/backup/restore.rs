@@ -17,21 +17,21 @@ use crate::store::{
     NamedBatch, RedbOptions, RedbStore, StoreError, StoreFault, named, root, starts, tombstones,
 };
 
-/// The bytes of one document that wait in memory before they go to the database.
+/// The number of bytes of one document that are buffered before a write to the database.
 const GATHERED: usize = 1 << 20;
 
 impl RedbStore {
     /// Creates the file of a store from a [`Backup`](super::Backup), or from a copy of a store file, such as a backup of
     /// version 0.1.1. `progress` gets the number of bytes read so far.
     ///
-    /// The file appears at `path` when it is complete, verified and on the disk. On Unix, only its owner can read it.
-    /// It is marked as a copy, so it takes over no rights of a [`BoundedCounter`](crdt_core::BoundedCounter).
+    /// The file appears at `path` only once it is complete, verified and durable. On Unix, only its owner can read it.
+    /// It is marked as a copy, so it inherits no escrow rights of a [`BoundedCounter`](crdt_core::BoundedCounter).
     ///
     /// # Errors
     ///
-    /// [`StoreFault::BadBackup`] if the input is cut short, damaged or no backup. [`StoreFault::Disk`] if reading or
-    /// writing fails, or with [`ErrorKind::AlreadyExists`] if `path` has data: a restore replaces nothing. No new file
-    /// is left.
+    /// [`StoreFault::BadBackup`] if the input is truncated, corrupt or not a backup. [`StoreFault::Disk`] if reading or
+    /// writing fails, or with [`ErrorKind::AlreadyExists`] if `path` has data, because a restore never overwrites. No
+    /// new file is left behind.
     pub fn restore(
         mut backup: impl Read,
         path: impl AsRef<Path>,
@@ -46,7 +46,7 @@ impl RedbStore {
     }
 }
 
-/// Reports the bytes that were read.
+/// A reader that reports its progress.
 struct Counted<'a> {
     from: &'a mut dyn Read,
     read: u64,
@@ -77,7 +77,7 @@ fn restore(from: &mut dyn Read, path: &Path) -> Result<(), StoreFault> {
     })
 }
 
-/// Makes a new file, which appears when it is complete.
+/// Creates a file atomically. Fails if `path` already has data.
 pub(super) fn create(path: &Path, fill: Fill<'_>) -> Result<(), StoreFault> {
     if file::replace(path, Found::Nothing, fill)? {
         return Ok(());

@@ -1,4 +1,4 @@
-//! The bytes of the entries of a journal.
+//! The encoding of journal entries.
 
 use crdt_core::{Dot, ReplicaId};
 use siphasher::sip::SipHasher13;
@@ -6,7 +6,7 @@ use siphasher::sip::SipHasher13;
 use crate::proto::{Batch, Record, Snapshot};
 use crate::store::{DocumentInfo, NamedBatch};
 
-/// The epoch, the checksum and the length.
+/// The size of an entry header: epoch, checksum and length.
 const HEAD: usize = 20;
 
 const IS_STRUCT: u8 = 1;
@@ -19,7 +19,7 @@ fn checksum(epoch: u64, at: usize, body: &[u8]) -> u64 {
     SipHasher13::new_with_keys(epoch, at as u64).hash(body)
 }
 
-/// Returns the entry for a position in the file, unless it is longer than `room`.
+/// Encodes the entry for a file offset. Returns `None` if it exceeds `capacity`.
 pub(super) fn entry(batches: &[NamedBatch], epoch: u64, at: usize, room: usize) -> Option<Vec<u8>> {
     let mut to = Writer { bytes: vec![0; HEAD], room };
     for batch in batches {
@@ -32,9 +32,10 @@ pub(super) fn entry(batches: &[NamedBatch], epoch: u64, at: usize, room: usize) 
     (to.bytes.len() <= room).then_some(to.bytes)
 }
 
-/// Returns the batches of an epoch from a position on, or the position of a damaged entry.
+/// Decodes the batches of an epoch, starting at `offset`. The error is the offset of a corrupt entry.
 ///
-/// A crash can tear only the last entry, which was not acknowledged. So a wrong entry before a right one is damage.
+/// A crash can tear only the last entry, which was not acknowledged. So an invalid entry before a valid one means
+/// corruption.
 pub(super) fn read(file: &[u8], mut at: usize, epoch: u64) -> Result<Vec<NamedBatch>, usize> {
     let mut batches = Vec::new();
     while let Some(body) = body_at(file, at, epoch) {
@@ -50,7 +51,7 @@ pub(super) fn read(file: &[u8], mut at: usize, epoch: u64) -> Result<Vec<NamedBa
     Ok(batches)
 }
 
-/// Returns the body of the entry at this position, if it is whole and of this epoch.
+/// Returns the body of the entry at `offset`, if it is intact and belongs to this epoch.
 fn body_at(file: &[u8], at: usize, epoch: u64) -> Option<&[u8]> {
     let mut from = Reader(&file[at..]);
     if from.number()? != epoch {
