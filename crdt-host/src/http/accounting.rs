@@ -1,4 +1,4 @@
-//! Counts documents and changes for the quotas of users, and frees the usage that has ended.
+//! Charges documents and changes to per-user quotas, and releases the usage of deleted or shrunken documents.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -12,15 +12,16 @@ use super::limits::quotas::{Exceeded, Growth, UserLimits, lock};
 use super::message::conditions::json_at;
 use crate::access::User;
 
-/// The effort of a measurement and of a look at a name, in bytes.
+/// The fixed cost of measuring a document, in bytes of the user's work budget.
 const MEASUREMENT: u64 = 128 << 10;
+/// The cost of looking up a document name, in the same unit.
 const LOOK: f64 = 128.0;
-/// The shortest interval between two writes of the file.
+/// The minimum interval between two writes of the usage file.
 const TICK: Duration = Duration::from_secs(1);
 /// The ticks between two searches for documents that have expired, or that other hosts have deleted.
 const SWEEP: u64 = 30;
 
-/// Keeps the usage of a document while a request or a page can change it.
+/// Keeps a document's usage from being released while a request or a browser client can change the document.
 pub(crate) struct Hold {
     app: Arc<App>,
     name: Arc<str>,
@@ -28,7 +29,7 @@ pub(crate) struct Hold {
 }
 
 impl Hold {
-    /// Holds a document. Returns `None` if no user of the host has a limit.
+    /// Pins the usage of a document. Returns `None` if no user of the host has a limit.
     pub(crate) fn new(app: &Arc<App>, name: &str) -> Option<Self> {
         if app.jwt.is_none() && app.quotas.limits == UserLimits::default() {
             return None;
@@ -40,7 +41,8 @@ impl Hold {
         Some(Self { app: app.clone(), name, pending: 0 })
     }
 
-    /// Counts the document for the user if it is new. It stops counting if it is still absent after the last hold.
+    /// Charges a new document to `user`. The charge is released if the document is still absent when its last guard
+    /// drops.
     pub(crate) fn admit_document(&self, user: &User) -> Result<(), Exceeded> {
         let Self { app, name, .. } = self;
         let Some(most) = app.quotas.documents(user, app.documents.limit()) else { return Ok(()) };
@@ -52,8 +54,8 @@ impl Hold {
         if create() { Ok(()) } else { Err(Exceeded::Documents(most)) }
     }
 
-    /// Counts a request, like [`admit_change`](super::Quotas::admit_change). Before a refusal, it looks for bytes that have become free.
-    /// `replaced` is the pointer of the value that the request replaces.
+    /// Charges a request, like [`admit_change`](super::Quotas::admit_change), but recounts the user's bytes before
+    /// rejecting it. `replaced` is the JSON Pointer of the value that the request replaces.
     pub(crate) async fn admit_request(
         &mut self,
         user: &User,
@@ -77,7 +79,8 @@ impl Hold {
         Ok(())
     }
 
-    /// Counts a change that removes this many bytes. They stay charged until a measurement, so they make room only once.
+    /// Charges a change that also removes `freed` bytes. These stay charged until the next measurement, so they offset
+    /// only one change.
     #[cfg(feature = "yjs")]
     pub(crate) fn admit_replacement(
         &mut self,
@@ -98,7 +101,7 @@ impl Drop for Hold {
 }
 
 impl App {
-    /// Frees usage for pages that wait, and stores it. It never ends.
+    /// Periodically recounts the usage of users with a blocked browser client, and saves the usage file. Never returns.
     pub(crate) async fn maintain_quotas(self: &Arc<Self>) {
         let mut pause = TICK;
         for tick in 1_u64.. {
@@ -117,7 +120,7 @@ impl App {
             }
             let begun = Instant::now();
             self.save_quotas().await;
-            // A large file gets a tenth of the time.
+            // Spend at most about a tenth of the time on saving, however large the file is.
             pause = TICK.max(begun.elapsed() * 10);
         }
     }
@@ -128,7 +131,7 @@ impl App {
         let _ = tokio::task::spawn_blocking(move || app.quotas.save()).await;
     }
 
-    /// Frees the usage of a document that is deleted or has no value.
+    /// Releases the usage of a document that is deleted or has no value.
     fn settle(&self, name: &Arc<str>) {
         let Some(turn) = lock(&self.quotas.usage).idle_turn(name) else { return };
         let host = self.documents.host();
@@ -137,7 +140,7 @@ impl App {
         lock(&self.quotas.usage).release(name, turn, is_listed, exists);
     }
 
-    /// Settles the documents of a user. Returns false if the user has caused too much work for now.
+    /// Releases the usage of the user's absent documents. Returns false if the user's work budget is exhausted.
     fn settle_all_of(&self, user: &Arc<str>) -> bool {
         if !self.quotas.effort.admits_share(user, LOOK, Instant::now()) {
             return false;
@@ -170,7 +173,8 @@ impl App {
         }
     }
 
-    /// Returns a size in a document, unless the user has caused too much work for now.
+    /// Applies `size` to a document. Returns `None` if the user's work budget is exhausted or the document is
+    /// unavailable.
     async fn inspect(
         &self,
         user: &Arc<str>,
@@ -187,7 +191,8 @@ impl App {
     }
 }
 
-/// Returns the larger of the two sizes. JSON lacks removed and concurrent values, and the encoding can be compressed.
+/// Returns the larger of the JSON size and the encoded size. Either can be too small: JSON omits removed and concurrent
+/// values, and the encoding can be compressed.
 fn size_of_document(doc: &Doc<Json>) -> u64 {
     let encoded = doc.encode().map_or(usize::MAX >> 1, |bytes| bytes.len());
     json_at(doc, "").map_or(0, |json| json.len()).max(encoded) as u64

@@ -39,11 +39,11 @@ pub struct App {
     pub users: Users,
     /// The rules of the application.
     pub rules: Rules,
-    /// Other web sites whose pages may send requests, such as `https://app.example.org`.
+    /// The allowed CORS origins, such as `https://app.example.org`.
     pub origins: Vec<String>,
-    /// The folder of the web site that this host serves, if there is one.
+    /// The directory of static files that this host serves, if any.
     pub pages: Option<PathBuf>,
-    /// The place for backups.
+    /// The concurrency limit for backups.
     pub backups: Backups,
     /// The limits for each user.
     pub quotas: Quotas,
@@ -54,13 +54,13 @@ pub struct App {
     pub(crate) requests: RequestMetrics,
     rates: Rates,
     pub(crate) memory: Arc<Budget>,
-    /// Limits the warnings about refused pages, because any web site can cause them.
+    /// Rate-limits the warnings about rejected origins, because any web site can trigger them.
     pub(crate) refused_sites: Rates,
     pub(crate) options: Options,
     pub(crate) followers: Arc<Followers>,
     /// Each open connection has a clone, so the count of references gives their number.
     pub(crate) connections: Arc<()>,
-    /// One command of an administrator runs at a time.
+    /// Serializes admin commands.
     pub(crate) commands: tokio::sync::Mutex<()>,
     /// The errors of the last reload, by the kind of file.
     pub(crate) reload_errors: Mutex<BTreeMap<&'static str, String>>,
@@ -70,13 +70,13 @@ pub struct App {
     pub(crate) sketches: Sketches,
     /// `None` without [`Options::store_file`].
     pub(crate) queries: Option<Queries>,
-    /// The number of placements since the start.
+    /// The placement generation, which each reload of the placement increments.
     pub(crate) placements: AtomicU64,
-    /// The last such number for which the store is known to have the documents from other hosts.
+    /// The latest placement generation for which the store is known to contain the documents from other hosts.
     pub(crate) stored_placement: AtomicU64,
-    /// Signals that the tokens or the placement were read again.
+    /// Signals a reload of the tokens or the placement.
     pub(crate) reloads: watch::Sender<()>,
-    /// One socket at a time watches for the end of writing.
+    /// Ensures that only one socket at a time watches whether the host still accepts writes.
     pub(crate) write_watch: tokio::sync::Mutex<()>,
     /// Becomes true when the host stops.
     stopping: watch::Sender<bool>,
@@ -140,13 +140,13 @@ impl App {
         Self { options, queries, ..self }
     }
 
-    /// Counts a share of a request for the rate of a user. Returns whether the user may send it.
+    /// Charges `cost` requests, possibly a fraction, to the user's rate limit. Returns whether the limit allows them.
     pub(crate) fn admits_request(&self, user: &User, share: f64) -> bool {
         user.is_unlimited() && !self.options.limits_all_rates
             || self.rates.admits_share(&user.name, share, std::time::Instant::now())
     }
 
-    /// Counts work that is done already, as a number of requests.
+    /// Charges completed work to the user's rate limit, as a number of requests.
     pub(crate) fn charge_requests(&self, user: &User, requests: f64) {
         if self.options.limits_all_rates || !user.is_unlimited() {
             self.rates.spend(&user.name, requests, std::time::Instant::now());
@@ -173,13 +173,14 @@ impl App {
         Self { quotas, ..self }
     }
 
-    /// Sends requests for the documents of other hosts there. Start the host with the same placement.
+    /// Redirects requests to the replica hosts of their document. Start the host with the same placement.
     #[must_use]
     pub fn with_placement(self, file: Option<PlacementFile>) -> Self {
         Self { placement: file.map(RwLock::new), ..self }
     }
 
-    /// Reads the placement again. Streams and pages of documents that have moved end. Keeps the old one if that fails.
+    /// Reloads the placement, and closes the event streams and browser clients of documents that have moved. Keeps the
+    /// old placement on failure.
     ///
     /// # Errors
     /// As [`PlacementFile::load`].
@@ -195,7 +196,7 @@ impl App {
         Ok(())
     }
 
-    /// Reads the secret for signed tokens again, and starts to read their public keys. Keeps the old ones if that fails.
+    /// Reloads the JWT secret, and starts to fetch the public keys. Keeps the old keys on failure.
     ///
     /// # Errors
     /// If the file of the secret is invalid.
@@ -203,7 +204,8 @@ impl App {
         self.jwt.as_ref().map_or(Ok(()), Verifier::reload)
     }
 
-    /// Reads the token file again. Open streams and sockets follow the new rights. Keeps the old tokens if that fails.
+    /// Reloads the token file. The new permissions also apply to open streams and sockets. Keeps the old tokens on
+    /// failure.
     ///
     /// # Errors
     /// As [`Tokens::load`](crate::access::Tokens::load).
@@ -213,7 +215,7 @@ impl App {
         Ok(())
     }
 
-    /// Notes the result of reading files again. `/status` shows an error until a later reload succeeds.
+    /// Records the result of a reload. `/status` shows an error until a later reload succeeds.
     pub fn note_reload(&self, files: &'static str, result: &Result<(), String>) {
         let mut errors = self.reload_errors.lock().unwrap_or_else(PoisonError::into_inner);
         match result {
@@ -228,12 +230,13 @@ impl App {
         let _ = self.stopping.subscribe().wait_for(|is_stopping| *is_stopping).await;
     }
 
-    /// Makes `/ready` answer 503, so that load balancers choose other hosts. All other routes continue.
+    /// Begins a graceful shutdown: `/ready` returns 503, so that load balancers choose other hosts. All other routes
+    /// keep working.
     pub fn announce_stop(&self) {
         self.documents.host().announce_stop();
     }
 
-    /// Ends all event streams and sockets, when the host stops.
+    /// Closes all event streams and sockets for shutdown.
     pub fn stop(&self) {
         self.announce_stop();
         self.stopping.send_replace(true);

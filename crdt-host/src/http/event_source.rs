@@ -3,8 +3,8 @@
 //! A feed has a copy of the document. It merges the difference into the copy, and gets patches from that merge. So an
 //! event costs about the size of the change, and the document is locked only for the difference.
 //!
-//! The id of an event is `HASH` or, in a stream of changes, `HASH.PLACE.VERSION`. The hash of the value is equal on all
-//! hosts. The rest names a position in one feed of one process. The route appends a session token.
+//! An event id is `HASH` or, in a stream of changes, `HASH.TOPIC.VERSION`. The hash of the value is equal on all hosts.
+//! The rest identifies a position in one feed of one process. The route appends a session token.
 
 use std::collections::{HashMap, VecDeque};
 use std::hash::{BuildHasher, RandomState};
@@ -18,13 +18,13 @@ use tokio::sync::Semaphore;
 
 use super::limits::heavy;
 
-/// A place keeps this many bytes of earlier patches. A follower that is further behind gets the whole value.
+/// A topic retains this many bytes of recent patches. A follower that is further behind gets the whole value.
 const RECENT_BYTES: usize = 256 << 10;
 /// The id of a change has a hash only if the value has at most about this size. Hashing costs the size of the value.
 const HASHED_BYTES: usize = 16 << 10;
-/// A feed stays for this time after a follower of changes has left, so that it can continue.
+/// How long a feed outlives a disconnected follower of changes, so that the follower can resume.
 const LINGER: Duration = Duration::from_secs(60);
-/// The number of followers for which feeds stay. Each can keep a copy of a document.
+/// The maximum number of disconnected followers whose feeds linger. Each can retain a copy of a document.
 const LINGERING: usize = 256;
 
 /// The feeds of all documents with followers.
@@ -38,13 +38,14 @@ pub(crate) struct Feeds {
 struct Feed {
     /// `None` until the host has the document.
     copy: Option<Doc<Json>>,
-    /// By JSON Pointer.
+    /// The followed values, by JSON Pointer.
     places: HashMap<String, Place>,
 }
 
+/// The change history of the value at one JSON Pointer.
 #[derive(Debug)]
 struct Place {
-    /// A random number. It tells the versions of this place from those of other places and processes.
+    /// A random id that distinguishes this topic's versions from those of other topics and processes.
     id: u64,
     followers: Weak<()>,
     /// The number of changes so far.
@@ -52,9 +53,9 @@ struct Place {
     /// The patches of the last changes, as JSON without the brackets of the list.
     recent: VecDeque<String>,
     recent_bytes: usize,
-    /// The present value as JSON and its hash, once a follower has needed them.
+    /// The current value as JSON and its hash, computed on demand.
     value: Option<(Arc<str>, u128)>,
-    /// The size of the last value that a follower has needed, and of all patches since.
+    /// Estimates the value's size: that of the last serialized value plus all later patches.
     value_bytes: usize,
 }
 
@@ -66,14 +67,14 @@ pub(crate) struct Cursor {
     wants_changes: bool,
     /// The last event that the client got on an earlier connection.
     last_id: Option<String>,
-    /// Keeps the place in the feed.
+    /// Keeps the topic alive.
     follower: Option<Arc<()>>,
     version: Option<u64>,
     /// The hash of the last whole value.
     hash: Option<u128>,
 }
 
-/// One event.
+/// One server-sent event.
 pub(crate) struct News {
     pub(crate) id: String,
     pub(crate) name: &'static str,
@@ -214,7 +215,7 @@ impl Feed {
         Ok(())
     }
 
-    /// Takes another document, or none.
+    /// Replaces or removes the copy. Followers then get the whole value.
     fn replace(&mut self, new: Option<Doc<Json>>) {
         let old = std::mem::replace(&mut self.copy, new);
         // A draft has no value yet.
@@ -239,7 +240,7 @@ impl Place {
         }
     }
 
-    /// Notes a change without patches.
+    /// Records a change that has no patches, which invalidates the history.
     fn replace(&mut self) {
         *self =
             Self { id: self.id, followers: self.followers.clone(), version: self.version + 1, ..Self::new() };
@@ -272,13 +273,13 @@ fn one_line(value: &impl serde::Serialize) -> String {
     )
 }
 
-/// Returns JSON without the characters that some clients take for the end of a line.
+/// Escapes the Unicode characters that some clients treat as line breaks.
 pub(crate) fn without_line_breaks(json: &str) -> String {
     json.replace('\u{85}', "\\u0085").replace('\u{2028}', "\\u2028").replace('\u{2029}', "\\u2029")
 }
 
-/// Returns the changes that a copy lacks, or `None` if `doc` does not continue the copy. After a deletion, the name can belong
-/// to a new document.
+/// Returns the changes that `copy` lacks, or `None` if `doc` does not descend from it. After a deletion, the name can
+/// belong to a new document.
 fn changes_since(copy: &Doc<Json>, doc: &Doc<Json>) -> Option<Delta<Json>> {
     if !doc.context().is_superset(&copy.context()) {
         return None;

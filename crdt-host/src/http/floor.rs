@@ -1,7 +1,9 @@
-//! Chooses the writers that a session token lists, and raises the floor of a document if there are too many.
+//! Keeps session tokens short. The floor is a version vector inside a document, and tokens list only the writers above
+//! it. If there are too many, the host raises the floor.
 //!
-//! A raise is an update too. If many hosts raise the floor at once, these updates are the next writers above it. They change
-//! no value, so a host continues its last token without them. Otherwise reads alone would keep all hosts writing.
+//! A raise is itself an update, so hosts that raise the floor concurrently become the next writers above it. Raises
+//! change no value, so a host extends its previous token without them. Otherwise reads alone would keep all hosts
+//! writing.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -11,12 +13,12 @@ use crdt_sync::{DeletionMark, Node, NodeError, Token};
 
 /// A token lists at most this many writers, and so has less than 200 characters.
 const MAX_WRITERS: usize = 5;
-/// The most writers in one raise.
+/// The maximum number of writers in one raise.
 const MAX_RAISE: usize = 4096;
-/// The total length of the kept vectors, which is about 10 MB. A forgotten token costs one more raise.
+/// The maximum total length of the cached vectors, about 10 MB. An evicted token costs one more raise.
 const MAX_KEPT: usize = 1 << 17;
 
-/// The last update of each writer.
+/// A version vector: the sequence number of each writer's last update.
 pub(crate) type Vector = BTreeMap<ReplicaId, u64>;
 
 /// The last tokens of the documents whose floor this host has raised.
@@ -26,11 +28,11 @@ pub(crate) struct Floors(Mutex<Kept>);
 #[derive(Debug, Default)]
 struct Kept {
     by_name: HashMap<String, Arc<Issued>>,
-    /// The total length of their vectors.
+    /// The total length of the cached vectors.
     len: usize,
 }
 
-/// A host with the updates of `writers` and of its floor has each update of `vector` that is no raise.
+/// Invariant: a host with the updates of `writers` and of its floor has every update of `vector`, except raises.
 #[derive(Debug)]
 struct Issued {
     deletions: Option<DeletionMark>,
@@ -39,7 +41,8 @@ struct Issued {
 }
 
 impl Floors {
-    /// Returns the writers of a token for the present state. `deletions` tells the documents of one name apart.
+    /// Returns the writers of a token for the current state. `deletions` distinguishes successive documents with the
+    /// same name.
     pub(crate) fn writers(
         &self,
         node: &Node<Json>,

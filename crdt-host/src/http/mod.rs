@@ -3,19 +3,19 @@
 // The layers. Each one uses only those above it.
 // - `options`: the settings
 // - `compatibility`: the rules that depend on the versions of other members
-// - `limits`: rates, quotas, and the places for connections and followers
-// - `message`: bodies, media types, conditions and refusals
+// - `limits`: rate limits, quotas, and the slots for connections and followers
+// - `message`: bodies, media types, preconditions and error responses
 // - `users`: the users of the token file
-// - `request_metrics`: the count and the log of answers
+// - `request_metrics`: response metrics and the request log
 // - `event_source`: the events of a document, computed once for all followers
 // - `floor`: the writers that a session token lists
 // - `sketch`: a version vector in a fixed size
 // - `app`: the state that all routes share
-// - `write_gate`: whether the host may take and confirm a write
+// - `write_gate`: whether the host may accept and acknowledge a write
 // - `accounting`: charges changes to the quotas, and frees usage
-// - `auth`: the user and the origin of a request, and the checks for pages
+// - `auth`: authentication, origin checks, and the validation of browser clients
 // - `request`: a request about one document, with its session and its placement
-// - `write`: the path of a change, from its body to its answer
+// - `write`: the write path, from request body to response
 // - `routes`: the handlers, by path
 // - `yjs`: the protocols of y-websocket and Hocuspocus
 // - `router`: the table of all routes

@@ -7,7 +7,7 @@ use crdt_sync::Config;
 
 use crate::access::Names;
 
-/// The limits of the HTTP interface. Requests beyond them are refused with a text that names the limit.
+/// The limits of the HTTP interface. A request that exceeds one is rejected with a message that names the limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
     /// The largest body of a request in bytes.
@@ -16,7 +16,7 @@ pub struct Limits {
     pub rate: u32,
     /// The number of open connections.
     pub connections: usize,
-    /// The number of event streams and pages.
+    /// The number of event streams and browser clients.
     pub followers: usize,
 }
 
@@ -31,19 +31,20 @@ impl Default for Limits {
 #[serde(rename_all = "lowercase")]
 #[non_exhaustive]
 pub enum Commit {
-    /// Before the answer.
+    /// Before the response.
     Now,
-    /// After the answer, together with other changes. A crash can lose the change, unless a peer has it.
+    /// After the response, in a group commit. A crash can lose the change, unless a peer has it.
     Gathered,
 }
 
-/// The trust in pages that may write.
+/// Whether the host validates the writes of browser clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
+#[doc(alias = "client validation")]
 pub enum Guests {
-    /// A page writes like a host. A modified one can damage its document on all hosts, and no rule applies to it.
+    /// Clients are trusted like hosts. No rule applies, and a modified client can damage its document on all hosts.
     Open,
-    /// The host checks each change. Pages of version 0.1.1 can only read.
+    /// The host validates each change. Clients of version 0.1.1 can only read.
     Checked,
 }
 
@@ -51,23 +52,25 @@ pub enum Guests {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Options {
-    /// The commit for requests that choose none. Default [`Commit::Now`].
+    /// The commit mode for requests that specify none. Default [`Commit::Now`].
     pub commit: Commit,
-    /// Whether a host without tokens answers requests from a proxy. The proxy must then check the users. Default no.
+    /// Whether a host without tokens serves proxied requests. The proxy must then authenticate users. Default `false`.
     pub trusts_proxy: bool,
-    /// How long [`serve`](super::serve) waits for running requests when it stops. Default 10 s.
+    /// How long [`serve`](super::serve) drains in-flight requests during a graceful shutdown. Default 10 s.
+    #[doc(alias = "drain timeout")]
     pub last_requests: Duration,
     /// The configuration of the host. The first change of a document is checked against its limits.
     pub config: Config,
     /// The file of the store, for the metric of its size. Queries need it, and keep their copy beside it. Default none.
     pub store_file: Option<PathBuf>,
-    /// The file that keeps revoked names for the next start: see [`revoked_in`](super::revoked_in). Default none.
+    /// The file that persists revoked names across restarts: see [`revoked_in`](super::revoked_in). Default none.
     pub revoked_file: Option<PathBuf>,
-    /// The trust in pages. Default [`Guests::Open`]. Rules and limits apply only to the changes of checked ones.
+    /// Whether browser clients are validated. Default [`Guests::Open`]. Rules and limits apply only to validated
+    /// clients.
     pub guests: Guests,
-    /// The bytes that the checked pages of one user may have in one document. Default 16 MiB.
+    /// The byte quota of one user's validated clients in one document. Default 16 MiB.
     pub guest_quota: u64,
-    /// Whether [`Limits::rate`] also binds users with the right `unlimited` or `admin`. Default yes.
+    /// Whether [`Limits::rate`] also applies to users with the permission `unlimited` or `admin`. Default `true`.
     pub limits_all_rates: bool,
     /// How long a document keeps an idempotency key. Default 10 minutes.
     pub keep_keys: Duration,

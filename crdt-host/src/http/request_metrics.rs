@@ -1,4 +1,4 @@
-//! Metrics of the HTTP interface, and a log event for each answer.
+//! HTTP metrics and the request log.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
@@ -38,14 +38,15 @@ const ROUTES: [&str; 14] = [
 pub(crate) struct RequestMetrics {
     recorder: Figures,
     node: String,
-    /// A search in the recorder takes a good part of a short request.
+    /// Cached, because a lookup in the recorder is a significant part of a short request.
     handles: Mutex<BTreeMap<Labels, (Counter, Histogram)>>,
 }
 
 type Labels = (u16, &'static str);
 
 impl RequestMetrics {
-    /// Describes the metrics. The counters of failures start at zero, because Prometheus sees no increase in a first value.
+    /// Registers the metric descriptions. The failure counters start at zero, because Prometheus does not count the
+    /// first sample as an increase.
     pub(crate) fn new(recorder: &Figures, node: &str) -> Self {
         with_local_recorder(recorder, || {
             describe_counter!(REQUESTS, "HTTP answers by route and status");
@@ -66,7 +67,7 @@ impl RequestMetrics {
         Self { recorder: recorder.clone(), node: node.to_owned(), handles: Mutex::default() }
     }
 
-    /// Counts and logs an answer. The log has no query, because a query can contain a token.
+    /// Counts and logs a response. The query string is not logged, because it can contain a token.
     pub(crate) async fn observe(
         &self,
         method: &Method,

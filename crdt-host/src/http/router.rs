@@ -20,7 +20,7 @@ use super::routes::{
 /// Returns all routes.
 pub fn router(app: Arc<App>) -> Router {
     let change = document::change;
-    // The answer to a change is too short for compression.
+    // Responses to changes are too short to compress.
     let read = get(document::read).route_layer(from_fn(compression::compress));
     let document = read.put(change).patch(change).post(change).delete(change);
     let routes = Router::new()
@@ -62,7 +62,8 @@ pub fn router(app: Arc<App>) -> Router {
         .with_state(app)
 }
 
-/// Checks and counts each request. One layer does both, because a layer costs several allocations.
+/// Checks the origin and records metrics. One layer does both, because each layer costs several allocations per
+/// request.
 async fn attend(State(app): State<Arc<App>>, request: Request, next: Next) -> Response {
     let method = request.method().clone();
     let uri = request.uri().clone();

@@ -1,4 +1,5 @@
-//! A version vector of any length in 210 bytes. A host restores it from its own vector, if at most 20 writers differ.
+//! A set reconciliation sketch, which encodes a version vector of any length in 210 bytes. A host decodes it against
+//! its local vector, if at most 20 writers differ.
 //!
 //! Each writer has a point `x` in a prime field, and sum number `j` adds `last * x^j` over all writers. Equal writers cancel in
 //! the difference of two sketches. The rest is the syndrome of a Reed-Solomon code, with one error for each other writer.
@@ -15,16 +16,16 @@ const MAX_DIFFERENCES: usize = 20;
 const SUMS: usize = 2 * MAX_DIFFERENCES + 2;
 /// The largest prime of five bytes.
 const PRIME: u64 = (1 << 40) - 87;
-/// The sketch of fewer writers is not worth its memory.
+/// Sketches of fewer writers are not worth caching.
 const MIN_CACHED_WRITERS: usize = 128;
-/// The runs of dots in all cached sketches. Each takes about 40 bytes.
+/// The maximum total number of dot runs in the cache. Each takes about 40 bytes.
 const MAX_CACHED_RUNS: usize = 1 << 19;
 
 #[derive(Debug)]
 pub(super) struct Sketch(Vec<u64>);
 
-/// The last sketches of documents with many writers, and their sizes in runs. A sketch can follow any change of the dots, so a
-/// deletion or a reload needs no notice.
+/// Caches the latest sketch of each document with many writers, and its size in runs. A sketch can be updated to any
+/// set of dots, so deletions and reloads need no invalidation.
 #[derive(Debug, Default)]
 pub(crate) struct Sketches(Mutex<HashMap<String, (Shared, usize)>>);
 
@@ -41,12 +42,12 @@ pub(super) struct Sketched {
     fingerprint: Option<u128>,
     /// Points of the writers. If there is one for each, no two writers share a point.
     points: HashSet<u64>,
-    /// The writers that have changed last, which are the likely differences from an earlier sketch.
+    /// The most recently changed writers, which are the most likely to differ from an earlier sketch.
     recent: VecDeque<ReplicaId>,
 }
 
 impl Sketches {
-    /// Calls `read` with the sketch of the present dots of a document.
+    /// Calls `read` with the sketch of the document's current dots.
     pub(super) fn read<R>(&self, name: &str, doc: &Doc<Json>, read: impl FnOnce(&Sketched) -> R) -> R {
         let cached = lock(&self.0).get(name).cloned();
         if let Some((shared, _)) = cached {
@@ -83,7 +84,8 @@ impl Sketches {
 }
 
 impl Sketched {
-    /// Replaces the dots. The contexts of one document share most of their memory, so their comparison is short.
+    /// Updates the sketch to `dots`. Contexts of the same document share most of their memory, so the comparison is
+    /// cheap.
     fn update(&mut self, dots: CausalContext) {
         let mut changed = dots.difference(&self.dots);
         changed.union_with(&self.dots.difference(&dots));
@@ -144,13 +146,14 @@ impl Sketch {
         sums.collect::<Option<Vec<_>>>().filter(|sums| sums.len() == SUMS).map(Self)
     }
 
-    /// No number is 0. So versions 0.1.2 to 0.1.4 read a list of unknown writers, and take no value for read.
+    /// Encodes each sum plus one, so that none is 0. Versions 0.1.2 to 0.1.4 then parse the bytes as a list of unknown
+    /// writers, and treat no value as read.
     pub(super) fn encode(&self) -> Vec<u8> {
         self.0.iter().flat_map(|sum| (sum + 1).to_be_bytes().into_iter().skip(3)).collect()
     }
 
-    /// Returns the sketched last dot of each writer that has another one in `present`. Returns `None` if there are too many, or
-    /// if `present` lacks a writer.
+    /// Returns the sketched last dot of each writer whose last dot in `current` differs. Returns `None` if too many
+    /// differ, or if `current` lacks a writer.
     pub(super) fn differences(&self, present: &Sketched) -> Option<BTreeMap<ReplicaId, u64>> {
         let sums: Vec<_> =
             present.sketch.0.iter().zip(&self.0).map(|(new, old)| subtract(*new, *old)).collect();
@@ -183,7 +186,7 @@ impl Sketch {
 /// Returns the polynomial whose roots are the points in these sums, from its highest power down (Berlekamp-Massey).
 fn locator(sums: &[u64]) -> Vec<u64> {
     let mut locator = vec![1];
-    // The polynomial before the last rise of the degree, shifted once for each sum since, and its error then.
+    // The locator before its degree last grew, shifted once per sum since then, and its discrepancy at that time.
     let mut earlier = vec![1];
     let mut earlier_error = 1;
     for end in 1..=sums.len() {
@@ -219,7 +222,7 @@ fn subtract(a: u64, b: u64) -> u64 {
     (a + PRIME - b) % PRIME
 }
 
-/// Takes `b` in two halves, because a division of 128 bits is slow.
+/// Multiplies modulo `PRIME`. Splits `b` into halves, because 128-bit division is slow.
 fn multiply(a: u64, b: u64) -> u64 {
     const HALF: u64 = 1 << 20;
     (a * (b / HALF) % PRIME * HALF + a * (b % HALF)) % PRIME

@@ -35,7 +35,7 @@ impl Users {
         }
     }
 
-    /// Reads the token file again. Keeps the old tokens if that fails.
+    /// Reloads the token file. Keeps the old tokens on failure.
     pub(crate) fn reload(&self) -> Result<(), String> {
         if let Self::File { path, tokens } = self
             && !path.as_os_str().is_empty()
@@ -46,7 +46,7 @@ impl Users {
         Ok(())
     }
 
-    /// Returns the current right of a user.
+    /// Returns the user's permission for a document, according to the current token file.
     pub(crate) fn right(&self, user: &User, document: &str) -> Right {
         match self {
             Self::Local(user) => user.right(document),

@@ -1,7 +1,7 @@
-//! The one check whether this host may take and confirm a write, for requests, batches, pages and Yjs.
+//! Decides whether this host may accept and acknowledge writes, for requests, batches, browser clients and Yjs.
 //!
-//! It refuses only a write that the host would store and still lose. A host that joins, stops or hands a document over passes
-//! its stored writes on, and a failing store confirms nothing.
+//! It rejects only writes that the host would store and still lose. A host that joins, shuts down or hands a document
+//! off forwards its stored writes, and a failing store acknowledges nothing.
 
 use std::future::pending;
 
@@ -14,11 +14,12 @@ use crdt_web::server::Refusal;
 use super::app::App;
 use super::message::problem::Problem;
 
-/// The reason why a host takes no writes.
+/// The reason why a host accepts no writes.
 pub(crate) struct Unwritable(pub(crate) &'static str);
 
 impl App {
-    /// Call it before a write, and again before its confirmation, because a peer can refuse the store at any time.
+    /// Checks that the host accepts writes. Call this before a write and again before its acknowledgement, because a
+    /// peer can reject the store at any time.
     pub(crate) fn admit_write(&self) -> Result<(), Unwritable> {
         // The remedy is an empty store, which would lose the write.
         if self.documents.host().is_refused() {
@@ -30,8 +31,10 @@ impl App {
         Ok(())
     }
 
-    /// Waits until the host takes no more writes. Each open document gets the notice of a refusal, and a subscription takes
-    /// memory. So one caller watches its `node`, and the others follow when it returns.
+    /// Waits until the host stops accepting writes.
+    ///
+    /// Every open document is notified of a rejected store, but subscriptions cost memory. Therefore only one caller
+    /// subscribes to its `node`, and the others queue on a lock.
     pub(crate) async fn writing_ends(&self, node: &Node<Json>) -> Unwritable {
         let turn = self.write_watch.lock().await;
         let mut notices = node.subscribe();

@@ -19,22 +19,22 @@ pub(super) struct Key {
     pub(super) id: Option<String>,
     pub(super) algorithm: Algorithm,
     pub(super) material: DecodingKey,
-    /// Recognises the key in a later version of its file.
+    /// Identifies the key across reloads.
     pub(super) hash: [u8; 32],
 }
 
-/// The choices for reading keys.
+/// Parses shared secrets and key sets.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Reading {
-    /// The algorithm for those keys of its family that name none.
+    /// The algorithm for keys of the same family that have no `alg`.
     pub(super) algorithm: Option<Algorithm>,
-    /// Whether everybody can read the source, so that a secret in it is none.
+    /// Whether the source is publicly readable, and therefore must not contain shared secrets.
     pub(super) is_public: bool,
 }
 
 impl Reading {
-    /// Reads the file of a secret. A login can sign with its bytes or with its text, so each form gives a key. A byte
-    /// order mark and line breaks at the end are part of none.
+    /// Parses a secret file. An identity provider may sign with its raw bytes or with its decoded text, so each variant
+    /// yields a key. A byte order mark and trailing line breaks are always stripped.
     pub(super) fn secrets(self, content: &[u8]) -> Result<Vec<Key>, String> {
         let mut bytes = content.strip_prefix("\u{feff}".as_bytes()).unwrap_or(content);
         while let [rest @ .., b'\r' | b'\n'] = bytes {
@@ -45,7 +45,7 @@ impl Reading {
         keys.extend(self.secret(text.trim_end_matches('\n').as_bytes()).ok());
         match self.secret(text.trim().as_bytes()) {
             Ok(key) => keys.push(key),
-            // Version 0.1.2 starts with such a file.
+            // Only warn, because version 0.1.2 accepts such a file.
             Err(reason) => {
                 tracing::warn!(reason, "only the exact bytes of the secret count, and not its text")
             }
@@ -64,7 +64,7 @@ impl Reading {
         self.key(None, None, Algorithm::HS256, shared(secret)?)
     }
 
-    /// Returns the keys of a JWKS. It skips those that this host cannot use, and also returns the first reason.
+    /// Parses a JWKS. Skips unusable keys, and also returns the reason for the first skipped one.
     pub(super) fn set(self, json: &[u8]) -> Result<(Vec<Key>, Option<String>), String> {
         let json = file::text(json).map_err(|error| format!("{NO_JWKS}: {error}"))?;
         let set: Value = serde_json::from_str(&json).map_err(|error| format!("{NO_JWKS}: {error}"))?;

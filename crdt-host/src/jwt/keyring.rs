@@ -13,9 +13,9 @@ use super::source::{Source, read_file};
 
 /// A token without `kid` is tried with each key, so their number has a limit.
 const MAX_KEYS: usize = 100;
-/// The interval between two fetches of the JWKS. A withdrawn key works this long.
+/// The interval between two fetches of the JWKS. A revoked key stays valid for up to this long.
 const REFRESH: Duration = Duration::from_secs(300);
-/// The pause after a failed fetch, and after one that a token has caused. Anybody can send a token with an unknown
+/// The backoff after a failed fetch, and after one that a token has triggered. Anybody can send a token with an unknown
 /// key, so without this rate limit a client could make the host flood the identity provider.
 const PAUSE: Duration = Duration::from_secs(5);
 
@@ -25,9 +25,9 @@ pub(super) struct Keyring {
     secret_file: Option<PathBuf>,
     source: Option<Source>,
     algorithm: Option<Algorithm>,
-    /// It signals only a change of the keys.
+    /// Receivers are notified only when the keys change, not when the error does.
     pub(super) keys: watch::Sender<Keys>,
-    /// One fetch runs at a time. The value is the earliest time at which a token can cause the next one.
+    /// Serializes fetches. The value is the earliest time at which a token may trigger the next one.
     fetch_lock: Arc<Mutex<Instant>>,
     reload: Notify,
 }
@@ -35,7 +35,7 @@ pub(super) struct Keyring {
 /// The last valid keys.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Keys {
-    /// The forms of the one secret.
+    /// The variants of the shared secret: raw bytes and decoded text.
     secret: Vec<Key>,
     /// `None` until the first successful fetch.
     set: Option<Vec<Key>>,
@@ -54,7 +54,7 @@ impl Keys {
         self.secret.len().min(1) + self.set.as_ref().map_or(0, Vec::len)
     }
 
-    /// Returns the reason why the host may refuse valid tokens.
+    /// Returns the reason why the host may reject valid tokens.
     pub(super) fn error(&self) -> Option<String> {
         let has_none = self.set.is_some() && self.count() == 0;
         if self.error.is_none() && has_none {
@@ -63,9 +63,10 @@ impl Keys {
         self.error.clone()
     }
 
-    /// `skipped` is the reason why the JWKS has more entries than `set`.
+    /// Replaces the keys from the JWKS. `skipped` is the reason why the first unusable entry was left out of `set`.
     fn replace_set(&mut self, set: Vec<Key>, skipped: Option<String>) -> Result<(), String> {
         if set.len() > MAX_KEYS {
+            // Accept no new keys from an oversized JWKS, but still apply its revocations.
             if let Some(old) = &mut self.set {
                 old.retain(|old| set.iter().any(|key| key.hash == old.hash));
             }
@@ -84,7 +85,7 @@ impl Keys {
 }
 
 impl Keyring {
-    /// Reads the files. An address is read later, so that a host starts while the login is down.
+    /// Loads the key files. A URL is fetched later, so that the host can start while the identity provider is down.
     pub(super) fn load(
         secret_file: Option<PathBuf>,
         source: Option<Source>,
@@ -106,13 +107,13 @@ impl Keyring {
         Ok(keyring)
     }
 
-    /// Reads the secret again, and makes [`maintain`](Self::maintain) read the JWKS.
+    /// Reloads the secret, and makes [`maintain`](Self::maintain) fetch the JWKS.
     pub(super) fn reload(&self) -> Result<(), String> {
         self.reload.notify_one();
         self.read_secret()
     }
 
-    /// Keeps the JWKS current. It never ends.
+    /// Fetches the JWKS periodically and on each reload. Never returns.
     pub(super) async fn maintain(&self) {
         loop {
             let pause = if self.refresh().await.is_ok() { REFRESH } else { PAUSE };
@@ -131,25 +132,27 @@ impl Keyring {
         result
     }
 
-    /// Fetches the JWKS for a token with an unknown key, unless that is too early. Waits for a fetch that is running.
+    /// Fetches the JWKS for a token with an unknown key, at most once per `FETCH_BACKOFF`. Waits for any fetch in
+    /// progress.
     pub(super) async fn search(self: &Arc<Self>) {
+        // Subscribe before locking, to notice if the fetch in progress brings new keys.
         let keys = self.keys.subscribe();
         let mut next = self.fetch_lock.clone().lock_owned().await;
         if self.source.is_none() || keys.has_changed().unwrap_or(false) || Instant::now() < *next {
             return;
         }
         let keyring = self.clone();
-        // A client that leaves must not cancel the fetch for all others.
+        // Spawn a task, so that a disconnecting client does not cancel the fetch for all others.
         let fetch_task = tokio::spawn(async move {
             let result = keyring.fetch_jwks().await;
             *next = Instant::now() + PAUSE;
             result
         });
-        // The error is in the keys and in the log.
+        // `fetch_jwks` has already recorded and logged any error.
         let _ = fetch_task.await;
     }
 
-    /// Returns whether the JWKS can have keys that the host could not read.
+    /// Returns whether the JWKS may contain keys that the host has failed to fetch.
     pub(super) fn is_behind(&self) -> bool {
         self.source.is_some() && !self.keys.borrow().is_current
     }
@@ -157,7 +160,7 @@ impl Keyring {
     fn read_secret(&self) -> Result<(), String> {
         let Some(path) = &self.secret_file else { return Ok(()) };
         let parser = Reading { algorithm: self.algorithm, is_public: false };
-        // The path can be the secret itself, by mistake.
+        // Keep the path out of this error, because the operator may have passed the secret itself by mistake.
         let file =
             read_file(path).map_err(|error| format!("cannot read the file of --jwt-secret-file: {error}"))?;
         let forms = parser
@@ -183,7 +186,7 @@ impl Keyring {
         result
     }
 
-    /// Takes the keys of a JWKS. A key that has left it is withdrawn, even if the result is an error.
+    /// Installs the keys of a fetched JWKS. A key that it no longer lists is revoked, even if the result is an error.
     fn accept(&self, content: Result<Vec<u8>, String>) -> Result<(), String> {
         let Some(source) = &self.source else { return Ok(()) };
         let parser =

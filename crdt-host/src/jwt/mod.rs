@@ -1,4 +1,5 @@
-//! Signed tokens (JWT, RFC 7519) from the login of an application. `docs/access/sign-in.md` is the guide.
+//! Verifies signed tokens (JWT, RFC 7519) from an application's identity provider. `docs/access/sign-in.md` is the
+//! guide.
 
 mod key;
 mod keyring;
@@ -20,14 +21,14 @@ use key::Key;
 use keyring::Keyring;
 use source::Source;
 
-/// The longest token in bytes. It fits into the first message of a page.
+/// The maximum token size. A token must fit into the first message of a browser client.
 const MAX_TOKEN: usize = 15 << 10;
 /// The longest name of a user in bytes, as in OpenID Connect.
 const MAX_NAME: usize = 255;
-/// The longest wait without a look at the clock, which can jump.
+/// How often a wait for a token's expiry rechecks the wall clock, which can jump.
 const GLANCE: Duration = Duration::from_secs(60);
 
-/// The claim with rights that no login uses for its own words.
+/// The default claim for permissions. Identity providers put no values of their own into it, so it is parsed strictly.
 const OWN_CLAIM: &str = "rights";
 
 const EXPIRED: &str = "the token has expired";
@@ -39,25 +40,25 @@ const SIGNATURE: &str = "the token has an invalid signature";
 pub struct JwtOptions {
     /// The file with the shared secret.
     pub secret_file: Option<PathBuf>,
-    /// The file or the address of a JWKS.
+    /// The path or URL of a JWKS.
     pub keys: Option<String>,
-    /// The authorities for an address with HTTPS. Default those of the system.
+    /// The certificate authorities for an HTTPS URL. Defaults to the system store.
     pub ca: PathBuf,
     /// The algorithm of the secret, or of RSA keys that name none. Default HS256 and RS256.
     pub algorithm: Option<String>,
-    /// A value of `iss` beside those of `issuers`.
+    /// An accepted value of `iss`, in addition to `issuers`.
     pub issuer: Option<String>,
     /// The accepted values of `iss`. All issuers share the keys and the names of users.
     pub issuers: Vec<String>,
     /// The claim `aud` must contain one of these. In a token without it, `client_id` or else `azp` takes its place.
     pub audiences: Vec<String>,
-    /// The rights of all users. The rights in a token add to them.
+    /// The permissions of all users. The permissions in a token add to them.
     pub rights: Vec<String>,
     /// The claim with the name of the user. With a leading `/`, it is a JSON Pointer. Default `sub`.
     pub user_claim: String,
-    /// The claim with rights, in the same form. Default `rights`.
+    /// The claim with permissions, in the same syntax as `user_claim`. Default `rights`.
     pub rights_claim: String,
-    /// The tolerated difference between the clocks of the login and of the host. Default 5 s.
+    /// The tolerated clock skew between the identity provider and the host. Default 5 s.
     pub leeway: Duration,
 }
 
@@ -79,7 +80,7 @@ impl Default for JwtOptions {
     }
 }
 
-/// Checks signed tokens, and finds their users.
+/// Verifies signed tokens, and maps them to users.
 #[derive(Debug)]
 pub struct Verifier {
     keyring: Arc<Keyring>,
@@ -89,14 +90,14 @@ pub struct Verifier {
     options: JwtOptions,
 }
 
-/// The reason why a token gives no user. The text contains nothing from a token with an invalid signature.
+/// The reason why a token is rejected. The message never quotes a token with an invalid signature.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Rejection {
     Invalid(String),
     Expired,
     /// The host may lack the key of the token.
     UnknownKey(&'static str),
-    /// The host lacks the key of the token, and cannot read its JWKS.
+    /// The host lacks the token's key, and cannot fetch the JWKS.
     NoKeys,
 }
 
@@ -152,31 +153,32 @@ impl Verifier {
         })
     }
 
-    /// Reads the JWKS now, and returns the number of usable keys, including the secret.
+    /// Fetches the JWKS now, and returns the number of usable keys, including the secret.
     ///
     /// # Errors
-    /// If the JWKS cannot be read or is invalid: the old keys stay. Also if it has only unusable keys: the old ones end.
+    /// If the JWKS cannot be fetched or is invalid, the old keys are kept. If it has only unusable keys, they are
+    /// revoked.
     pub async fn refresh(&self) -> Result<usize, String> {
         self.keyring.refresh().await?;
         Ok(self.keyring.keys.borrow().count())
     }
 
-    /// Reads the secret again, and starts to read the JWKS.
+    /// Reloads the secret, and triggers a fetch of the JWKS.
     pub(crate) fn reload(&self) -> Result<(), String> {
         self.keyring.reload()
     }
 
-    /// Keeps the keys current. It never ends.
+    /// Refreshes the keys periodically. Never returns.
     pub(crate) async fn maintain(&self) {
         self.keyring.maintain().await;
     }
 
-    /// Returns the error of the last reading of the JWKS, or says that there is no key.
+    /// Returns the error of the last JWKS fetch, or an error if there is no key.
     pub(crate) fn error(&self) -> Option<String> {
         self.keyring.keys.borrow().error()
     }
 
-    /// Returns the user of a token. For an unknown key, it can read the JWKS again first.
+    /// Verifies a token, and returns its user. An unknown key can trigger a fetch of the JWKS.
     pub(crate) async fn user(&self, token: &str) -> Result<User, Rejection> {
         if token.len() > MAX_TOKEN {
             return Err(invalid(format!("the token has more than {MAX_TOKEN} bytes")));
@@ -195,7 +197,7 @@ impl Verifier {
         }
     }
 
-    /// Waits until the token of a user expires or its key is withdrawn. Returns the reason.
+    /// Waits until a token expires or its key is revoked. Returns the reason.
     pub(crate) async fn ended(&self, key: [u8; 32], ends: Duration) -> &'static str {
         let mut keys = self.keyring.keys.subscribe();
         while let Some(left) = ends.checked_sub(now()) {
@@ -244,7 +246,8 @@ impl Verifier {
         self.check_client(claims)?;
         let expires = claims["exp"].as_f64().and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
         let expires = expires.ok_or_else(|| invalid("the claim `exp` is not valid"))?;
-        // A link ends at `exp`. If the page then sends the same token again, its next link lasts for the leeway.
+        // A link closes at `exp`. If the client then reconnects with the same token, the new link lasts until the
+        // leeway ends.
         let ends = [expires, expires.saturating_add(*leeway)].into_iter().find(|end| now() < *end);
         let ends = ends.ok_or(Rejection::Expired)?;
         let name = match claim(claims, user_claim) {
@@ -264,8 +267,8 @@ impl Verifier {
         Ok(User::new(&name, Credential::Signed { key, ends }, self.read_rights(claims)?))
     }
 
-    /// Checks the application of a token without `aud`. If there is one, the validation has checked it, and the
-    /// other claims only name the sender of a token for that audience.
+    /// Checks `client_id` or `azp` of a token without `aud`. If `aud` is present, it has already been validated, and
+    /// those claims only identify the sender.
     fn check_client(&self, claims: &Value) -> Result<(), Rejection> {
         match ["aud", "client_id", "azp"].into_iter().find(|name| !claims[name].is_null()) {
             Some("aud") => Ok(()),
@@ -354,7 +357,7 @@ fn invalid(text: impl Into<String>) -> Rejection {
     Rejection::Invalid(text.into())
 }
 
-/// Returns the time since 1970.
+/// Returns the time since the Unix epoch.
 fn now() -> Duration {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
 }

@@ -1,4 +1,4 @@
-//! The algorithms of `ring` for `jsonwebtoken`. Its own providers would add a second library for cryptography.
+//! A `ring` backend for `jsonwebtoken`, whose built-in providers would add a second cryptography library.
 
 use jsonwebtoken::crypto::{CryptoProvider, JwtVerifier, KeyUtils};
 use jsonwebtoken::errors::{Error, ErrorKind};
@@ -16,7 +16,7 @@ static RING: CryptoProvider = CryptoProvider {
 /// Makes `ring` the provider of this process, unless the program has another one.
 pub(super) fn install() {
     if CryptoProvider::try_get_default().is_none() {
-        // Another thread can be first.
+        // Fails only if another thread has installed a provider first.
         let _ = RING.install_default();
     }
 }
@@ -56,7 +56,7 @@ fn rsa(algorithm: Algorithm) -> Option<&'static signature::RsaParameters> {
     })
 }
 
-/// Checks a signature with a secret or with a point of a curve.
+/// Verifies an HMAC or elliptic curve signature.
 fn verify(algorithm: Algorithm, key: &[u8], message: &[u8], signed: &[u8]) -> Option<()> {
     let secret = |hash| hmac::verify(&hmac::Key::new(hash, key), message, signed).ok();
     let point = |curve: &'static dyn signature::VerificationAlgorithm| {

@@ -1,4 +1,4 @@
-//! The file or the address of a JWKS.
+//! Fetches a JWKS from a file or URL.
 
 use std::fmt;
 use std::io::Read;
@@ -13,12 +13,12 @@ use tokio::time::timeout;
 
 use crate::client;
 
-/// The largest file or answer in bytes.
+/// The maximum size of a file or response.
 const MAX_BYTES: usize = 1 << 20;
-/// The time for a whole download.
+/// The timeout for a whole fetch.
 const DOWNLOAD: Duration = Duration::from_secs(5);
 
-/// The place of the public keys.
+/// The location of the JWKS.
 #[derive(Clone, Debug)]
 pub(super) enum Source {
     File(PathBuf),
@@ -26,7 +26,7 @@ pub(super) enum Source {
 }
 
 impl Source {
-    /// Reads the value of `--jwt-keys`. An error does not repeat it, because a query can contain a secret.
+    /// Parses the value of `--jwt-keys`. Errors do not quote it, because a query string can contain a secret.
     pub(super) fn parse(text: &str, authorities: &Path) -> Result<Self, String> {
         if !text.contains("://") {
             return Ok(Self::File(text.into()));
@@ -44,7 +44,7 @@ impl Source {
         Ok(Self::Address { uri, authorities: authorities.to_owned() })
     }
 
-    /// Returns the present content.
+    /// Returns the current content.
     pub(super) async fn read(&self) -> Result<Vec<u8>, String> {
         let read = async {
             match self {
@@ -99,7 +99,7 @@ async fn download(uri: &Uri, authorities: &Path) -> Result<Vec<u8>, String> {
     }
     let body = to_bytes(answer.into_body(), MAX_BYTES).await;
     let body = body.map_err(|_| format!("the answer is incomplete, or has more than {MAX_BYTES} bytes"))?;
-    // No text begins with these bytes.
+    // The gzip magic number, which cannot begin a text.
     if body.starts_with(&[0x1f, 0x8b]) {
         return read_all(MultiGzDecoder::new(&body[..]))
             .map_err(|error| format!("cannot unpack the answer: {error}"));

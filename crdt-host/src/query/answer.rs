@@ -1,4 +1,4 @@
-//! The page, the count and the sums of a query.
+//! Builds the result of a query: the page, the count and the sums.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
@@ -14,22 +14,22 @@ use super::syntax::Query;
 /// A page has at most this many bytes, unless it has one document.
 const PAGE_BYTES: usize = 4 << 20;
 
-/// The answer to a query.
+/// The serialized result of a query.
 #[derive(Debug)]
 pub(crate) struct Answer {
     pub(crate) json: String,
-    /// The earliest deadline of a match. The answer can change then, without a change in the feed.
+    /// The earliest expiry time of a match. The result can change then, without a change in the feed.
     pub(crate) expires: Option<SystemTime>,
     /// The time that the search has taken.
     pub(crate) duration: Duration,
     pub(crate) is_incomplete: bool,
 }
 
-/// The matches so far.
+/// Accumulates the matches of a query.
 #[derive(Debug)]
 pub(super) struct Matches<'a> {
     query: &'a Query,
-    /// The first names, by their joined keys.
+    /// The names of the first matches, by sort key.
     page: BTreeMap<Vec<u8>, String>,
     key_bytes: usize,
     has_more: bool,
@@ -46,12 +46,12 @@ struct Sum {
 }
 
 impl Answer {
-    /// Returns the answer without a match.
+    /// Returns the result of a query without matches.
     pub(crate) fn empty(query: &Query) -> Result<Self, QueryError> {
         Matches::new(query).into_answer(&[], |_| Ok(String::new()))
     }
 
-    /// Adds the field that says that the host lacks documents of its peers.
+    /// Adds the field `incomplete`, which indicates that the host lacks documents of its peers.
     pub(crate) fn mark_incomplete(&mut self) {
         debug_assert!(self.json.ends_with('}') && !self.is_incomplete);
         self.json.insert_str(self.json.len() - 1, r#","incomplete":true"#);
@@ -86,7 +86,7 @@ impl<'a> Matches<'a> {
         }
     }
 
-    /// Returns the last keys of a full page.
+    /// Returns the last sort key of the page, if the page is full.
     pub(super) fn end(&self) -> Option<&[u8]> {
         if !self.has_more {
             return None;
@@ -94,7 +94,7 @@ impl<'a> Matches<'a> {
         self.page.keys().next_back().map(Vec::as_slice)
     }
 
-    /// Writes the answer. `load` returns the JSON of a document.
+    /// Serializes the result. `load` returns the JSON of a document.
     pub(super) fn into_answer(
         self,
         other_parts: &[String],
@@ -168,7 +168,7 @@ fn project(json: &str, fields: &[Field]) -> String {
     pick(json, &paths.collect::<Vec<_>>()).unwrap_or_else(|| "{}".to_owned())
 }
 
-/// Returns `None` if the value has none of the paths.
+/// Projects a value onto `paths`. Returns `None` if it has none of them.
 fn pick(json: &str, paths: &[&[String]]) -> Option<String> {
     if paths.is_empty() {
         return None;
@@ -205,7 +205,7 @@ fn pick(json: &str, paths: &[&[String]]) -> Option<String> {
     Some(object(found.into_iter()))
 }
 
-/// An item without the fields becomes `{}`, so that the others keep their indexes.
+/// Joins projected items into a list. An item without the fields becomes `{}`, so that the others keep their indexes.
 fn list(items: &[Option<String>]) -> Option<String> {
     if !items.is_empty() && items.iter().all(Option::is_none) {
         return None;

@@ -1,4 +1,4 @@
-//! The place at which a page ends. It names no host and no state of the copy, so it works on each holder.
+//! The cursor for keyset pagination. It depends on no host and no state of the copy, so it works on every replica host.
 
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD as BASE64;
@@ -14,7 +14,7 @@ const CHECK_BYTES: usize = 6;
 #[derive(Debug)]
 pub(super) struct Bookmark {
     pub(super) name: String,
-    /// The beginning of its joined keys.
+    /// The document's sort key, possibly truncated.
     pub(super) keys: Vec<u8>,
 }
 
@@ -42,7 +42,7 @@ impl Bookmark {
         BASE64.encode([checksum(&content, order), content].concat())
     }
 
-    /// Returns whether the keys can lack their end.
+    /// Returns whether the sort key may have been truncated.
     pub(super) fn is_cut(&self) -> bool {
         self.keys.len() == KEY_BYTES
     }

@@ -16,34 +16,35 @@ use super::plan::{Index, indexed};
 
 /// Format 1 lacks only the table `stale`. A file with another number is replaced.
 const FORMAT: i64 = 2;
-/// The copy lies beside the file of the store.
+/// The copy is in the same directory as the store file.
 pub(super) const FILE_NAME: &str = "queries.sqlite";
 const MAX_INDEXES: usize = 32;
-/// The number of indexes that users with limits can cause.
+/// The maximum number of indexes that users with quotas can create.
 const MAX_LIMITED: usize = 8;
-/// An index stays for this time after a use, because a new one costs more than a scan, and all queries wait for it.
+/// An index is protected from eviction for this long after a use. Building one costs more than a scan, and blocks all
+/// queries.
 const GRACE: Duration = Duration::from_secs(60);
-/// The name of an index is one of these beginnings and its id.
+/// An index name is one of these prefixes, followed by the index id.
 const LIMITED: &str = "limited_";
 const UNLIMITED: &str = "unlimited_";
 
 /// The time of the last use of each index, by its name.
 pub(super) type Uses = HashMap<String, Instant>;
 
-/// Names with their JSON. A name without a value leaves the copy.
+/// Document names with their JSON. `None` deletes the row.
 pub(super) type Values = Vec<(String, Option<Vec<u8>>)>;
 
-/// The claim of a query to a place for its index.
+/// The priority of a query when it competes for an index slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Priority {
-    /// The user has limits.
+    /// The user has quotas.
     Limited,
     Normal,
-    /// The query has no answer without the index, so it may replace one that is in use.
+    /// The query times out without the index, so it may evict one that is in use.
     Urgent,
 }
 
-/// The connection that writes.
+/// The single writing connection to the query copy.
 #[derive(Debug)]
 pub(super) struct CopyFile {
     connection: Connection,
@@ -51,12 +52,12 @@ pub(super) struct CopyFile {
 }
 
 impl CopyFile {
-    /// Opens the file, or makes it. No other connection may be open.
+    /// Opens or creates the file. No other connection may be open.
     pub(super) fn open(file: &Path) -> Result<Self, QueryError> {
         let is_new = !file.exists();
         if is_new {
             remove(file)?;
-            // SQLite gives its further files the mode of this one.
+            // SQLite's auxiliary files inherit the mode of this one.
             let mut options = File::options();
             #[cfg(unix)]
             std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
@@ -128,14 +129,16 @@ impl CopyFile {
         Ok(())
     }
 
-    /// Empties the write-ahead log, which has earlier versions of pages. Returns `false` if a query still reads it.
+    /// Truncates the write-ahead log, which still holds old versions of pages. Returns `false` if a query is reading
+    /// it.
     pub(super) fn erase(&mut self) -> Result<bool, QueryError> {
         let is_busy: bool =
             self.connection.query_row("PRAGMA wal_checkpoint(TRUNCATE)", [], |row| row.get(0))?;
         Ok(!is_busy)
     }
 
-    /// Builds an index, unless it exists or has no room. Returns the name of the index that has made room.
+    /// Builds an index, unless it exists or no slot can be freed. Returns the name of the least recently used index, if
+    /// it was evicted.
     pub(super) fn add_index(
         &mut self,
         index: &Index,
@@ -173,16 +176,16 @@ impl CopyFile {
 
 /// Opens a connection to an existing file.
 pub(super) fn connect(file: &Path) -> Result<Connection, QueryError> {
-    // SQLite would read a relative path that begins with `file:` as an address.
+    // SQLite would parse a relative path that begins with `file:` as a URI.
     let flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
     let connection = Connection::open_with_flags(std::path::absolute(file)?, flags)?;
     let flags =
         FunctionFlags::SQLITE_UTF8 | FunctionFlags::SQLITE_DETERMINISTIC | FunctionFlags::SQLITE_INNOCUOUS;
     connection.create_scalar_function("keys", 4, flags, |call| {
-        // Otherwise the index would hide the row.
+        // Report a damaged row as corruption, because the index would otherwise hide it.
         index_entry(call).ok_or(rusqlite::Error::SqliteFailure(ffi::Error::new(ffi::SQLITE_CORRUPT), None))
     })?;
-    // A power failure can then lose the last pages of the feed, but only together with their position.
+    // With `synchronous = NORMAL`, a power failure can lose the last feed pages, but only together with their position.
     connection.execute_batch(
         "PRAGMA synchronous = NORMAL; PRAGMA secure_delete = ON; PRAGMA temp_store = MEMORY; PRAGMA cell_size_check = ON",
     )?;
@@ -197,7 +200,7 @@ pub fn remove_query_copy(store_file: &Path) -> io::Result<()> {
     remove(&store_file.with_file_name(FILE_NAME))
 }
 
-/// Removes the file with those of SQLite beside it. No connection may be open.
+/// Removes the database and its auxiliary files. No connection may be open.
 pub(super) fn remove(file: &Path) -> io::Result<()> {
     for extension in ["sqlite", "sqlite-wal", "sqlite-shm", "sqlite-journal"] {
         match fs::remove_file(file.with_extension(extension)) {
@@ -220,7 +223,7 @@ pub(super) fn index_name(connection: &Connection, index: &Index) -> Result<Optio
     Ok(connection.query_row(sql, names, |row| row.get(0)).optional()?)
 }
 
-/// Reads the columns `name`, `checksum` and `value`. After only a name, the JSON is empty.
+/// Reads the columns `name`, `checksum` and `value`. If only the name was selected, the JSON is empty.
 pub(super) fn document<'a>(row: &'a Row<'_>) -> Result<Document<'a>, QueryError> {
     intact_document(row).ok_or_else(|| QueryError::Damaged("a row has a wrong checksum".to_owned()))
 }
@@ -237,7 +240,7 @@ fn intact_document<'a>(row: &'a Row<'_>) -> Option<Document<'a>> {
     is_intact.then_some(Document { name, json })
 }
 
-/// SQLite does not notice damage within a value.
+/// Returns the CRC of a row, because SQLite does not detect corruption within a value.
 fn checksum(name: &[u8], value: &[u8]) -> u32 {
     let mut crc = flate2::Crc::new();
     crc.update(name);

@@ -1,17 +1,17 @@
-//! The reasons why a valid query has no answer.
+//! Errors during the execution of a query.
 
 use std::fmt;
 
 use rusqlite::ErrorCode;
 
-/// The reason why a valid query has no answer.
+/// The reason why a valid query has failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum QueryError {
-    /// The query has reached its limit of time.
+    /// The query has exceeded its time limit.
     TooSlow,
     /// A sum is beyond the range of a double.
     Overflow,
-    /// The user has no rate left.
+    /// The user has exceeded the rate limit.
     TooFast,
     /// A later attempt can succeed.
     Later(String),
@@ -54,7 +54,7 @@ impl From<rusqlite::Error> for QueryError {
                 Self::Damaged(error.to_string())
             }
             Some(ErrorCode::DatabaseBusy) => Self::later("the copy for queries is busy"),
-            // The text of SQLite has the path of the file.
+            // SQLite's message would reveal the path of the file.
             Some(ErrorCode::CannotOpen) => Self::Disk("cannot open the file".to_owned()),
             Some(_) => Self::Disk(error.to_string()),
         }
@@ -67,7 +67,7 @@ impl From<std::io::Error> for QueryError {
     }
 }
 
-/// Runs work that can wait for the disk.
+/// Runs disk I/O on the blocking thread pool.
 pub(super) async fn blocking<R: Send + 'static>(
     work: impl FnOnce() -> Result<R, QueryError> + Send + 'static,
 ) -> Result<R, QueryError> {

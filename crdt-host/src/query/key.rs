@@ -1,7 +1,7 @@
-//! Finds a field in JSON text, and turns its value into a *key*: bytes in the order of the values.
+//! Finds a field in JSON text, and encodes its value as a *key*, whose byte order is the order of the values.
 //!
-//! No key is the beginning of another one. So keys can be joined, and inverted bytes give the reverse order. Indexes
-//! and bookmarks contain keys, so another encoding needs another format of the copy.
+//! Keys are prefix-free, so they can be concatenated, and inverting their bytes reverses the order. Indexes and
+//! bookmarks contain keys, so a change of the encoding needs a new format version of the copy.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -11,7 +11,7 @@ use serde::de::{MapAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::value::RawValue;
 
-/// The first byte of a key.
+/// The type tags, which are the first byte of a key.
 pub(super) const MISSING: u8 = 1;
 pub(super) const NULL: u8 = 2;
 const BOOLEAN: u8 = 3;
@@ -19,7 +19,7 @@ const NUMBER: u8 = 4;
 pub(super) const STRING: u8 = 5;
 /// Lists and objects.
 pub(super) const OTHER: u8 = 6;
-/// The last bytes of the key of a string. A zero within it is followed by 1.
+/// The terminator of a string key. A zero byte within the string is escaped as `0, 1`.
 pub(super) const STRING_END: [u8; 2] = [0, 0];
 
 /// A row of the copy.
@@ -48,7 +48,7 @@ pub(super) struct Column {
 struct Text<'a>(#[serde(borrow)] Cow<'a, str>);
 
 impl Field {
-    /// Reads `_id`, a JSON Pointer, or keys with dots between them.
+    /// Parses `_id`, a JSON Pointer, or a dotted path.
     pub(super) fn parse(text: &str) -> Result<Self, String> {
         if text == "_id" {
             return Ok(Self::Name);
@@ -97,7 +97,7 @@ impl Column {
     }
 }
 
-/// Returns the joined keys of a document.
+/// Returns the composite key of a document: the concatenated keys of `columns`.
 pub(super) fn joined(columns: &[Column], document: Document<'_>) -> Vec<u8> {
     let mut joined = Vec::new();
     for column in columns {
@@ -127,7 +127,7 @@ pub(super) fn integer(json: &str) -> Option<i128> {
     json.parse().ok().filter(|integer| (i64::MIN.into()..=u64::MAX.into()).contains(integer))
 }
 
-/// The nearest double comes first. The distance from it separates the integers above 2^53.
+/// Encodes the nearest double, followed by the distance from it, which distinguishes integers above 2^53.
 fn of_number(double: f64, integer: Option<i128>) -> Vec<u8> {
     const SIGN: u64 = 1 << 63;
     let bits = if double < 0.0 { !double.to_bits() } else { double.to_bits() | SIGN };
@@ -150,7 +150,7 @@ pub(super) fn items(json: &str) -> Option<Vec<&str>> {
     Some(items.into_iter().map(RawValue::get).collect())
 }
 
-/// Returns the keys of an object, with their values as JSON text. A repeated key stays.
+/// Returns the keys of an object, with their values as JSON text. Duplicate keys are kept.
 pub(super) fn entries(json: &str) -> Option<Vec<(Cow<'_, str>, &str)>> {
     serde_json::Deserializer::from_str(json).deserialize_map(Entries).ok()
 }

@@ -1,19 +1,19 @@
-//! Queries across documents. They run on a copy in SQLite, which the feed fills.
+//! Cross-document queries. They run on the *query copy*, an SQLite database that is filled from the change feed.
 //!
-//! SQLite only stores rows and finds ranges of them. Conditions, rights and sums are evaluated in Rust, because the
-//! JSON functions of SQLite take `true` for `1`, and `[1]` for `"[1]"`.
+//! SQLite only stores rows and scans ranges of them. Conditions, permissions and sums are evaluated in Rust, because
+//! SQLite's JSON functions confuse `true` with `1`, and `[1]` with `"[1]"`.
 
 // The layers. Each one uses only those above it.
-// - `error`: the reasons for no answer
-// - `key`: finds a field in JSON text, and turns its value into bytes that sort right
+// - `error`: query errors
+// - `key`: finds a field in JSON text, and encodes its value as an order-preserving key
 // - `selector`: the conditions of a query
-// - `bookmark`: the place at which a page ends
+// - `bookmark`: the pagination cursor
 // - `syntax`: a whole query, and its limits
 // - `plan`: the index for a query, and the ranges to read
 // - `copy`: the file, with its rows and its indexes
 // - `answer`: the page, the count and the sums
 // - `search`: reads the rows of one query
-// - `readers`: the connections for queries, and the turns of users
+// - `readers`: the connection pool, shared fairly among users
 // - `stale`: the large documents that the copy leaves out until a query needs them
 // - `writer`: the task that follows the feed
 // - `service`: the steps of a query

@@ -1,7 +1,7 @@
-//! The index for a query, and the ranges to read in it.
+//! The query planner, which chooses an index and the ranges to scan in it.
 //!
-//! An index has one expression: the joined keys of its columns. These are the fields with an equal value, and then the sort
-//! or one field with a range. A range can have more rows than the matches, because the selector checks each row.
+//! An index has one expression: the composite key of its columns. The equality fields come first, followed by the sort
+//! fields or one range field. A range may include rows that do not match, because the selector rechecks each row.
 
 use std::collections::BTreeMap;
 
@@ -11,18 +11,19 @@ use super::key::{Column, Field, OTHER};
 use super::selector::Test;
 use super::syntax::Query;
 
-/// An index has only this many bytes of the keys of a row, so that long strings do not multiply the size of the file.
+/// Index keys are truncated to this length, so that long strings do not multiply the size of the file.
 const INDEXED_BYTES: usize = 256;
 /// An index has at most this many fields with `$in`, because each one at least doubles the ranges.
 const IN_FIELDS: usize = 4;
 
-/// The SQL of an index. Text of users is in hexadecimal literals, because SQLite finds no index for a parameter.
+/// The SQL of an index. User input is embedded as hexadecimal literals, because SQLite cannot match an index to bound
+/// parameters.
 #[derive(Clone, Debug)]
 pub(super) struct Index {
-    /// A hash of the rest.
+    /// A hash of the other fields.
     pub(super) id: String,
     pub(super) expression: String,
-    /// The condition for the names with the prefix.
+    /// The `WHERE` clause of the partial index, which selects the names with the prefix.
     pub(super) rows: String,
 }
 
@@ -30,17 +31,17 @@ pub(super) struct Index {
 #[derive(Debug)]
 pub(super) struct Plan<'a> {
     pub(super) index: Index,
-    /// The joined keys of the equal fields. With `$in`, there are several, and each has its own range.
+    /// The composite keys of the equality fields. With `$in`, there are several, and each has its own range.
     pub(super) heads: Vec<Vec<u8>>,
-    /// Whether the rows of a range are in the order of the query, as far as the index has their keys.
+    /// Whether the rows of a range are in query order, up to the truncation of index keys.
     pub(super) is_ordered: bool,
-    /// The first column after the equal fields, and the tests that can limit it.
+    /// The first column after the equality fields, which tests in `required` can bound.
     next: Column,
     required: Vec<(&'a Field, &'a Test)>,
 }
 
 impl<'a> Plan<'a> {
-    /// Returns `None` if no index is better than the order of the names.
+    /// Plans a query. Returns `None` if no index is better than a scan by name.
     pub(super) fn of(query: &'a Query) -> Option<Self> {
         let required = query.selector.required();
         let (mut columns, heads) = equal_fields(&required);
@@ -57,7 +58,7 @@ impl<'a> Plan<'a> {
         Some(Self { index, heads, is_ordered: ranged.is_none(), next, required })
     }
 
-    /// Returns the least and the greatest entry to read. `from` has the joined keys of a bookmark, or is empty.
+    /// Returns the lowest and the highest index key to scan. `from` is the sort key of a bookmark, or empty.
     pub(super) fn range(&self, head: &[u8], from: &[u8]) -> (Vec<u8>, Vec<u8>) {
         let mut low = [head, if self.is_ordered { from } else { &[] }].concat();
         // No key begins with this byte.
@@ -86,12 +87,12 @@ impl Index {
     }
 }
 
-/// Returns the part of joined keys that an index has, behind a head of this length.
+/// Truncates `keys` to the part that an index stores after a prefix of `prefix_len` bytes.
 pub(super) fn indexed(keys: &[u8], head_bytes: usize) -> &[u8] {
     &keys[..keys.len().min(INDEXED_BYTES.saturating_sub(head_bytes))]
 }
 
-/// Returns the fields with one value, and one field with several. The second result has their combinations.
+/// Returns the equality columns, of which at most one has several values, and all combinations of their keys.
 fn equal_fields(required: &[(&Field, &Test)]) -> (Vec<Column>, Vec<Vec<u8>>) {
     let mut fields = BTreeMap::new();
     let mut has_several = false;
@@ -103,7 +104,7 @@ fn equal_fields(required: &[(&Field, &Test)]) -> (Vec<Column>, Vec<Vec<u8>>) {
             Test::In(keys) if in_fields < IN_FIELDS && (!has_several || keys.len() == 1) => {
                 has_several |= keys.len() > 1;
                 in_fields += 1;
-                // All lists have one key, and each can have a matching item.
+                // All lists share one key, and any of them can contain a matching item.
                 keys.iter().map(Vec::as_slice).chain([&[OTHER][..]]).collect()
             }
             _ => continue,
@@ -117,7 +118,7 @@ fn equal_fields(required: &[(&Field, &Test)]) -> (Vec<Column>, Vec<Vec<u8>>) {
         };
         heads = heads.iter().flat_map(longer).collect();
     }
-    // Long values can have one entry.
+    // Long values can be truncated to the same key.
     heads.dedup();
     (fields.into_keys().cloned().map(Column::ascending).collect(), heads)
 }

@@ -1,4 +1,4 @@
-//! The connections for queries, and the turns of users.
+//! The pool of read connections, which limits concurrent queries and shares them fairly among users.
 
 use std::collections::HashMap;
 use std::path::PathBuf;
@@ -11,24 +11,25 @@ use super::copy::{self, Uses};
 use super::error::{QueryError, blocking};
 use super::syntax::Query;
 
-/// The state that queries share with the writer.
+/// The connection pool, with the state that queries share with the writer.
 #[derive(Debug)]
 pub(super) struct Readers {
     pub(super) file: PathBuf,
     pub(super) uses: Mutex<Uses>,
-    /// The damage that a query has found.
+    /// Corruption that a query has found. The writer then rebuilds the copy.
     pub(super) damage: Mutex<Option<String>>,
     /// A query lives as long as its request or its stream.
     running: Mutex<Vec<Weak<Query>>>,
     idle: Mutex<Vec<Connection>>,
-    /// The number of concurrent queries.
+    /// The maximum number of concurrent queries.
     count: u32,
     turns: Arc<Semaphore>,
-    /// Only `count` queries of one user wait for `turns`, so that other users need not wait for the rest.
+    /// Per-user semaphores. At most `concurrency` queries of one user compete for `permits`, so that one user cannot
+    /// starve others.
     queues: Mutex<HashMap<Arc<str>, Weak<Semaphore>>>,
 }
 
-/// The right to run one query.
+/// A permit to run one query.
 #[derive(Debug)]
 pub(super) struct Turn {
     readers: Arc<Readers>,
@@ -69,7 +70,7 @@ impl Readers {
         Ok(Turn { readers: self.clone(), _permits: [own, shared] })
     }
 
-    /// Closes all connections, and then runs `work` while no query does.
+    /// Waits for running queries, closes all read connections, and runs `work` with exclusive access to the file.
     pub(super) async fn alone<R: Send + 'static>(
         self: &Arc<Self>,
         work: impl FnOnce(&Self) -> Result<R, QueryError> + Send + 'static,
@@ -96,7 +97,7 @@ impl Readers {
 }
 
 impl Turn {
-    /// Runs `work` with a connection. This waits for the disk.
+    /// Runs `work` with a pooled connection. Blocks on disk I/O.
     pub(super) fn read<R>(
         &self,
         work: impl FnOnce(&Connection) -> Result<R, QueryError>,

@@ -1,4 +1,4 @@
-//! Reads the rows of one query, from one state of the copy.
+//! Executes one query against a snapshot of the copy.
 
 use std::time::{Duration, Instant};
 
@@ -28,12 +28,12 @@ pub(super) enum Found {
 pub(super) struct Search<'a> {
     connection: &'a Connection,
     query: &'a Query,
-    /// The prefixes that the query leaves out. They are sorted, and none includes another.
+    /// The excluded prefixes. They are sorted, and none contains another.
     other_parts: &'a [String],
     host: &'a Host,
     user: &'a User,
     begun: Instant,
-    /// The page begins after these joined keys. They are empty for the first page.
+    /// The page begins after this sort key, which is empty for the first page.
     after: Vec<u8>,
 }
 
@@ -54,8 +54,8 @@ impl<'a> Search<'a> {
         Self { connection, query, other_parts, host, user, begun: Instant::now(), after: Vec::new() }
     }
 
-    /// Returns the answer. A scan asks for its index after this many rows, or at the limit of time. `note_use` gets the
-    /// name of an index that exists.
+    /// Runs the query. A scan without an index requests one after `max_rows` rows, or at the time limit. If the index
+    /// exists, `note_use` receives its name.
     pub(super) fn run(mut self, rows: usize, note_use: impl FnOnce(&str)) -> Result<Found, QueryError> {
         let _state = self.connection.unchecked_transaction()?;
         if !copy::is_complete(self.connection)? {
@@ -86,7 +86,7 @@ impl<'a> Search<'a> {
         Ok(Found::Answer(Answer { duration: self.begun.elapsed(), ..answer }))
     }
 
-    /// Returns the joined keys of the bookmark. Long ones get their end from the document, if it still has them.
+    /// Returns the sort key of the bookmark. A truncated key is completed from its document, if that still matches.
     fn bookmark(&self, by_name: &mut Statement<'_>) -> Result<Vec<u8>, QueryError> {
         let Some(bookmark) = &self.query.bookmark else { return Ok(Vec::new()) };
         let name = &bookmark.name;
@@ -97,7 +97,7 @@ impl<'a> Search<'a> {
     }
 
     fn with_index(&self, plan: &Plan<'_>, name: &str) -> Result<Option<Matches<'a>>, QueryError> {
-        // If a range has many rows, the order of the names fills a page sooner.
+        // If an unordered range has many rows, a scan by name fills a page sooner.
         if !plan.is_ordered && !self.query.has_totals() {
             if let Some(matches) = self.in_index(plan, name, FEW_ROWS)? {
                 return Ok(Some(matches));
@@ -109,7 +109,7 @@ impl<'a> Search<'a> {
         self.in_index(plan, name, usize::MAX)
     }
 
-    /// Reads the ranges of an index. Returns `None` if that takes more than this many rows.
+    /// Scans the ranges of an index. Returns `None` if that takes more than `max_rows` rows.
     fn in_index(&self, plan: &Plan<'_>, name: &str, rows: usize) -> Result<Option<Matches<'a>>, QueryError> {
         let Index { expression, rows: names, .. } = &plan.index;
         let mut select = self.connection.prepare(&format!(
@@ -127,7 +127,7 @@ impl<'a> Search<'a> {
         Ok(Some(pass.matches))
     }
 
-    /// Does the same in the order of the names.
+    /// Scans the documents by name. Returns `None` if that takes more than `max_rows` rows.
     fn in_names(&self, rows: usize) -> Result<Option<Matches<'a>>, QueryError> {
         let query = self.query;
         let needs_values = !query.selector.is_empty() || query.sums.is_some() || query.order.len() > 1;
@@ -146,8 +146,10 @@ impl<'a> Search<'a> {
         Ok(is_complete.then_some(pass.matches))
     }
 
-    /// Adds the matches among some rows. If these are in the order of the query, `head_bytes` has the length of the keys
-    /// before that order. Returns `false` if the pass has no rows left.
+    /// Collects the matches among `rows`. Returns `false` if the pass has exhausted its row limit.
+    ///
+    /// If the rows are in query order, `prefix_len` is the length of the equality prefix, and the scan can stop at a
+    /// full page.
     fn visit(
         &self,
         mut rows: Rows<'_>,

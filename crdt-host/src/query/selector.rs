@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::key::{self, Document, Field, MISSING, NULL, OTHER, STRING, STRING_END};
 
-/// The largest number of tests in a selector.
+/// The maximum number of conditions in a selector.
 const MAX_CONDITIONS: usize = 64;
 const MAX_DEPTH: usize = 64;
 
@@ -29,11 +29,11 @@ pub(super) enum Test {
     All(BTreeSet<Vec<u8>>),
     /// The field is a list, and one item meets all these conditions.
     AnyItem(Vec<Selector>),
-    /// The field is a string with this text, after [`fold_case`].
+    /// The field is a string that contains this text, after [`fold_case`].
     Contains(String),
 }
 
-/// A place between keys: before or after all keys that begin with these bytes.
+/// A range bound: before or after all keys with this prefix.
 #[derive(Clone, Debug)]
 pub(super) enum Edge {
     Before(Vec<u8>),
@@ -57,7 +57,7 @@ impl Selector {
         }
     }
 
-    /// Returns the tests that each match passes.
+    /// Returns the predicates that every match must satisfy, for the planner.
     pub(super) fn required(&self) -> Vec<(&Field, &Test)> {
         match self {
             Self::And(all) => all.iter().flat_map(Self::required).collect(),
@@ -77,7 +77,7 @@ impl Test {
         let list = || -> Result<_, String> {
             key::items(operand).ok_or_else(|| wrong("a list"))?.into_iter().map(plain).collect()
         };
-        // A comparison ends with the type of its operand.
+        // A comparison matches only values of its operand's type.
         let from =
             |edge: fn(_) -> _, key: Vec<u8>| Self::Between(edge(key.clone()), Edge::After(vec![key[0]]));
         let to = |edge: fn(_) -> _, key: Vec<u8>| Self::Between(Edge::Before(vec![key[0]]), edge(key));
@@ -150,14 +150,14 @@ impl Test {
     }
 }
 
-/// Gives all cases of a text one form. Lower case alone has two sigmas, and upper case alone has both `ẞ` and `SS`.
-/// The Turkish `İ` would keep its dot as a separate character, and so differ from its lower case `i`.
+/// Folds the case of a text. Lowercasing alone leaves two sigmas, and uppercasing alone leaves both `ẞ` and `SS`. The
+/// Turkish `İ` would keep its dot as a separate character, and so differ from its lower case `i`.
 fn fold_case(text: &str) -> String {
     text.replace('İ', "i").to_lowercase().to_uppercase()
 }
 
 impl Edge {
-    /// Returns the same place among inverted keys.
+    /// Returns the equivalent bound for inverted (descending) keys.
     pub(super) fn inverted(&self) -> Self {
         match self {
             Self::Before(start) => Self::After(key::inverted(start)),
@@ -165,7 +165,7 @@ impl Edge {
         }
     }
 
-    /// Returns the least bytes behind this place, among the joined keys that begin with `head`.
+    /// Returns the smallest byte string above this bound, among the composite keys that begin with `prefix`.
     pub(super) fn bytes(&self, head: &[u8]) -> Vec<u8> {
         match self {
             Self::Before(start) => [head, start].concat(),

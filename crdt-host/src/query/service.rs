@@ -1,4 +1,4 @@
-//! The steps of a query: the feed, a turn, the search, and an index if the search is long.
+//! Runs a query: catches up with the change feed, acquires a permit, searches, and builds an index if the scan is long.
 
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
@@ -17,16 +17,16 @@ use super::syntax::Query;
 use super::writer::{Change, Charge, Encode, Job, Order, Writer};
 use crate::access::User;
 
-/// The longest wait for the copy, for an index, and for a turn.
+/// The timeout for each wait: for the copy, for an index, and for a permit.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// The time for the last changes when the host stops.
+/// How long a graceful shutdown waits for the last changes to reach the copy.
 const CLOSING: Duration = Duration::from_secs(2);
-/// Further orders wait in their queries.
+/// The capacity of the writer's job queue. If it is full, queries wait.
 const ORDERS: usize = 1024;
-/// A stream that is more pages behind repeats its query.
+/// A live query that lags by more feed pages than this runs again unconditionally.
 const CHANGES: usize = 16;
 
-/// The queries of a host. Without a file, there is no task until the first query.
+/// The query service of a host. Unless a copy already exists, the writer task starts with the first query.
 #[derive(Debug)]
 pub(crate) struct Queries {
     host: Host,
@@ -40,7 +40,7 @@ pub(crate) struct Queries {
 #[derive(Clone)]
 pub(crate) struct Asker {
     pub(crate) user: Arc<User>,
-    /// Whether the limits for each user apply.
+    /// Whether per-user quotas apply.
     pub(crate) is_limited: bool,
     pub(crate) charge: Charge,
 }
@@ -51,7 +51,7 @@ impl Queries {
         Self { host, encode, readers, changes: broadcast::Sender::new(CHANGES), writer: OnceLock::new() }
     }
 
-    /// Continues the copy of an earlier start, so that deletions reach it.
+    /// Starts the writer if a copy exists from before the restart, so that deletions reach it.
     pub(crate) fn resume(&self) {
         if self.readers.file.exists() {
             self.writer();
@@ -61,7 +61,7 @@ impl Queries {
     /// Lets the last deletions reach the copy.
     pub(crate) async fn close(&self) {
         if self.writer.get().is_some() && self.readers.file.exists() {
-            // The next start continues.
+            // After a timeout, the writer catches up at the next start.
             let _ = timeout(CLOSING, self.order(Job::Erase, "")).await;
         }
     }
@@ -71,8 +71,8 @@ impl Queries {
         self.changes.subscribe()
     }
 
-    /// Returns an answer that has all changes that are in the store now. It leaves out the prefixes `other_parts`,
-    /// which must be sorted and must not include each other.
+    /// Runs a query, whose result includes all changes that are in the store now. It skips the prefixes in `excluded`,
+    /// which must be sorted and must not contain each other.
     pub(crate) async fn ask(
         &self,
         query: &Arc<Query>,
@@ -81,7 +81,7 @@ impl Queries {
     ) -> Result<Answer, QueryError> {
         self.readers.register(query);
         match self.attempt(query, other_parts, asker).await {
-            // The writer replaces the file first.
+            // Retry once. The writer rebuilds the copy first.
             Err(QueryError::Damaged(_)) => self.attempt(query, other_parts, asker).await,
             result => result,
         }
@@ -120,7 +120,7 @@ impl Queries {
     ) -> Result<Found, QueryError> {
         let turn = timeout(PATIENCE, self.readers.turn(&asker.user.name)).await;
         let turn = turn.map_err(|_| QueryError::later("other queries keep this host busy"))??;
-        // Earlier queries of the user can have ended meanwhile.
+        // Recheck the rate limit, because the user's earlier queries may have been charged during the wait.
         if is_first && !(asker.charge)(Duration::ZERO) {
             return Err(QueryError::TooFast);
         }
@@ -129,7 +129,7 @@ impl Queries {
         let host = self.host.clone();
         let readers = self.readers.clone();
         let other_parts = other_parts.to_vec();
-        // This work counts also if the client has left.
+        // Charge inside the blocking task, so that the work counts even if the client disconnects.
         blocking(move || {
             let begun = Instant::now();
             let found = turn.read(|connection| {

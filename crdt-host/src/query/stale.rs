@@ -16,7 +16,8 @@ pub(super) struct Stale {
     wanted: Vec<String>,
     /// The large values in the copy that no query has covered.
     unread: BTreeSet<String>,
-    /// Each stale name has a position before its last change, and a number that orders these positions.
+    /// For each stale name, a sequence number and a feed position before its last change. The numbers order the
+    /// positions.
     names: BTreeMap<String, (u64, Option<FeedPosition>)>,
     marks: u64,
 }

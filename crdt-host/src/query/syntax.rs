@@ -1,4 +1,4 @@
-//! A whole query, and its limits.
+//! Parses a query, and enforces its limits.
 
 use std::collections::BTreeMap;
 
@@ -21,12 +21,12 @@ const MAX_TOKENS: usize = 32;
 #[derive(Debug)]
 pub(crate) struct Query {
     pub(crate) prefix: String,
-    /// Whether the query leaves out the longer lines of the placement.
+    /// Whether the query excludes the longer prefixes that have their own placement rules.
     pub(crate) is_part: bool,
     /// Session tokens, by the name of their document.
     pub(crate) after: BTreeMap<String, String>,
     pub(super) selector: Selector,
-    /// The sort. The name is its last column.
+    /// The sort order. The name is always the last column, as a tie-breaker.
     pub(super) order: Vec<Column>,
     pub(super) fields: Option<Vec<Field>>,
     pub(super) limit: usize,
@@ -54,7 +54,7 @@ struct Body<'a> {
 }
 
 impl Query {
-    /// Reads a query from JSON. An error has the text for the user.
+    /// Parses a query from JSON. The error is a message for the user.
     pub(crate) fn parse(json: &[u8]) -> Result<Self, String> {
         at_most(json.len(), MAX_BYTES, "bytes")?;
         if !json.trim_ascii_start().starts_with(b"{") {
@@ -88,7 +88,7 @@ impl Query {
         })
     }
 
-    /// Returns whether the answer depends on all matches.
+    /// Returns whether the query has a count or sums, and so must visit all matches.
     pub(super) fn has_totals(&self) -> bool {
         self.has_count || self.sums.is_some()
     }

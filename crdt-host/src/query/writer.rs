@@ -17,28 +17,28 @@ use super::plan::Index;
 use super::readers::{Readers, lock};
 use super::stale::Stale;
 
-/// The interval in which the copy follows the feed between queries.
+/// How often the writer polls the feed between queries.
 const TICK: Duration = Duration::from_secs(1);
-/// The shortest such interval while a stream is open.
+/// The minimum interval between two polls while a live query is open.
 const PACE: Duration = Duration::from_millis(100);
 /// Deleted and replaced values stay in the write-ahead log for this time.
 const ERASE: Duration = Duration::from_secs(3);
-/// The shortest and the longest pause after a failure of the disk. Each attempt can fill the disk again.
+/// The bounds of the backoff after a disk failure. Each retry can fill the disk again.
 const MIN_PAUSE: Duration = Duration::from_secs(2);
 const MAX_PAUSE: Duration = Duration::from_secs(60);
 /// A page of the feed ends when its values have this many bytes.
 const PAGE_BYTES: usize = 4 << 20;
-/// The largest value in the copy. SQLite refuses a row of 1 GB.
+/// The largest value in the copy. SQLite rejects a row of 1 GB.
 const MAX_VALUE: usize = 512 << 20;
 
 /// Returns the JSON of a document, if it has a value.
 pub(super) type Encode = fn(&Doc<Json>) -> Option<Vec<u8>>;
-/// Counts the time of some work for a user. Returns whether the user has rate left.
+/// Charges run time to a user's rate limit. Returns whether the user is still within the limit.
 pub(super) type Charge = Arc<dyn Fn(Duration) -> bool + Send + Sync>;
 /// The names in a written page of the feed, or `None` if the whole copy is gone.
 pub(crate) type Change = Option<Arc<[String]>>;
 
-/// Work for the writer. It first reads the feed to its end.
+/// Work for the writer, which always catches up with the feed first.
 pub(super) enum Job {
     Follow,
     Index { index: Index, priority: Priority, charge: Charge },
@@ -59,7 +59,7 @@ pub(super) struct Writer {
     is_complete: bool,
     /// The time of the first write that the write-ahead log still has.
     written: Option<Instant>,
-    /// The last failure of the disk, and the end of the pause after it.
+    /// The last disk failure, and the end of its backoff.
     failure: Option<(QueryError, Instant)>,
 }
 
@@ -83,7 +83,7 @@ impl Writer {
         }
     }
 
-    /// Runs until the sender of the orders is dropped. Orders that wait together share one reading of the feed.
+    /// Runs until the job sender is dropped. Jobs that are queued together share one pass over the feed.
     pub(super) async fn run(mut self, mut orders: mpsc::Receiver<Order>) {
         let mut waiting = Vec::new();
         loop {
@@ -91,7 +91,7 @@ impl Writer {
             let (plain, further): (Vec<Order>, _) =
                 waiting.drain(..).partition(|(job, _)| matches!(job, Job::Follow));
             for (_, reply) in plain {
-                // The query can have ended.
+                // The query may have been cancelled.
                 let _ = reply.send(result.clone());
             }
             for (job, reply) in further.into_iter().filter(|(_, reply)| !reply.is_closed()) {
@@ -108,7 +108,7 @@ impl Writer {
         }
     }
 
-    /// Returns when the next round is due.
+    /// Waits until the next round is due.
     fn pause(&self) -> impl Future<Output = ()> + use<> {
         let host = self.host.clone();
         let changes = self.changes.clone();
@@ -118,12 +118,13 @@ impl Writer {
                 return sleep(TICK).await;
             }
             sleep(PACE).await;
-            // The round meets an error again.
+            // An error will recur in the round, which handles it.
             let _ = host.feed("").after(position).limit(1).wait(TICK).names().await;
         }
     }
 
-    /// Does a job. After a fault of the file, it removes the file, which then keeps neither space nor deleted values.
+    /// Runs a job. After corruption or a disk error, removes the file, so that it retains neither disk space nor
+    /// deleted values.
     async fn attempt(&mut self, job: Job) -> Result<(), QueryError> {
         if let Some((error, _)) = self.failure.as_ref().filter(|(_, end)| Instant::now() < *end) {
             return Err(error.clone());
@@ -139,7 +140,7 @@ impl Writer {
         }
         if let Err(error @ (QueryError::Damaged(reason) | QueryError::Disk(reason))) = &result {
             tracing::warn!(reason, file = %self.readers.file.display(), "cannot keep the copy for queries");
-            // The log has the cause already.
+            // The cause is already logged.
             let _ = self.discard().await;
             let pause = (10 * begun.elapsed()).clamp(MIN_PAUSE, MAX_PAUSE);
             self.failure = Some((error.clone(), Instant::now() + pause));
@@ -220,7 +221,7 @@ impl Writer {
         let skipped = take(&mut *lock(&skipped));
         self.write(values, skipped, Some((position, is_last))).await?;
         self.is_complete |= is_last;
-        // There can be no stream.
+        // Fails only if no live query is subscribed.
         let _ = self.changes.send(Some(names));
         Ok(!is_last)
     }
@@ -275,7 +276,7 @@ impl Writer {
         let copy = self.copy.take();
         self.written = None;
         lock(&self.readers.uses).clear();
-        // There can be no stream.
+        // Fails only if no live query is subscribed.
         let _ = self.changes.send(None);
         let remove = move |readers: &Readers| {
             drop(copy);

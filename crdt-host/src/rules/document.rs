@@ -1,6 +1,7 @@
-//! The rules of one document, and the check of a change.
+//! Validates changes against the rules of one document.
 //!
-//! Each added entry is checked by itself, whether it would show or not. So no merge can uncover a value that breaks a rule.
+//! Each added entry is validated individually, whether or not it is visible. A later merge therefore cannot expose a
+//! value that breaks a rule.
 
 use std::collections::BTreeSet;
 
@@ -32,13 +33,14 @@ pub(super) enum Writers {
     User(String),
 }
 
-/// The rules for one place of a document.
+/// The rules that apply at one path of a document.
 pub(super) struct Place {
-    /// A value must fit all of them.
+    /// A value must satisfy all of these.
     schemas: Vec<Id>,
     pub(super) kinds: Kinds,
-    /// The kinds if the items on the way are those of a step such as `0`, `-` or `id=7`. Only the writer knows that, because
-    /// its list can differ from this host's. So these kinds are permitted, but not demanded.
+    /// The kinds that apply if the list items along the path match a step such as `0`, `-` or `id=7`. Only the writer
+    /// knows whether they do, because its list can differ from this host's. These kinds are therefore permitted, but
+    /// not required.
     alternatives: Vec<Kinds>,
 }
 
@@ -64,7 +66,8 @@ impl Place {
 }
 
 impl DocumentRules {
-    /// Checks a change. `is_within` compares the present size of the document with a number of bytes.
+    /// Validates a change. `is_within` returns whether the document's current size is at most the given number of
+    /// bytes.
     pub(super) fn check(
         &self,
         document: &str,
@@ -74,7 +77,7 @@ impl DocumentRules {
         is_within: impl FnOnce(u64) -> bool,
     ) -> Result<(), Violation> {
         let paths: Vec<&PathPattern> = self.paths(document, user).collect();
-        // A missing right comes first, because a user cannot repair it with another value.
+        // Report a missing permission before an invalid value, because another value would not help.
         let mut checked = Ok(());
         for write in change.writes() {
             if !paths.iter().any(|path| path.permits(&write, doc, &user.name)) {
@@ -101,7 +104,7 @@ impl DocumentRules {
         Err(Violation::forbidden("change the whole document, as a deletion or an expiry does"))
     }
 
-    /// Returns the rules at a path. An error has the number of steps to the place that permits no such path.
+    /// Returns the rules at a path. An error includes the depth at which the path becomes invalid.
     pub(super) fn place(&self, steps: &[Step<'_>]) -> Result<Place, (usize, Fault)> {
         let mut place = Place { schemas: vec![ROOT], kinds: self.kinds.clone(), alternatives: Vec::new() };
         for (depth, step) in steps.iter().enumerate() {
@@ -128,7 +131,8 @@ impl DocumentRules {
         }
     }
 
-    /// Removals always fit, so a document that breaks a newer rule can shrink.
+    /// Validates one write. Removals of values are always valid, so that a document that breaks a newer rule can
+    /// shrink.
     fn check_write(&self, write: &Write<'_>, doc: &Json) -> Result<(), Violation> {
         let steps = write.path.steps();
         let container = |kind| self.at(steps, doc, |place| self.container(place, kind).map(drop));
@@ -171,14 +175,14 @@ impl DocumentRules {
         check(&place).map_err(|fault| fault.at(steps, doc))
     }
 
-    /// Checks that a place may be a container of this kind, and returns the schemas that apply to it then.
+    /// Checks that `rules` permit a container of this kind, and returns the schemas that apply to it.
     fn container(&self, place: &Place, kind: Kind) -> Result<Vec<Id>, Fault> {
         let declared = place.declared_for(kind);
         if let Some(declared) = declared.filter(|declared| *declared != kind) {
             return Err(Fault::declared(declared));
         }
         let schemas = self.schema.container(&place.schemas, kind)?;
-        // Concurrent edits can exceed the length of a text. So the file must ask for one.
+        // Concurrent edits can push a text beyond `maxLength`, so the rules must declare the text explicitly.
         if kind == Kind::Text
             && declared.is_none()
             && self.schema.check_length(&schemas, kind, usize::MAX).is_err()

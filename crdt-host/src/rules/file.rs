@@ -1,4 +1,4 @@
-//! Reads the file of rules.
+//! Parses the rules file.
 
 use std::collections::{BTreeMap, HashSet};
 use std::fmt;
@@ -13,7 +13,7 @@ use super::schema::{Schema, count};
 use crate::file::lossy_text;
 use crate::prefix;
 
-/// Returns the rules of a file. An error names the place and the reason.
+/// Parses a rules file. An error names the location and the reason.
 pub(super) fn parse(bytes: &[u8]) -> Result<Vec<DocumentRules>, String> {
     let file = json(bytes)?;
     let fields = object(&file, &["documents", "$schema", "$comment"])?;
@@ -50,7 +50,7 @@ fn json(bytes: &[u8]) -> Result<Value, String> {
     })
 }
 
-/// Returns the fields of an object that has no other keys than these.
+/// Returns the fields of an object, and rejects keys other than `keys`.
 fn object<'a>(value: &'a Value, keys: &[&str]) -> Result<&'a BTreeMap<String, Value>, String> {
     let known = keys.join(", ");
     let Value::Map(fields) = value else { return Err(format!("use an object; its keys are {known}")) };
@@ -111,7 +111,7 @@ fn writers(name: &str, names: &Names) -> Result<Writers, &'static str> {
     }
 }
 
-/// Reads a writable path, and refuses one that would permit nothing.
+/// Parses a writable path, and rejects one that would permit nothing.
 fn path(pointer: &str, rules: &DocumentRules) -> Result<PathPattern, String> {
     const INSIDE: &str = "a path includes everything below it, and the whole document is \"\"";
     let path = pointer.parse::<PathPattern>().map_err(|error| format!("{error}; {INSIDE}"))?;
@@ -140,7 +140,7 @@ fn path(pointer: &str, rules: &DocumentRules) -> Result<PathPattern, String> {
     }
 }
 
-/// JSON without a repeated key. Of two rules under one key, a parser would drop the first.
+/// Deserializes any JSON, but rejects duplicate keys. A normal parser would silently drop the first of two such rules.
 struct UniqueKeys;
 
 impl<'de> Deserialize<'de> for UniqueKeys {
@@ -149,7 +149,7 @@ impl<'de> Deserialize<'de> for UniqueKeys {
     }
 }
 
-/// Makes the methods for values without keys.
+/// Generates the visitor methods for scalars.
 macro_rules! accept {
     ($($method:ident($($value:ty)?)),+) => {$(
         fn $method<E: Error>(self $(, _: $value)?) -> Result<Self, E> {

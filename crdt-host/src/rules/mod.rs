@@ -17,7 +17,7 @@ use self::document::DocumentRules;
 pub(crate) use self::violation::{Violation, misfit};
 use crate::access::User;
 
-/// The host keeps the sizes of this many documents. It reads another document again for its next change.
+/// The number of documents whose size is cached. Any other document is measured again on its next change.
 const METERS: usize = 10_000;
 
 /// The rules for changes of documents. The default has no file, and accepts every change.
@@ -32,13 +32,13 @@ impl Rules {
     /// Reads a file of rules.
     ///
     /// # Errors
-    /// If the file cannot be read or is invalid. The text names the place and the reason.
+    /// If the file cannot be read or is invalid. The message names the location and the reason.
     pub fn load(path: &Path) -> Result<Self, String> {
         let rules = Self { path: Some(path.to_owned()), ..Self::default() };
         rules.reload().map(|()| rules)
     }
 
-    /// Reads the file again. Keeps the old rules if that fails.
+    /// Reloads the file. Keeps the old rules on failure.
     ///
     /// # Errors
     /// As [`Rules::load`].
@@ -67,7 +67,7 @@ impl Rules {
             .map_err(|violation| Objection::Refused(violation.reason))
     }
 
-    /// Works like [`check`](Self::check), and tells a missing right from a wrong value.
+    /// Like [`check`](Self::check), but distinguishes a missing permission from an invalid value.
     pub(crate) fn check_change(
         &self,
         document: &str,
@@ -89,7 +89,7 @@ impl Rules {
         Some(self.of(document)?.kinds.clone())
     }
 
-    /// Returns the `maxBytes` of a document, or the highest number.
+    /// Returns the `maxBytes` of a document, or `usize::MAX` if it has none.
     #[cfg(feature = "yjs")]
     pub(crate) fn max_bytes(&self, document: &str) -> usize {
         self.of(document).and_then(|rules| usize::try_from(rules.max_bytes?).ok()).unwrap_or(usize::MAX)
@@ -101,7 +101,8 @@ impl Rules {
         matching.max_by_key(|(rank, _)| *rank).map(|(_, rules)| rules.clone())
     }
 
-    /// A measurement can take long, so it runs outside the lock of the table.
+    /// Returns whether a document has at most `limit` bytes. Measuring can be slow, so it runs without the lock on
+    /// `meters`.
     fn is_within(&self, document: &str, doc: &Doc<Json>, most: u64) -> bool {
         let meters = || self.meters.lock().unwrap_or_else(PoisonError::into_inner);
         let known = meters().remove_entry(document);

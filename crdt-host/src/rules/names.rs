@@ -1,12 +1,13 @@
-//! The documents to which rules apply.
+//! The name patterns that select a document's rules.
 
 const USER: &str = "{user}";
 
-/// A pattern for names, as in the rights of a token. `{user}` matches one part of a name, whoever the writer is.
+/// A pattern for names, as in the permissions of a token. `{user}` matches any one segment of a name, regardless of the
+/// writer.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Names {
     start: String,
-    /// The text after `{user}`, if the pattern has that.
+    /// The text after `{user}`, or `None` if the pattern has no `{user}`.
     rest: Option<String>,
     is_exact: bool,
 }
@@ -34,14 +35,14 @@ impl Names {
         self.rest.is_some()
     }
 
-    /// Returns the part of a name in the place of `{user}`.
+    /// Returns the segment of a name that `{user}` matches.
     pub(super) fn owner<'a>(&self, document: &'a str) -> Option<&'a str> {
         self.rest.as_ref()?;
         document.strip_prefix(&self.start)?.split('/').next().filter(|owner| !owner.is_empty())
     }
 
-    /// Returns `None` for another name. Of several patterns, that with the highest rank decides: an exact name, then the
-    /// longest match, then the latest `{user}`.
+    /// Returns the precedence of this pattern for a name, or `None` if it does not match. The highest rank wins: an
+    /// exact name, then the longest match, then the rightmost `{user}`.
     pub(super) fn rank(&self, document: &str) -> Option<(bool, usize, usize)> {
         let mut after = document.strip_prefix(&self.start)?;
         if let Some(rest) = &self.rest {

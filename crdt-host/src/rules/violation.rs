@@ -1,23 +1,23 @@
-//! The reasons of refusals. They are short, and the text of users in them is quoted.
+//! Error messages for rule violations. User input in them is quoted and truncated.
 
 use std::fmt::Display;
 
 use crdt_core::json::{Content, Kind, Kinds, Step, Value, escape_key};
 use crdt_core::{Json, Offered};
 
-/// The longest key and the longest pointer in a reason, in characters.
+/// The maximum lengths of a key and of a pointer in a message.
 const SHOWN_KEY: usize = 40;
 const SHOWN_POINTER: usize = 160;
 
-/// A change breaks a rule.
+/// The reason why the rules reject a change.
 #[derive(Debug)]
 pub(crate) struct Violation {
-    /// Whether the user lacks a right. Otherwise no user may make this change.
+    /// Whether the user lacks a permission. Otherwise no user may make this change.
     pub(crate) is_forbidden: bool,
     pub(crate) reason: String,
 }
 
-/// A broken rule about a value, without its place.
+/// A rule that a value breaks, before the value's path is attached.
 #[derive(Debug)]
 pub(super) struct Fault {
     pub(super) rule: String,
@@ -37,7 +37,7 @@ impl Fault {
         Self { rule: rule.to_owned(), detail: detail.into(), inside: Vec::new() }
     }
 
-    /// Another kind is declared for a place.
+    /// Returns the error for a value that lacks the declared `kind`.
     pub(super) fn declared(kind: Kind) -> Self {
         let name = match kind {
             Kind::List => return Self::new("kinds", "it must be a list that is not `whole`"),
@@ -65,7 +65,8 @@ impl Fault {
     }
 }
 
-/// Returns a quoted JSON Pointer. It has the index of an item that shows here, and `-` for another one.
+/// Formats a path as a quoted JSON Pointer. A list item appears as its local index, or as `-` if it is not visible on
+/// this host.
 pub(super) fn place(steps: &[Step<'_>], doc: &Json) -> String {
     if steps.is_empty() {
         return "the document".to_owned();
@@ -92,7 +93,7 @@ pub(super) fn short(text: &str, characters: usize) -> String {
         .map_or_else(|| text.to_owned(), |(end, _)| format!("{}…", &text[..end]))
 }
 
-/// Finds the value that cannot get its declared kind, in a change that was made without the declarations.
+/// Finds a value that cannot be converted to its declared kind, in a change that was made without the declarations.
 pub(crate) fn misfit(kinds: &Kinds, change: &Offered<'_, Json>, doc: &Json) -> Option<Violation> {
     change.writes().filter(|write| !write.is_removal).find_map(|write| {
         let steps = write.path.steps();

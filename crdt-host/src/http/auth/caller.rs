@@ -1,4 +1,4 @@
-//! The user of a request, and the end of that user's access.
+//! Authenticates requests, and detects when a user's access expires or is revoked.
 
 use std::future::pending;
 use std::sync::Arc;
@@ -12,8 +12,8 @@ use crate::http::app::App;
 use crate::http::message::problem::Problem;
 use crate::jwt::Rejection;
 
-/// The user of the request. As an argument of a route, it refuses requests without a valid token, and those
-/// beyond the rate of the user.
+/// The authenticated user of a request. As an extractor, it rejects requests that lack a valid token or exceed the
+/// user's rate limit.
 ///
 /// The token is in the header `Authorization: Bearer …`. Browsers cannot set this header for event streams, so the
 /// query parameter `token` is possible too.
@@ -21,10 +21,10 @@ use crate::jwt::Rejection;
 pub struct Caller(pub Arc<User>);
 
 impl Caller {
-    /// Checks the right to a document. Without the right to read, the document looks absent.
+    /// Checks the permission for a document. Without read permission, the document appears not to exist.
     ///
     /// # Errors
-    /// If the user lacks the right.
+    /// If the user lacks the permission.
     pub fn check(&self, document: &str, needed: Right) -> Result<(), Problem> {
         match self.0.right(document) {
             right if right >= needed => Ok(()),
@@ -71,13 +71,15 @@ fn bearer(headers: &HeaderMap) -> Option<&str> {
     scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
 }
 
-/// Tokens consist of hexadecimal digits, or of base64url and dots, so they need no decoding.
+/// Returns the `token` query parameter. Tokens are hexadecimal, or base64url with dots, so they need no
+/// percent-decoding.
 fn in_query(uri: &Uri) -> Option<&str> {
     uri.query()?.split('&').find_map(|pair| pair.strip_prefix("token="))
 }
 
 impl App {
-    /// Returns the user of a token. The error is `None` for a token that is neither in the file nor has the form of a JWT.
+    /// Returns the user of a token. The error is `None` for a token that is not in the token file and does not look
+    /// like a JWT.
     pub(crate) async fn authenticate(&self, token: Option<&str>) -> Result<Arc<User>, Option<Rejection>> {
         if let Some(user) = self.users.find(token) {
             return Ok(user);
@@ -85,7 +87,8 @@ impl App {
         let Some(jwt) = &self.jwt else { return Err(None) };
         let Some(token) = token.filter(|token| token.contains('.')) else { return Err(None) };
         let user = jwt.user(token).await?;
-        // Documents, limits and presence go by the name, and strangers can often choose theirs.
+        // Prevent impersonation: documents, limits and presence are keyed by name, and JWT users can often choose
+        // theirs.
         if self.users.has_name(&user.name) {
             let text = "the name in the token belongs to a user of the token file";
             return Err(Some(Rejection::Invalid(text.to_owned())));
@@ -93,8 +96,8 @@ impl App {
         Ok(Arc::new(user))
     }
 
-    /// Waits until the token of a user ends or gives another right to a document, or until the document moves to other hosts.
-    /// Rights above `most` are equal. Returns the reason.
+    /// Waits until the user's token becomes invalid, the permission for `document` changes, or the document moves to
+    /// other hosts. Permissions above `max_right` count as equal. Returns the reason.
     pub(crate) async fn access_ends(&self, user: &User, document: &str, most: Right) -> &'static str {
         let right_changes = async {
             let mut reloads = self.reloads.subscribe();
@@ -113,7 +116,7 @@ impl App {
         }
     }
 
-    /// Waits until the token of a user ends, or lets the user read other documents.
+    /// Waits until the user's token becomes invalid, or the set of readable documents changes.
     pub(crate) async fn reading_ends(&self, user: &User) {
         let rights_change = async {
             let mut reloads = self.reloads.subscribe();

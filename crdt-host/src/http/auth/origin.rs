@@ -1,4 +1,4 @@
-//! Checks where a request comes from: a proxy, or a page of a web site.
+//! Origin checks: CORS, and the detection of proxied requests.
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
@@ -16,8 +16,8 @@ use crate::http::app::App;
 use crate::http::message::problem::Problem;
 use crate::http::users::Users;
 
-/// Returns a web site as browsers name it in the header `Origin`, for [`App::origins`]. `*` stands for all sites, and
-/// has an effect only with tokens.
+/// Normalizes an origin to the format of the `Origin` header, for [`App::origins`]. `*` matches all origins, and has an
+/// effect only with tokens.
 ///
 /// # Errors
 /// If no browser can send such an origin.
@@ -42,15 +42,16 @@ pub fn parse_origin(text: &str) -> Result<String, String> {
     Ok(format!("{scheme}://{}", without_default_port.unwrap_or(site)))
 }
 
-/// Refuses requests from pages of other web sites, unless the host allows the site. Otherwise every page that a
-/// user visits could use a host on the same machine. Without tokens, it also refuses requests from other machines.
+/// Rejects cross-origin requests unless the origin is allowed. Otherwise any web site that a user visits could access a
+/// host on the same machine. A host without tokens also rejects requests from other machines.
 pub(crate) async fn check(app: &App, request: Request, next: Next) -> Response {
     let (mut parts, body) = request.into_parts();
     let allowed = match allowed_origin(app, &parts) {
         Ok(allowed) => allowed,
         Err(text) => return forbidden(app, &mut parts, text).await,
     };
-    // A page would take the HTTP error for an outage, and wait.
+    // Reject a WebSocket to a wrong path with a close frame. A browser client would mistake an HTTP error for an
+    // outage.
     if !is_for_sockets(app, parts.uri.path())
         && let Ok(upgrade) = WebSocketUpgrade::from_request_parts(&mut parts, &()).await
     {
@@ -79,7 +80,8 @@ fn is_for_sockets(app: &App, path: &str) -> bool {
     is_for_yjs && !app.options.yjs.names.is_empty()
 }
 
-/// Answers a refused request. A page cannot read the answer to a refused WebSocket, so it gets the reason in a close frame.
+/// Builds the response to a rejected request. Browsers hide the response to a failed WebSocket upgrade, so a WebSocket
+/// gets the reason in a close frame.
 async fn forbidden(app: &App, parts: &mut Parts, reason: &'static str) -> Response {
     if parts.headers.contains_key(header::ORIGIN) {
         if app.refused_sites.admits(&Arc::from(""), Instant::now()) {
@@ -99,7 +101,7 @@ async fn forbidden(app: &App, parts: &mut Parts, reason: &'static str) -> Respon
     response
 }
 
-/// Returns the site that may read the answer, if the request names one, or the reason for a refusal.
+/// Returns the origin that may read the response, if the request has one, or the reason for rejecting the request.
 fn allowed_origin(app: &App, parts: &Parts) -> Result<Option<HeaderValue>, &'static str> {
     let host = host(parts);
     let has_tokens = matches!(app.users, Users::File { .. });
@@ -115,14 +117,14 @@ fn allowed_origin(app: &App, parts: &Parts) -> Result<Option<HeaderValue>, &'sta
     let site = text(parts, "origin");
     let is_listed = app.origins.iter().any(|allowed| allowed == site || allowed == "*" && has_tokens);
     let site = site.split_once("://").map_or(site, |(_, site)| site);
-    // A page cannot set `Sec-Fetch-Site`, and a proxy passes it on.
+    // Scripts cannot forge `Sec-Fetch-Site`, and proxies forward it.
     let relation = text(parts, "sec-fetch-site");
     if is_listed || site == host || relation == "same-origin" {
         return Ok(Some(origin.clone()));
     }
-    // Browsers send no `Sec-Fetch-Site` over plain HTTP, and some none for a WebSocket. If a proxy has replaced the name
-    // of the site or dropped its port, the request can be from an own page. It still needs a token, and without the
-    // headers of `allow`, a foreign page cannot read the answer.
+    // Browsers omit `Sec-Fetch-Site` over plain HTTP, and some omit it for WebSockets. If a proxy has rewritten the
+    // host name or dropped the port, the request may still be same-origin. Accepting it is safe: it still needs a
+    // token, and without CORS headers, another origin cannot read the response.
     let may_be_proxied = is_proxied(parts) || parts.headers.contains_key(header::UPGRADE);
     let lacks_site =
         is_internal(host) || without_port(site) == host || site == text(parts, "x-forwarded-host");
@@ -132,8 +134,8 @@ fn allowed_origin(app: &App, parts: &Parts) -> Result<Option<HeaderValue>, &'sta
     Err("this host does not allow pages of your web site; start it with --origin to allow them")
 }
 
-/// Returns whether a host without tokens must assume that the request is from another machine. A foreign domain name
-/// can lead to this machine, too.
+/// Returns whether a host without tokens must treat the request as remote. This includes non-local host names, because
+/// an attacker's domain can resolve to this machine (DNS rebinding).
 pub(crate) fn is_unchecked_proxy(app: &App, parts: &Parts) -> bool {
     if !matches!(app.users, Users::Local(_)) {
         return false;
@@ -166,17 +168,18 @@ fn text<'a>(parts: &'a Parts, name: &str) -> &'a str {
     parts.headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
 }
 
-/// Lets the browser pass the answer to a page of this site.
+/// Adds the headers that let scripts from `origin` read the response.
 fn allow(headers: &mut HeaderMap, origin: HeaderValue) {
     headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin);
     headers.append(header::VARY, HeaderValue::from_static("origin"));
-    // Older browsers do not know the `*`.
+    // Older browsers do not support the `*` wildcard.
     let exposed =
         "crdt-expires, crdt-seen, crdt-session, etag, link, location, retry-after, www-authenticate, *";
     headers.insert(header::ACCESS_CONTROL_EXPOSE_HEADERS, HeaderValue::from_static(exposed));
 }
 
-/// Lets a page of an allowed site send all headers that it asks for, because libraries add their own.
+/// Responds to a CORS preflight from an allowed origin. Allows all requested headers, because libraries add custom
+/// ones.
 fn preflight(request: &HeaderMap) -> Response {
     const USUAL: &str = "authorization, content-encoding, content-type, crdt-after, crdt-kinds, crdt-seen, \
                          crdt-session, idempotency-key, if-match, if-none-match, last-event-id";

@@ -1,4 +1,4 @@
-//! The checks for the changes of pages.
+//! Validates the changes of browser clients against rules and quotas.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use crate::access::User;
 use crate::http::app::App;
 use crate::http::options::Guests;
 
-/// Returns the checks for a page of this user and document, or `None` if the host is open.
+/// Returns the checks for a browser client of this user and document, or `None` if validation is off.
 pub(crate) fn of_page(app: &Arc<App>, user: &Arc<User>, document: &str) -> Option<Checks<Json>> {
     if app.options.guests == Guests::Open {
         return None;
@@ -23,7 +23,7 @@ pub(crate) fn of_page(app: &Arc<App>, user: &Arc<User>, document: &str) -> Optio
         let bytes = if change.only_removes() {
             0
         } else {
-            // A smaller value fits at the limit, and still counts as a change.
+            // A shrinking value costs one byte, so that it fits near the quota but still counts toward the rate limit.
             usize::try_from(change.growth(doc).bytes).unwrap_or(0).max(1)
         };
         app.quotas.admit_change(&user, &document, bytes).map_err(Objection::Later)

@@ -12,7 +12,7 @@ pub struct Backups {
 }
 
 impl Backups {
-    /// Takes the data directory. Backups are streamed, so they write nothing to it.
+    /// Creates the limit. The data directory is unused, because backups are streamed.
     #[must_use]
     pub fn new(_dir: &Path) -> Self {
         Self { permit: Arc::new(Semaphore::new(1)) }

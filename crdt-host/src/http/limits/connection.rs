@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-/// The time for the head of a request. It also ends idle connections. Load balancers usually end theirs after 60 seconds, and
-/// must be first, or they send a request into a connection that is closing.
+/// The timeout for request headers, which is also the idle timeout. It exceeds the usual 60 seconds of load balancers,
+/// which must close first, or they would send requests on a closing connection.
 pub(crate) const HEAD: Duration = Duration::from_secs(75);
-/// A client that takes no byte of an answer for this time is gone.
+/// A client that reads no response bytes for this long is disconnected.
 pub(crate) const STALLED: Duration = Duration::from_secs(30);
-/// The largest head of a request, and the largest part of an answer that waits for the client.
+/// The maximum size of the request headers, and of buffered response data.
 pub(crate) const BUFFER: usize = 64 << 10;
 
 /// The bytes that a client may still send on its connection, and those that it has sent.

@@ -1,13 +1,13 @@
-//! The places for event streams and pages.
+//! Limits the number of followers: event streams and browser clients. Each follower occupies a slot.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
-/// A user gets at most this many places for each place that stays free. So one user leaves a ninth of the places to
-/// others, and the next user leaves a ninth of those.
+/// A user can take up to eight ninths of the free slots, so that others can still connect. The next user can take eight
+/// ninths of the remainder.
 const SHARE: usize = 8;
 
-/// This many documents of one user on one socket take one place.
+/// Up to this many documents of one user on one socket share a slot.
 const DOCUMENTS: usize = 100;
 
 /// The kind of a follower.
@@ -17,12 +17,12 @@ pub(crate) enum Kind {
     Page,
 }
 
-/// The reason why a user gets no place.
+/// The reason why a user gets no slot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum NoPlace {
-    /// The host has none, or keeps the rest for other users.
+    /// The host has no free slot, or reserves the remaining ones for other users.
     Host(String),
-    /// The user has reached the limit for each user.
+    /// The user has reached the per-user limit.
     User(String),
 }
 
@@ -30,7 +30,7 @@ pub(crate) enum NoPlace {
 #[derive(Debug)]
 pub(crate) struct Followers {
     limit: usize,
-    /// A host without tokens has one user, who can take all places.
+    /// False on a host without tokens, whose only user can take all slots.
     has_users: bool,
     taken: Mutex<Taken>,
 }
@@ -41,7 +41,7 @@ struct Taken {
     by_kind: [usize; 2],
 }
 
-/// One place. It becomes free when this value is dropped.
+/// An occupied slot, released on drop.
 pub(crate) struct Permit {
     followers: Arc<Followers>,
     user: Arc<str>,
@@ -53,7 +53,7 @@ impl Followers {
         Self { limit, has_users, taken: Mutex::default() }
     }
 
-    /// Takes a place for a user who may have `most` of them.
+    /// Acquires a slot for a user who may hold up to `user_limit` slots.
     pub(crate) fn admit(
         self: &Arc<Self>,
         user: &Arc<str>,
@@ -90,12 +90,12 @@ impl Followers {
     }
 }
 
-/// The places of one socket. Each document holds a reference to its place.
+/// The slots of one socket. Each document holds a reference to its slot.
 #[derive(Default)]
 pub(crate) struct SocketPlaces(Mutex<Vec<Weak<Permit>>>);
 
 impl SocketPlaces {
-    /// Returns the place for a further document, or the reason for the refusal.
+    /// Returns the slot for one more document, or the reason for rejecting it.
     pub(crate) fn admit(
         &self,
         followers: &Arc<Followers>,

@@ -1,8 +1,8 @@
-//! Large requests: they must not stall others, nor take all memory.
+//! Estimates the cost of large requests, and keeps them from blocking the async runtime.
 
 use tokio::runtime::{Handle, RuntimeFlavor};
 
-/// From this size on, a body or a document takes about a millisecond.
+/// The size at which processing a body or a document takes about a millisecond.
 pub(crate) const BYTES: usize = 16 << 10;
 pub(crate) const ENTRIES: usize = 16 << 10;
 
@@ -15,12 +15,12 @@ pub(crate) fn run<R>(is_heavy: bool, work: impl FnOnce() -> R) -> R {
     }
 }
 
-/// A change may copy this many bytes for each byte of the limit of a request.
+/// The memory amplification limit: a change may copy this multiple of the request size limit.
 pub(crate) const COPIES: usize = 1 << 10;
 
 /// The cost of the arrays and objects in a JSON text.
 pub(crate) struct Nesting {
-    /// About how many bytes a change takes while it is made. Each value gets a copy of the keys and levels above it.
+    /// The approximate memory needed to apply the change. Each value gets a copy of its path.
     pub(crate) copied_bytes: usize,
     pub(crate) depth: usize,
     /// About the number of values inside arrays and objects.
@@ -28,7 +28,7 @@ pub(crate) struct Nesting {
     pub(crate) containers: usize,
 }
 
-/// A JSON text with its cost. It need not be valid.
+/// A possibly invalid JSON text, with its estimated cost.
 pub(crate) struct Measured<'a> {
     pub(crate) bytes: &'a [u8],
     pub(crate) nesting: Nesting,

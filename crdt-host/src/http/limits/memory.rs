@@ -1,7 +1,7 @@
-//! The budget of memory for running requests, for each user and for the host.
+//! Per-user and per-host memory budgets for in-flight requests.
 //!
-//! Each request has a [`Share`], which grows before the request takes the memory. Small and large shares have separate
-//! pools, so that a large change never stops ordinary requests.
+//! Each request has a [`Reservation`], which grows before the request allocates. Small and large reservations use
+//! separate pools, so that a large change never blocks ordinary requests.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -14,23 +14,24 @@ use tokio::time::timeout;
 use super::heavy::Measured;
 use super::quotas::lock;
 
-/// A share up to this size does not count, because each connection can take as much.
+/// Reservations up to this size are not counted, because every connection can use as much anyway.
 const FREE: usize = 32 << 10;
-/// The largest share in the pool of small ones.
+/// The largest reservation in the small pool.
 const SMALL: usize = 4 << 20;
-/// The bytes of one user and of all users, in the pool of small shares and in that of large ones.
+/// The per-user and total byte limits of the small pool and of the large pool.
 const POOLS: [(usize, usize); 2] = [(64 << 20, 256 << 20), (256 << 20, 1 << 30)];
-/// A share counts with at most this size, so that the largest request leaves room for other users.
+/// Reservations are capped at this size, so that the largest request leaves capacity for other users.
 const LARGEST: usize = 704 << 20;
-/// The time that a request waits for others to end.
+/// How long a request waits for others to release memory.
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// The bytes that a change takes while it is made, for each byte of its JSON, each value, and each array or object.
+/// The memory needed to apply a change: per byte of JSON, per value, and per array or object.
 const PER_BYTE: usize = 16;
 const PER_VALUE: usize = 900;
 const PER_CONTAINER: usize = 1500;
 
-/// Estimates the memory of a change that writes this JSON at a pointer of `at_bytes`. The text need not be valid.
+/// Estimates the memory of a change that writes this JSON at a pointer of length `pointer_len`. The text need not be
+/// valid.
 pub(crate) fn of_change(Measured { bytes: json, nesting }: &Measured<'_>, at_bytes: usize) -> usize {
     let parts =
         [(json.len(), PER_BYTE), (nesting.values, PER_VALUE + at_bytes), (nesting.containers, PER_CONTAINER)];
@@ -39,7 +40,7 @@ pub(crate) fn of_change(Measured { bytes: json, nesting }: &Measured<'_>, at_byt
         .fold(nesting.copied_bytes, |sum, (count, bytes)| sum.saturating_add(count.saturating_mul(bytes)))
 }
 
-/// The shares of all running requests.
+/// The reservations of all in-flight requests.
 #[derive(Debug, Default)]
 pub(crate) struct Budget {
     pools: Mutex<[Pool; 2]>,
@@ -52,14 +53,14 @@ struct Pool {
     users: HashMap<Arc<str>, usize>,
 }
 
-/// The budget that has no room for a request.
+/// Identifies the budget that a request would exceed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum NoRoom {
     User,
     Host,
 }
 
-/// The memory of one request. A drop returns it to the budget.
+/// The memory reserved for one request, released on drop.
 #[derive(Debug)]
 pub(crate) struct Share {
     budget: Arc<Budget>,
@@ -68,7 +69,7 @@ pub(crate) struct Share {
 }
 
 impl Budget {
-    /// Returns an empty share for a request of this user.
+    /// Returns an empty reservation for a request of this user.
     pub(crate) fn share(self: &Arc<Self>, user: &Arc<str>) -> Share {
         Share { budget: self.clone(), user: user.clone(), bytes: AtomicUsize::new(0) }
     }
@@ -79,18 +80,19 @@ impl Share {
         self.bytes.load(Ordering::Relaxed)
     }
 
-    /// Returns whether the share takes a part of the budget.
+    /// Returns whether the reservation is large enough to count against the budget.
     pub(crate) fn counts(&self) -> bool {
         self.bytes() > FREE
     }
 
-    /// Sets the size. If there is no room, it waits a moment for other requests to end.
+    /// Sets the size. If the budget is exhausted, waits up to `WAIT_TIMEOUT` for other requests to finish.
     pub(crate) async fn resize(&self, bytes: usize) -> Result<(), NoRoom> {
         if self.try_resize(bytes).is_ok() {
             return Ok(());
         }
         let room = async {
             loop {
+                // Subscribe before the check, so that a release in between is not missed.
                 let freed = self.budget.freed.notified();
                 if self.try_resize(bytes).is_ok() {
                     return;
@@ -122,7 +124,7 @@ impl Share {
         Ok(())
     }
 
-    /// Returns the memory above this size.
+    /// Releases the memory above this size.
     pub(crate) fn shrink_to(&self, bytes: usize) {
         // A smaller size always fits.
         let _ = self.try_resize(bytes.min(self.bytes()));
@@ -136,14 +138,14 @@ impl Drop for Share {
 }
 
 impl Pool {
-    /// Checks that a share can grow from `old` to `new`.
+    /// Checks that a reservation can grow from `old` to `new`.
     fn check(&self, user: &str, old: usize, new: usize, (each, all): (usize, usize)) -> Result<(), NoRoom> {
         let others = self.users.get(user).map_or(0, |sum| sum - old);
         // One request may exceed the budget of its user, because it could never run otherwise.
         if others + new > each && others > each / 4 {
             return Err(NoRoom::User);
         }
-        // The last quarter is for users with little, so that a few users cannot take all.
+        // The last quarter is reserved for light users, so that a few heavy users cannot exhaust the pool.
         let most = if others + new > each / 4 { all - all / 4 } else { all };
         if self.total - old + new > most { Err(NoRoom::Host) } else { Ok(()) }
     }

@@ -1,10 +1,10 @@
-//! The limits that keep one client from taking the whole host.
+//! Resource limits that keep one client from exhausting the host.
 
 // The layers. Each one uses only those above it.
-// - `heavy`: large requests leave the threads of small ones
-// - `connection`: times and buffers of one connection
+// - `heavy`: keeps CPU-heavy requests from blocking the runtime
+// - `connection`: timeouts and buffer sizes of one connection
 // - `backups`: one backup at a time
-// - `followers`: the places for event streams and pages
+// - `followers`: the slots for event streams and browser clients
 // - `rate`: requests per second
 // - `usage`: the documents and bytes of each user
 // - `quotas`: the limits for that usage

@@ -1,7 +1,7 @@
-//! The limits for each user.
+//! Per-user quotas.
 //!
-//! A document counts for the user who has created it. The bytes of a user in a document are those of the user's changes,
-//! but at most the size of the document. The host measures that size only when a user reaches the limit.
+//! A document is charged to its creator. A user's bytes in a document are the sum of that user's changes, capped at the
+//! document's size. The host measures that size only when a user reaches the quota.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -15,15 +15,15 @@ use super::usage::Usage;
 use crate::access::User;
 use crate::file::replace;
 
-/// The default limits of a user with a signed token: a share of the host's places, bytes, and changes per second.
+/// By default, a JWT user gets a tenth of the host's documents and follower slots.
 const SHARE: usize = 10;
 const BYTES: usize = 100 << 20;
 const CHANGES: u32 = 100;
-/// The bytes per second that the host measures for one user.
+/// The work budget: how many bytes of documents the host measures per user and second.
 const EFFORT: u32 = 4 << 20;
 
-/// The limits for each user. A limit applies to all users without the right `unlimited` or `admin`. If it is `None`, users of
-/// the token file have none, and users with a signed token have its default.
+/// Per-user quotas, which apply to all users without the permission `unlimited` or `admin`. If a quota is `None`, users
+/// of the token file are unlimited, and JWT users get the default.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct UserLimits {
@@ -31,7 +31,7 @@ pub struct UserLimits {
     pub documents: Option<usize>,
     /// The bytes of the user in all documents. Default 100 MiB.
     pub bytes: Option<usize>,
-    /// Event streams and pages. Default a tenth of the host's limit.
+    /// Event streams and browser clients. Defaults to a tenth of the host's limit.
     pub sockets: Option<usize>,
     /// Changes per second, on average over ten seconds. Default 100.
     pub changes: Option<u32>,
@@ -41,20 +41,21 @@ pub struct UserLimits {
 #[derive(Debug)]
 pub struct Quotas {
     pub(crate) limits: UserLimits,
-    /// Replaces the share of the host's documents.
+    /// Overrides the default document quota.
     default_documents: Option<usize>,
-    /// The file that keeps the usage for the next start.
+    /// The file that persists the usage across restarts.
     file: Option<PathBuf>,
     pub(crate) usage: Mutex<Usage>,
     pub(crate) changes: Rates,
+    /// Rate-limits the measurement work that each user can cause.
     pub(crate) effort: Rates,
-    /// The users with a page at the limit of bytes, and the sum below which their change fits.
+    /// The users with a browser client blocked by the byte quota, and the usage at which the blocked change would fit.
     pub(crate) waiting: Mutex<HashMap<Arc<str>, u64>>,
-    /// One write of the file runs at a time. The value tells whether the last one has failed.
+    /// Serializes writes of the file. The value is true if the last write failed.
     saving: Mutex<bool>,
 }
 
-/// A limit that refuses a change, with its value.
+/// The quota that a change would exceed, with its limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Exceeded {
     Documents(usize),
@@ -67,7 +68,8 @@ pub(crate) enum Exceeded {
 pub(crate) struct Growth {
     /// The body, which must fit.
     pub(crate) bytes: usize,
-    /// Bytes that count but need not fit: the most that the request copies, or the key of a removal.
+    /// Bytes that are charged but need not fit: an upper bound on the data that the request copies, or the key of a
+    /// removal.
     pub(crate) deferred: usize,
 }
 
@@ -118,8 +120,8 @@ impl Quotas {
         }
     }
 
-    /// Counts a change of a page that adds `bytes`. A change that only removes has 0 bytes, and is always admitted. The call
-    /// waits for nothing, so it can run under the lock of the document.
+    /// Charges a browser client's change that adds `bytes`. A pure removal has 0 bytes, and is always admitted. The
+    /// call never waits, so it can run under the document's lock.
     ///
     /// # Errors
     /// If the change is beyond a limit. The text names the limit and its option. The same change can fit later.
@@ -133,12 +135,12 @@ impl Quotas {
         admitted.map(drop).map_err(|exceeded| exceeded.to_string())
     }
 
-    /// Returns the number of event streams and pages that a user may have, of `all` places.
+    /// Returns the user's quota of event streams and browser clients.
     pub(crate) fn sockets(&self, user: &User, all: usize) -> Option<usize> {
         limit(user, self.limits.sockets, all.div_ceil(SHARE))
     }
 
-    /// Returns the number of documents that a user may create, of `all` that the host can have.
+    /// Returns the number of documents that the user may create.
     pub(crate) fn documents(&self, user: &User, all: usize) -> Option<usize> {
         limit(user, self.limits.documents, self.default_documents.unwrap_or(all.div_ceil(SHARE)))
     }

@@ -1,16 +1,16 @@
-//! The limit for the requests of one user.
+//! Per-user rate limiting with token buckets.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;
 
-/// A user can save up the requests of this many seconds.
+/// The capacity of a bucket, in seconds at the allowed rate.
 const BURST: f64 = 10.0;
 
-/// A table with fewer users is not cleaned.
+/// A table with fewer buckets is never pruned.
 const FEW: usize = 1024;
 
-/// Counts the requests of each user.
+/// A token bucket for each user.
 #[derive(Debug)]
 pub(crate) struct Rates {
     per_second: f64,
@@ -19,9 +19,9 @@ pub(crate) struct Rates {
 
 #[derive(Debug, Default)]
 struct Table {
-    /// The requests that each user has left, and the time of the count. A user without a line has the full reserve.
+    /// Each user's remaining tokens and last refill time. A user without an entry has a full bucket.
     left: HashMap<Arc<str>, (f64, Instant)>,
-    /// The number of lines after the last cleaning.
+    /// The number of buckets after the last pruning.
     kept: usize,
 }
 
@@ -35,7 +35,7 @@ impl Rates {
         self.admits_share(user, 1.0, now)
     }
 
-    /// Like [`admits`](Self::admits), for work that counts as a share of a request.
+    /// Like [`admits`](Self::admits), for work that costs `cost` tokens.
     pub(crate) fn admits_share(&self, user: &Arc<str>, share: f64, now: Instant) -> bool {
         self.with_count(user, now, |count| {
             let admits = *count >= share;
@@ -46,13 +46,13 @@ impl Rates {
         })
     }
 
-    /// Returns whether a user has less than half of the reserve.
+    /// Returns whether the user's bucket is less than half full.
     #[cfg(feature = "yjs")]
     pub(crate) fn is_low(&self, user: &Arc<str>, now: Instant) -> bool {
         self.with_count(user, now, |count| *count < self.per_second * BURST / 2.0)
     }
 
-    /// Counts work that is done already. The user can get into debt.
+    /// Charges completed work. The balance can become negative.
     pub(crate) fn spend(&self, user: &Arc<str>, share: f64, now: Instant) {
         self.with_count(user, now, |count| *count -= share);
     }
@@ -60,6 +60,7 @@ impl Rates {
     fn with_count<R>(&self, user: &Arc<str>, now: Instant, update: impl FnOnce(&mut f64) -> R) -> R {
         let most = self.per_second * BURST;
         let mut table = self.table.lock().unwrap_or_else(PoisonError::into_inner);
+        // Full buckets need no entry. Pruning only after the table has doubled amortizes the scan.
         if table.left.len() >= FEW.max(2 * table.kept) {
             table.left.retain(|_, line| self.refilled(*line, now) < most);
             table.kept = table.left.len();

@@ -1,4 +1,4 @@
-//! The documents and bytes that count for each user. It has no I/O and calls no host.
+//! Tracks the documents and bytes that are charged to each user. This module does no I/O.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -6,25 +6,25 @@ use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
 
-/// A document remembers the bytes of this many users. A further one replaces the user with the fewest bytes.
+/// The maximum number of users tracked per document. One more evicts the user with the fewest bytes.
 const WRITERS: usize = 256;
-/// After this time, the size of a document is in doubt, because other hosts can have removed values.
+/// A measurement expires after this time, because other hosts may have removed values.
 const STALE: Duration = Duration::from_secs(60);
 
 type Name = Arc<str>;
 
-/// The table of usage. It has rows only for documents that the host has or that are open, and for their users.
+/// The usage table. It has rows only for existing or open documents, and accounts only for their users.
 #[derive(Debug, Default)]
 pub(crate) struct Usage {
     documents: HashMap<Name, Row>,
     /// The sums of the rows by user.
     accounts: HashMap<Name, Account>,
-    /// The number of holds so far.
+    /// Incremented by each pin, so that `release` can detect a concurrent request.
     turns: u64,
     is_unsaved: bool,
 }
 
-/// A row in the file.
+/// A row as persisted in the usage file.
 #[derive(Debug, Deserialize, Serialize)]
 pub(crate) struct Stored {
     document: String,
@@ -41,9 +41,9 @@ struct Charges {
 #[derive(Debug, Default)]
 struct Row {
     charges: Charges,
-    /// The number of running requests and of pages that can write.
+    /// The number of in-flight requests and of browser clients that can write.
     holds: usize,
-    /// The turn of the last hold.
+    /// The generation of the latest pin.
     turn: u64,
     /// The bytes of running requests. They are charged, but the document may not have them yet.
     pending: u64,
@@ -54,10 +54,10 @@ struct Row {
 #[derive(Debug, Default)]
 struct Account {
     documents: usize,
-    /// The user's documents that had no value at the last look. The host still stores them.
+    /// The user's documents that had no value when last checked. The host still stores them.
     emptied: HashSet<Name>,
     bytes: u64,
-    /// The rows that name the user.
+    /// The documents with a charge for this user.
     rows: HashSet<Name>,
 }
 
@@ -88,7 +88,7 @@ impl Usage {
         self.is_unsaved = true;
     }
 
-    /// Keeps the row of a document until [`unhold`](Self::unhold).
+    /// Keeps the row of a document until [`unpin`](Self::unpin).
     pub(crate) fn hold(&mut self, name: &Name) {
         self.turns += 1;
         let row = self.documents.entry(name.clone()).or_default();
@@ -104,8 +104,8 @@ impl Usage {
         }
     }
 
-    /// Makes a user the creator of a held document, unless it has one. Returns false if the user has `most` documents.
-    /// Up to `most` emptied documents do not count.
+    /// Records `user` as the creator of a pinned document, unless it has one. Returns false if the user already has
+    /// `limit` documents. Up to `limit` emptied documents do not count.
     pub(crate) fn create(&mut self, name: &Name, user: &Name, most: usize) -> bool {
         let creator = self.documents.get(name).and_then(|row| row.charges.creator.as_ref());
         if creator.is_some_and(|creator| !self.accounts[creator].emptied.contains(name)) {
@@ -119,7 +119,7 @@ impl Usage {
         has_room
     }
 
-    /// Adds bytes of a user to a document. If they are `pending`, the caller passes them to `unhold` later.
+    /// Charges bytes in a document to a user. If `is_pending`, the caller must pass them to `unpin` later.
     pub(crate) fn charge(&mut self, name: &Name, user: &Name, bytes: u64, is_pending: bool) {
         let row = self.documents.entry(name.clone()).or_default();
         row.measured = None;
@@ -140,7 +140,7 @@ impl Usage {
         self.set_bytes(name, user, own.unwrap_or(0).saturating_add(bytes));
     }
 
-    /// Lowers the bytes of each user to the size of a document.
+    /// Caps each user's bytes at the measured size of a document, plus its pending bytes.
     pub(crate) fn measure(&mut self, name: &Name, size: u64, now: Instant) {
         let Some(row) = self.documents.get_mut(name) else { return };
         row.measured = Some(now);
@@ -151,8 +151,10 @@ impl Usage {
         }
     }
 
-    /// Notes whether a document has a value, and frees the usage of one that is gone. The caller has looked at the host
-    /// after [`idle_turn`](Self::idle_turn). If a hold came in between, that look is outdated.
+    /// Records whether a document has a value, and releases its usage if it no longer exists.
+    ///
+    /// The caller reads [`idle_generation`](Self::idle_generation) first, and then queries the host. If the row was
+    /// pinned in between, the host's result may be stale, and this call does nothing.
     pub(crate) fn release(&mut self, name: &Name, turn: u64, is_listed: bool, exists: bool) {
         if self.idle_turn(name) != Some(turn) {
             return;
@@ -173,7 +175,7 @@ impl Usage {
         }
     }
 
-    /// Returns the turn of a row without holds.
+    /// Returns the generation of a row, unless it is pinned.
     pub(crate) fn idle_turn(&self, name: &str) -> Option<u64> {
         self.documents.get(name).filter(|row| row.holds == 0).map(|row| row.turn)
     }
@@ -227,7 +229,7 @@ impl Usage {
         });
     }
 
-    /// Makes an account follow the change of a row.
+    /// Updates an account after a change to one of its rows.
     fn update_account(&mut self, name: &Name, user: &Name, update: impl FnOnce(&mut Account)) {
         self.is_unsaved = true;
         let account = self.accounts.entry(user.clone()).or_default();
@@ -244,7 +246,8 @@ impl Usage {
 }
 
 impl Account {
-    /// Returns the documents that count against the quota `most` when the user creates `name`. Up to `most` emptied ones are free.
+    /// Counts the documents that are charged against `limit` when the user creates `name`. Up to `limit` emptied ones
+    /// are exempt.
     fn counted_documents(&self, name: &Name, most: usize) -> usize {
         let again = usize::from(self.emptied.contains(name));
         self.documents - again - (self.emptied.len() - again).min(most)

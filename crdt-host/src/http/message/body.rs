@@ -1,4 +1,4 @@
-//! The body of a request.
+//! Reads, decompresses and parses request bodies within size and memory limits.
 
 use std::time::Duration;
 
@@ -15,14 +15,15 @@ use crate::http::limits::heavy::{self, Measured};
 use crate::http::limits::memory::Share;
 use crate::pace::Pace;
 
-/// The longest silence in the body of a request.
+/// The idle timeout while reading a request body.
 const SILENCE: Duration = Duration::from_secs(30);
-/// Deflate packs up to this many bytes into one.
+/// The maximum compression ratio of Deflate.
 const DEFLATE: usize = 1032;
 /// `serde_json` gives up at this depth, which is twice that of a document.
 const PARSER_DEPTH: usize = 128;
 
-/// Returns the body as UTF-8, without compression. It has at most `most` bytes, before and after that. `share` gets its size.
+/// Reads the body as uncompressed UTF-8, and reserves its size in `memory`. `limit` applies both before and after
+/// decoding.
 pub(crate) async fn decoded(request: Request<Body>, most: usize, share: &Share) -> Result<Bytes, Problem> {
     media::json_type(request.method(), request.headers())?;
     let too_large = |form: &str| {
@@ -38,7 +39,8 @@ pub(crate) async fn decoded(request: Request<Body>, most: usize, share: &Share) 
     Ok(plain)
 }
 
-/// Returns the body without compression. If it exceeds `most` bytes, `too_large` gets the words for its form.
+/// Reads and decompresses the body. If it exceeds `limit` bytes, `too_large` gets a message suffix that names the
+/// stage.
 pub(crate) async fn unpacked(
     request: Request<Body>,
     most: usize,
@@ -56,8 +58,8 @@ pub(crate) async fn unpacked(
     if bytes.len() > most { Err(too_large(" after unpacking")) } else { Ok(bytes) }
 }
 
-/// Returns the bytes of a body, or `None` if it has more than `most`. Only bytes that have arrived count for `share`, so a
-/// slow client cannot reserve memory.
+/// Reads a body, or returns `None` if it exceeds `limit`. Only received bytes are reserved, so that a slow client
+/// cannot tie up memory by announcing a large body.
 async fn receive(body: Body, most: usize, share: &Share) -> Result<Option<Bytes>, Problem> {
     if body.size_hint().lower() > most as u64 {
         return Ok(None);
@@ -78,7 +80,8 @@ async fn receive(body: Body, most: usize, share: &Share) -> Result<Option<Bytes>
     Ok(Some(bytes.into()))
 }
 
-/// Parses the body of a change at the pointer `at`. Refuses what a document cannot hold. `most` is the limit of a request.
+/// Parses the body of a change at the pointer `at`, and rejects values that a document cannot represent. `limit` is the
+/// request size limit.
 pub(crate) fn parse<T: DeserializeOwned>(text: &Measured<'_>, at: &str, most: usize) -> Result<T, Problem> {
     let Measured { bytes, nesting } = text;
     let body = serde_json::from_slice(bytes).map_err(|error| match nesting.depth {
@@ -95,7 +98,7 @@ pub(crate) fn parse<T: DeserializeOwned>(text: &Measured<'_>, at: &str, most: us
     }
 }
 
-/// Checks the bytes that the paths of all values of a change take: see [`heavy::Nesting`].
+/// Limits the total size of the paths of a change's values: see [`heavy::Nesting`].
 pub(crate) fn check_paths(copied: usize, most: usize) -> Result<(), Problem> {
     if copied / heavy::COPIES <= most {
         return Ok(());

@@ -1,4 +1,4 @@
-//! Compressed answers.
+//! Response compression.
 
 use std::io::{self, Write};
 
@@ -12,14 +12,14 @@ use flate2::write::GzEncoder;
 
 use crate::http::limits::heavy;
 
-/// A shorter answer fits into one packet anyway.
+/// A shorter response fits into one packet anyway.
 pub(super) const LEAST_BYTES: u64 = 1 << 10;
 /// Higher levels take much longer, and gain little for JSON.
 const LEVEL: Compression = Compression::new(3);
 
-/// Compresses an answer with gzip if the client accepts that. Streams pass unchanged.
+/// Compresses a response with gzip if the client accepts it. Streams pass unchanged.
 ///
-/// The `ETag` stays as it is. It stands for the JSON value, and a client returns it in `If-Match`.
+/// The `ETag` is not changed, because it identifies the JSON value, and clients send it back in `If-Match`.
 pub(crate) async fn compress(request: Request, next: Next) -> Response {
     let is_accepted = accepts_gzip(request.headers());
     let mut response = next.run(request).await;

@@ -8,7 +8,7 @@ use ring::digest::SHA256;
 
 use super::problem::Problem;
 
-/// With `return=minimal` (RFC 7240), the answer to a change has no `ETag`.
+/// With `return=minimal` (RFC 7240), the response to a change has no `ETag`.
 pub(crate) const PREFER: &str = "prefer";
 
 /// A hash of a JSON value. It is equal on all hosts.
@@ -36,7 +36,7 @@ pub(crate) fn etag(digest: &Digest) -> String {
     format!("\"{}\"", BASE64.encode(digest))
 }
 
-/// The conditions of a request. Each is a list of tags with their quotes, or of `*`.
+/// The preconditions of a request. Each is a list of quoted entity tags or `*`.
 #[derive(Debug, Default)]
 pub(crate) struct Conditions {
     if_match: Option<Vec<String>>,
@@ -66,12 +66,12 @@ impl Conditions {
         self.if_none_match.iter().flatten().any(|tag| tag == "*")
     }
 
-    /// Returns whether the answer to a change has the `ETag` of the new value.
+    /// Returns whether the response to a change includes the `ETag` of the new value.
     pub(crate) fn wants_etag(&self) -> bool {
         !self.is_empty() && !self.is_minimal
     }
 
-    /// Checks `If-Match`, and returns whether `If-None-Match` names the present value.
+    /// Checks `If-Match`, and returns whether `If-None-Match` matches the current value.
     pub(crate) fn is_known(&self, present: Option<&Digest>) -> Result<bool, Problem> {
         let present = present.map(etag);
         let matches = |tags: &Vec<String>| {
@@ -95,7 +95,8 @@ impl Conditions {
         ))
     }
 
-    /// Returns the hash of the value at `at`, if there is one. `*` matches each hash, so it needs no look at the value.
+    /// Returns the hash of the value at `at`, if there is one. Skips hashing if the only tag is `*`, which matches any
+    /// hash.
     fn digest_at(&self, doc: &Json, at: &str) -> Option<Digest> {
         let has_tag = self.if_match.iter().chain(&self.if_none_match).flatten().any(|tag| tag != "*");
         if !has_tag && doc.kind().is_some() && doc.pointer(at).is_some() {
@@ -124,7 +125,7 @@ fn tags(headers: &HeaderMap, name: &HeaderName) -> Result<Option<Vec<String>>, P
             character == ',' && !is_quoted
         });
         for tag in items.map(str::trim).filter(|tag| !tag.is_empty()) {
-            // A proxy that compresses an answer marks its tag as weak. The tag still stands for the JSON value.
+            // A proxy that compresses a response marks its tag as weak. The tag still identifies the JSON value.
             let tag = tag.strip_prefix("W/").unwrap_or(tag);
             if tag != "*" && !(tag.len() > 1 && tag.starts_with('"') && tag.ends_with('"')) {
                 let text = format!("{name} needs `*`, or the ETag of an earlier answer with its quotes");

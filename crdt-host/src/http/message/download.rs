@@ -1,4 +1,4 @@
-//! Large answers count for the memory budget until their client has taken them.
+//! Charges large responses to the memory budget until the client has read them.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -11,7 +11,8 @@ use futures_util::stream;
 use crate::http::limits::connection::BUFFER;
 use crate::http::limits::memory::Share;
 
-/// Gives an answer the share for its body. [`count`] joins them, after compression has replaced the body.
+/// Attaches the memory reservation to a response. [`hold_reservation`] moves it into the body, after compression has
+/// replaced the original body.
 pub(crate) fn with_share(mut response: Response, share: Share) -> Response {
     if share.counts() {
         response.extensions_mut().insert(Arc::new(share));
@@ -19,7 +20,7 @@ pub(crate) fn with_share(mut response: Response, share: Share) -> Response {
     response
 }
 
-/// Keeps the share of an answer as long as its bytes are in memory.
+/// Holds the reservation of a response for as long as its bytes are in memory.
 pub(crate) async fn count(mut response: Response) -> Response {
     let Some(share) = response.extensions_mut().remove::<Arc<Share>>() else { return response };
     let (mut parts, body) = response.into_parts();
@@ -31,7 +32,7 @@ pub(crate) async fn count(mut response: Response) -> Response {
     }
     share.shrink_to(bytes.len());
     parts.headers.insert(header::CONTENT_LENGTH, bytes.len().into());
-    // The connection would copy a single piece into its own buffer, and drop the share at once.
+    // Stream in chunks. The connection would copy a single chunk into its buffer, and drop the reservation immediately.
     let pieces = (0..bytes.len()).step_by(BUFFER).map(move |start| {
         let _counted = &share;
         Ok::<_, Infallible>(bytes.slice(start..bytes.len().min(start + BUFFER)))

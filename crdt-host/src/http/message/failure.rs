@@ -1,4 +1,4 @@
-//! The reason of a 503, a 202 or a 409, from which a client chooses its next step.
+//! Machine-readable reasons for 503, 202 and 409 responses, from which a client chooses its next step.
 
 use std::ops::Not;
 
@@ -8,17 +8,18 @@ use serde::Serialize;
 
 use super::problem::{Problem, json_response};
 
-/// A refusal of a request that can wait for other hosts.
+/// An error response to a request that may depend on other hosts.
 #[derive(Debug)]
 pub(crate) struct Failure {
     pub(crate) problem: Problem,
-    /// Only a 503 shows the default.
+    /// Default hints appear only in a 503.
     pub(crate) advice: Advice,
-    /// Whether other hosts can know more. A 503 has declined the request, and another status lacks a document or units.
+    /// Whether other hosts may have newer data. With a 503, this host has declined the request. With another status, it
+    /// lacks a document or counter units.
     pub(crate) isolated: bool,
 }
 
-/// The fields of an answer beside its text.
+/// The machine-readable fields of an error response.
 #[derive(Debug, Default, Serialize)]
 pub(crate) struct Advice {
     #[serde(flatten)]
@@ -26,10 +27,11 @@ pub(crate) struct Advice {
     /// Whether the host lacks the state of a session token.
     #[serde(skip_serializing_if = "Not::not")]
     pub(crate) session: bool,
-    /// Whether a host that has declined is not ready. A client then takes another one as its last resort.
+    /// Whether the declining host is still starting. A client then picks another host as its last resort.
     #[serde(skip_serializing_if = "Not::not")]
     pub(crate) starting: bool,
-    /// Whether a repeat of a written change, with its key, can still succeed. Only clients of version 0.1.4 read it.
+    /// Whether a retry of an applied change, with its idempotency key, can still succeed. Only clients of version 0.1.4
+    /// read it.
     #[serde(skip_serializing_if = "Not::not")]
     pub(crate) retry: bool,
 }
@@ -40,11 +42,11 @@ pub(crate) enum Reason {
     /// A later attempt can succeed.
     #[default]
     Busy,
-    /// This host cannot serve the request without these members.
+    /// The request needs these members, which are unreachable.
     Away { members: Vec<String> },
     /// The change is applied, but a later step has failed.
     Written,
-    /// The name is one of a Yjs document, and takes no JSON.
+    /// The name belongs to a Yjs document, which accepts no JSON.
     Yjs,
 }
 
@@ -92,7 +94,8 @@ impl IntoResponse for Failure {
     fn into_response(self) -> Response {
         let status = self.problem.status;
         let challenge = (status == StatusCode::UNAUTHORIZED).then_some([("www-authenticate", "Bearer")]);
-        // A load balancer for TCP, such as a Service of Kubernetes, chooses a host only for a new connection.
+        // Close the connection, because a TCP load balancer, such as a Kubernetes Service, picks a host only for new
+        // connections.
         let is_declined = self.isolated && status == StatusCode::SERVICE_UNAVAILABLE;
         let close = is_declined.then_some([("connection", "close")]);
         (challenge, close, json_response(status, &self.body())).into_response()

@@ -14,7 +14,7 @@ pub(crate) const MERGE_PATCH: &str = "application/merge-patch+json";
 /// Returns the media type in lower case and without parameters.
 ///
 /// # Errors
-/// If it is no type of JSON, or does not fit the method.
+/// If the type is not JSON, or is not allowed for the method.
 pub(crate) fn json_type(method: &Method, headers: &HeaderMap) -> Result<String, Problem> {
     let kind = headers.get(header::CONTENT_TYPE).and_then(|kind| kind.to_str().ok());
     let kind = kind.and_then(|kind| kind.split(';').next()).unwrap_or_default().trim().to_ascii_lowercase();
@@ -47,7 +47,7 @@ pub(crate) fn is_gzip(headers: &HeaderMap) -> Result<bool, Problem> {
     }
 }
 
-/// Returns the first `most` bytes of a compressed body.
+/// Decompresses at most `limit` bytes of a gzip body.
 pub(crate) fn gunzip(bytes: &[u8], most: usize) -> Result<Bytes, Problem> {
     let mut plain = Vec::new();
     let read = MultiGzDecoder::new(bytes).take(most as u64).read_to_end(&mut plain);

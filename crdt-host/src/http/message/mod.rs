@@ -1,15 +1,15 @@
-//! The parts of requests and answers that need no state of the host.
+//! Request and response handling that needs no host state.
 
 // The layers. Each one uses only those above it.
-// - `problem`: refusals, and the status of each error
-// - `failure`: the answer to a refusal, with the reason of a 503
+// - `problem`: error responses, and the status code of each error
+// - `failure`: error responses with a machine-readable reason
 // - `media`: media types and encodings of a body
-// - `numbers`: numbers that a document cannot hold
+// - `numbers`: numbers that a document cannot represent
 // - `body`: reads a body within its limits
 // - `conditions`: hashes of values, `ETag`, `If-Match` and `If-None-Match`
-// - `compression`: compressed answers
-// - `packed_files`: compressed copies of the files of a web site
-// - `download`: large answers count for the memory budget
+// - `compression`: response compression
+// - `packed_files`: a cache of compressed static files
+// - `download`: charges large responses to the memory budget
 
 pub(super) mod body;
 pub(super) mod compression;

@@ -1,9 +1,9 @@
-//! Finds numbers that a document cannot hold.
+//! Finds numbers that a document cannot represent.
 
-/// Returns the first number in valid JSON that would come back as another one.
+/// Returns the first number in valid JSON that would not survive a round trip.
 ///
-/// A fraction stands for its nearest double, as in every language. So only two kinds change: an integer beyond 64 bits
-/// that is no double, and a number that is too small for a double.
+/// A fraction denotes its nearest double, as in every language. Only two cases remain: an integer beyond 64 bits that
+/// is not exactly a double, and a number that underflows to zero.
 pub(crate) fn first_inexact(json: &[u8]) -> Option<&str> {
     first(json, |number| !is_exact(number))
 }
@@ -49,7 +49,7 @@ fn is_exact(number: &str) -> bool {
 }
 
 fn is_rounded(number: &str) -> bool {
-    /// A double keeps each decimal with this many digits.
+    /// Every decimal with this many digits survives a round trip through a double.
     const SAFE_DIGITS: usize = 15;
     if number.len() <= SAFE_DIGITS || !number.contains(['.', 'e', 'E']) {
         return false;

@@ -1,6 +1,6 @@
-//! Compressed copies of the files of a web site.
+//! A cache of compressed static files.
 //!
-//! Everybody can request these files, so a file is compressed once, and all its downloads share the copy.
+//! These files need no authentication, so each is compressed only once, and all its downloads share the copy.
 
 use std::collections::HashMap;
 use std::convert::Infallible;
@@ -24,7 +24,7 @@ use crate::http::limits::heavy;
 const MAX_FILE_BYTES: u32 = 8 << 20;
 /// The limit for all copies. It counts the bytes before compression, so it also limits the work to make them.
 const MAX_TOTAL_BYTES: usize = 32 << 20;
-/// A full cache is emptied at most this often. Meanwhile, further files are sent without compression.
+/// A full cache is cleared at most this often. Meanwhile, uncached files are sent uncompressed.
 const RENEWAL: Duration = Duration::from_secs(60);
 
 /// A cache of files in gzip.
@@ -46,7 +46,7 @@ struct Cache {
 #[derive(Debug)]
 struct Packed {
     bytes: OnceCell<Bytes>,
-    /// A copy counts until its last download ends.
+    /// A copy occupies capacity until its last download ends.
     room: OwnedSemaphorePermit,
 }
 
@@ -56,7 +56,8 @@ impl PackedFiles {
         Self { cache: Mutex::default(), room, turn: tokio::sync::Mutex::new(()) }
     }
 
-    /// Compresses an answer with a whole file, if its type and the limits allow that. `file` is its canonical path.
+    /// Compresses a response that contains a whole file, if its type and the limits allow it. `file` is the canonical
+    /// path.
     pub(crate) async fn compress(&self, file: PathBuf, response: Response) -> Response {
         let Some(copy) = self.reserve(file, response.headers(), Instant::now()) else { return response };
         let (mut parts, body) = response.into_parts();
@@ -71,7 +72,7 @@ impl PackedFiles {
         parts.headers.remove(header::ACCEPT_RANGES);
         parts.headers.insert(header::CONTENT_ENCODING, HeaderValue::from_static("gzip"));
         parts.headers.insert(header::CONTENT_LENGTH, bytes.len().into());
-        // Each connection would copy a single piece into its own buffer.
+        // Stream in chunks, because each connection would copy a single chunk into its own buffer.
         let pieces = (0..bytes.len()).step_by(BUFFER).map(move |start| {
             let _counted = &copy;
             Ok::<_, Infallible>(bytes.slice(start..bytes.len().min(start + BUFFER)))

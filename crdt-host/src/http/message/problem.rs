@@ -1,4 +1,4 @@
-//! Refusals.
+//! Error responses, and the mapping from errors to status codes.
 
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
@@ -10,17 +10,17 @@ use crate::documents::Refused;
 use crate::http::limits::memory::NoRoom;
 use crate::rules::Violation;
 
-/// The answer to a request that the host refuses: a status, and a JSON object with the text in `error`.
+/// An error response: a status code, and a JSON object with the message in `error`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Problem {
-    /// The status of the answer.
+    /// The HTTP status code.
     pub status: StatusCode,
     /// The cause and the next action.
     pub text: String,
 }
 
 impl Problem {
-    /// Creates a refusal.
+    /// Creates an error response.
     pub fn new(status: StatusCode, text: impl Into<String>) -> Self {
         Self { status, text: text.into() }
     }
@@ -30,7 +30,7 @@ impl Problem {
     }
 }
 
-/// Returns a JSON answer. A browser never interprets it as a page.
+/// Returns a JSON response. `nosniff` keeps browsers from interpreting it as HTML.
 pub(crate) fn json_response(status: StatusCode, value: &impl serde::Serialize) -> Response {
     match serde_json::to_vec(value) {
         Ok(body) => json_bytes(status, body),
@@ -38,7 +38,7 @@ pub(crate) fn json_response(status: StatusCode, value: &impl serde::Serialize) -
     }
 }
 
-/// Does the same for a value that is JSON already.
+/// Returns a JSON response with an already serialized body.
 pub(crate) fn json_bytes(status: StatusCode, mut body: Vec<u8>) -> Response {
     body.push(b'\n');
     let headers = [(header::CONTENT_TYPE, "application/json"), (header::X_CONTENT_TYPE_OPTIONS, "nosniff")];

@@ -1,4 +1,4 @@
-//! A request about one document.
+//! Parses a request for one document, and waits until this host can serve it.
 
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
@@ -38,14 +38,14 @@ pub(crate) struct Call {
     /// The name of the document.
     pub(crate) name: String,
     pub(crate) parameters: Parameters,
-    /// The states that the host must have before it answers.
+    /// The states that the host must have before it responds.
     pub(crate) after: Vec<After>,
-    /// The end of its waits.
+    /// The deadline for all waits of the request.
     pub(crate) until: Deadline,
     pub(crate) preference: HostPreference,
-    /// `None` if the request needs no present document, or has already waited for it.
+    /// `None` if the request does not depend on the document's current state, or has already waited for it.
     pub(crate) dependence: Option<Dependence>,
-    /// Keeps a change in the usage of its user until the answer.
+    /// Keeps the change charged to the user's quota until the response.
     pub(crate) hold: Option<Hold>,
     /// Set by `Prefer: use=once`. It ends with the request.
     pub(crate) single_use: Option<SingleUse>,
@@ -57,7 +57,7 @@ pub(crate) struct Call {
 pub(crate) struct Parameters {
     /// A JSON Pointer to a part of the document.
     pub(crate) at: String,
-    /// The number of other hosts that must have a change before the answer.
+    /// The number of other hosts that must acknowledge a change before the response.
     pub(crate) copies: usize,
     /// The time at which the host commits a change.
     pub(crate) commit: Option<Commit>,
@@ -65,15 +65,15 @@ pub(crate) struct Parameters {
     pub(crate) expires: Option<Expires>,
     /// Whether an event stream sends changes instead of whole values.
     pub(crate) changes: bool,
-    /// Whether a read returns the values that lost, instead of the value.
+    /// Whether a read returns the losing concurrent values instead of the winner.
     pub(crate) conflicts: bool,
     /// Whether a read returns the kinds together with the value.
     pub(crate) kinds: bool,
     /// Whether a value is written only into a document that never had one.
     pub(crate) initial: bool,
-    /// Whether a value is written only under a free name that no other host can give.
+    /// Whether a value is written only if the name is unused and no other host can assign it.
     pub(crate) unique: bool,
-    /// A JSON Pointer to a value that the answer to a change has.
+    /// A JSON Pointer to a value to include in the response to a change.
     #[serde(rename = "return")]
     pub(crate) returned: Option<String>,
     /// See [`Caller`].
@@ -82,7 +82,7 @@ pub(crate) struct Parameters {
 }
 
 impl Parameters {
-    /// Refuses parameters that do not fit the method or each other.
+    /// Rejects parameters that conflict with the method or with each other.
     fn check(&self, method: &Method) -> Result<(), &'static str> {
         let puts_document = method == Method::PUT && self.at.is_empty();
         let mistakes = [
@@ -108,7 +108,7 @@ impl Parameters {
         mistakes.into_iter().find(|(is_made, _)| *is_made).map_or(Ok(()), |(_, text)| Err(text))
     }
 
-    /// Returns how a request depends on the present document. A plain `PUT` of a whole document does not.
+    /// Returns how a request depends on the document's current state. A plain `PUT` of a whole document does not.
     fn dependence(
         &self,
         method: &Method,
@@ -133,7 +133,7 @@ impl Parameters {
     }
 }
 
-/// The value of the parameter `expires`. `None` is never.
+/// The time to live from the parameter `expires`. `None` means no expiry.
 #[derive(Clone, Copy, Debug, Deserialize)]
 #[serde(try_from = "String")]
 pub(crate) struct Expires(pub(crate) Option<Duration>);
@@ -222,14 +222,15 @@ impl Call {
         Ok(call)
     }
 
-    /// Applies the preference of the request, or of its batch.
+    /// Applies the `Prefer: use=once` hint of the request or its batch.
     pub(crate) fn expect_reuse(&mut self, reuse: Reuse) {
         if reuse == Reuse::Unlikely && self.single_use.is_none() {
             self.single_use = Some(self.app.documents.host().use_once(&self.name));
         }
     }
 
-    /// Leaves the request to a linked host. A user without a right learns nothing about the holders.
+    /// Declines the request if this host is isolated and the client prefers a linked one. Skipped without read
+    /// permission, so that the replica hosts are not revealed.
     pub(crate) fn check_preference(&self) -> Result<(), Failure> {
         if self.caller.0.right(&self.name) < Right::Read {
             return Ok(());
@@ -237,7 +238,8 @@ impl Call {
         self.preference.check(&self.app, &self.name)
     }
 
-    /// Returns why this host does not serve the document. A user without a right gets the same refusal from each host.
+    /// Returns a redirect or retry hint if this host cannot serve the document. Users without read permission get
+    /// neither, so every host rejects them alike.
     pub(crate) async fn detour(&self) -> Result<Option<Detour>, Problem> {
         if self.caller.0.right(&self.name) < Right::Read {
             return Ok(None);
@@ -271,7 +273,7 @@ impl Call {
         }
         let known = for_arrival(documents.host(), &self.name, until.limit(LIMIT), is_known).await;
         known.map_err(|unmet| unmet.refusal(|_| joining()))?;
-        // Further peers can have linked during that wait.
+        // More peers may have connected during that wait.
         if dependence.accepts_stale_data() { Ok(()) } else { self.look_up(dependence).await }
     }
 
@@ -287,7 +289,8 @@ impl Call {
         Ok(())
     }
 
-    /// If the document has expired, waits until its keepers have freed the name or brought a later deadline.
+    /// If the document has expired, waits until its replica hosts have released the name or supplied a later expiry
+    /// time.
     pub(crate) async fn wait_for_name(&self) -> Result<(), Failure> {
         let host = self.app.documents.host();
         let name = self.name.as_str();
@@ -295,7 +298,7 @@ impl Call {
             return Ok(());
         }
         let wait = |limit| open_expired(host, name, limit);
-        // The opening has a limit of its own, after which it names the silent members.
+        // Opening has its own timeout, whose error names the unresponsive members.
         let freed =
             Box::pin(unless_away(host, (name, Need::ExpiredName), self.until.limit(Duration::MAX), wait))
                 .await;
@@ -303,7 +306,7 @@ impl Call {
         freed.map_err(|unmet| unmet.refusal(problem))
     }
 
-    /// Marks a refusal for a missing document, if only hosts out of reach can have it.
+    /// Flags an error about a missing document as `isolated` if unreachable hosts may have the document.
     pub(crate) fn mark_if_missing(&self, mut failure: Failure) -> Failure {
         let host = self.app.documents.host();
         failure.isolated |= matches!(failure.problem.status.as_u16(), 404 | 409 | 412)
@@ -312,13 +315,13 @@ impl Call {
         failure
     }
 
-    /// Returns the deadline of the document in Unix seconds, if it has one.
+    /// Returns the document's expiry time in Unix seconds, if it has one.
     pub(crate) fn deadline(&self) -> Option<u64> {
         Some(self.app.documents.host().expires_at(&self.name)?.duration_since(UNIX_EPOCH).ok()?.as_secs())
     }
 }
 
-/// Opens the name of an expired document, which frees it. Fails with the members that keep it from being freed in time.
+/// Opens an expired document, which releases its name. On timeout, fails with the members that block the release.
 async fn open_expired(host: &Host, name: &str, limit: Duration) -> Result<(), Silent> {
     match tokio::time::timeout(limit, host.open_draft::<Json>(name)).await {
         Err(_) => Err(Silent::default()),

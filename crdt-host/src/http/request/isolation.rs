@@ -1,7 +1,7 @@
-//! Decides, before a request runs, whether this host leaves it to a linked one.
+//! Lets an isolated host decline a request, so that the client fails over to a connected host.
 //!
-//! A later decision is too late for a write. If it ran here and again on a linked host, a removal there would see only the
-//! second run, and the first one would return with this host.
+//! The decision must precede a write. If the write ran both here and on the other host, a removal there would see only
+//! the second execution, and the first would reappear when this host rejoins.
 
 use std::future::pending;
 use std::time::Duration;
@@ -24,7 +24,7 @@ const STREAM_CHECK: Duration = Duration::from_secs(2);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum HostPreference {
     Any,
-    /// `Prefer: host=linked`. The client repeats the request without it if no other host serves it.
+    /// `Prefer: host=linked`. If all hosts decline, the client retries without the preference.
     Linked,
 }
 
@@ -39,7 +39,7 @@ impl HostPreference {
         }
     }
 
-    /// Declines a request about a name or a prefix, if another host can know more.
+    /// Declines a request for a name or prefix if another host may have newer data.
     pub(crate) fn check(self, app: &App, name: &str) -> Result<(), Failure> {
         let host = app.documents.host();
         if self == Self::Any || !host.is_isolated(name) || !host.holds(name) {
@@ -50,7 +50,7 @@ impl HostPreference {
         let (cause, reason) = match host.check_copies(name, 1) {
             _ if is_starting => ("this host is not ready", Reason::Busy),
             Ok(()) => ("this host has not caught up with its peers", Reason::Busy),
-            // The only other holder is isolated too, and is not known to have more.
+            // The only other replica host is isolated too, and is not known to have newer data.
             Err((_, away)) if away.names.len() == 1 && coverage.is_complete() => return Ok(()),
             Err((_, away)) => ("this host reaches no other holder", Reason::Away { members: away.names }),
         };
@@ -59,12 +59,13 @@ impl HostPreference {
         Err(Failure { problem, advice, isolated: true })
     }
 
-    /// The same for a list. A user without a right learns nothing about the holders.
+    /// Like `check`, for a listing. Skipped without read permission, so that the replica hosts are not revealed.
     pub(crate) fn check_below(self, app: &App, caller: &Caller, prefix: &str) -> Result<(), Failure> {
         if caller.0.reads_below(prefix) { self.check(app, prefix) } else { Ok(()) }
     }
 
-    /// Returns when [`check`](Self::check) fails. An event stream ends then, because the writers have left this host.
+    /// Waits until [`check`](Self::check) fails. An event stream then ends, because the writers have failed over to
+    /// other hosts.
     pub(crate) async fn declined(self, app: &App, name: &str) {
         if self == Self::Any {
             return pending().await;

@@ -1,4 +1,4 @@
-//! The kinds that the places of a document have, in the form of the header `crdt-kinds`.
+//! Lists the kinds of a document's values, in the format of the header `crdt-kinds`.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use crdt_core::json::{Kind, Value, escape_key};
 
 type Found = BTreeMap<String, &'static str>;
 
-/// Returns the kinds at and below a place. The pointers begin at the root, and each names exactly one place.
+/// Returns the kinds at and below `at`. Each returned pointer is absolute, and identifies exactly one value.
 pub(super) fn below(doc: &Json, at: &str) -> Found {
     let mut found = Found::new();
     if let Some((place, mut pointer)) = resolve(doc, at) {
@@ -16,7 +16,8 @@ pub(super) fn below(doc: &Json, at: &str) -> Found {
     found
 }
 
-/// Returns a place, and its pointer with an index for each step such as `id=7`. It stops at a whole value.
+/// Returns the value at `at` and its pointer, with selectors such as `id=7` replaced by indices. Stops at an atomic
+/// value.
 fn resolve<'a>(doc: &'a Json, at: &str) -> Option<(&'a Json, String)> {
     let mut place = doc;
     let mut pointer = String::new();

@@ -1,17 +1,17 @@
-//! A request about one document, be it a read or a change.
+//! The handling that reads and writes of a single document share.
 
 // The layers. Each one uses only those above it.
-// - `wait`: the deadline of a request, and waits that end if members are away
-// - `session`: session tokens, with which a client reads its own writes
+// - `wait`: request deadlines, and waits that fail fast if members are unreachable
+// - `session`: session tokens, which provide read-your-writes
 // - `seen`: the header `crdt-seen`
-// - `placement`: redirects to a host that holds the document
-// - `overview`: the waits and the marks of a request about many documents
-// - `isolation`: the requests that an isolated host leaves to a linked one
-// - `reuse`: the requests that keep no document in memory
+// - `placement`: redirects to a replica host of the document
+// - `overview`: waits and completeness headers for multi-document requests
+// - `isolation`: lets an isolated host decline requests in favor of a connected one
+// - `reuse`: requests that do not keep their document loaded
 // - `call`: the name, the user and the parameters
-// - `reply`: the answer, also as a result in a batch
-// - `kinds`: the kinds of the places in a document
-// - `read`: the read of a value
+// - `reply`: the response, standalone or as part of a batch
+// - `kinds`: the kinds of the values in a document
+// - `read`: reads a value
 
 pub(super) mod call;
 pub(super) mod isolation;

@@ -1,4 +1,4 @@
-//! The waits before an answer about all documents below a prefix, and the marks of an answer that can lack some.
+//! Waits and completeness headers for requests that cover all documents under a prefix.
 
 use std::time::Duration;
 
@@ -13,16 +13,16 @@ use crate::http::app::App;
 use crate::http::message::failure::Failure;
 use crate::http::message::problem::Problem;
 
-/// The wait of an export or a backup for responsive peers. On a slow link, it takes this long to learn that a peer has no changes
-/// of thousands of documents, and a retry would begin again.
+/// How long an export or backup waits for responsive peers. On a slow link, confirming that thousands of documents are
+/// unchanged takes this long, and a retry would start over.
 pub(crate) const EXPORT_LIMIT: Duration = Duration::from_secs(30);
 
-/// The reasons why an answer can lack documents or changes.
+/// The reasons why a response may lack documents or changes.
 #[derive(Debug, Default)]
 pub(crate) struct Gaps {
     /// Whether the host knows of documents that it lacks.
     pub(crate) is_incomplete: bool,
-    /// The members that a wait has left out. It is `None` without a wait.
+    /// The members that did not respond, or `None` if the request did not wait.
     pub(crate) silent: Option<Silent>,
 }
 
@@ -40,9 +40,9 @@ impl Gaps {
     }
 }
 
-/// Waits for the states that the headers name. If they name any, returns the members that have not answered.
+/// Waits for the session tokens in the headers. If there are any, returns the members that did not respond.
 ///
-/// A token does not tell its document. So the host gets the changes of all linked hosts.
+/// A token does not identify its document, so the host catches up with all linked hosts.
 pub(crate) async fn wait_below(
     app: &App,
     prefix: &str,
@@ -63,21 +63,21 @@ pub(crate) async fn wait_below(
     }
 }
 
-/// Waits for a moment if the host starts, or has a new link.
+/// Waits briefly if the host is starting or has a new link.
 ///
 /// # Errors
 /// If the host is still not ready.
 pub(crate) async fn wait_for_new_links(host: &Host, prefix: &str, deadline: Deadline) -> Result<(), Unmet> {
     let waited = for_arrival(host, prefix, deadline.limit(ARRIVAL), || host.coverage(prefix).is_answerable());
     match waited.await {
-        // A ready host has answered without that link, so it still does.
+        // A ready host served requests before the link existed, so it keeps serving them.
         Err(_) if host.coverage(prefix) != Coverage::Starting => Ok(()),
         result => result,
     }
 }
 
-/// Gets the changes of the linked hosts below a prefix, and returns the members that have not answered. Fails if changes
-/// still arrive after the limit.
+/// Fetches the changes under `prefix` from all linked hosts, and returns the members that did not respond. Fails if
+/// changes are still arriving after `limit`.
 async fn hear_links(app: &App, prefix: &str, limit: Duration) -> Result<Silent, Problem> {
     app.documents.host().unheard_below(prefix, limit).await.map_err(|busy| {
         let hosts = busy.names.join(", ");

@@ -1,4 +1,4 @@
-//! Sends requests and pages to a host that holds their document.
+//! Redirects requests and browser clients to a replica host of their document.
 
 use std::collections::BTreeSet;
 use std::sync::PoisonError;
@@ -16,12 +16,12 @@ use crate::http::auth::caller::Caller;
 use crate::http::message::failure::{Failure, Reason};
 use crate::http::message::problem::{Problem, json_response};
 
-/// The time that a request waits for a document from its former holders.
+/// How long a request waits for a document to arrive from its former replica hosts.
 pub(crate) const ARRIVAL: Duration = Duration::from_secs(5);
 
-/// The reason why this host does not serve a name.
+/// The outcome for a name that this host cannot serve.
 pub(crate) enum Detour {
-    /// The public URL of a holder, and the names of all holders if they are away.
+    /// The public URL of a replica host, and the names of all replica hosts if they are unreachable.
     To(String, Option<Vec<String>>),
     Later(&'static str, Reason),
 }
@@ -37,7 +37,7 @@ impl App {
         self.detour(name).map_or(Ok(()), Err)
     }
 
-    /// Checks, as for one name, that this host serves a prefix whose names all have the same holders.
+    /// Like `route`, for a prefix whose names all have the same replica hosts.
     pub(crate) async fn route_list(
         &self,
         prefix: &str,
@@ -55,7 +55,7 @@ impl App {
         }
     }
 
-    /// Returns the parts of a prefix that the user may read, and that only other hosts hold.
+    /// Returns the prefixes within `prefix` that the user may read and that only other hosts store.
     pub(crate) fn parts_elsewhere(&self, prefix: &str, caller: &Caller) -> BTreeSet<String> {
         let Some(file) = &self.placement else { return BTreeSet::new() };
         let file = file.read().unwrap_or_else(PoisonError::into_inner);
@@ -64,7 +64,7 @@ impl App {
         below.chain([prefix]).filter(is_elsewhere).map(str::to_owned).collect()
     }
 
-    /// Refuses a wait for more copies than the other holders can have.
+    /// Rejects a request for more copies than there are other replica hosts.
     pub(crate) fn check_copies(&self, name: &str, copies: usize) -> Result<(), Problem> {
         let Some(file) = &self.placement else { return Ok(()) };
         let holders =
@@ -83,7 +83,7 @@ impl App {
         }
         let url = host.other_holders(name).iter().find_map(|holder| file.urls.get(holder).cloned());
         Some(match url {
-            // The client may reach a holder that this host does not.
+            // Redirect even to an unreachable host, because the client may be able to reach it.
             Some(url) => Detour::To(url, host.check_copies(name, 1).err().map(|(_, away)| away.names)),
             None => Detour::Later("the hosts have different placements for this name", Reason::Busy),
         })
@@ -91,7 +91,7 @@ impl App {
 }
 
 impl Detour {
-    /// Returns the answer to a request.
+    /// Builds the HTTP response: a 307 or 421 with the new location, or a 503.
     pub(crate) fn answer(self, uri: &Uri, headers: &HeaderMap) -> Response {
         let (url, away) = match self {
             Self::To(url, away) => (url, away),
@@ -117,7 +117,7 @@ impl Detour {
     }
 }
 
-/// Returns the refusal of a host that is not ready.
+/// Returns the error of a host that is still catching up.
 pub(crate) fn joining() -> Problem {
     later("this host still gets the documents of its peers")
 }
@@ -135,13 +135,13 @@ impl From<Detour> for Refusal {
     }
 }
 
-/// Returns `false` for a browser that would follow a redirect without its token, or with `Origin: null`. Its script could read
-/// neither the redirect nor the refusal after it.
+/// Returns `false` for a browser that would follow a redirect without its token, or with `Origin: null`. Its script
+/// could read neither the redirect nor the resulting error.
 fn can_follow(headers: &HeaderMap) -> bool {
     let text = |name: &str| headers.get(name).map(|value| value.to_str().unwrap_or_default());
     let relation = text("sec-fetch-site");
     let origin = text("origin");
-    // Over plain HTTP, browsers send no `Sec-Fetch-Site`, and a read of their own site has only `Referer`.
+    // Over plain HTTP, browsers send no `Sec-Fetch-Site`, and a same-origin read has only `Referer`.
     let is_browser = relation.or(origin).or(text("referer")).is_some();
     let is_own_site = |origin: &str| match relation {
         Some(relation) => relation == "same-origin",

@@ -1,4 +1,4 @@
-//! The read of a document, from a request of its own or from a batch.
+//! Reads a document, for a standalone request or an item of a batch.
 
 use axum::http::StatusCode;
 use crdt_core::json::pointer_steps;
@@ -17,7 +17,7 @@ use crate::http::message::failure::Failure;
 use crate::http::message::problem::Problem;
 use crate::http::{compatibility, floor};
 
-/// The result of one look at a document.
+/// A value and its causal metadata, taken from one state of the document.
 struct Found {
     body: Vec<u8>,
     digest: Digest,
@@ -29,8 +29,10 @@ struct Found {
     items: [u8; 4],
 }
 
-/// Returns a document or a part of it, or the conflicts in it. The user must have the right to read it. `share` grows by
-/// the size of the value. `copy` is the stored document, if a batch has read it ahead for a single use.
+/// Returns a document, a part of it, or its conflicts. The caller must have checked the read permission.
+///
+/// `memory` grows by the size of the value. `copy` is the stored document, if a batch has prefetched it for a single
+/// use.
 pub(crate) async fn read(
     call: &Call,
     conditions: &Conditions,
@@ -73,7 +75,7 @@ pub(crate) async fn read(
     })
 }
 
-/// Reads the stored copy of a resting document. Returns `None` if the read needs the document itself.
+/// Reads the stored copy of an evicted document. Returns `None` if the read needs the document to be loaded.
 fn look_at_copy(copy: RestingCopy, call: &Call, share: &Share) -> Option<(Option<Found>, After)> {
     let host = call.app.documents.host();
     let mark = host.deletion_mark(&call.name);
@@ -82,7 +84,7 @@ fn look_at_copy(copy: RestingCopy, call: &Call, share: &Share) -> Option<(Option
         Some((look(doc, call, false), writers))
     };
     let (found, writers) = heavy::run(copy.bytes() > heavy::BYTES, || copy.read(read))??;
-    // The mark must be that of the document which was read.
+    // If the name was deleted meanwhile, the mark may belong to another document than the copy.
     if host.compare_deletions(&call.name, mark).is_ne() {
         return None;
     }
@@ -102,7 +104,7 @@ async fn look_in_memory(call: &Call, share: &Share) -> Result<(Option<Found>, Af
         if share.try_resize(bytes).is_ok() {
             break found;
         }
-        // The wait must not keep the answer.
+        // Do not hold the unreserved body while waiting for memory.
         drop(found);
         share.resize(bytes).await?;
     };
@@ -115,7 +117,7 @@ fn size_of_answer(found: Option<&Found>) -> usize {
 
 fn look(doc: &Doc<Json>, call: &Call, is_partial: bool) -> Option<Found> {
     let Parameters { at, conflicts, .. } = &call.parameters;
-    // The step `id=7` scans a list, so it counts as heavy and runs once.
+    // A selector such as `id=7` scans a list. Treat it as heavy, instead of resolving it twice.
     let is_small = doc.live_len() < heavy::ENTRIES
         || !at.contains('=') && doc.pointer(at).is_some_and(|json| json.size() == 0);
     heavy::run(!is_small, || {

@@ -1,4 +1,4 @@
-//! The answer about one document, for a request of its own or for an item of a batch.
+//! The response for one document, either standalone or as an item of a batch.
 
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
@@ -10,7 +10,7 @@ use crate::http::message::conditions::json_of;
 use crate::http::message::failure::Failure;
 use crate::http::message::problem::json_bytes;
 
-/// The header with the deadline of a document.
+/// The header with a document's expiry time.
 pub(crate) const EXPIRES: &str = "crdt-expires";
 
 pub(crate) struct Reply {
@@ -18,7 +18,7 @@ pub(crate) struct Reply {
     pub(crate) session: Option<String>,
     pub(crate) etag: Option<String>,
     pub(crate) seen: Option<String>,
-    /// The deadline of the document in Unix seconds.
+    /// The document's expiry time in Unix seconds.
     pub(crate) expires: Option<u64>,
     /// JSON, or nothing for the status 304.
     pub(crate) body: Vec<u8>,

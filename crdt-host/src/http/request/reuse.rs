@@ -1,4 +1,4 @@
-//! The preference `use=once`: a request belongs to one pass over many documents, and keeps none of them in memory.
+//! The hint `Prefer: use=once`: the request is part of a scan, so its documents should not stay loaded.
 
 use axum::http::{HeaderMap, StatusCode};
 

@@ -1,4 +1,5 @@
-//! The header `crdt-seen`: a change affects nothing that its client has not read, or it is refused.
+//! Optimistic concurrency control with the header `crdt-seen`: a change either affects only data that its client has
+//! read, or is rejected.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -15,23 +16,26 @@ use crate::http::message::problem::Problem;
 use crate::http::sketch::{Sketch, Sketches};
 
 pub(crate) const SEEN: &str = "crdt-seen";
-/// The largest header in the form of version 0.1.1. It grows with the number of processes that ever wrote.
+/// The maximum header size in the format of version 0.1.1, which grows with the number of writers.
 const MAX_OLD_BYTES: usize = 4 << 10;
-/// The header lists the writers with live entries up to this number, and else has a sketch. So it has less than 512 characters.
+/// The header lists up to this many writers with live entries, and uses a sketch for more. This keeps it below 512
+/// characters.
 const MAX_WRITERS: usize = 20;
 
 /// The state that a client has read.
 pub(crate) enum Seen {
-    /// The form of version 0.1.1: all dots, and nothing about the value.
+    /// The format of version 0.1.1: all dots, but no hash of the value.
     Dots(Observed),
     Read(Read),
 }
 
+/// Describes an earlier read: its session, pointer, value and causal context.
 pub(crate) struct Read {
     pub(crate) session: After,
-    /// The length of the pointer that was read, and the beginning of its hash.
+    /// The length of the pointer that was read, and a prefix of its hash.
     at: (usize, [u8; 4]),
-    /// A hash of the list items on the way there. An index alone can lead to another item with an equal value.
+    /// A hash of the ids of the list items along the pointer. An index alone can resolve to another item with an equal
+    /// value.
     items: [u8; 4],
     value: Digest,
     writers: Writers,
@@ -39,7 +43,7 @@ pub(crate) struct Read {
 
 /// The last dot of each writer at a read.
 enum Writers {
-    /// By the beginning of the id. It is empty if there were too many, and no sketch was possible.
+    /// Keyed by a prefix of the replica id. Empty if there were too many writers and no sketch was possible.
     Listed(BTreeMap<[u8; 5], u64>),
     Sketched(Sketch),
 }
@@ -47,15 +51,15 @@ enum Writers {
 /// How much a request depends on the value that its client has read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Dependence {
-    /// It only adds to counters and appends.
+    /// The request only increments counters and appends.
     Nothing,
-    /// It names each field that it changes, and uses no index.
+    /// The request names each field that it changes, and uses no index.
     Fields,
-    /// It can contain values that the client has only read, or indices.
+    /// The request may write back values that the client has read, or use indices.
     Everything,
 }
 
-/// Returns the dots of the writers with live entries, unless no form of the header can list them.
+/// Returns the dots of the writers with live entries, unless there are too many for either header format.
 pub(crate) fn live_dots(doc: &Doc<Json>) -> Option<Observed> {
     // An id takes at least 32 characters.
     if doc.has_more_writers_than(MAX_OLD_BYTES / 32) { None } else { Some(doc.observe_live()) }
@@ -64,7 +68,7 @@ pub(crate) fn live_dots(doc: &Doc<Json>) -> Option<Observed> {
 /// Returns the last part of the header: the dots of a document. `live` is the result of [`live_dots`].
 pub(crate) fn writers(doc: &Doc<Json>, live: Option<&Observed>, sketches: &Sketches, name: &str) -> Vec<u8> {
     let Some(dots) = live.map(Observed::dots).filter(|dots| dots.replicas() <= MAX_WRITERS) else {
-        // It includes the writers without live entries. Otherwise one removal could make many writers differ.
+        // The sketch includes writers without live entries. Otherwise one removal could make many writers differ.
         return sketches.read(name, doc, |present| {
             // A sketch has only the last dot of each writer, so a change that fills a gap would count as read.
             let has_gap = present.with_gaps.iter().any(|id| doc.has_entries_of(*id));
@@ -133,7 +137,7 @@ impl Read {
         })
     }
 
-    /// Returns the pointer that was read, if the place of the change is at or below it.
+    /// Returns the pointer that was read, if the change at `at` lies within it.
     pub(crate) fn scope<'a>(&self, at: &'a str) -> Option<&'a str> {
         let (scope, rest) = at.split_at_checked(self.at.0)?;
         let is_same_pointer = digest(scope.as_bytes())[..4] == self.at.1;
@@ -141,7 +145,7 @@ impl Read {
         (is_same_pointer && ends_at_step).then_some(scope)
     }
 
-    /// Returns the dots that the client has read, unless the header does not tell them.
+    /// Returns the dots that the client has read, or `None` if they cannot be recovered from the header.
     pub(crate) fn observed(&self, doc: &Doc<Json>, sketches: &Sketches, name: &str) -> Option<Observed> {
         match &self.writers {
             Writers::Listed(last) if last.is_empty() => None,
@@ -158,14 +162,15 @@ impl Read {
         }
     }
 
-    /// Returns whether the value that was read at [`scope`](Self::scope) is still the present one. `resolved` is a pointer
-    /// to the same place that can have indices for steps such as `id=7`.
+    /// Returns whether the value at [`scope`](Self::scope) is unchanged since the read. `resolved` is an equivalent
+    /// pointer, in which indices may replace selectors such as `id=7`.
     pub(crate) fn is_current(&self, doc: Option<&Json>, scope: &str, resolved: &str) -> bool {
         let Some(doc) = doc else { return false };
         self.has_items(doc, scope) && json_at(doc, resolved).is_some_and(|json| digest(&json) == self.value)
     }
 
-    /// Returns whether this value was read. If it is the observed part of the present one, others have only added.
+    /// Returns whether the client read exactly `value`. If `value` is the observed part of the current value, a match
+    /// means that other writers have only added data.
     pub(crate) fn has_value(&self, value: &Value) -> bool {
         digest(&json_of(value)) == self.value
     }
@@ -175,7 +180,7 @@ impl Read {
         items_at(doc, scope) == self.items
     }
 
-    /// Does the same in an editor. The value at `scope` must exist, because the search would create it.
+    /// Like `has_items`, for an editor. The value at `scope` must exist, because the lookup would create it.
     pub(crate) fn has_items_of_editor(&self, json: JsonEditor<'_>, scope: &str) -> bool {
         hash_items(scope, &|list, index| json.at(list).ok()?.id(index)) == self.items
     }
@@ -192,7 +197,7 @@ fn hash_items(at: &str, id: &dyn Fn(&str, usize) -> Option<Dot>) -> [u8; 4] {
     *digest(&json_of(&ids)).first_chunk().expect("a digest is longer")
 }
 
-/// Returns the state that has the updates of each live writer of a document up to the number that `last` gives for it.
+/// Builds a causal context with the dots `1..=last(id)` of each live writer.
 fn observed_up_to(doc: &Doc<Json>, last: &dyn Fn(ReplicaId) -> Option<u64>) -> Observed {
     let mut dots = CausalContext::default();
     for (id, _) in doc.observe_live().dots().iter() {
@@ -211,7 +216,7 @@ pub(crate) fn refusal() -> Problem {
     Problem::new(StatusCode::CONFLICT, text)
 }
 
-/// Returns whether a change from `read` to `new` leaves the additions of others that led from `read` to `present`.
+/// Returns whether a change from `read` to `new` preserves the concurrent additions that led from `read` to `current`.
 pub(crate) fn keeps_additions(read: Option<&Value>, present: Option<&Value>, new: Option<&Value>) -> bool {
     if read == present || read == new || present == new {
         return true;
@@ -235,7 +240,8 @@ pub(crate) fn keeps_additions(read: Option<&Value>, present: Option<&Value>, new
     }
 }
 
-/// Does the same for lists. An item that others have added to must stay as it was read, unless an id or its index identifies it.
+/// Like `keeps_additions`, for lists. An item with concurrent additions must stay as it was read, unless an id or its
+/// index identifies it.
 fn keeps_items(read: &[Value], present: &[Value], new: &[Value]) -> bool {
     fn by_id(items: &[Value]) -> HashMap<Vec<u8>, &Value> {
         items.iter().filter_map(|item| Some((json_of(item.get("id")?), item))).collect()
@@ -257,7 +263,7 @@ fn keeps_items(read: &[Value], present: &[Value], new: &[Value]) -> bool {
     by_id(present).iter().all(keeps_id) && read.iter().enumerate().all(keeps_item)
 }
 
-/// Like [`changes_only_read`], but only at these pointers. In other places, the change only adds to counters and appends.
+/// Like [`changes_only_read`], restricted to `pointers`. Elsewhere, the change only increments counters and appends.
 pub(crate) fn changes_only_read_at(
     places: &[String],
     observed: &Value,
@@ -279,8 +285,8 @@ pub(crate) fn changes_only_read_at(
     !creates_object(Some(present), new) && check(&paths, 0, [observed, present, new].map(Some))
 }
 
-/// Returns whether a change from `present` to `new` replaces and removes only values that were read. `observed` is the part of
-/// `present` that was read.
+/// Returns whether a change from `current` to `new` replaces and removes only values that were read. `observed` is the
+/// part of `current` that was read.
 pub(crate) fn changes_only_read(
     observed: Option<&Value>,
     present: Option<&Value>,
@@ -291,13 +297,14 @@ pub(crate) fn changes_only_read(
         (Some(Value::Map(present)), Some(Value::Map(new))) => present.keys().chain(new.keys()).all(|key| {
             changes_only_read(observed.and_then(|observed| observed.get(key)), present.get(key), new.get(key))
         }),
-        // Somebody may have removed this object since, or items of this list.
+        // Another writer may have removed this object, or items of this list, since the read.
         (None, Some(Value::Map(_))) | (Some(Value::List(_)), Some(_)) => false,
         _ => observed == present,
     }
 }
 
-/// Returns whether a change adds an object under a key. Somebody may have removed that object since the read.
+/// Returns whether a change adds an object under a key, which could resurrect an object that was removed since the
+/// read.
 pub(crate) fn creates_object(present: Option<&Value>, new: &Value) -> bool {
     let Value::Map(new) = new else { return false };
     present.is_none_or(|present| new.iter().any(|(key, value)| creates_object(present.get(key), value)))

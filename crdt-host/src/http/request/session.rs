@@ -1,7 +1,8 @@
-//! Session tokens: a client reads its own writes on any host.
+//! Session tokens, which provide read-your-writes across hosts.
 //!
-//! A token names the updates that a host had. It lists only the writers above the *floor*, which is a version vector in the
-//! document itself. A host has the state of a token if it has these updates, and then those of its floor.
+//! A token identifies the updates that a host had applied. It lists only the writers above the *floor*, which is a
+//! version vector stored in the document. A host satisfies a token once it has the listed updates, and then those of
+//! its floor.
 
 use std::time::Duration;
 
@@ -21,19 +22,20 @@ use crate::http::message::conditions::digest;
 use crate::http::message::failure::{Failure, Reason};
 use crate::http::message::problem::Problem;
 
-/// The header of an answer.
+/// The response header with the session token.
 pub(crate) const SESSION: &str = "crdt-session";
-/// The header of a request. The name of the answer's header works too, so that a client can send it back unchanged.
+/// The request header with the tokens to wait for. `crdt-session` works too, so that a client can echo the header.
 pub(crate) const AFTER: &str = "crdt-after";
-/// The header of a repeated change. Its token, or `none`, replaces `all` if a second run counts once.
+/// Marks a retried change. If the cluster deduplicates retries, its value (a token or `none`) replaces the wait for
+/// `all`.
 pub(crate) const REPEAT: &str = "crdt-repeat";
 /// The token that stands for the updates of all members.
 pub(super) const ALL: &str = "all";
 
 const MAX_TOKENS: usize = 32;
-/// The time that a request waits for the state of its token.
+/// How long a request waits for the state of its token.
 pub(crate) const LIMIT: Duration = Duration::from_secs(10);
-/// The interval in which a request checks whether a peer has brought its document.
+/// How often a request checks whether its document has arrived from a peer.
 const POLL: Duration = Duration::from_millis(5);
 
 /// The state that a request waits for.
@@ -49,7 +51,7 @@ pub(crate) enum After {
 }
 
 impl After {
-    /// The state that each host has.
+    /// The empty state, which every host has.
     pub(crate) const NOTHING: Self = Self::State { deletions: None, writers: Vec::new() };
 
     pub(crate) fn from_headers(headers: &HeaderMap, name: &str) -> Result<Vec<Self>, Problem> {
@@ -67,7 +69,7 @@ impl After {
         Ok(states)
     }
 
-    /// Returns the state in the header of a repeat, if the request has one.
+    /// Parses the header `crdt-repeat`, if the request has one.
     pub(crate) fn of_repeat(headers: &HeaderMap, name: &str) -> Result<Option<Self>, Problem> {
         let Some(header) = headers.get(REPEAT) else { return Ok(None) };
         let state = match header.as_bytes() {
@@ -80,7 +82,7 @@ impl After {
         Ok(Some(state))
     }
 
-    /// Reads a token: four bytes for the name, the mark of deletions with its length, and the writers.
+    /// Parses a token: four bytes of the name's hash, the length-prefixed deletion mark, and the writers.
     pub(crate) fn parse(token: &[u8], name: &str) -> Result<Self, Problem> {
         if token == ALL.as_bytes() {
             return Ok(Self::All);
@@ -118,7 +120,8 @@ impl After {
         BASE64.encode(bytes)
     }
 
-    /// Returns the present state of a document on this host. `known` is a node that the name had during the request.
+    /// Returns a token for the document's current state on this host. `known` is a node that the request has already
+    /// opened.
     pub(crate) async fn now(app: &App, name: &str, known: Option<Node<Json>>) -> Self {
         let deletions = Some(app.documents.host().deletion_mark(name)).filter(|mark| mark.has_deletion());
         // After a deletion, the name can have another document.
@@ -158,7 +161,7 @@ impl After {
             Ok(arrived) => return Ok(arrived.map(drop)?),
             Err(unmet) => unmet,
         };
-        // The wait for an expired document ends with its deletion, which needs all keepers.
+        // For an expired document, the wait ends only with its deletion, which needs all replica hosts.
         if matches!(unmet.reason, Reason::Away { .. })
             && host.has_expired_with(name, &token_of(writers)).await
         {
@@ -170,7 +173,7 @@ impl After {
     }
 }
 
-/// Returns whether this host gets the state of a token before `end`. It looks at least once.
+/// Returns whether this host reaches the state of a token before `deadline`. Checks at least once.
 async fn has_state(
     app: &App,
     name: &str,

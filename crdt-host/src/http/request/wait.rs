@@ -1,4 +1,4 @@
-//! The two early ends of a wait for other hosts: the deadline of the client, and members that are away.
+//! Waits for other hosts, which end early at the client's deadline or if the required members are unreachable.
 
 use std::time::Duration;
 
@@ -11,14 +11,14 @@ use crate::http::message::conditions::preference;
 use crate::http::message::failure::{Failure, Reason};
 use crate::http::message::problem::Problem;
 
-/// The interval between two looks at a condition.
+/// How often a waiting request checks its condition.
 const POLL: Duration = Duration::from_millis(10);
 
-/// The end of all waits of a request, from `Prefer: wait=SECONDS` (RFC 7240).
+/// The deadline for all waits of a request, from `Prefer: wait=SECONDS` (RFC 7240).
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Deadline(Option<Instant>);
 
-/// A wait that has failed.
+/// A wait that timed out or depends on unreachable members.
 pub(crate) struct Unmet {
     silent: Silent,
     pub(crate) reason: Reason,
@@ -32,12 +32,12 @@ impl Deadline {
         Ok(Self(Instant::now().checked_add(wait.ok_or_else(|| Problem::new(StatusCode::BAD_REQUEST, text))?)))
     }
 
-    /// Returns the time for a wait with this limit of its own.
+    /// Returns the remaining time, capped at `max`.
     pub(crate) fn limit(self, most: Duration) -> Duration {
         self.0.map_or(most, |end| end.saturating_duration_since(Instant::now()).min(most))
     }
 
-    /// Returns a deadline that is at most this far away.
+    /// Returns this deadline, capped at `max` from now.
     pub(crate) fn within(self, most: Duration) -> Self {
         self.min(Self(Some(Instant::now() + most)))
     }
@@ -56,13 +56,13 @@ impl Deadline {
 }
 
 impl Unmet {
-    /// Returns the refusal. `problem` gets the members without an answer.
+    /// Builds the error response. `problem` receives the members that did not respond.
     pub(crate) fn refusal(self, problem: impl FnOnce(Silent) -> Problem) -> Failure {
         Failure::new(problem(self.silent), self.reason)
     }
 }
 
-/// Runs `wait` with this limit, but not longer than it can end without the members that are away.
+/// Runs `wait` for up to `limit`, but fails as soon as it cannot succeed without unreachable members.
 pub(crate) async fn unless_away<T, F: Future<Output = Result<T, Silent>>>(
     host: &Host,
     (name, need): (&str, Need),
@@ -79,12 +79,12 @@ pub(crate) async fn unless_away<T, F: Future<Output = Result<T, Silent>>>(
         },
         away = poll(&mut absent) => away,
     };
-    // The last data of the linked members can have just arrived.
+    // Check once more, because the last data from reachable members may have just arrived.
     let reason = Reason::Away { members: away.names.clone() };
     wait(Duration::ZERO).await.map_err(|_| Unmet { silent: away, reason })
 }
 
-/// Waits for a condition that holds when a starting host has got the data of a name.
+/// Waits for `condition`, which becomes true when a starting host has received the data of `name`.
 pub(crate) async fn for_arrival(
     host: &Host,
     name: &str,
@@ -101,7 +101,7 @@ pub(crate) async fn for_arrival(
     Box::pin(host.expedited(name, unless_away(host, (name, Need::Certainty), limit, wait))).await
 }
 
-/// Gets the changes of a document that this host has missed, as far as a request depends on them.
+/// Fetches the changes of a document that this host has missed, as far as the request depends on them.
 pub(crate) async fn look_up(
     host: &Host,
     name: &str,
@@ -126,12 +126,12 @@ pub(crate) async fn look_up(
     }
 }
 
-/// Waits until this host has had all data of a name that the cluster still has.
+/// Waits until the local copy of `name` is known to be complete: it has received all data that the cluster still has.
 pub(crate) async fn until_sure(host: &Host, name: &str, limit: Duration) -> Result<(), Unmet> {
     unless_away(host, (name, Need::Certainty), limit, |limit| host.wait_until_sure(name, limit)).await
 }
 
-/// Calls `look` until it has a result.
+/// Calls `check` until it returns a value.
 pub(crate) async fn poll<T>(mut look: impl FnMut() -> Option<T>) -> T {
     loop {
         if let Some(result) = look() {

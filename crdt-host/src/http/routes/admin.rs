@@ -19,9 +19,9 @@ use crate::http::app::App;
 use crate::http::auth::caller::Caller;
 use crate::http::message::problem::{Problem, json_response};
 
-/// The time in which a host must become ready for `reclaim`, and then the time for the agreements of all keepers.
+/// How long `reclaim` waits for readiness, and then again for a stability round with all replica hosts.
 const RECLAIM: Duration = Duration::from_secs(20);
-/// The pause between two looks at the readiness.
+/// The interval between two readiness checks.
 const READY_POLL: Duration = Duration::from_millis(100);
 
 /// Returns the names in [`Options::revoked_file`](crate::http::Options::revoked_file), one from each line. A missing file has
@@ -37,7 +37,7 @@ pub fn revoked_in(file: &std::path::Path) -> Result<BTreeSet<String>, String> {
     }
 }
 
-/// A request of a user with the right `admin`.
+/// A request from a user with the `admin` permission.
 pub(crate) struct Command {
     app: Arc<App>,
     caller: Caller,
@@ -63,13 +63,13 @@ impl Command {
         self.app.documents.host()
     }
 
-    /// Logs the result with the user, and returns it as the answer.
+    /// Logs the result with the user's name, and returns it as the response.
     fn done(&self, result: &str) -> Response {
         tracing::info!(user = &*self.caller.0.name, result, "command done");
         json_response(StatusCode::OK, &json!({ "result": result }))
     }
 
-    /// Notes for the next start whether a name is revoked.
+    /// Persists whether a name is revoked, so that the change survives a restart.
     async fn keep(&self, name: &str, is_revoked: bool) -> Result<(), Problem> {
         let Some(file) = self.app.options.revoked_file.clone() else { return Ok(()) };
         let name = name.to_owned();

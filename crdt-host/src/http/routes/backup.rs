@@ -1,4 +1,4 @@
-//! Copies of all documents, while the host runs.
+//! Online backups of all documents.
 
 use std::io::{self, Write};
 use std::sync::Arc;
@@ -22,11 +22,12 @@ use crate::http::message::problem::Problem;
 use crate::http::request::overview::{EXPORT_LIMIT, Gaps};
 use crate::http::request::wait::Deadline;
 
-/// The parts of a backup that wait for the client.
+/// The number of chunks that are buffered for the client.
 const PARTS: usize = 4;
-/// The wait for the end of another backup. Its client can have the last byte before its thread ends.
+/// How long to wait for the previous backup. Its client can receive the last byte before its thread releases the
+/// permit.
 const HANDOVER: Duration = Duration::from_secs(2);
-/// The wait for the answers of all members.
+/// How long to wait for all members to respond.
 const ANSWERS: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default, Deserialize)]
@@ -39,7 +40,7 @@ struct Parameters {
     _token: Option<String>,
 }
 
-/// Passes bytes to the body of the answer, and waits while the client is behind.
+/// Writes to the response body, with backpressure from the client.
 struct Parts(mpsc::Sender<io::Result<Bytes>>);
 
 impl Write for Parts {
@@ -93,8 +94,8 @@ pub(crate) async fn send(
     Ok((headers, silent, Body::from_stream(poll_fn(move |context| parts.poll_recv(context)))).into_response())
 }
 
-/// Waits for the changes of all members, and returns those that have not delivered them. A slow member gets more time than a
-/// silent one.
+/// Waits for the changes of all members, and returns the members that did not deliver them. A slow member gets more
+/// time than an unresponsive one.
 async fn silent_members(host: &Host, deadline: Deadline) -> Option<Silent> {
     let silent = host.hear_all(deadline.limit(ANSWERS)).await.err()?;
     if !host.is_complete() {
@@ -124,7 +125,7 @@ async fn begin(host: &Host) -> Result<Backup, Problem> {
     Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, text))
 }
 
-/// Logs a failure, and returns its answer.
+/// Logs a failed backup, and returns the error response.
 fn failed(error: impl ToString) -> Problem {
     let error = error.to_string();
     tracing::error!(error, "backup failed");

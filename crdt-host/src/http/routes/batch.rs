@@ -1,6 +1,7 @@
 //! Many changes and reads in one request.
 //!
-//! Each item becomes the same typed change or read as a request of its own. They run in their order, and then wait together for one commit.
+//! Each item is parsed into the same change or read as a standalone request. Items run in order, and then share one
+//! commit.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
@@ -39,18 +40,19 @@ use crate::http::write::change::{self, Head, KINDS};
 use crate::http::write::idempotency::{KEY, Key, LIFETIME};
 
 const MAX_CHANGES: usize = 1_000;
-/// The share of a request that each change after the first counts for the rate of the user.
+/// The rate limit cost of each item after the first, as a fraction of a request.
 const SHARE: f64 = 0.1;
-/// The memory for each byte of a batch while it is parsed, and for each change until its answer.
+/// The memory needed to parse a batch, per byte of its body.
 const PARSING: usize = 100;
+/// The memory that each item holds until the response.
 const ENTRY_BYTES: usize = 2 << 10;
-/// When the values in an answer reach this size, the batch refuses further items that return one.
+/// Once the values in a response reach this size, further items that return a value are rejected.
 const MAX_VALUE_BYTES: usize = 16 << 20;
-/// The most documents of one turn at the store. Commits wait meanwhile.
+/// The maximum number of documents in one prefetch from the store, which blocks commits.
 const READ_AHEAD: usize = 100;
 /// The time after which no further change begins.
 const LIMIT: Duration = Duration::from_secs(10);
-/// The headers of a change, besides its media type. Those of the batch apply to each change that has no own.
+/// The headers that an item may have, besides its media type. The headers of the batch serve as defaults.
 const HEADERS: [&str; 11] = [
     AFTER,
     SESSION,
@@ -76,7 +78,7 @@ struct Shared {
     _token: Option<String>,
 }
 
-/// One change, with the parts of its own request.
+/// One change or read, with the same parts as a standalone request.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, expecting = "an object with `method`, `name` and `body`")]
 struct Item<'a> {
@@ -95,7 +97,7 @@ struct Item<'a> {
     returned: Option<String>,
     #[serde(default)]
     headers: BTreeMap<String, String>,
-    /// `null` is a value.
+    /// An explicit `null` is a body, unlike a missing field.
     #[serde(borrow, default, deserialize_with = "present")]
     body: Option<&'a RawValue>,
 }
@@ -142,37 +144,37 @@ struct Batch {
     app: Arc<App>,
     caller: Caller,
     shared: Shared,
-    /// Those of [`HEADERS`], except the key.
+    /// The [`HEADERS`] that items inherit, except the idempotency key.
     headers: HeaderMap,
     key: Option<Key>,
     until: Deadline,
     reuse: Reuse,
 }
 
-/// An item with a valid form, and what it gets from its batch.
+/// A well-formed item, with the defaults from its batch.
 struct Entry<'a> {
     call: Call,
     method: Method,
     /// Most items have none.
     headers: HeaderMap,
     body: &'a str,
-    /// The key of the batch, or one that is derived from it.
+    /// The batch's idempotency key, or one derived from it.
     key: Option<Key>,
-    /// Whether a later change has the same document.
+    /// Whether a later item changes the same document.
     is_followed: bool,
-    /// The stored document for a single read, if the batch has read it ahead.
+    /// The prefetched stored document, for a single-use read.
     copy: Option<RestingCopy>,
 }
 
-/// An item after its turn.
+/// An item that has run, but may still wait for its commit.
 #[expect(clippy::large_enum_variant, reason = "a box would cost each change an allocation")]
 enum Begun {
     Change(Pending),
-    /// A read or a refusal.
+    /// A read or a rejected item.
     Answered(Reply),
 }
 
-/// Makes each change and read that is possible.
+/// Handles `POST /batch`. The batch is not atomic: items succeed or fail individually.
 pub(crate) async fn perform(
     State(app): State<Arc<App>>,
     caller: Caller,
@@ -211,7 +213,7 @@ pub(crate) async fn perform(
 }
 
 impl Batch {
-    /// Returns the changes. A mistake in the form of one change refuses all.
+    /// Parses the items. One malformed item rejects the whole batch.
     fn read<'a>(&self, bytes: &'a [u8]) -> Result<Vec<Entry<'a>>, Problem> {
         let items: Vec<Item<'_>> = serde_json::from_slice(bytes).map_err(|error| mistake(bytes, &error))?;
         check_count(items.len())?;
@@ -285,7 +287,7 @@ impl Entry<'_> {
             let reserved = share.bytes();
             let conditions = Conditions::from_headers(&self.headers)?;
             let reply = read::read(&self.call, &conditions, share, self.copy).await?;
-            // An answer without a body has taken the same work.
+            // A response without a body, such as a 304, has cost the same work.
             let bytes = reply.body.len().max(share.bytes().saturating_sub(reserved));
             return Ok((Begun::Answered(reply), bytes));
         }
@@ -297,7 +299,7 @@ impl Entry<'_> {
     }
 }
 
-/// Parses a body with a mistake again, to find the item that has it.
+/// Parses a malformed body again, item by item, to report the index of the error.
 fn mistake(bytes: &[u8], error: &serde_json::Error) -> Problem {
     let no_list = |error: &serde_json::Error| invalid(format!("send a list of changes: {error}"));
     let items: Vec<&RawValue> = match serde_json::from_slice(bytes) {
@@ -327,7 +329,7 @@ fn at_index(index: usize, text: &str) -> Problem {
     refusal(format!("nothing was written; index {index}: {text}"))
 }
 
-/// Relates the changes of each document to each other.
+/// Links the changes of the same document: flags those with a successor, and derives distinct idempotency keys.
 fn relate(changes: &mut [Entry<'_>]) -> Result<(), Problem> {
     let mut last = HashMap::with_capacity(changes.len());
     let earlier: Vec<_> = changes
@@ -337,7 +339,7 @@ fn relate(changes: &mut [Entry<'_>]) -> Result<(), Problem> {
         .collect();
     for (index, earlier) in earlier.into_iter().enumerate() {
         let Some(earlier) = earlier.map(|earlier| &mut changes[earlier]) else { continue };
-        // A deletion has a commit of its own, and removes the keys that make a repeat safe.
+        // A deletion commits separately, and removes the idempotency keys that make a retry safe.
         if earlier.method == Method::DELETE && earlier.call.parameters.at.is_empty() {
             let text = "no change of a document can follow its deletion; PUT alone replaces it";
             return Err(at_index(index, text));
@@ -384,12 +386,13 @@ async fn prepare(entry: &mut Entry<'_>) -> Result<(), Reply> {
     call.caller.check(&call.name, right)?;
     call.wait_for_session().await?;
     call.after.clear();
-    // The items run one after the other, so none may repeat its round trip. A condition still waits for a link that is new by then.
+    // Items run sequentially, so they must not repeat this round trip. A precondition still waits for links that open
+    // meanwhile.
     call.dependence = call.dependence.filter(|it| !it.accepts_stale_data()).map(|_| Dependence::Condition);
     Ok(())
 }
 
-/// Returns the answer to a change that this host does not serve. Its `location` is the route for batches of a holder.
+/// Returns the response to an item that this host does not serve. `location` is the batch route of a replica host.
 fn redirect(detour: Detour) -> Reply {
     let url = match detour {
         Detour::To(url, _) => url,
@@ -400,8 +403,8 @@ fn redirect(detour: Detour) -> Reply {
     Reply::new(StatusCode::MISDIRECTED_REQUEST, &body)
 }
 
-/// Makes the changes in memory, and reads. A failed change ends the changes of its document, so that a second attempt keeps
-/// their order. Also returns the size of the values for the answer.
+/// Runs the reads, and applies the changes in memory. After a failed change, later changes of that document are
+/// skipped, so that a retry preserves their order. Also returns the total size of the values in the response.
 async fn begin_all(changes: Vec<(Entry<'_>, Result<(), Reply>)>, share: &Share) -> (Vec<Begun>, usize) {
     let mut all = Vec::with_capacity(changes.len());
     let mut failed = BTreeMap::new();
@@ -447,7 +450,7 @@ async fn begin_all(changes: Vec<(Entry<'_>, Result<(), Reply>)>, share: &Share) 
     (all, value_bytes)
 }
 
-/// Returns the copies for a single read, and for those that follow it directly. They share one turn at the store.
+/// Prefetches the stored documents of consecutive single-use reads with one store access.
 async fn read_ahead(
     first: &Entry<'_>,
     later: &VecDeque<(Entry<'_>, Result<(), Reply>)>,
@@ -465,7 +468,8 @@ fn late(cause: &str) -> Problem {
     )
 }
 
-/// The first wait for the store starts a commit of all changes. Other hosts need a request for each document.
+/// Waits for each item's acknowledgement. The first wait commits all changes, so sequential waits suffice. Replication
+/// needs a request per document, so those waits run concurrently.
 async fn reply_to_all(changes: Vec<Begun>, copies: usize) -> Vec<Reply> {
     let mut replies = Vec::with_capacity(changes.len());
     let begun = Instant::now();
@@ -486,8 +490,8 @@ async fn reply(change: Begun, begun: Instant) -> Reply {
     }
 }
 
-/// Returns the answer to the batch. It is a success only if no item has failed, so that no client overlooks a refusal.
-/// `reads` tells which items are reads. For those, an absent or unchanged value is no failure.
+/// Builds the batch response. Its status is a success only if no item failed, so that clients cannot overlook a
+/// rejection. `reads` flags the reads, for which 404 and 304 are not failures.
 fn summarize(replies: &[Reply], reads: &[bool]) -> Response {
     let items = || replies.iter().zip(reads);
     let mut refused = items().enumerate().filter(|(_, (reply, is_read))| match reply.status {

@@ -1,4 +1,4 @@
-//! The description of the routes, and the answers to requests that fit none.
+//! The API description, and the responses to unknown routes.
 
 use axum::extract::rejection::RawPathParamsRejection;
 use axum::extract::{RawPathParams, Request};
@@ -46,7 +46,7 @@ pub(crate) fn openapi(query: Option<&str>) -> Response {
     }
 }
 
-/// Guards the routes whose only parameter is `token`. It also gives an invalid path a refusal in JSON.
+/// Rejects all query parameters except `token`, and reports invalid paths as JSON errors.
 pub(crate) async fn without_parameters(
     path: Result<RawPathParams, RawPathParamsRejection>,
     request: Request,

@@ -23,7 +23,7 @@ pub(crate) async fn read(call: Call, headers: HeaderMap) -> Result<Response, Fai
     Ok(download::with_share((caching, reply).into_response(), share))
 }
 
-/// Changes a document, and answers when the change is as safe as the client wants.
+/// Changes a document, and responds once the change has the requested durability and replication.
 pub(crate) async fn change(call: Call, request: Request) -> Result<Response, Failure> {
     let most = call.app.limits.request_bytes;
     let share = call.app.memory.share(&call.caller.0.name);

@@ -27,22 +27,24 @@ use crate::http::request::isolation::HostPreference;
 use crate::http::request::session::After;
 use crate::http::request::wait::{Deadline, poll};
 
-/// The shortest time between two events. Changes in between become one event.
+/// The minimum interval between two events. Changes in between are coalesced.
 const PAUSE: Duration = Duration::from_millis(50);
-/// An event takes this share of its follower's time, so that a large document does not keep the host busy.
+/// The interval is at least this multiple of an event's computation time, so that a large document does not keep the
+/// host busy.
 const SHARE: u32 = 10;
-/// The time for one byte of an event. A large value is therefore sent less often.
+/// The minimum interval per byte of an event, so that large values are sent less often.
 const BYTE: Duration = Duration::from_micros(1);
-/// The interval of comments that keep a quiet connection open.
+/// The interval of the comments that keep an idle connection open.
 const SIGN_OF_LIFE: Duration = Duration::from_secs(15);
-/// The pause after a wait for a state has failed.
+/// The backoff after a failed wait for a session token.
 const RETRY: Duration = Duration::from_secs(1);
 /// Separates the id of an event from the session token at its end.
 const TOKEN: &str = ".~";
 
-/// Sends the value now. After each change, sends the new value, or the operations that lead to it. The value of a
-/// document that does not exist yet is `null`. With `Last-Event-ID`, the stream leaves out what the client has,
-/// and begins only when this host has the state of that event.
+/// Streams the current value, and after each change the new value or the operations that lead to it. A document that
+/// does not exist yet has the value `null`.
+///
+/// With `Last-Event-ID`, the stream resumes after that event, as soon as this host has the event's state.
 pub(crate) async fn follow(call: Call, headers: HeaderMap) -> Result<Response, Failure> {
     call.caller.check(&call.name, Right::Read)?;
     check_name(&call.name)?;
@@ -66,7 +68,7 @@ pub(crate) async fn follow(call: Call, headers: HeaderMap) -> Result<Response, F
     let last_id = Some(last_id.to_owned()).filter(|id| !id.is_empty());
     let follower = Follower {
         document,
-        // Like an unknown id, a token of another document starts the stream anew.
+        // Like an unknown id, a token of another document restarts the stream.
         awaited: After::parse(token.as_bytes(), &name).ok().or((!is_known).then_some(After::NOTHING)),
         has_waited: false,
         name: name.clone(),
@@ -86,7 +88,8 @@ pub(crate) async fn follow(call: Call, headers: HeaderMap) -> Result<Response, F
     Ok((headers, events).into_response())
 }
 
-/// Returns when the host stops or declines the stream, the token ends, or the user may no longer read the document.
+/// Waits until the host shuts down or declines the stream, the token becomes invalid, or the user loses read
+/// permission.
 async fn end(app: Arc<App>, caller: Caller, name: String, preference: HostPreference) {
     tokio::select! {
         () = app.stopped() => {}
@@ -95,7 +98,7 @@ async fn end(app: Arc<App>, caller: Caller, name: String, preference: HostPrefer
     }
 }
 
-/// A client that follows a value. It costs no queue: a slow client gets the newest value when it is ready.
+/// A client that follows a value. Nothing is queued: a slow client gets the latest value when it is ready.
 struct Follower {
     app: Arc<App>,
     /// `None` while the host does not have the document.
@@ -115,7 +118,7 @@ impl Follower {
     /// Returns the next event, or `None` when the stream ends.
     async fn next(&mut self) -> Option<Event> {
         if self.awaited.is_some() {
-            // `EventSource` never connects again after a 503, so the stream opens and stays quiet.
+            // `EventSource` never reconnects after a 503, so open the stream with a comment and keep waiting.
             let patience = if std::mem::replace(&mut self.has_waited, true) { Duration::MAX } else { PAUSE };
             match timeout(patience, self.catch_up()).await {
                 Ok(result) => result?,
@@ -149,7 +152,8 @@ impl Follower {
         }
     }
 
-    /// Waits until this host has the awaited state, or all that the cluster still has. Returns `None` when the stream ends.
+    /// Waits until this host has the state of the resume token, or has caught up with all members. Returns `None` when
+    /// the stream ends.
     async fn catch_up(&mut self) -> Option<()> {
         let app = &self.app;
         let name = &self.name;
@@ -164,7 +168,7 @@ impl Follower {
         Some(())
     }
 
-    /// Waits for a change, and then for the pause. Returns `None` when the stream ends.
+    /// Waits for a change, and then for the throttling interval. Returns `None` when the stream ends.
     async fn wait(&mut self) -> Option<()> {
         let changed = async {
             let documents = &self.app.documents;
@@ -191,7 +195,7 @@ impl Follower {
     }
 }
 
-/// Waits without a limit until the host has a state, and knows whether the document exists.
+/// Waits indefinitely until the host has `state` and knows whether the document exists.
 async fn wait_for_state(app: &App, name: &str, state: &After) {
     while state.wait(app, name, Deadline::default()).await.is_err() {
         sleep(RETRY).await;

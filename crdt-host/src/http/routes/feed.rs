@@ -1,4 +1,4 @@
-//! The feed of changed documents.
+//! The change feed, which lists changed documents in commit order.
 
 use std::num::NonZeroUsize;
 use std::ops::ControlFlow;
@@ -32,15 +32,15 @@ use crate::http::request::overview::{Gaps, wait_below};
 use crate::http::request::session::LIMIT;
 use crate::http::request::wait::Deadline;
 
-/// The largest number of names in a page or a question.
+/// The maximum number of names in a page or in a request to `/changes/absent`.
 const MAX_NAMES: usize = 1000;
-/// The value of `after` for the present position.
+/// The value of `after` that means the current end of the feed.
 const NOW: &str = "now";
-/// The longest wait in seconds.
+/// The maximum duration of a long poll.
 const MAX_WAIT: u64 = 50;
 /// A page ends when its values have this many bytes.
 const PAGE_BYTES: usize = 4 << 20;
-/// A larger value is not part of a page.
+/// Larger values are omitted from a page.
 const MAX_VALUE: usize = 64 << 20;
 
 #[derive(Debug, Default, Deserialize)]
@@ -49,7 +49,7 @@ struct Parameters {
     prefix: String,
     after: Option<String>,
     limit: Option<NonZeroUsize>,
-    /// In seconds.
+    /// The long-poll timeout in seconds.
     wait: u64,
     values: bool,
     /// See [`Caller`].
@@ -57,7 +57,8 @@ struct Parameters {
     _token: Option<String>,
 }
 
-/// The hash of the prefix and the rights. With others, a position would skip documents.
+/// A hash of the prefix and the read permissions. A position is bound to its scope, because it would skip documents in
+/// any other.
 type Scope = [u8; 7];
 
 /// Returns the next page of changed documents that the user may read.
@@ -132,7 +133,7 @@ pub(crate) async fn list(
     Ok(download::with_share(answer.into_response(), share))
 }
 
-/// Tells why this host lacks documents, for a client that has started again.
+/// Classifies the given names that this host lacks as deleted or unknown, for a client that has restarted its feed.
 pub(crate) async fn absent(
     State(app): State<Arc<App>>,
     caller: Caller,
@@ -161,7 +162,7 @@ pub(crate) async fn absent(
             list.push(name);
         }
     }
-    // A crash must not take a reported deletion back.
+    // Report only durable deletions, so that a crash cannot undo one.
     match host.deletions_durable(until.limit(LIMIT)).await {
         Ok(()) | Err(WaitError::Volatile) => {}
         Err(error) => return Err(unavailable(&error.to_string()).into()),
@@ -172,7 +173,7 @@ pub(crate) async fn absent(
     ))
 }
 
-/// Returns whether no member can have a document that this host should have and lacks.
+/// Returns whether this host is known to have every document that it should store.
 fn is_complete(host: &Host) -> bool {
     host.members().iter().all(|member| member.state != MemberState::Missed)
         && host.may_report_missing()
@@ -183,7 +184,7 @@ fn may_lack_documents(reason: &Reason) -> bool {
     matches!(reason, Reason::Joining | Reason::Behind { .. } | Reason::CatchingUp | Reason::Isolated { .. })
 }
 
-/// Counts a waiting request as an event stream.
+/// Acquires a follower slot for a long poll, which counts as an event stream.
 fn admit(app: &App, caller: &Caller) -> Result<Permit, Problem> {
     let most = app.quotas.sockets(&caller.0, app.limits.followers);
     app.followers.admit(&caller.0.name, most, Kind::Stream).map_err(|refusal| match refusal {
@@ -202,12 +203,14 @@ enum Value {
     Unwritten,
 }
 
-/// Returns whether an entry only announces a document. It must not look like a deletion, unless it replaces the entry of one.
+/// Returns whether an entry is an empty document whose data is still arriving. Such an entry must not appear as a
+/// deletion, unless it replaces the entry of a real deletion.
 fn is_on_its_way(host: &Host, entry: &FeedEntry<Value>) -> bool {
     entry.value == Some(Value::Unwritten) && !host.deletion_mark(&entry.name).has_deletion()
 }
 
-/// Each value counts for `share` at once, with its later copy in the page. If it does not fit, `room` gets the error.
+/// Returns a callback that serializes documents. It reserves twice each value's size, because the page copies it. If
+/// the budget is exhausted, it stores the error in `reserved` and ends the page.
 fn reader(
     share: &Share,
     room: &mut Result<(), NoRoom>,
@@ -241,7 +244,7 @@ fn decode(text: &str, scope: Scope) -> Result<FeedPosition, Problem> {
     }
 }
 
-/// Returns the JSON of a page. `write` adds an entry without its last brace.
+/// Returns the JSON of a page. `write` appends an entry without its closing brace.
 fn encode<R>(page: &FeedPage<R>, scope: Scope, write: impl Fn(&FeedEntry<R>, &mut Vec<u8>)) -> Vec<u8> {
     let position = BASE64.encode([&page.position.to_bytes()[..], &scope].concat());
     let mut json = format!(r#"{{"position":"{position}","more":{},"changes":["#, page.has_more).into_bytes();

@@ -1,4 +1,4 @@
-//! The files of a web site, for hosts that serve pages too.
+//! Serves static files from the directory of `--pages`.
 
 use std::path::{Component, Path};
 use std::sync::Arc;
@@ -16,10 +16,10 @@ use crate::http::app::App;
 use crate::http::message::compression::accepts_gzip;
 use crate::http::message::packed_files::weak_tag;
 
-/// The endings of stores, backups and keys. Such a file gets into the folder only by mistake.
+/// The extensions of stores, backups and keys. Such files are in the directory only by mistake, and are never served.
 const PRIVATE: [&str; 2] = ["redb", "key"];
 
-/// Sends a file, or the list of routes if the host has no pages. A path that ends with a slash means its `index.html`.
+/// Serves a file, or the list of routes without `--pages`. A trailing slash maps to `index.html`.
 pub(crate) async fn send(
     State(app): State<Arc<App>>,
     path: Result<Option<Part<String>>, PathRejection>,
@@ -34,7 +34,7 @@ pub(crate) async fn send(
     }
 }
 
-/// Sends the OpenAPI file. A web site of `--pages` keeps its own file of that name.
+/// Serves the OpenAPI file. A static file of the same name takes precedence.
 pub(crate) async fn openapi(State(app): State<Arc<App>>, request: Request) -> Response {
     if let Some(folder) = &app.pages
         && is_public(folder, "openapi.json").await
@@ -77,7 +77,7 @@ async fn send_page(app: &App, folder: &Path, mut path: String, mut request: Requ
     response
 }
 
-/// Returns the answer to a `GET`. A `HEAD` needs it for the compressed length, and the router drops the body.
+/// Returns the response to a `GET`. A `HEAD` needs it too, for the compressed length; the router then drops the body.
 async fn open(folder: &Path, uri: &Uri, headers: HeaderMap) -> Option<Response> {
     let mut request = Request::new(Body::empty());
     *request.uri_mut() = uri.clone();
@@ -92,13 +92,14 @@ async fn open(folder: &Path, uri: &Uri, headers: HeaderMap) -> Option<Response> 
     Some(response.map(Body::new))
 }
 
-/// Returns whether `If-Range` names other bytes, such as a compressed copy. `ServeDir` ignores that header.
+/// Returns whether `If-Range` refers to another representation, such as a compressed copy. `ServeDir` ignores that
+/// header.
 fn is_range_outdated(request: &HeaderMap, response: &HeaderMap) -> bool {
     let current = [header::ETAG, header::LAST_MODIFIED].map(|name| response.get(name));
     request.get(header::IF_RANGE).is_some_and(|held| !current.contains(&Some(held)))
 }
 
-/// Confirms a compressed copy with its own tag, because a cache finds the copy by the tag of the answer.
+/// Puts the weak tag of a compressed copy into a 304, because caches select their copy by the response's tag.
 fn keep_weak_tag(request: &HeaderMap, response: &mut HeaderMap) {
     let held = request.get(header::IF_NONE_MATCH).and_then(|tags| tags.to_str().ok()).unwrap_or_default();
     if let Some(weak) = weak_tag(response)
@@ -109,8 +110,8 @@ fn keep_weak_tag(request: &HeaderMap, response: &mut HeaderMap) {
     }
 }
 
-/// Returns whether a path and its compressed forms may be sent. Hidden and private files, and links that lead to them or
-/// out of the folder, look as if they did not exist.
+/// Returns whether a file and its precompressed variants may be served. Hidden and private files are treated as absent,
+/// as are symlinks that lead to them or out of the directory.
 async fn is_public(folder: &Path, path: &str) -> bool {
     let Ok(folder) = canonicalize(folder).await else { return false };
     if !is_visible(Path::new(path)) {
@@ -137,7 +138,7 @@ fn is_visible(path: &Path) -> bool {
     path.components().all(is_plain) && !is_private
 }
 
-/// Makes browsers trust the content type, read texts as UTF-8, and ask whether their copy is current.
+/// Makes browsers skip content sniffing, read text as UTF-8, and revalidate cached copies.
 fn add_headers(headers: &mut HeaderMap) {
     let kind = headers.get(header::CONTENT_TYPE).and_then(|kind| kind.to_str().ok()).unwrap_or_default();
     let kind = if kind == "application/javascript" { "text/javascript" } else { kind };

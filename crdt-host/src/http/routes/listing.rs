@@ -1,4 +1,4 @@
-//! The names of the documents, by prefix and in pages.
+//! Lists document names by prefix, with pagination.
 
 use std::num::NonZeroUsize;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ use crate::http::request::isolation::HostPreference;
 use crate::http::request::overview::{Gaps, wait_below, wait_for_new_links};
 use crate::http::request::wait::Deadline;
 
-/// The number of names that one look at the documents copies. Other requests wait meanwhile.
+/// The number of names copied at a time. Each copy blocks other requests.
 const CHUNK: usize = 256;
 
 #[derive(Debug, Default, Deserialize)]
@@ -37,7 +37,7 @@ struct Page {
     _token: Option<String>,
 }
 
-/// Lists the documents that the user may read, in the order of their bytes. If more follow, `Link` names the next page.
+/// Lists the documents that the user may read, in byte order. If more follow, `Link` points to the next page.
 pub(crate) async fn list(
     State(app): State<Arc<App>>,
     caller: Caller,
@@ -53,11 +53,11 @@ pub(crate) async fn list(
     }
     let silent = wait_below(&app, &page.prefix, &headers, until).await?;
     let host = app.documents.host();
-    // Operators also list the documents of a host that is not ready, so a list is never refused.
+    // Ignore a failed wait, because operators also list the documents of a host that is not ready.
     if host.coverage(&page.prefix) == Coverage::Arriving {
         let _ = wait_for_new_links(host, &page.prefix, until).await;
     }
-    // The last documents can arrive while the names are copied, so the mark comes first.
+    // Check completeness first, because the last documents can arrive while the names are copied.
     let gaps = Gaps { is_incomplete: !host.coverage(&page.prefix).is_complete(), silent };
     let mut answer = heavy::run(host.document_count() > heavy::ENTRIES / 4, || page.of(host, &caller));
     answer.headers_mut().extend(gaps.headers());

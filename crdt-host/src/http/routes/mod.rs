@@ -7,12 +7,12 @@
 // - `feed`: `/changes`
 // - `events`: `/events/NAME`
 // - `query`: `/query` and `/query/events`
-// - `replica`: `/replicas/NAME`, the WebSocket of a page
+// - `replica`: `/replicas/NAME`, the WebSocket of a browser client
 // - `admin`: `/admin`
 // - `backup`: `/backup`
 // - `monitoring`: `/ready`, `/live`, `/status` and `/metrics`
-// - `description`: the list of routes, the OpenAPI file, and the answers to unknown routes
-// - `files`: the files of a web site
+// - `description`: the list of routes, the OpenAPI file, and the responses to unknown routes
+// - `files`: static files
 // - `console`: `/console/`
 
 pub(super) mod admin;

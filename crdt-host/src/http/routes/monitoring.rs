@@ -18,7 +18,7 @@ use crate::http::message::problem::{Problem, json_response};
 
 const KEYS_FAILED: &str = "jwt_keys_failed";
 
-/// Answers a load balancer. Operators also get the reasons.
+/// The readiness probe. Operators also get the reasons.
 pub(crate) async fn ready(State(app): State<Arc<App>>, request: Request) -> Response {
     let readiness = app.documents.host().readiness();
     let status = if readiness.is_ready() { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
@@ -35,7 +35,7 @@ pub(crate) async fn ready(State(app): State<Arc<App>>, request: Request) -> Resp
     (status, text).into_response()
 }
 
-/// Answers a supervisor: 503 if only a restart helps.
+/// The liveness probe: 503 if only a restart helps.
 pub(crate) async fn live(State(app): State<Arc<App>>) -> (StatusCode, &'static str) {
     if app.documents.host().readiness().needs_restart() {
         return (StatusCode::SERVICE_UNAVAILABLE, "needs a restart\n");
@@ -66,7 +66,7 @@ pub(crate) async fn status(State(app): State<Arc<App>>, caller: Caller) -> Resul
     Ok(json_response(StatusCode::OK, &status))
 }
 
-/// Describes what a member blocks, and what helps.
+/// Describes the features that a member blocks, and the remedy.
 fn blocking_member((name, obstacle): (String, Obstacle)) -> Value {
     const ANSWERS: [&str; 4] =
         ["`crdt-after: all`", "writes to expired names", "complete backups", "the purge of tombstones"];
@@ -137,7 +137,7 @@ async fn measure(app: &App) {
     ];
     let is_ready = host.readiness().is_ready();
     with_local_recorder(&app.metrics, || {
-        // The node exports this only once a second, which is as long as the notice of a stop.
+        // The node updates this gauge only once a second, so a scrape could miss the equally short shutdown notice.
         gauge!("crdt_sync_ready", "node" => host.name().to_owned()).set(u8::from(is_ready));
         for (name, count) in counts {
             gauge!(name, "node" => host.name().to_owned()).set(count as f64);

@@ -1,4 +1,4 @@
-//! Queries across documents, as one answer or as server-sent events.
+//! Cross-document queries, either one-shot or live as server-sent events.
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -37,19 +37,21 @@ use crate::http::request::session::{AFTER, After, SESSION, tokens};
 use crate::http::request::wait::{Deadline, until_sure};
 use crate::query::{Answer, Asker, Change, Queries, Query, QueryError};
 
-/// The time that a query waits for other hosts, and for the store.
+/// How long a query waits for other hosts and for the store.
 const WAIT: Duration = Duration::from_secs(10);
-/// The time that a query waits for the documents of a new holder.
+/// How long a query waits for documents to arrive on a new replica host.
 const ARRIVAL: Duration = Duration::from_secs(5);
 /// The time that a query waits for the commit of documents that have just arrived.
 const COMMIT: Duration = Duration::from_secs(1);
-/// This much time of a query counts as one request for the rate.
+/// This much query time counts as one request toward the rate limit.
 const REQUEST: Duration = Duration::from_millis(5);
-/// A stream pauses for at least this time, for `SHARE` times its query, and for `BYTE` for each byte of its event.
+/// The minimum interval between two runs of a live query.
 const PAUSE: Duration = Duration::from_millis(200);
+/// The interval is at least this multiple of the query's run time.
 const SHARE: u32 = 20;
+/// The minimum interval per byte of the result.
 const BYTE: Duration = Duration::from_micros(1);
-/// The pause of a stream whose user has no rate or memory left, or whose last answer was incomplete.
+/// The backoff of a live query that hit the rate limit or memory budget, or whose last result was incomplete.
 const RETRY: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Deserialize)]
@@ -61,7 +63,7 @@ struct Parameters {
     _token: Option<String>,
 }
 
-/// Answers a query.
+/// Runs a query once.
 pub(crate) async fn ask(
     State(app): State<Arc<App>>,
     caller: Caller,
@@ -81,7 +83,7 @@ pub(crate) async fn ask(
     Ok(download::with_share(answer.into_response(), share))
 }
 
-/// Sends the answer to a query now, and again whenever it differs.
+/// Streams the current result of a query, and each different result after it.
 pub(crate) async fn follow(
     State(app): State<Arc<App>>,
     caller: Caller,
@@ -119,7 +121,7 @@ pub(crate) async fn follow(
     Ok((headers, Sse::new(events).keep_alive(KeepAlive::new())).into_response())
 }
 
-/// A valid query of a user.
+/// A parsed query, with the user who sent it.
 struct Asked {
     app: Arc<App>,
     asker: Asker,
@@ -127,11 +129,11 @@ struct Asked {
     preference: HostPreference,
 }
 
-/// The reason why this host gives no answer.
+/// The reason why this host does not run a query.
 enum Refusal {
     Failure(Failure),
     Detour(Detour),
-    /// This host holds only some parts of the prefix.
+    /// This host stores only some parts of the prefix.
     Split {
         held: Vec<String>,
         others: Vec<String>,
@@ -165,7 +167,7 @@ impl Asked {
         self.while_allowed(self.answer(&self.states()?, headers)).await
     }
 
-    /// Runs `work` until the host stops or the rights of the user change.
+    /// Runs `work`, but fails if the host shuts down or the user's permissions change.
     async fn while_allowed<T>(&self, work: impl Future<Output = Result<T, Refusal>>) -> Result<T, Refusal> {
         tokio::select! {
             biased;
@@ -177,7 +179,7 @@ impl Asked {
 
     async fn answer(&self, states: &[(&str, After)], headers: &HeaderMap) -> Result<(Answer, Gaps), Refusal> {
         let Self { app, asker, query, preference } = self;
-        // A user without a right gets the same answer from each host.
+        // A user without read permission gets the same empty result from every host.
         if !asker.user.reads_below(&query.prefix) {
             return Ok((Answer::empty(query).map_err(problem)?, Gaps::default()));
         }
@@ -191,7 +193,7 @@ impl Asked {
         let silent = wait_below(app, &query.prefix, headers, until).await?;
         let has_waited = silent.is_some();
         let gaps = Gaps { is_incomplete: !self.stores_all(until).await, silent };
-        // The feed has only stored changes. Documents from former holders can still be in memory only.
+        // The feed contains only committed changes. Documents from former replica hosts may still be only in memory.
         let has_arrivals = app.stored_placement.load(Ordering::SeqCst) != placement;
         if has_waited || has_arrivals {
             let has_all = has_arrivals && host.is_complete();
@@ -215,7 +217,7 @@ impl Asked {
         Ok((answer, gaps))
     }
 
-    /// Returns whether the store, and so the copy for queries, has all documents that this host knows of.
+    /// Returns whether the store, and thus the query copy, contains all documents that this host knows of.
     async fn stores_all(&self, until: Deadline) -> bool {
         let host = self.app.documents.host();
         match host.coverage(&self.query.prefix) {
@@ -226,7 +228,7 @@ impl Asked {
         }
     }
 
-    /// Returns the states in `after` that can affect the answer.
+    /// Returns the session tokens in `after` that can affect the result.
     fn states(&self) -> Result<Vec<(&str, After)>, Problem> {
         let mut states = Vec::new();
         for (name, token) in
@@ -245,7 +247,8 @@ impl Asked {
             && self.asker.user.right(name) >= Right::Read
     }
 
-    /// Divides the prefix at the lines of the placement. Returns the parts that the query covers, and the outermost others.
+    /// Splits the prefix by the placement rules. Returns the parts that the query covers, and the outermost excluded
+    /// parts.
     fn parts(&self) -> (Vec<String>, Vec<String>) {
         let Self { app, asker, query, .. } = self;
         let mut parts = BTreeSet::from([query.prefix.clone()]);
@@ -261,7 +264,7 @@ impl Asked {
         (parts, others)
     }
 
-    /// Checks that this host holds these parts, and has lost none of their documents.
+    /// Checks that this host stores all of `parts`, and that its copies are known to be complete.
     async fn check_held(&self, parts: &[String], until: Deadline) -> Result<(), Refusal> {
         let app = &self.app;
         let host = app.documents.host();
@@ -302,11 +305,11 @@ impl<T: Into<Failure>> From<T> for Refusal {
     }
 }
 
-/// A client that follows a query. A slow one skips to the newest answer.
+/// A client that follows a query. A slow client skips to the latest result.
 struct Follower {
     changes: broadcast::Receiver<Change>,
     reloads: watch::Receiver<()>,
-    /// Counts an event until the connection asks for the next one.
+    /// Stays reserved until the connection polls for the next event.
     share: Share,
     sent: Option<Digest>,
     expires: Option<SystemTime>,
@@ -315,7 +318,7 @@ struct Follower {
 }
 
 impl Follower {
-    /// Returns the next event. After a refusal, the stream ends, and a new request gets the reason.
+    /// Returns the next event. A rejection ends the stream, and the client gets the reason when it reconnects.
     async fn next(&mut self, asked: &Asked) -> Result<Event, Refusal> {
         self.share.shrink_to(0);
         let mut is_due = false;
@@ -324,7 +327,7 @@ impl Follower {
             if !is_due {
                 self.wait(asked).await;
             }
-            // The answer has all changes so far.
+            // Drop the queued notifications, because the next result includes their changes.
             self.changes = self.changes.resubscribe();
             match asked.answer(&[], &HeaderMap::new()).await {
                 Ok((answer, _)) if self.share.try_resize(answer.json.len()).is_ok() => {
@@ -347,11 +350,11 @@ impl Follower {
         }
     }
 
-    /// Returns an event if the answer is another one.
+    /// Returns an event if the result differs from the previous one.
     fn event(&mut self, answer: Answer) -> Option<Event> {
         let bytes = u32::try_from(answer.json.len()).unwrap_or(u32::MAX);
         self.pause = PAUSE.max(SHARE * answer.duration).max(bytes * BYTE);
-        // The mark can end without a change in the feed.
+        // Poll, because a result can become complete without a change in the feed.
         let next_look = answer.is_incomplete.then(|| SystemTime::now() + RETRY);
         self.expires = answer.expires.into_iter().chain(next_look).min();
         let hash = digest(answer.json.as_bytes());
@@ -361,7 +364,7 @@ impl Follower {
         Some(Event::default().event("value").data(without_line_breaks(&answer.json)))
     }
 
-    /// Returns when the answer can differ.
+    /// Waits until the result may have changed.
     async fn wait(&mut self, asked: &Asked) {
         let Self { changes, reloads, expires, .. } = self;
         let change = async {
@@ -384,7 +387,7 @@ impl Follower {
     }
 }
 
-/// Refuses a header that is neither `all` nor a token.
+/// Rejects a session header that is neither `all` nor a token.
 fn check_tokens(headers: &HeaderMap) -> Result<(), Problem> {
     if tokens(headers).all(|word| word == b"all" || has_form_of_token(word)) {
         return Ok(());
@@ -392,7 +395,7 @@ fn check_tokens(headers: &HeaderMap) -> Result<(), Problem> {
     Err(invalid(format!("{AFTER} of a query must be `all`; put session tokens into `after`")))
 }
 
-/// Waits until the store has a state of a document, and starts a commit for that.
+/// Waits until `state` is durable in the store, and triggers the commit.
 async fn wait_for_store(app: &App, name: &str, state: &After, until: Deadline) -> Result<(), Failure> {
     state.wait(app, name, until).await?;
     if let Some(node) = app.documents.find(name).await? {
@@ -423,7 +426,7 @@ fn has_form_of_token(word: &[u8]) -> bool {
     word.len() >= 7 && word.iter().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(byte))
 }
 
-/// Turns a failed wait for the store into a refusal. A host without a store has nothing to wait for.
+/// Maps a failed durability wait to a 503. A host without a store has nothing to wait for.
 fn check_stored(result: Result<(), WaitError>) -> Result<(), Problem> {
     match result {
         Ok(()) | Err(WaitError::Volatile) => Ok(()),

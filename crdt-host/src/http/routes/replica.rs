@@ -1,4 +1,4 @@
-//! Replicas in browsers, over a WebSocket.
+//! The WebSocket endpoint for browser clients.
 
 use std::sync::Arc;
 
@@ -28,22 +28,22 @@ use crate::jwt::Rejection;
 /// The bytes that a socket may send before its token is accepted.
 pub(crate) const GREETING_BYTES: usize = 24 << 10;
 
-/// A further document on a socket counts as this share of a request.
+/// The rate limit cost of each additional document on a socket, as a fraction of a request.
 pub(crate) const FURTHER_DOCUMENT: f64 = 0.1;
 
-/// The parameters of the address.
+/// The query parameters.
 #[derive(serde::Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Parameters {
-    /// A session token. The page gets the document when the host has this state.
+    /// A session token. The client receives the document once the host has this state.
     after: Option<String>,
     /// See [`Caller`](crate::http::Caller). Only the token of the first message counts.
     #[serde(rename = "token")]
     _token: Option<String>,
 }
 
-/// Connects a page to a document. The page sends its token in its first message, because browsers cannot set headers
-/// for a WebSocket.
+/// Connects a browser client to a document. The token comes in the first message, because browsers cannot set headers
+/// on a WebSocket.
 pub(crate) async fn attach(
     State(app): State<Arc<App>>,
     name: Result<Path<String>, PathRejection>,
@@ -62,7 +62,7 @@ pub(crate) async fn attach(
     });
     let ((name, after), upgrade) = match (address, upgrade) {
         (Ok(address), upgrade) => (address, upgrade?),
-        // A page cannot read an HTTP error.
+        // Browsers hide HTTP errors of a WebSocket upgrade, so send a close frame.
         (Err(text), Ok(upgrade)) if headers.contains_key(header::ORIGIN) => {
             return Ok(refuse(upgrade, Refusal::new(4400, text)));
         }
@@ -71,7 +71,7 @@ pub(crate) async fn attach(
     if let Some(allowance) = &allowance {
         allowance.limit(GREETING_BYTES);
     }
-    // A proxy that checks the users sees only the address of a socket.
+    // An authenticating proxy sees only the socket's URL, so further documents on the socket would bypass it.
     let is_shared = !(app.options.trusts_proxy && matches!(app.users, Users::Local(_)));
     let socket =
         Arc::new(Socket { app, places: SocketPlaces::default(), allowance: allowance.map(|found| found.0) });
@@ -93,7 +93,7 @@ struct Socket {
     allowance: Option<Allowance>,
 }
 
-/// Decides whether a page gets a document. The decision counts as `share` of a request.
+/// Authorizes a client for a document, and charges `cost` to the user's rate limit.
 async fn admit(
     socket: &Socket,
     name: String,
@@ -127,7 +127,8 @@ async fn admit(
     let user_name = user.name.to_string();
     let checks = page_checks::of_page(&app, &user, &name);
     let watched = node.clone();
-    // The page connects again. It then sends a new token, and gets its new rights, a refusal, or another host.
+    // After this close, the client reconnects with a new token, and gets its new permissions, a rejection, or a
+    // redirect.
     let until = async move {
         let _places = (permit, hold);
         let reason = tokio::select! {
@@ -146,7 +147,7 @@ async fn admit(
     Ok(if matches!(socket.app.users, Users::Local(_)) { admitted } else { admitted.named() })
 }
 
-/// Returns the user of a socket's token. `expired` is the code for a token whose time has passed.
+/// Authenticates a socket's token. `expired_code` is the close code for an expired token.
 pub(crate) async fn sign_in(app: &App, token: &str, expired: u16) -> Result<Arc<User>, Refusal> {
     app.authenticate(Some(token)).await.map_err(|rejection| match rejection {
         Some(rejection @ Rejection::NoKeys) => Refusal::new(close_code::AGAIN, rejection.to_string()),
@@ -156,7 +157,7 @@ pub(crate) async fn sign_in(app: &App, token: &str, expired: u16) -> Result<Arc<
     })
 }
 
-/// Checks the rate and the placement for one document of a socket, and takes its place among the followers.
+/// Checks the rate limit and the placement for one document of a socket, and acquires its follower slot.
 pub(crate) async fn take_place(
     app: &App,
     places: &SocketPlaces,
@@ -180,7 +181,7 @@ pub(crate) async fn take_place(
     })
 }
 
-/// Checks that the host takes writes, and counts a document that the socket can create for its user.
+/// Checks that the host accepts writes. If the document is new, charges it to the user's quota.
 pub(crate) fn admit_writer(app: &Arc<App>, user: &User, name: &str) -> Result<Option<Hold>, Refusal> {
     check_name(name).map_err(|error| Refusal::new(4400, error.to_string()))?;
     app.admit_write()?;

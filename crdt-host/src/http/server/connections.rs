@@ -1,4 +1,4 @@
-//! Connections, with limits for their number and their patience.
+//! The accept loop, with a connection limit, timeouts and graceful shutdown.
 
 use std::io;
 use std::pin::{Pin, pin};
@@ -27,12 +27,11 @@ use crate::http::limits::connection::{Allowance, BUFFER, HEAD, STALLED};
 use crate::http::router::router;
 use crate::tls::Tls;
 
-/// The time for a TLS handshake.
+/// The timeout for a TLS handshake.
 const HANDSHAKE: Duration = Duration::from_secs(10);
 
-/// Serves requests until `stop` ends. Then it waits for the running ones, at most for
-/// [`Options::last_requests`](crate::http::Options::last_requests). With `tls`, it serves HTTPS. Clients choose between
-/// HTTP/1.1 and HTTP/2.
+/// Serves HTTP/1.1 and HTTP/2 until `stop` completes, over TLS if `tls` is given. Then shuts down gracefully, waiting
+/// up to [`Options::last_requests`](crate::http::Options::last_requests) for in-flight requests.
 pub async fn serve(
     listener: TcpListener,
     app: Arc<App>,
@@ -42,7 +41,7 @@ pub async fn serve(
     let routes = router(app.clone());
     let places = Arc::new(Semaphore::new(app.limits.connections));
     let mut stop = pin!(stop);
-    // The set ends its task when this function ends or is cancelled.
+    // The set aborts its task when this function returns or is cancelled.
     let mut maintenance = JoinSet::new();
     maintenance.spawn(maintain(app.clone()));
     if let Some(queries) = &app.queries {
@@ -50,7 +49,7 @@ pub async fn serve(
     }
     loop {
         let next = async {
-            // Further clients wait in the queue of the operating system.
+            // At the limit, new clients wait in the listen backlog.
             let place = places.clone().acquire_owned().await;
             (listener.accept().await, place)
         };
@@ -77,7 +76,7 @@ pub async fn serve(
                 });
             }
             Err(error) => {
-                // No file descriptors, for example. Another attempt at once would fail too.
+                // Back off, because errors such as file descriptor exhaustion would recur immediately.
                 tracing::warn!(%error, "cannot accept connections");
                 sleep(Duration::from_millis(100)).await;
             }
@@ -95,7 +94,7 @@ pub async fn serve(
     }
 }
 
-/// Renews keys and stores the usage of users. It never ends.
+/// Refreshes the JWT keys and maintains the quotas. Never returns.
 async fn maintain(app: Arc<App>) {
     let keys = async {
         if let Some(jwt) = &app.jwt {
@@ -105,16 +104,17 @@ async fn maintain(app: Arc<App>) {
     tokio::join!(keys, app.maintain_quotas());
 }
 
-/// Finds the protocol of a connection, and answers its requests.
+/// Detects the protocol of a connection, and serves its requests.
 async fn attend(
     mut stream: Connection,
     acceptor: Option<TlsAcceptor>,
     routes: Router,
     app: &App,
 ) -> hyper::Result<()> {
-    // Otherwise a small frame waits for the acknowledgement of the one before. A failure shows at the next read.
+    // Disable Nagle's algorithm, which delays small frames. A broken socket also fails the next read.
     let _ = stream.tcp().set_nodelay(true);
-    // Otherwise Linux queues megabytes, and accepts more only after a third has left. A slow client would seem stalled.
+    // By default, Linux queues megabytes, and accepts more only after a third is sent. A slow client would appear
+    // stalled.
     #[cfg(target_os = "linux")]
     let _ = socket2::SockRef::from(&*stream.tcp()).set_tcp_notsent_lowat(BUFFER as u32 / 2);
     let allowance = stream.allowance.clone();
@@ -141,7 +141,7 @@ async fn attend(
     Ok(())
 }
 
-/// Answers the requests of one connection with HTTP/1.1.
+/// Serves one HTTP/1.1 connection.
 async fn converse(
     stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
     routes: Router,
@@ -166,7 +166,7 @@ async fn converse(
     }
 }
 
-/// A connection that fails if the client exceeds its allowance, or takes no data for [`STALLED`].
+/// A connection that fails if the client exceeds its allowance, or reads nothing for [`STALL_TIMEOUT`].
 struct Connection {
     /// `None` after the drop.
     stream: Option<TcpStream>,
@@ -174,7 +174,7 @@ struct Connection {
     /// Runs while a write waits for the client.
     stalled: Option<Pin<Box<Sleep>>>,
     allowance: Allowance,
-    /// The stream owns its place, because a WebSocket outlives the task that accepted it.
+    /// The stream owns its connection slot, because a WebSocket outlives the task that accepted it.
     place: Option<(Option<OwnedSemaphorePermit>, Arc<()>)>,
 }
 
@@ -194,7 +194,8 @@ impl Connection {
     }
 }
 
-/// The client may still be sending, whatever has ended the connection. It keeps its place until it has the last answer.
+/// Starts a lingering close, because the client may still be sending. The slot stays occupied until the close
+/// completes.
 impl Drop for Connection {
     fn drop(&mut self) {
         let Some(stream) = self.stream.take() else { return };

@@ -1,4 +1,4 @@
-//! Connections with HTTP/2. They have the same time limits as those with HTTP/1.1.
+//! HTTP/2 connections, with the same timeouts as HTTP/1.1.
 //!
 //! The host does not offer WebSockets over HTTP/2 (RFC 8441), so a browser opens a connection with HTTP/1.1 for each.
 
@@ -26,13 +26,13 @@ use super::unread;
 use crate::http::app::App;
 use crate::http::limits::connection::{BUFFER, HEAD, STALLED};
 
-/// The number of concurrent requests of one connection, with event streams.
+/// The maximum number of concurrent requests per connection, including event streams.
 const STREAMS: u32 = 256;
-/// The bytes of request bodies that a connection may send ahead. This allows 28 Mbit/s at a round trip of 300 ms.
+/// The flow control window for request bodies. It allows 28 Mbit/s at a round-trip time of 300 ms.
 const WINDOW: u32 = 1 << 20;
-/// An answer is passed on in pieces of this size.
+/// Responses are forwarded in chunks of this size.
 const PIECE: usize = 16 << 10;
-/// A client without TLS begins with these bytes. No method of HTTP/1.1 has this name.
+/// The start of the HTTP/2 connection preface. No HTTP/1.1 method has this name.
 const PREFACE: [u8; 4] = *b"PRI ";
 
 /// Waits for the first bytes of a connection without TLS, and returns whether they begin HTTP/2.
@@ -48,7 +48,7 @@ pub(crate) async fn has_preface(stream: &TcpStream) -> io::Result<bool> {
     }
 }
 
-/// Answers the requests of one connection.
+/// Serves one HTTP/2 connection.
 pub(crate) async fn converse(
     stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
     routes: Router,
@@ -71,7 +71,7 @@ pub(crate) async fn converse(
         () = requests.idle_for(HEAD) => STALLED,
     };
     connection.as_mut().graceful_shutdown();
-    // The end needs an answer of the client.
+    // A graceful shutdown needs a response from the client, which may never come.
     timeout(patience, connection).await.unwrap_or(Ok(()))
 }
 
@@ -101,8 +101,9 @@ impl Requests {
     }
 }
 
-/// Returns a body that fails if the client takes no piece for [`STALLED`]. A client can stop one answer by flow control
-/// while its connection works. The answer would then keep its memory, its place as a follower, or its backup.
+/// Returns a body that fails if the client reads no chunk for [`STALL_TIMEOUT`]. A client can stall one stream through
+/// flow control while its connection stays healthy. The response would then hold its memory, follower slot or backup
+/// forever.
 fn paced(body: Body, running: watch::Receiver<()>) -> Body {
     if body.size_hint().exact().is_some_and(|len| len <= PIECE as u64) {
         return body;
@@ -121,11 +122,11 @@ fn paced(body: Body, running: watch::Receiver<()>) -> Body {
     }))
 }
 
-/// Sends the pieces of a body, and then `None`. Returns early if the body fails or the client stalls.
+/// Sends the chunks of a body, and then `None`. Returns early if the body fails or the client stalls.
 async fn pass_on(body: Body, sender: &mpsc::Sender<Option<Bytes>>) -> Option<()> {
     let mut parts = body.into_data_stream();
     while let Some(part) = parts.next().await {
-        // A slice would keep the memory of the whole part.
+        // Copy each chunk, because a slice would keep the whole buffer alive.
         for piece in part.ok()?.chunks(PIECE) {
             sender.send_timeout(Some(Bytes::copy_from_slice(piece)), STALLED).await.ok()?;
         }

@@ -1,7 +1,7 @@
-//! Reads and drops the data that a client still sends after its answer.
+//! Lingering close: drains the data that a client still sends after the response.
 //!
-//! The host can answer before it has read the body, for example to an expired token. If it then closed the socket, the
-//! system would reset the connection, and the client or its proxy would lose the answer (RFC 9112, section 9.6).
+//! The host can respond before it has read the body, for example to an expired token. If it then closed the socket, the
+//! OS would reset the connection, and the client or its proxy would lose the response (RFC 9112, section 9.6).
 
 use std::convert::Infallible;
 use std::future::ready;
@@ -25,19 +25,19 @@ use tokio::sync::oneshot;
 
 use crate::pace::Pace;
 
-/// The host drops data until the client trickles or pauses for this time, and up to [`MOST_BYTES`].
+/// Draining stops if the client trickles data or is idle for this long, or after [`MAX_DRAIN_BYTES`].
 const PAUSE: Duration = Duration::from_secs(5);
 const MOST_BYTES: usize = 256 << 20;
 /// A connection with HTTP/1.1 stays open if at most this much of a body is unread.
 const KEPT_BYTES: u64 = 1 << 20;
 
-/// Answers a request. If the route leaves a part of the body, the host drops that part, or announces the end of the connection.
+/// Handles a request. If the handler leaves part of the body unread, drains that part or sets `Connection: close`.
 pub(crate) fn answer(
     routes: &TowerToHyperService<Router>,
     request: Request,
 ) -> impl Future<Output = Result<Response, Infallible>> + use<> {
     let is_http2 = request.version() == Version::HTTP_2;
-    // Such a client may or may not send its body after a refusal.
+    // With `Expect`, a client may or may not send its body after a rejection.
     let may_wait = request.headers().contains_key(header::EXPECT);
     let (owner, mut returned) = oneshot::channel();
     let lend =
@@ -58,7 +58,7 @@ pub(crate) fn answer(
     }
 }
 
-/// Closes a connection in stages: it ends the output, and then drops the input until the client closes too.
+/// Half-closes a connection, and then drains its input until the client closes too.
 pub(crate) async fn close(mut stream: TcpStream) {
     // A failure shows at the next read.
     let _ = stream.shutdown().await;
@@ -69,7 +69,7 @@ pub(crate) async fn close(mut stream: TcpStream) {
     discard(parts).await;
 }
 
-/// Takes parts of these sizes until they end or reach a limit.
+/// Consumes a stream of chunk sizes until it ends or exceeds a limit.
 async fn discard(parts: impl Stream<Item = usize>) {
     let mut parts = pin!(parts);
     let mut sum = 0;

@@ -1,4 +1,4 @@
-//! The answer to a change, after the wait for the store and for other hosts.
+//! Waits until a change is durable and replicated, and builds its response.
 
 use std::future::pending;
 use std::time::Duration;
@@ -21,14 +21,14 @@ use crate::http::request::session::After;
 use crate::http::request::wait::poll;
 use crate::http::write_gate::Unwritable;
 
-/// The time to wait for the store and for other hosts.
+/// The timeout for durability, and for replication.
 const LIMIT: Duration = Duration::from_secs(10);
-/// The time that the store gets even after the deadline of the request.
+/// The minimum wait for the commit, even after the request's deadline.
 const COMMIT: Duration = Duration::from_millis(200);
-/// The time for which a single host waits for a copy. Its first peer can be about to link.
+/// How long a lone host waits for replication, because its first peer may be about to connect.
 const FIRST_PEER: Duration = Duration::from_secs(1);
 
-/// A request that has reached its document, and waits for its answer.
+/// A change that has been applied or rejected, but not yet acknowledged.
 pub(crate) struct Pending {
     pub(crate) call: Call,
     pub(crate) has_key: bool,
@@ -36,11 +36,11 @@ pub(crate) struct Pending {
     pub(crate) applied: Result<Option<Applied>, Failure>,
 }
 
-/// A change in memory.
+/// A change that has been applied in memory.
 #[derive(Default)]
 pub(crate) struct Applied {
     pub(crate) update: Option<(Node<Json>, Token)>,
-    /// Whether the change has deleted the document or set its deadline.
+    /// Whether the change has deleted the document or set its expiry time.
     pub(crate) has_tombstone: bool,
     /// For initial content, whether it is the first value.
     pub(crate) created: Option<bool>,
@@ -51,7 +51,7 @@ pub(crate) struct Applied {
     pub(crate) value: Option<Box<RawValue>>,
 }
 
-/// The body of the answer.
+/// The response body.
 #[derive(Default, Serialize)]
 struct Receipt<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -71,7 +71,7 @@ struct Receipt<'a> {
 }
 
 impl Pending {
-    /// Returns the size of the value in the answer.
+    /// Returns the size of the value in the response.
     pub(crate) fn value_bytes(&self) -> usize {
         match &self.applied {
             Ok(Some(Applied { value: Some(value), .. })) => value.get().len(),
@@ -79,7 +79,7 @@ impl Pending {
         }
     }
 
-    /// Waits for the store and for other hosts. The time for that counts from `begun`.
+    /// Waits for durability and replication. The durability timeout counts from `start`.
     pub(crate) async fn reply(self, begun: Instant) -> Reply {
         let Self { call, has_key, applied } = self;
         let (reply, update) = match applied {
@@ -103,7 +103,7 @@ impl Applied {
 
     async fn replicated(&self, host: &Host, copies: usize, limit: Duration) -> Result<(), WaitError> {
         let Some((node, token)) = &self.update else { return host.deletions_replicated(copies, limit).await };
-        // The update and the deadline share one round trip.
+        // Wait concurrently, so that the update and its expiry time share one round trip.
         let deadline = async {
             if self.has_tombstone { host.deletions_replicated(copies, limit).await } else { Ok(()) }
         };
@@ -115,8 +115,8 @@ impl Applied {
         }
     }
 
-    /// Waits for the copies that are possible. Returns their number, and the members whose absence has lowered it. A single
-    /// host names none.
+    /// Waits for as many of the requested copies as are possible. Returns their number and, if it falls short, the
+    /// unreachable members. On a lone host, that list is empty.
     async fn copies(&self, call: &Call) -> Result<(usize, Option<Silent>), WaitError> {
         let host = call.app.documents.host();
         let end = call.until.within(LIMIT);
@@ -136,14 +136,14 @@ impl Applied {
         Ok((0, away))
     }
 
-    /// Returns whether a second run with the same key counts once, also on a host that lacks this one.
+    /// Returns whether a retry with the same key is deduplicated, even on a host that lacks this attempt.
     fn counts_once(&self, host: &Host) -> bool {
         let Some((node, _)) = &self.update else { return false };
         compatibility::counts_repeated_stock_once(host) || node.read(|doc| !doc.has_rights()) == Ok(true)
     }
 }
 
-/// Returns if the host has neither a member nor a configured peer after a moment. Otherwise it never returns.
+/// Completes if the host still has no member or configured peer after `FIRST_PEER_TIMEOUT`, and otherwise never.
 async fn stays_single(host: &Host) {
     sleep(FIRST_PEER).await;
     if !host.is_single() {
@@ -151,7 +151,8 @@ async fn stays_single(host: &Host) {
     }
 }
 
-/// If the document was deleted during the wait for an update, its tombstone takes the place of the update.
+/// Returns whether the caller must also wait for the tombstone. If the document was deleted during the wait, the
+/// tombstone supersedes the update.
 fn needs_tombstone(waited: Result<(), WaitError>, has_tombstone: bool) -> Result<bool, WaitError> {
     match waited {
         Err(WaitError::Node(NodeError::Deleted)) => Ok(true),
@@ -159,8 +160,8 @@ fn needs_tombstone(waited: Result<(), WaitError>, has_tombstone: bool) -> Result
     }
 }
 
-/// Waits until a change is in the store of this host, unless its commit is gathered. Also waits for other hosts if the
-/// client asks for that. The status is 202 if the time is not enough, or the store fails. The change stays in any case.
+/// Waits until a change is durable, unless it uses group commit, and until it has the requested copies. A timeout or a
+/// store failure gives the status 202. The change is never rolled back.
 async fn acknowledge(call: &Call, change: &Applied, has_key: bool, begun: Instant) -> Reply {
     let host = call.app.documents.host();
     let copies = call.parameters.copies;
@@ -177,7 +178,7 @@ async fn acknowledge(call: &Call, change: &Applied, has_key: bool, begun: Instan
         Commit::Now => match change.durable(host, limit).await {
             Ok(()) => receipt.stored = true,
             Err(WaitError::Volatile) => {}
-            // A crash would free the name, so the client must not take it for its own.
+            // A crash would release the name, so the client must not assume that it owns the name.
             Err(error) if call.parameters.unique => {
                 let text = format!(
                     "the name is written but not stored: {error}; repeat the request with its Idempotency-Key"
@@ -204,7 +205,7 @@ async fn acknowledge(call: &Call, change: &Applied, has_key: bool, begun: Instan
             receipt.copies = count;
             receipt.waiting.get_or_insert(format!("{count} of {copies} copies are stored, and {away}"));
             advice.reason = Reason::Away { members: away.names };
-            // A client of version 0.1.4 has no other way from a cut-off host to a linked one.
+            // A client of version 0.1.4 has no other way to fail over from a partitioned host.
             advice.retry = count == 0 && change.counts_once(host);
         }
         Err(error) => {

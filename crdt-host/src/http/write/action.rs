@@ -1,4 +1,4 @@
-//! What a change does, by its method, its media type and its body.
+//! Parses the body of a change into an action, according to its method and media type.
 
 use std::sync::Mutex;
 
@@ -19,11 +19,12 @@ use crate::http::message::media::{self, JSON_PATCH, MERGE_PATCH};
 use crate::http::message::problem::Problem;
 use crate::http::request::seen::Dependence;
 
-/// The meaning of a body. The head of a request shows it.
+/// The format of a body, as given by the method and the headers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Form {
     Value,
     MergePatch {
+        /// Whether the media type is `application/merge-patch+json`, rather than plain JSON.
         is_named: bool,
     },
     JsonPatch,
@@ -32,7 +33,7 @@ pub(crate) enum Form {
     Removal,
 }
 
-/// A valid body.
+/// A parsed request body.
 pub(crate) enum Action {
     /// Makes a document or a part of it equal to a value.
     Replace(Replacement),
@@ -43,7 +44,8 @@ pub(crate) enum Action {
     Remove,
 }
 
-/// The value of a PUT. It takes many times the memory of its JSON, so the first edit consumes it instead of a copy.
+/// The value of a PUT. A parsed value is many times larger than its JSON, so the first edit consumes it instead of
+/// cloning it. Later attempts parse the JSON again.
 pub(crate) struct Replacement {
     parsed: Mutex<Option<Value>>,
     json: Box<[u8]>,
@@ -69,7 +71,7 @@ impl Form {
         })
     }
 
-    /// Returns the form for the media type `application/json`.
+    /// Returns the format for the media type `application/json`.
     pub(crate) fn of_plain_json(method: &Method) -> Self {
         match *method {
             Method::DELETE => Self::Removal,
@@ -79,7 +81,7 @@ impl Form {
         }
     }
 
-    /// Parses the body of a change at the pointer `at`. `most` is the limit of a request.
+    /// Parses the body of a change at the pointer `at`. `limit` is the request size limit.
     pub(crate) fn parse(self, text: &Measured<'_>, at: &str, most: usize) -> Result<Action, Problem> {
         let value = || body::parse(text, at, most);
         Ok(match self {
@@ -95,7 +97,7 @@ impl Form {
 }
 
 impl Action {
-    /// Edits the value at a place.
+    /// Applies the action to the value at `target`.
     pub(crate) fn perform(
         &self,
         json: JsonEditor<'_>,
@@ -113,7 +115,7 @@ impl Action {
         })
     }
 
-    /// Returns the steps from the place of the action to each value that it can change.
+    /// Returns the path of each value that the action can change, relative to its target.
     pub(crate) fn paths(&self) -> Vec<Vec<String>> {
         match self {
             Self::Replace(_) | Self::Remove => vec![Vec::new()],
@@ -123,7 +125,7 @@ impl Action {
         }
     }
 
-    /// Returns the pointers of the places whose change depends on an earlier read.
+    /// Returns the pointers of the values whose change depends on an earlier read.
     pub(crate) fn dependent_places(&self, at: &str) -> Vec<String> {
         match self {
             Self::Operations(operations) => operation::dependent_places(operations, at),

@@ -1,4 +1,4 @@
-//! Makes a change in memory, within its conditions, its idempotency key and the rules.
+//! Applies a change in memory, subject to its preconditions, its idempotency key and the rules.
 
 use std::time::Duration;
 
@@ -27,13 +27,13 @@ use crate::http::request::seen::{self, Seen};
 use crate::http::request::wait::until_sure;
 use crate::rules::misfit;
 
-/// The time that a request waits for the rights to units of a stock.
+/// How long a request waits for the escrow rights of a bounded counter.
 const RIGHTS_WAIT: Duration = Duration::from_secs(10);
-/// The longest pause between two attempts during that wait.
+/// The maximum backoff between two attempts during that wait.
 const RIGHTS_PAUSE: Duration = Duration::from_millis(100);
-/// The time in which a member that has just linked tells its features.
+/// How long a newly connected member has to announce its features.
 const ANNOUNCEMENT: Duration = Duration::from_secs(2);
-/// The time that a request waits for a new or restored host to get the data of its cluster.
+/// How long a request waits for a new or restored host to catch up with its cluster.
 const CERTAINTY: Duration = Duration::from_secs(10);
 
 type Edit<'a> = dyn Fn(JsonEditor<'_>, &Resolved<'_>) -> Result<(), EditError> + 'a;
@@ -44,7 +44,7 @@ enum View {
     Present,
     /// The observed state, by the header of version 0.1.1.
     Dots,
-    /// The value that was read. It lacks the additions of others, so the answer has no `ETag`.
+    /// The value that the client has read. It lacks concurrent additions, so the response has no `ETag`.
     AsRead,
 }
 
@@ -58,7 +58,7 @@ struct Outcome {
 }
 
 impl Change<'_> {
-    /// Makes the change in memory. [`Pending::reply`] then waits until it is as safe as the client wants.
+    /// Applies the change in memory. [`PendingAck::reply`] then waits for the requested durability and replication.
     pub(crate) async fn begin(self) -> Result<Pending, Failure> {
         let applied = match &self.action {
             Action::Replace(value) if self.call.parameters.initial => Ok(Some(self.initialize(value).await?)),
@@ -77,7 +77,7 @@ impl Change<'_> {
         Ok(Pending { call: self.call, has_key: self.once.is_some(), applied })
     }
 
-    /// Waits until the host has the state that the client knows. Refuses features that a member lacks.
+    /// Waits until the host has the state that the client has seen. Rejects features that some member lacks.
     async fn wait(&self) -> Result<(), Failure> {
         let host = self.call.app.documents.host();
         let has_new_kinds = self.kinds.contains(Kind::Value) || self.kinds.contains(Kind::Stock);
@@ -91,7 +91,7 @@ impl Change<'_> {
             return Err(Problem::new(StatusCode::CONFLICT, text).into());
         }
         if self.once.is_some() || self.call.parameters.expires.is_some() {
-            // The host may lack the first run of this request, or a later deadline.
+            // An incomplete copy may lack the first attempt of this request, or a later expiry time.
             let sure = until_sure(host, &self.call.name, self.call.until.limit(CERTAINTY)).await;
             sure.map_err(|unmet| unmet.refusal(may_lack_changes))?;
         }
@@ -137,7 +137,7 @@ impl Change<'_> {
             }
         };
         let is_created = written.update.is_some();
-        // Initial content is equal on all hosts, so its key needs an update of its own.
+        // Initial content must be identical on all hosts, so the idempotency key needs a separate update.
         let is_repeated = match self.request() {
             Some(request) if is_created => {
                 let claim = node.try_update(|json| json.run_once(&request, || Ok::<_, EditError>(())));
@@ -150,7 +150,7 @@ impl Change<'_> {
         let has_tombstone =
             (is_created || is_repeated) && expiry::set_expiry(&self.call, &node, is_repeated).await?;
         let value = self.present_value(&node);
-        // New content has its memory already, and must not be refused any more.
+        // Newly written content already has its memory reserved, and it is too late to reject it.
         if !is_created {
             self.reserve(value.as_deref())?;
         }
@@ -164,7 +164,7 @@ impl Change<'_> {
         })
     }
 
-    /// Makes the change, when the host has the state that the client knows.
+    /// Applies the change. Retries after a concurrent deletion, and while escrow rights are missing.
     async fn apply(&self) -> Result<Option<Applied>, Failure> {
         let Call { app, name, until, .. } = &self.call;
         let host = app.documents.host();
@@ -179,9 +179,9 @@ impl Change<'_> {
                 host.begin_attempt(check);
             }
             match heavy::run(is_heavy, || self.update(&node)) {
-                // The change goes to the next document of the name.
+                // Deleted concurrently: retry on the next document with this name.
                 Err(TryError::Node(NodeError::Deleted)) => {}
-                // The node asks its peers for rights.
+                // The node is requesting escrow rights from its peers.
                 Err(TryError::Closure(error)) if error.cause == Cause::StockRights => {
                     let Some(check) = &mut absence else {
                         absence = Some(AbsenceCheck::new(name, Need::Rights));
@@ -228,12 +228,12 @@ impl Change<'_> {
         if let Some(node) = app.documents.open_listed(name).await? {
             return Ok(Some(node));
         }
-        // A trial would take as long as the change, and a failed change leaves no trace in a draft.
+        // Skip the dry run: it would take as long as the change, and a failed change leaves no trace in a draft.
         if self.is_heavy || self.puts_document() {
             self.call.wait_for_name().await?;
             return Ok(Some(app.documents.open_draft(name).await?));
         }
-        // Without its key in the document, a repeat would run after the later changes of its batch.
+        // Store the key even for a no-op. Otherwise a retry would run after the later changes of its batch.
         let needs_key = self.once.is_some() && self.is_followed;
         if app.documents.host().contains(name) || self.changes_empty_document()? || needs_key {
             self.call.wait_for_name().await?;
@@ -265,7 +265,8 @@ impl Change<'_> {
         })
     }
 
-    /// Runs an edit, unless the request has run before or one of its conditions fails. A repeat gets the first answer.
+    /// Runs an edit, unless the request has run before or a precondition fails. A retry gets the `ETag` of the first
+    /// attempt.
     fn guard(&self, json: JsonEditor<'_>, view: View, edit: &Edit<'_>) -> Result<Outcome, EditError> {
         let mut tag = None;
         let mut run = || {
@@ -298,7 +299,7 @@ impl Change<'_> {
         Ok(Outcome { is_repeated, digest: tag, value })
     }
 
-    /// Checks the conditions of the request, and runs an edit. Returns the hash of the new value, if the answer has an `ETag`.
+    /// Checks the preconditions, and runs an edit. Returns the hash of the new value, if the response needs an `ETag`.
     fn run_edit(
         &self,
         json: JsonEditor<'_>,
@@ -319,7 +320,7 @@ impl Change<'_> {
         Ok(value.map(|value| digest(&conditions::json_of(&value))))
     }
 
-    /// Reads the value that the parameter `return` names, in a step of its own.
+    /// Reads the value that the parameter `return` names. This read is not atomic with the edit.
     fn present_value(&self, node: &Node<Json>) -> Option<Box<RawValue>> {
         let at = self.call.parameters.returned.as_deref()?;
         let read =
@@ -327,7 +328,7 @@ impl Change<'_> {
         serde_json::from_slice(&node.read(read).ok()??).ok()
     }
 
-    /// Reserves the memory for a value in the answer.
+    /// Reserves the memory for a value in the response.
     fn reserve(&self, value: Option<&RawValue>) -> Result<(), Problem> {
         let Some(value) = value else { return Ok(()) };
         Ok(self.share.try_resize(self.share.bytes().saturating_add(value.get().len()))?)
@@ -351,8 +352,8 @@ impl Change<'_> {
             && self.conditions.check(None, "").is_ok()
     }
 
-    /// Tries an edit on an empty document outside the host. All hosts keep a name once it was opened, so a change that fails
-    /// or has no effect must not open it.
+    /// Returns whether the edit has an effect, by a dry run on an empty scratch document. All hosts keep a name once it
+    /// is opened, so a change that fails or has no effect must not open it.
     fn changes_empty_document(&self) -> Result<bool, Problem> {
         self.conditions.check(None, "")?;
         if matches!(self.seen, Some(Seen::Read(_))) {
@@ -379,10 +380,11 @@ impl Change<'_> {
         edit: impl FnOnce(JsonEditor<'_>) -> Result<Outcome, EditError>,
     ) -> Result<Written<Outcome>, TryError<EditError>> {
         let rule = |change: &Offered<'_, Json>, doc: &Doc<Json>| self.check_rules(change, doc);
-        // A rule needs copies of the removed entries. Documents without rules save that.
+        // Rules need copies of the removed entries, so documents without rules take a cheaper path.
         let mut written = match (observed, self.call.app.rules.kinds(&self.call.name).is_some()) {
             (None, has_rules) => {
-                // The first run has checked `crdt-seen`. A second check would take a converted string for another's change.
+                // The first run has checked `crdt-seen`. A second check would mistake a converted string for a
+                // concurrent change.
                 let again = |json: JsonEditor<'_>| {
                     self.guard(json, View::Present, &|json, place| self.edit(json, place))
                 };
@@ -407,7 +409,8 @@ impl Change<'_> {
             .map_err(Problem::from)?)
     }
 
-    /// Adds the place to the problem of a value that does not fit its declared kind. The editor does not know it.
+    /// Adds the pointer to the error about a value that does not match its declared kind, because the editor does not
+    /// track it.
     fn locate(&self, error: EditError, doc: &Doc<Json>) -> Problem {
         let EditError { cause, problem } = error;
         if cause != Cause::Misfit {

@@ -1,4 +1,4 @@
-//! One typed change, from a request of its own or from a batch.
+//! Parses and authorizes one change, from a standalone request or a batch.
 
 use axum::http::{HeaderMap, Method, StatusCode};
 use crdt_core::JsonEditor;
@@ -22,10 +22,11 @@ use crate::http::request::seen::{SEEN, Seen};
 use crate::http::request::session::REPEAT;
 
 pub(crate) const KINDS: &str = "crdt-kinds";
-/// A change that needs at most this memory does not ask the budget. A batch makes one change at a time.
+/// A change that needs at most this much memory skips the budget. This is safe in a batch, which applies one change at
+/// a time.
 const UNCOUNTED: usize = 16 << 10;
 
-/// A change without its body. The host reads the body only of a change that the user may make.
+/// An authorized change without its body. The host reads the body only after authorization.
 pub(crate) struct Head {
     call: Call,
     method: Method,
@@ -33,7 +34,7 @@ pub(crate) struct Head {
     is_followed: bool,
 }
 
-/// The meaning of the headers of a change.
+/// The parsed headers of a change.
 struct Terms {
     form: Form,
     conditions: Conditions,
@@ -43,23 +44,23 @@ struct Terms {
     key_options: KeyOptions,
 }
 
-/// A valid change that the user may make, and that counts for the user's quotas.
+/// A parsed and authorized change that has been charged to the user's quotas.
 pub(crate) struct Change<'a> {
     pub(super) call: Call,
     pub(super) action: Action,
     pub(super) conditions: Conditions,
     /// The state that the client has read. The change replaces and removes nothing newer.
     pub(super) seen: Option<Seen>,
-    /// Those of the header, and those of the rules. The rules refuse a value of another kind.
+    /// The kinds from the header and from the rules. The rules reject a value of another kind.
     pub(super) kinds: Kinds,
-    /// For a change with an idempotency key.
+    /// Set if the change has an idempotency key.
     pub(super) once: Option<Once>,
-    /// Whether a later change of its batch has the same document.
+    /// Whether a later item of the batch changes the same document.
     pub(super) is_followed: bool,
     /// Whether the change is large.
     pub(super) is_heavy: bool,
     pub(super) share: &'a Share,
-    /// The size of `share` before the edit.
+    /// The size of `memory` before the edit.
     pub(super) reserved: usize,
 }
 
@@ -78,7 +79,7 @@ impl Change<'_> {
     }
 }
 
-/// Refuses a second value of a header that can have only one.
+/// Rejects duplicates of single-valued headers.
 pub(crate) fn check_headers(headers: &HeaderMap) -> Result<(), Problem> {
     match [KINDS, KEY, SEEN, REPEAT].into_iter().find(|name| headers.get_all(*name).iter().count() > 1) {
         Some(name) => Err(invalid(format!("a request can have the header {name} only once"))),
@@ -86,7 +87,8 @@ pub(crate) fn check_headers(headers: &HeaderMap) -> Result<(), Problem> {
     }
 }
 
-/// Refuses a change of the parts of a Yjs document. A deletion with `crdt-seen` could remove only some of them.
+/// Rejects JSON edits to a Yjs document. This includes a deletion with `crdt-seen`, which could remove only some of its
+/// parts.
 fn check_yjs(
     Call { app, name, parameters, .. }: &Call,
     action: &Action,
@@ -161,7 +163,7 @@ impl Head {
         Ok(Self { call, method, terms, is_followed: false })
     }
 
-    /// Makes it a change of a batch. It gets `key` unless it has its own.
+    /// Marks the change as part of a batch. It inherits `key` unless it has one.
     pub(crate) fn in_batch(mut self, key: Option<Key>, is_followed: bool) -> Self {
         self.terms.key = self.terms.key.or(key);
         Self { is_followed, ..self }
@@ -171,7 +173,7 @@ impl Head {
         self.terms.form != Form::Removal
     }
 
-    /// Parses the body, which is UTF-8, and counts it for the limits of the user. `share` grows by the memory for the change.
+    /// Parses the UTF-8 body, and charges it to the user's quotas. `memory` grows by the estimated needs of the change.
     pub(crate) async fn with_body<'a>(self, body: &[u8], share: &'a Share) -> Result<Change<'a>, Failure> {
         let Self {
             mut call,
@@ -191,7 +193,7 @@ impl Head {
         let once = heavy::run(is_large, || key_options.once(key, &call, &method, body))?;
         let admitted = growth::admit(&call, &action, body.len(), once.is_some(), seen.as_ref()).await;
         call.hold = match (admitted, &once) {
-            // The first run may have used the room. A repeat writes nothing, and gets the first answer.
+            // The first attempt may have used up the quota. A retry writes nothing, and gets the original response.
             (Err(_), Some(once)) if once.has_run(&call).await => None,
             (hold, _) => hold?,
         };

@@ -42,14 +42,14 @@ pub(crate) async fn delete(change: &Change<'_>) -> Result<Option<Applied>, Probl
     };
     match deleted {
         Err(DeleteError::OldMembers { .. }) => return Ok(None),
-        // A repeated request waits for the first deletion.
+        // Nothing to delete. If there is a tombstone, this may be a retry, which must wait for the first deletion.
         Ok(false) if !host.deletion_mark(&call.name).has_deletion() => return Ok(None),
         deleted => deleted?,
     };
     Ok(Some(Applied { has_tombstone: true, ..Applied::default() }))
 }
 
-/// Returns whether the client has read the whole present document. Without the header `crdt-seen`, it need not.
+/// Returns whether the client has read the whole current document. Always true without the header `crdt-seen`.
 fn has_read_all(seen: Option<&Seen>, doc: &Json) -> bool {
     match seen {
         None => true,

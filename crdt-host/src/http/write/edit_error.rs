@@ -1,4 +1,4 @@
-//! A failed edit, with the cause that decides what the host tries next.
+//! Edit errors, classified so that the host can decide whether to retry.
 
 use axum::http::StatusCode;
 use crdt_core::codec::InitialError;
@@ -8,7 +8,7 @@ use crdt_sync::TryError;
 use crate::http::message::problem::Problem;
 use crate::http::request::seen;
 
-/// The failure of an edit. Only `cause` decides, and `problem` is only for the client.
+/// A failed edit. The host branches only on `cause`; `problem` is the response for the client.
 #[derive(Debug)]
 pub(crate) struct EditError {
     pub(crate) cause: Cause,
@@ -17,15 +17,15 @@ pub(crate) struct EditError {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Cause {
-    /// The document lacks a place or a value that the request expects.
+    /// The document lacks a path or a value that the request expects.
     Mismatch,
-    /// A stock has too few units.
+    /// A bounded counter has too few units.
     SoldOut,
     /// The edit could undo a change that the client has not read.
     Stale,
-    /// Other hosts have the stock rights. The edit can succeed when they arrive.
+    /// Other hosts hold the escrow rights. The edit can succeed after a transfer.
     StockRights,
-    /// A value cannot get its declared kind.
+    /// A value cannot be converted to its declared kind.
     Misfit,
     Other,
 }
@@ -76,7 +76,7 @@ impl From<InitialError> for EditError {
     }
 }
 
-/// Returns the answer to a failed write.
+/// Converts a failed write to its error response.
 pub(crate) fn refusal(error: TryError<EditError>) -> Problem {
     match error {
         TryError::Closure(error) => error.problem,

@@ -1,4 +1,4 @@
-//! The parameter `expires`.
+//! The parameter `expires`, which sets a document's time to live (TTL).
 
 use crdt_core::Json;
 use crdt_sync::Node;
@@ -7,7 +7,8 @@ use crate::http::message::failure::Failure;
 use crate::http::message::problem::Problem;
 use crate::http::request::call::{Call, Expires};
 
-/// Refuses the parameter `expires` until all members can delete, and a time while the clock is wrong. Call it before the change.
+/// Rejects `expires` until all members support deletion, and rejects a TTL while the clock is skewed. Call this before
+/// the change.
 pub(crate) fn check_expiry(call: &Call) -> Result<(), Problem> {
     let Some(Expires(after)) = call.parameters.expires else { return Ok(()) };
     let host = call.app.documents.host();
@@ -15,17 +16,17 @@ pub(crate) fn check_expiry(call: &Call) -> Result<(), Problem> {
     Ok(after.map_or(Ok(()), |_| host.check_clock())?)
 }
 
-/// Applies the parameter `expires` after a change. Returns whether the document got a deadline.
+/// Applies the parameter `expires` after a change. Returns whether the expiry time was set.
 ///
-/// A repeat must not move a deadline that a later request has set or ended. It only sets the first one, because a crash
-/// can come between the change and its deadline.
+/// A retry must not override an expiry time that a later request has set or cleared. It does set the first one, because
+/// a crash can occur between the change and its expiry.
 pub(crate) async fn set_expiry(call: &Call, node: &Node<Json>, is_repeated: bool) -> Result<bool, Failure> {
     let Some(Expires(after)) = call.parameters.expires else { return Ok(false) };
     let host = call.app.documents.host();
     if is_repeated && host.has_expiry(&call.name) {
         return Ok(false);
     }
-    // A client that disconnects ends its request. The change is made, so its deadline must follow anyway.
+    // Spawn a task, because a disconnect cancels the request, and the applied change must still get its expiry.
     let task = tokio::spawn({
         let host = host.clone();
         let name = call.name.clone();
@@ -37,7 +38,7 @@ pub(crate) async fn set_expiry(call: &Call, node: &Node<Json>, is_repeated: bool
             Err(Failure::written(text, true))
         }
         Ok(is_set) => Ok(is_set),
-        // A repeat moves no deadline.
+        // Do not suggest a retry, which would leave an existing expiry time unchanged.
         Err(error) => {
             Err(Failure::written(format!("the change was written, but not its expiry: {error}"), false))
         }

@@ -1,4 +1,4 @@
-//! The share of a request in the limits of its user.
+//! Estimates how much a change grows its document, and charges that to the user's quotas.
 
 use axum::http::StatusCode;
 use crdt_core::Json;
@@ -16,9 +16,9 @@ use crate::http::request::seen::Seen;
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Effect {
     MayAdd,
-    /// It removes at least one value and adds none, or it fails.
+    /// The change removes at least one value and adds none, or fails.
     Removes,
-    /// It adds no value, and can succeed without removing one.
+    /// The change adds no value, and can succeed without removing one.
     MayDoNothing,
 }
 
@@ -32,7 +32,7 @@ impl Effect {
     }
 }
 
-/// Counts a change with a body of this size, or refuses it. A change that removes a value and adds none is never refused.
+/// Charges a change to the user's quotas, or rejects it. A pure removal is never rejected.
 pub(crate) async fn admit(
     call: &Call,
     action: &Action,
@@ -55,7 +55,7 @@ pub(crate) async fn admit(
         }
         // With the header of version 0.1.1, a removal succeeds even if the client has read none of the values.
         Effect::Removes if !matches!(seen, Some(Seen::Dots(_))) => Growth { bytes: 0, deferred: key_bytes },
-        // A deadline replaces the one before, so it mainly counts as a change.
+        // An expiry time replaces the previous one. It costs one byte, so that it counts toward the rate of changes.
         _ => Growth { bytes: key_bytes + usize::from(call.parameters.expires.is_some()), deferred: 0 },
     };
     hold.admit_request(user, growth, matches!(action, Action::Replace(_)).then_some(at)).await?;
@@ -82,7 +82,7 @@ async fn effect(call: &Call, action: &Action) -> Result<Effect, Problem> {
 
 impl From<Exceeded> for Problem {
     fn from(exceeded: Exceeded) -> Self {
-        // A status from 500 would make load balancers and alerts blame the host.
+        // A 5xx status would make load balancers and alerts blame the host.
         let status = match exceeded {
             Exceeded::Changes(_) => StatusCode::TOO_MANY_REQUESTS,
             Exceeded::Documents(_) | Exceeded::Bytes(_) => StatusCode::FORBIDDEN,

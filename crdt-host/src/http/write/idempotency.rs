@@ -1,4 +1,4 @@
-//! The header `Idempotency-Key`, and the hash that tells a repeat from another request with the same key.
+//! The header `Idempotency-Key`, and the hash that distinguishes a retry from a different request with the same key.
 //!
 //! Documents store these keys and hashes, and hosts of all versions compare them.
 
@@ -16,15 +16,15 @@ pub(crate) const KEY: &str = "idempotency-key";
 /// With the value `lasting`, the document keeps the key for days.
 pub(crate) const LIFETIME: &str = "crdt-key";
 const MAX_KEY_BYTES: usize = 255;
-/// About the bytes that a document stores for a key.
+/// The approximate storage cost of a key in a document.
 pub(crate) const KEY_BYTES: usize = 64;
 
 /// The key of a change or of a batch.
 #[derive(Clone)]
 pub(crate) struct Key {
     text: Vec<u8>,
-    /// The hashes of the bytes of the batch and of its value. They take the place of the body in each change that has its key
-    /// from there.
+    /// The hashes of the batch's raw bytes and of its parsed value. They stand in for the body of each item that
+    /// inherits the key.
     batch: Option<(Digest, Digest)>,
 }
 
@@ -32,17 +32,18 @@ pub(crate) struct Key {
 pub(crate) struct Once {
     /// The user and the key, with the method, the pointer and the value of the body.
     parsed: Request,
-    /// The form of version 0.1.2: the hashes of the method and of the body, and the pointer. DELETE has only the pointer.
+    /// The format of version 0.1.2: the hashes of the method and of the body, and the pointer. DELETE has only the
+    /// pointer.
     bytes: Vec<u8>,
 }
 
 impl Once {
-    /// Returns the request in the form that all members understand.
+    /// Returns the request in a format that all members understand.
     pub(crate) fn request(&self, host: &Host) -> Request {
         self.parsed.or_bytes(&self.bytes, compatibility::identifies_requests_by_value(host))
     }
 
-    /// Returns whether this host has a run of the request.
+    /// Returns whether the local copy of the document already records this request.
     pub(crate) async fn has_run(&self, call: &Call) -> bool {
         let Ok(Some(node)) = call.app.documents.find(&call.name).await else { return false };
         let request = self.request(call.app.documents.host());
@@ -50,7 +51,7 @@ impl Once {
     }
 }
 
-/// The headers that describe the key of a change. In a batch, the key itself can come from elsewhere.
+/// The headers that qualify an idempotency key. The key itself may be inherited from a batch.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct KeyOptions {
     is_lasting: bool,
@@ -84,12 +85,12 @@ impl KeyOptions {
     }
 }
 
-/// Returns the value of a body. A batch can have a change that is no valid value, and then counts by its bytes.
+/// Parses a body. A batch can contain an item that is not a valid value; the hash of its bytes then identifies it.
 fn parsed(body: &[u8]) -> Value {
     serde_json::from_slice(body).unwrap_or_else(|_| etag(&digest(body)).into())
 }
 
-/// Returns a hash as the answer that a document keeps.
+/// Packs a hash into the integer that a document stores as the request's result.
 pub(crate) fn as_answer(digest: Digest) -> u128 {
     digest.into_iter().fold(0, |answer, byte| answer << 8 | u128::from(byte))
 }
@@ -109,13 +110,13 @@ impl Key {
         Ok(Some(Self { text: key.as_bytes().to_vec(), batch: None }))
     }
 
-    /// Makes it the key of a batch with this body.
+    /// Binds the key to a batch with this body.
     pub(crate) fn of_batch(self, body: &[u8]) -> Self {
         Self { batch: Some((digest(body), digest(&json_of(&parsed(body))))), ..self }
     }
 
-    /// Returns the key for the change at this index of the batch, if an earlier change has the same document. The first
-    /// change keeps the key of the batch, so that any other request with this key is refused.
+    /// Derives the key for the batch item at `index`, when an earlier item changes the same document. The first item
+    /// keeps the batch's key, so that any other request with this key is rejected.
     pub(crate) fn of_later_change(&self, index: usize) -> Self {
         Self { text: format!("{} {index}", etag(&digest(&self.text))).into_bytes(), batch: self.batch }
     }

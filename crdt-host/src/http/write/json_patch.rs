@@ -16,8 +16,8 @@ use crate::http::message::conditions::json_of;
 use crate::http::message::media::invalid;
 use crate::http::message::problem::Problem;
 
-/// An operation in a value of the kind `whole` reads or writes all of it. A patch may do that with this many bytes for each
-/// byte of the limit of a request.
+/// Each operation inside a value of the kind `whole` reads or rewrites all of it. A patch may process this multiple of
+/// the request size limit that way.
 const WHOLE: usize = 16;
 
 /// A list of valid operations.
@@ -43,7 +43,8 @@ struct Pointer {
     steps: Vec<String>,
 }
 
-/// The value that a patch changes, and the work so far. A short patch can double a value many times.
+/// The value that a patch changes, with work counters. These are limited, because a short patch can double a value many
+/// times.
 struct Target<'a, 'b> {
     root: JsonEditor<'a>,
     /// The length of the parameter `at`.
@@ -119,7 +120,7 @@ impl JsonPatch {
 }
 
 impl Operation {
-    /// The standard demands that other members are ignored.
+    /// Parses one operation. Unknown members are ignored, as RFC 6902 requires.
     fn parse(item: Value) -> Result<Self, String> {
         let Value::Map(mut members) = item else { return Err("an operation is an object".to_owned()) };
         let value = members.remove("value").ok_or("`value` is missing");
@@ -222,7 +223,8 @@ impl<'a> Target<'a, '_> {
         Ok(self.root.set_at(&path.text, value.clone())?)
     }
 
-    /// Moves an item within its list, where it keeps concurrent changes. Returns whether the move is done.
+    /// Moves an item within its list, which preserves concurrent edits to it. Returns false if the move needs a copy
+    /// instead.
     fn move_in_place(&mut self, from: &Pointer, to: &Pointer) -> Result<bool, EditError> {
         self.find(from)?;
         if from.steps == to.steps {
@@ -263,7 +265,7 @@ impl<'a> Target<'a, '_> {
         self.add(to, &value, &shape)
     }
 
-    /// Counts the paths of a new value.
+    /// Adds the paths of a new value to `path_bytes`, and checks the limit.
     fn count(&mut self, path: &Pointer, value: &Value) -> Result<(), EditError> {
         let json = json_of(value);
         let above = (json.len() / 2).saturating_mul(self.at_bytes + path.text.len());
@@ -282,7 +284,7 @@ impl<'a> Target<'a, '_> {
         self.root.edit_at(&path.text, |json, at| edit(json.at(at)?))
     }
 
-    /// Follows a path strictly. The pointers of the editor also create maps, and select items by a field.
+    /// Resolves a path strictly by RFC 6901. The editor's pointers would also create maps, and select items by a field.
     fn find(&mut self, path: &Pointer) -> Result<Found<'a>, EditError> {
         if self.root.kind().is_none() {
             return Err(EditError::mismatch(Problem::absent()));
@@ -317,7 +319,8 @@ impl<'a> Target<'a, '_> {
 }
 
 impl Found<'_> {
-    /// Compares as `test` does. A short value is refused without a copy of a long one.
+    /// Compares like the operation `test`. Checks the sizes first, so that a short operand never causes the copy of a
+    /// long value.
     fn equals(&self, value: &Value) -> bool {
         let may_equal = if let Self::Place(place) = self { has_sizes_of(*place, value) } else { true };
         may_equal && canonical(&self.value()) == canonical(value)
@@ -331,7 +334,7 @@ impl Found<'_> {
     }
 }
 
-/// The kinds in a value that its JSON does not show: texts, counters and whole values. A copy gets the same.
+/// The kinds within a value that plain JSON loses: texts, counters and whole values. They are restored on a copy.
 #[derive(Default)]
 struct Shape {
     kind: Option<Kind>,
@@ -378,7 +381,7 @@ impl Shape {
     }
 }
 
-/// Returns whether each map and list at a place has the size that it has in a value.
+/// Returns whether each map and list under `node` has the same size as its counterpart in `value`.
 fn has_sizes_of(place: JsonEditor<'_>, value: &Value) -> bool {
     let fits = |child: Option<JsonEditor<'_>>, value| child.is_some_and(|child| has_sizes_of(child, value));
     match (place.kind(), value) {

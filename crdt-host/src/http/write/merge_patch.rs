@@ -8,10 +8,10 @@ use super::edit_error::EditError;
 use crate::http::message::media::{self, JSON_PATCH};
 use crate::http::message::problem::Problem;
 
-/// A value that is not meant as a list of operations.
+/// A merge patch that does not look like a mislabelled list of operations.
 pub(crate) struct MergePatch {
     patch: Value,
-    /// Whether the client has named the media type of the standard.
+    /// Whether the media type is `application/merge-patch+json`, rather than plain JSON.
     is_named: bool,
 }
 
@@ -34,7 +34,7 @@ impl MergePatch {
         paths
     }
 
-    /// Returns whether the patch has only `null` in objects that exist. It would create the others.
+    /// Returns whether the patch only sets keys of existing objects to `null`. A missing object would be created.
     pub(crate) fn only_removes(&self, json: &Json) -> bool {
         removes_keys(&self.patch, json)
     }
@@ -69,7 +69,7 @@ fn removes_keys(patch: &Value, json: &Json) -> bool {
         })
 }
 
-/// Refuses a list of operations. As a merge patch, it would become the value.
+/// Rejects a list of operations, which a merge patch would store as the new value.
 fn refuse_operations(patch: &Value) -> Result<(), Problem> {
     let Value::List(items) = patch else { return Ok(()) };
     let has = |key| items.iter().any(|item| item.get("op").is_some() && item.get(key).is_some());
@@ -83,8 +83,8 @@ fn refuse_operations(patch: &Value) -> Result<(), Problem> {
     Err(media::unsupported(format!("nothing was written: {advice}; to store this list, use PUT")))
 }
 
-/// Refuses a list that is probably meant as an object. PHP encodes an array without keys as a list. If the client names the
-/// media type of RFC 7396, a list with items replaces an object as that standard says.
+/// Rejects a list that is probably meant as an object, because PHP encodes an array without keys as a list. With the
+/// explicit media type of RFC 7396, a non-empty list replaces an object, as the standard requires.
 fn refuse_wiping(place: JsonEditor<'_>, patch: &Value, is_root: bool, is_named: bool) -> Result<(), Problem> {
     let Value::List(items) = patch else { return Ok(()) };
     let wipes = match place.kind() {

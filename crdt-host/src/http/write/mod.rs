@@ -1,23 +1,23 @@
-//! The path of a change, from its body to its answer.
+//! The write path, from request body to response.
 
 // The layers. Each one uses only those above it.
 // - `edit_error`: a failed edit, with its cause
 // - `pointer`: JSON Pointers during an edit
-// - `room`: the memory of a change beyond its body
+// - `room`: limits the memory that an edit needs beyond its body
 // - `operation`: the operations of POST
 // - `json_patch`: JSON Patch
 // - `merge_patch`: JSON Merge Patch
-// - `action`: what a change does, by its method and its body
+// - `action`: the parsed body of a change
 // - `touched`: the parts of a document that a change can alter
 // - `idempotency`: the header `Idempotency-Key`, and the hash of a request
-// - `growth`: the share of a change in the quotas of its user
-// - `change`: one typed change, from a request of its own or from a batch
+// - `growth`: charges a change to the user's quotas
+// - `change`: one validated change, from a standalone request or a batch
 // - `stale`: edits with `crdt-seen`
-// - `acknowledgement`: the wait for the store and for copies, and the answer
+// - `acknowledgement`: waits for durability and replication, and builds the response
 // - `expiry`: the parameter `expires`
 // - `unique`: the parameter `unique`
 // - `deletion`: the deletion of a whole document
-// - `apply`: makes a change, within its conditions, its key and the rules
+// - `apply`: applies a change, subject to its preconditions, its idempotency key and the rules
 
 pub(super) mod acknowledgement;
 mod action;

@@ -15,7 +15,7 @@ use crate::http::request::seen::Dependence;
 /// The operations of one request rewrite at most this many bytes of whole values.
 const MAX_COPIED_BYTES: usize = 1 << 20;
 
-/// A change in one place. `at` is a JSON Pointer. Missing maps on the way are created.
+/// One operation of a POST. `at` is a JSON Pointer. Missing parent maps are created.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(tag = "op", rename_all = "lowercase", deny_unknown_fields)]
 pub(crate) enum Operation {
@@ -89,7 +89,7 @@ fn dependence_of(operation: &Operation, base: &str) -> Dependence {
         Operation::Set { value: Value::Map(_) | Value::List(_), .. }
         | Operation::Move { .. }
         | Operation::Text { index: Some(_), .. } => Dependence::Everything,
-        // The check of fields refuses a change in a list. So a number in a pointer can be a key.
+        // The field check rejects any change inside a list, so a numeric step can be treated as a map key here.
         Operation::Set { .. } | Operation::Remove { .. } => Dependence::Fields,
         Operation::Insert { at, .. } if !at.ends_with("/-") => Dependence::Everything,
         _ if has_index(base) || has_index(operation.at()) => Dependence::Fields,
@@ -133,7 +133,7 @@ impl Operation {
         at
     }
 
-    /// Performs the operation at a pointer that leads to its place.
+    /// Performs the operation at the already resolved pointer `at`.
     fn perform(&self, json: JsonEditor<'_>, at: &str) -> Result<(), EditError> {
         match self {
             Self::Set { value, .. } => json.set_at(at, value.clone())?,

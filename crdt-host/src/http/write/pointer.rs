@@ -1,11 +1,12 @@
-//! JSON Pointers during an edit. A read copies only the place that it names, and a step such as `id=7` scans its list once.
+//! JSON Pointers during an edit. A read copies only the addressed value, and a selector such as `id=7` scans its list
+//! only once.
 
 use std::borrow::Cow;
 
 use crdt_core::JsonEditor;
 use crdt_core::json::{self, Kind, Value, unescape_step};
 
-/// A pointer in which each step such as `id=7` has become the index of its item. A step without an item stays.
+/// A pointer whose selectors, such as `id=7`, are replaced by list indices. A selector that matches no item is kept.
 pub(crate) struct Resolved<'a> {
     given: &'a str,
     text: Cow<'a, str>,
@@ -54,12 +55,12 @@ impl<'a> Resolved<'a> {
         &self.text
     }
 
-    /// Returns the resolved form of a beginning of the given pointer.
+    /// Returns the resolved equivalent of a prefix of the original pointer.
     pub(crate) fn start(&self, start: &str) -> &str {
         split(&self.text, start.matches('/').count()).0
     }
 
-    /// Returns the pointer for a read after an edit at this place. The edit can have changed or removed a selected item.
+    /// Returns the pointer to read after the edit: the original one if the edit has changed or removed a selected item.
     pub(crate) fn after_edit(&self, json: JsonEditor<'_>) -> &str {
         let is_selected = |Selected { end, field, value }: &Selected| {
             follow(json, &self.text[..*end])
@@ -69,7 +70,7 @@ impl<'a> Resolved<'a> {
         if self.selected.iter().all(is_selected) { &self.text } else { self.given }
     }
 
-    /// Works like [`JsonEditor::set_at`] with the given pointer.
+    /// Like [`JsonEditor::set_at`] with the original pointer.
     pub(crate) fn set(&self, json: JsonEditor<'_>, value: Value) -> Result<(), json::Error> {
         match self.selected.last().filter(|last| last.end == self.text.len()) {
             None => json.set_at(&self.text, value),
@@ -99,7 +100,7 @@ fn first_step(pointer: &str) -> Option<(String, &str)> {
     Some((unescape_step(step).ok()?, rest))
 }
 
-/// Follows a pointer without a change. It stops at a plain or whole value, and returns the rest of the pointer.
+/// Follows a pointer without creating anything. Stops at a plain or whole value, and returns the rest of the pointer.
 pub(crate) fn follow<'a, 'b>(json: JsonEditor<'a>, pointer: &'b str) -> Option<(JsonEditor<'a>, &'b str)> {
     let mut place = json;
     let mut pointer = pointer;

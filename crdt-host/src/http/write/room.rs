@@ -1,4 +1,4 @@
-//! The memory that a change takes beyond its body.
+//! Accounts for the memory that an edit needs beyond its request body.
 
 use std::cell::Cell;
 
@@ -12,9 +12,9 @@ use crate::http::limits::memory::{self, Share};
 use crate::http::message::conditions::json_of;
 use crate::http::message::problem::Problem;
 
-/// The limits of one edit. It runs under the lock of its document, so it cannot wait for memory.
+/// The memory budget of one edit. An edit runs under its document's lock, so it fails instead of waiting for memory.
 pub(crate) struct Room<'a> {
-    /// The limit of a request.
+    /// The request size limit.
     pub(crate) most: usize,
     share: &'a Share,
     /// The memory for the body, and for the copies so far.
@@ -26,18 +26,20 @@ impl<'a> Room<'a> {
         Self { most, share, bytes: Cell::new(body_bytes) }
     }
 
-    /// Reserves the memory for a copy of this JSON at a pointer of `at_bytes`.
+    /// Reserves the memory for a copy of `json` at a pointer of length `pointer_len`.
     pub(crate) fn copy(&self, json: &[u8], at_bytes: usize) -> Result<(), Problem> {
         self.bytes.set(self.bytes.get().saturating_add(memory::of_change(&Measured::new(json), at_bytes)));
         self.reserve(0)
     }
 
-    /// Reserves the memory for an edit inside a value of the kind `whole`. The editor makes a document of it for that time.
+    /// Reserves the memory for an edit inside a value of the kind `whole`, which the editor temporarily expands into a
+    /// document.
     pub(crate) fn enter(&self, whole: &[u8]) -> Result<(), Problem> {
         self.reserve(memory::of_change(&Measured::new(whole), 0))
     }
 
-    /// Works like [`JsonEditor::edit_at`], and reserves that memory if the pointer leads to such a value, or into one.
+    /// Like [`JsonEditor::edit_at`], but first reserves memory if the pointer leads to or into a value of the kind
+    /// `whole`.
     pub(crate) fn edit_at(
         &self,
         json: JsonEditor<'_>,

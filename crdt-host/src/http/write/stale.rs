@@ -10,10 +10,10 @@ use super::pointer::{self, Resolved};
 use super::touched::{TouchedPlaces, Trail};
 use crate::http::request::seen::{self, Dependence, Read};
 
-/// The knowledge of a client about the present document.
+/// The part of the current document that the client has read.
 pub(super) struct Known<'a> {
     read: &'a Read,
-    /// `None` if the header does not tell the dots.
+    /// `None` if the dots cannot be recovered from the header.
     pub(super) observed: Option<Observed>,
     /// The observed values that the change can alter, outside of lists. `None` if they cannot make the change safe.
     fields: Option<Value>,
@@ -29,7 +29,8 @@ impl Change<'_> {
     pub(super) fn known<'a>(&self, node: &Node<Json>, read: &'a Read) -> Result<Known<'a>, NodeError> {
         let at = &self.call.parameters.at;
         let observed = node.read(|doc| read.observed(doc, &self.call.app.sketches, &self.call.name))?;
-        // Only an editor shows the observed state. Its failure writes nothing.
+        // Only an editor exposes the observed state. Return the copy as an error, so that the edit aborts and writes
+        // nothing.
         let copy =
             |json: JsonEditor<'_>| Err::<(), _>(TouchedPlaces::in_maps(json, &self.action, at).copy(json));
         let mut fields = None;
@@ -45,7 +46,8 @@ impl Change<'_> {
         Ok(Known { read, observed, fields })
     }
 
-    /// Edits the present document. After the cause [`Cause::Stale`], [`edit_as_read`](Self::edit_as_read) can still succeed.
+    /// Edits the current document. If that fails with [`Cause::Stale`], [`edit_as_read`](Self::edit_as_read) can still
+    /// succeed.
     pub(super) fn edit_present(
         &self,
         json: JsonEditor<'_>,
@@ -55,7 +57,8 @@ impl Change<'_> {
         let at = &self.call.parameters.at;
         let read = known.read;
         let dependence = self.action.dependence(at);
-        // This hashes all that was read, so it comes last if the changed places can decide.
+        // This hashes the whole value that was read, so try the cheaper checks of the touched paths first where
+        // possible.
         let is_current =
             || read.scope(at).is_some_and(|scope| read.is_current(json.before(), scope, place.start(scope)));
         let needs_all = dependence == Dependence::Everything;
@@ -90,7 +93,8 @@ impl Change<'_> {
         }
     }
 
-    /// Edits the value that the client has read, with an editor of the observed state. Others must only have added to it.
+    /// Edits the value that the client has read, using an editor of the observed state. Fails unless all concurrent
+    /// changes are additions that the edit preserves.
     pub(super) fn edit_as_read(
         &self,
         json: JsonEditor<'_>,
@@ -114,7 +118,7 @@ impl Change<'_> {
 }
 
 impl<'a> Record<'a> {
-    /// Call it before the edit.
+    /// Locates the item that was read. Must be called before the edit.
     fn new(json: JsonEditor<'a>, place: &Resolved<'_>, read: &Read, at: &str) -> Option<Self> {
         let scope = read.scope(at).filter(|scope| place.start(scope) == *scope)?;
         let trail = Trail::new(json, scope).filter(Trail::has_item)?;
@@ -122,7 +126,7 @@ impl<'a> Record<'a> {
         (inside.is_empty() && read.has_items(json.before()?, scope)).then_some(Self { place, trail })
     }
 
-    /// Decides the usual cases as [`Change::edit_as_read`] would, which visits each item of the list.
+    /// A fast path for the usual cases of [`Change::edit_as_read`], which would visit every item of the list.
     fn judge(
         &self,
         json: JsonEditor<'_>,

@@ -5,7 +5,7 @@ use crdt_core::{Dot, Json, JsonEditor};
 
 use super::action::Action;
 
-/// The places that a change names, as a tree.
+/// The paths that a change touches, as a tree.
 pub(crate) enum TouchedPlaces {
     All,
     Keys(Vec<(String, TouchedPlaces)>),
@@ -15,7 +15,7 @@ pub(crate) enum TouchedPlaces {
     List,
 }
 
-/// The way to a place. It has list items by their ids, so it stays valid when indices change.
+/// A path that identifies list items by id, so that it stays valid when indices shift.
 pub(crate) struct Trail(Vec<Step>);
 
 enum Step {
@@ -24,12 +24,13 @@ enum Step {
 }
 
 impl TouchedPlaces {
-    /// Returns the places that an action at the pointer `at` touches. Call it before the action runs.
+    /// Returns the paths that an action at the pointer `at` touches. Must be called before the action runs.
     pub(crate) fn new(json: JsonEditor<'_>, action: &Action, at: &str) -> Self {
         Self::below(Some(json), &paths(action, at), 0, true)
     }
 
-    /// Does the same, but stops at each list on the way. An editor of an observed state visits all items of a list to open it.
+    /// Like `new`, but does not descend into lists, because an editor of an observed state visits all items to open a
+    /// list.
     pub(crate) fn in_maps(json: JsonEditor<'_>, action: &Action, at: &str) -> Self {
         Self::below(Some(json), &paths(action, at), 0, false)
     }
@@ -52,7 +53,7 @@ impl TouchedPlaces {
         }
     }
 
-    /// `paths` are sorted, and their first `depth` steps lead to `place`.
+    /// Builds the subtree for `node`. `paths` must be sorted, and their first `depth` steps must lead to `node`.
     fn below(place: Option<JsonEditor<'_>>, paths: &[Vec<String>], depth: usize, in_lists: bool) -> Self {
         let Some(place) = place else { return Self::All };
         if paths.iter().any(|path| path.len() == depth) {
@@ -87,7 +88,7 @@ impl TouchedPlaces {
 }
 
 impl Trail {
-    /// Returns the way to the place at a pointer, or to the whole value that has this place.
+    /// Returns the path to the value at `pointer`, or to the whole value that contains it.
     pub(crate) fn new(json: JsonEditor<'_>, pointer: &str) -> Option<Self> {
         let mut place = json;
         let mut steps = Vec::new();

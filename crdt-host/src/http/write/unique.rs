@@ -1,4 +1,5 @@
-//! The parameter `unique`. A name with one holder needs no agreement, so the host refuses all other names.
+//! The parameter `unique`. Uniqueness needs no consensus if a name has a single replica host, so all other names are
+//! rejected.
 
 use std::sync::PoisonError;
 use std::time::Duration;
@@ -16,9 +17,9 @@ use crate::http::request::wait::unless_away;
 /// The time that a request waits for the members to confirm the placement.
 const CONFIRMATION: Duration = Duration::from_secs(5);
 
-/// Checks that no other host can give this name, and that this host has its document if there is one.
+/// Checks that no other host can assign this name, and that this host has its document if one exists.
 pub(crate) async fn check_holder(call: &Call, once: Option<&Once>) -> Result<(), Failure> {
-    // A repeat writes nothing, and gets the first answer.
+    // A retry writes nothing, and gets the original response.
     if let Some(once) = once
         && once.has_run(call).await
     {
@@ -39,7 +40,7 @@ pub(crate) async fn check_holder(call: &Call, once: Option<&Once>) -> Result<(),
     }
 }
 
-/// Checks that a document has no value. Call it in the same step as the write.
+/// Checks that a document has no value. Must run atomically with the write.
 pub(crate) fn check_free(doc: Option<&Json>) -> Result<(), Problem> {
     match doc.and_then(Json::kind) {
         None => Ok(()),
@@ -49,7 +50,7 @@ pub(crate) fn check_free(doc: Option<&Json>) -> Result<(), Problem> {
     }
 }
 
-/// Returns the refusal of a name with several holders. It shows a line that decides about the name.
+/// Returns the error for a name with several replica hosts. It suggests a placement rule that would take precedence.
 fn shared(Call { app, name, .. }: &Call) -> Problem {
     let folder = name.rfind('/').map_or(name.len(), |slash| slash + 1);
     let longest_line = app.placement.as_ref().and_then(|file| {

@@ -1,4 +1,4 @@
-//! The checks before a socket gets a document.
+//! Authorizes a socket for a Yjs document.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,7 +27,7 @@ use crate::http::routes::replica::{self, FURTHER_DOCUMENT};
 /// The time that a client waits for the host to learn from its cluster whether a document exists.
 const CERTAINTY: Duration = Duration::from_secs(2);
 
-/// The result of the checks: the room that a user may enter, and the places that the user takes meanwhile.
+/// A successful admission: the room that the user may join, with the follower slot and quota guard to hold meanwhile.
 pub(super) struct RoomAccess {
     pub(super) room: Arc<Room>,
     pub(super) user: Arc<User>,
@@ -36,7 +36,8 @@ pub(super) struct RoomAccess {
 }
 
 impl RoomAccess {
-    /// A further document of a socket waits for the rate, because that refusal would end the other documents too.
+    /// Admits `user` to a document. An additional document on a socket waits for the rate limit, because a rejection
+    /// would close the other documents too.
     pub(super) async fn check(
         rooms: &Arc<Rooms>,
         places: &SocketPlaces,
@@ -45,7 +46,7 @@ impl RoomAccess {
         is_further: bool,
     ) -> Result<Self, Refusal> {
         let app = &rooms.app;
-        // The vector that follows counts as a whole request.
+        // The state vector that follows is charged as a whole request.
         let share = if is_further { 0.0 } else { FURTHER_DOCUMENT };
         let permit = replica::take_place(app, places, name, &user, share).await?;
         while is_further && !app.admits_request(&user, FURTHER_DOCUMENT) {
@@ -69,7 +70,8 @@ impl RoomAccess {
     }
 }
 
-/// Lets the keepers decide on an expired document. One of them may have extended it, and a client drops a deleted one.
+/// Waits for the replica hosts to confirm an expiry. One of them may have extended it, and clients discard a deleted
+/// document.
 async fn wait_for_expiry(app: &App, name: &str) -> Result<(), Problem> {
     let host = app.documents.host();
     if host.expires_at(name).is_some()
@@ -82,12 +84,14 @@ async fn wait_for_expiry(app: &App, name: &str) -> Result<(), Problem> {
     Ok(())
 }
 
-/// With a rule, a writer needs the whole document, because the host cannot see the place of an edit.
+/// Returns whether the user may write. Rules must grant the whole document, because the host cannot see the path of a
+/// Yjs edit.
 pub(super) fn may_write(app: &App, user: &User, name: &str) -> bool {
     user.right(name) == Right::Write && app.rules.check_deletion(name, user).is_ok()
 }
 
-/// Waits for a document that may be on its way. An editor would put its default content into an empty one.
+/// Waits for a document that may still be arriving. Otherwise an editor would fill the empty document with its default
+/// content.
 pub(super) async fn wait_for_document(app: &App, name: &str, until: Deadline) -> Result<(), Failure> {
     let host = app.documents.host();
     until_sure(host, name, until.limit(CERTAINTY)).await.map_err(|unmet| unmet.refusal(|_| joining()))?;

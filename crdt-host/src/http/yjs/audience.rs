@@ -10,21 +10,21 @@ use super::messages::{self, State};
 use super::outbox::{Event, Outbox};
 use super::update::bytes::check_json;
 
-/// The states that one socket may own in a document.
+/// The maximum number of awareness states per socket and document.
 const MAX_OWNED: usize = 8;
 /// The number of clients whose clocks stay known after they have left.
 const MAX_LEFT: usize = 1024;
 
-/// The number of a socket in this document.
+/// Identifies a socket within one document.
 pub(super) type Seat = u64;
 
 #[derive(Default)]
 pub(super) struct Audience {
     seats: BTreeMap<Seat, Outbox>,
     last_seat: Seat,
-    /// By the number of the Yjs client.
+    /// The awareness states, by Yjs client id.
     present: HashMap<u64, Present>,
-    /// Clients and their last clocks.
+    /// The ids and last clocks of clients that have left, newest first.
     left: VecDeque<(u64, u64)>,
 }
 
@@ -66,11 +66,11 @@ impl Audience {
             return;
         };
         if let Some(clock) = self.clock_of(client).filter(|known| *known >= clock) {
-            // A client repeats its old clock after a reconnection. It raises that clock if it is told that it has left.
+            // A reconnecting client resends its old clock. Announcing its departure makes it increment the clock.
             if !self.present.contains_key(&client) {
                 let outbox = &self.seats[&seat];
                 outbox.send(messages::awareness(&[State { client, clock, json: None }]));
-                // Hocuspocus 4 sends the new clock only if it is asked.
+                // Hocuspocus 4 sends the new clock only on request.
                 if !outbox.address.is_empty() {
                     outbox.send(messages::query());
                 }
@@ -83,14 +83,14 @@ impl Audience {
             return;
         }
         let presence = self.present.remove(&client).and_then(|old| old.presence).unwrap_or_else(new_presence);
-        // If the host has no room for it, only its own clients see the state.
+        // If the host's presence capacity is exhausted, only local clients see the state.
         let _ = presence.set(Some(&value));
         self.present
             .insert(client, Present { clock, json: json.to_owned(), owner, presence: Some(presence) });
         self.tell(&messages::awareness(&[state]), Some(seat));
     }
 
-    /// Handles a presence of any host. Those of this one have known clocks.
+    /// Applies a presence change from any host. Local states are ignored, because their clocks are already known.
     pub(super) fn follow(&mut self, change: &PresenceChange) {
         let owner = Owner::Remote(change.id());
         let Some((client, clock, json)) = change.value().and_then(parse) else {
@@ -154,7 +154,8 @@ impl Audience {
     }
 }
 
-/// Reads the value of a presence. A page can set any text, and Yjs throws for a number above 53 bits.
+/// Parses a presence value into client id, clock and JSON. The value is untrusted, and Yjs throws for numbers above 53
+/// bits.
 fn parse(value: &str) -> Option<(u64, u64, &str)> {
     let mut words = value.strip_prefix("yjs ")?.splitn(3, ' ');
     let mut number = || words.next()?.parse().ok().filter(|number: &u64| *number < 1 << 53);

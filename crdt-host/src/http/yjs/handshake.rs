@@ -1,16 +1,20 @@
-//! Decides how many updates of a Hocuspocus client get a confirmation while the client connects.
+//! Decides which updates of a Hocuspocus client are acknowledged while the client connects.
 //!
-//! The client counts its unconfirmed messages, and shows "saved" at zero. It connects in three steps:
+//! The client counts its unacknowledged messages, and shows "saved" at zero. It connects in three steps:
 //!
-//! 1. It sends its *vector*, which has the next clock of each writer, and resets its count to one, for the difference.
-//! 2. It sends the *queue* of its offline updates, which it no longer counts. New edits can follow, and it counts those.
-//! 3. It answers the host's vector with the *difference*: all edits that the host lacks, including the offline ones.
+//! 1. It sends its *state vector*, which has the next clock of each writer, and resets its count to one, for the
+//!    difference.
+//! 2. It sends the *queue* of its offline updates, which it no longer counts. New edits can follow, and it counts
+//!    those.
+//! 3. It responds to the host's vector with the *difference*: all edits that the host lacks, including the offline
+//!    ones.
 //!
-//! A confirmation for an update of the queue would pass for that of a later edit, so the queue gets none. The other
-//! confirmations are held until the difference is written, because only the difference is sure to have all offline edits.
+//! The client would mistake the ack of a queued update for that of a later edit, so the queue gets none. The other acks
+//! are deferred until the difference is written, because only the difference is guaranteed to contain all offline
+//! edits.
 //!
-//! If the age of an update is unknown, the update gets a confirmation. With one too many, the client shows "saved" too
-//! early. With one too few, it would never reach zero.
+//! An update of unknown age is acknowledged. With one ack too many, the client shows "saved" too early. With one too
+//! few, it would never reach zero.
 
 use super::update::ranges::Vector;
 use super::update::run::Id;
@@ -22,7 +26,7 @@ const MAX_WRITERS: usize = 64;
 pub(super) struct Handshake {
     /// A part of the client's vector. An update below it was made before the client connected.
     client_vector: Vector,
-    /// The number of confirmations that wait for the difference.
+    /// The number of acks that wait for the difference.
     held: usize,
     /// The last update of the queue, unless a new edit with an id has arrived since.
     last_queued: Option<QueuedUpdate>,
@@ -32,15 +36,15 @@ pub(super) struct Handshake {
 #[derive(Clone, Copy)]
 struct QueuedUpdate {
     first_id: Id,
-    /// The number of held confirmations when the update was counted. Each further one is for a removal after it.
+    /// The number of deferred acks when the update was counted. Each later one is for a removal after it.
     held: usize,
 }
 
 impl Handshake {
     /// Starts a handshake when the vector of a client arrives.
     pub(super) fn new(client: &Vector, host: &Vector) -> Self {
-        // The queue most likely comes from a writer whose edits the host lacks. But another tab may have brought the
-        // offline edits already, so the other writers fill the remaining places.
+        // The queue most likely comes from a writer whose edits the host lacks. But another tab may have delivered the
+        // offline edits already, so the other writers fill the remaining capacity.
         let ahead_of_host = client.iter().filter(|(writer, end)| host.get(writer) < Some(end));
         let writers = ahead_of_host.chain(client).take(MAX_WRITERS);
         let client_vector = writers.map(|(writer, end)| (*writer, *end)).collect();
@@ -54,7 +58,7 @@ impl Handshake {
                 Some(id) if self.is_queued(id) => self.count_queued(id),
                 Some(_) => {
                     self.held += 1;
-                    // Otherwise a later update of the queue would take back the confirmation of this new edit.
+                    // Otherwise a later queued update would cancel the ack of this new edit.
                     self.last_queued = None;
                 }
                 // Nothing shows the age of a removal. It counts as new, until the next update proves it part of the queue.
@@ -63,7 +67,7 @@ impl Handshake {
         }
     }
 
-    /// Ends the handshake when the difference arrives. Returns the number of held confirmations.
+    /// Ends the handshake when the difference arrives. Returns the number of deferred acks.
     pub(super) fn finish(self) -> usize {
         self.held
     }
@@ -73,11 +77,11 @@ impl Handshake {
         self.client_vector.get(&id.client).is_some_and(|end| id.clock < *end)
     }
 
-    /// Counts an update of the queue, which gets no confirmation.
+    /// Counts a queued update, which gets no ack.
     fn count_queued(&mut self, first_id: Id) {
-        // The queue arrives in one piece and in the order of its clocks. So the removals between two of its updates are
-        // part of it, and lose their confirmations. If the ids do not rise, the previous update has overtaken the queue, as
-        // it can with the client's option `flushDelay`. The removals since then can be new, and keep their confirmations.
+        // The queue arrives contiguously and in clock order, so removals between two queued updates belong to it, and
+        // lose their acks. If the ids do not increase, the previous update has overtaken the queue, as it can with the
+        // client option `flushDelay`. The removals since then may be new, and keep their acks.
         if let Some(previous) = self.last_queued
             && previous.first_id < first_id
         {

@@ -7,7 +7,7 @@ use axum::body::Bytes;
 use super::messages::{AWARENESS, SYNC, UPDATE};
 use super::outbox::OVERHEAD;
 
-/// A socket reads this far ahead, which is about 1,600 keys. So the rate of changes still limits a flood.
+/// The read-ahead limit, about 1,600 keystrokes. It bounds coalescing, so that the rate limit still throttles a flood.
 const READ_AHEAD: usize = 256 << 10;
 
 #[derive(Default)]
@@ -33,7 +33,8 @@ impl Inbox {
         Some(message)
     }
 
-    /// Takes the next updates of a document, without their address. They overtake only carets and other documents.
+    /// Takes the next updates of a document, without their address prefix. They overtake only awareness messages and
+    /// other documents.
     pub(super) fn take_updates(&mut self, address: &[u8]) -> Vec<Bytes> {
         let mut updates = Vec::new();
         let mut overtaken = Vec::new();

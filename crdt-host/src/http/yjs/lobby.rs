@@ -1,4 +1,5 @@
-//! The documents of one socket that wait for their access. That can take round trips to other hosts, so they wait together.
+//! The documents of one socket that await admission. Their checks run concurrently, because each can need round trips
+//! to other hosts.
 
 use std::collections::HashMap;
 
@@ -10,13 +11,13 @@ use super::admission::RoomAccess;
 use super::inbox::Inbox;
 use super::outbox::OVERHEAD;
 
-/// The socket is not read while this many documents wait, or this many bytes of their messages.
+/// Backpressure: the socket is not read while this many documents await admission, or `MAX_BYTES` of their messages.
 const MAX_DOCUMENTS: usize = 256;
 const MAX_BYTES: usize = 1 << 20;
 
 pub(super) struct Verdict {
     pub(super) address: Bytes,
-    /// Whether the client has asked for the admission, and expects an answer.
+    /// Whether the client has requested the admission explicitly.
     pub(super) is_asked: bool,
     pub(super) access: Result<RoomAccess, Refusal>,
 }
@@ -24,16 +25,16 @@ pub(super) struct Verdict {
 #[derive(Default)]
 pub(super) struct Lobby {
     checks: JoinSet<Verdict>,
-    /// By their addresses.
+    /// The messages of each waiting document, by address.
     held: HashMap<Bytes, Inbox>,
-    /// The messages for the document of the last verdict.
+    /// The messages of the document whose check finished last.
     pub(super) released: Inbox,
-    /// The bytes of the held messages.
+    /// The total size of `buffered`.
     bytes: usize,
 }
 
 impl Lobby {
-    /// `first` is the message that has caused the check, if the document needs it afterwards.
+    /// Starts an admission check. `first` is the message that triggered it, if that message must be handled afterwards.
     pub(super) fn enter(
         &mut self,
         address: &[u8],
@@ -51,7 +52,7 @@ impl Lobby {
         self.checks.spawn(async move { Verdict { address, is_asked, access: check.await } });
     }
 
-    /// Keeps a message if its document waits.
+    /// Buffers a message if its document awaits admission. Returns whether it did.
     pub(super) fn hold(&mut self, address: &[u8], message: &[u8]) -> bool {
         let Some(held) = self.held.get_mut(address) else { return false };
         // A slice would keep the whole buffer of the socket.
@@ -60,7 +61,8 @@ impl Lobby {
         true
     }
 
-    /// Waits for a verdict, and releases the messages of its document. Handle all of them next, so that they keep their order.
+    /// Waits for a check to finish, and moves its messages to `released`. The caller must handle them next, to preserve
+    /// their order.
     pub(super) async fn verdict(&mut self) -> Option<Verdict> {
         let verdict = self.checks.join_next().await?.ok()?;
         self.released = self.held.remove(&verdict.address)?;

@@ -14,17 +14,17 @@ const AUTH: u64 = 2;
 const QUERY: u64 = 3;
 const LEAVE: u64 = 7;
 const STATUS: u64 = 8;
-/// The steps of [`SYNC`].
+/// The message types of [`SYNC`]: sync step 1 (state vector), sync step 2 (difference), and incremental update.
 const VECTOR: u64 = 0;
 const DIFFERENCE: u64 = 1;
 pub(super) const UPDATE: u64 = 2;
 
-/// The runs and intervals of one document. Each takes about 200 bytes in a room.
+/// The maximum number of runs and deleted ranges in a document. Each takes about 200 bytes of memory.
 pub(super) const MAX_RANGES: usize = 1_000_000;
 
 pub(super) enum Incoming<'a> {
     Vector(Vector),
-    /// The flag marks the answer to the host's vector.
+    /// The flag is true for sync step 2, the response to the host's state vector.
     Update(&'a [u8], bool),
     Awareness(Vec<State<'a>>),
     Query,
@@ -114,7 +114,7 @@ pub(super) fn awareness(states: &[State<'_>]) -> Bytes {
     message(&[AWARENESS], &body)
 }
 
-/// Asks a client for its awareness states.
+/// Requests a client's awareness states.
 pub(super) fn query() -> Bytes {
     vec![QUERY as u8].into()
 }
@@ -127,7 +127,7 @@ pub(super) fn refused(Refusal { code, reason }: &Refusal) -> Bytes {
     message(&[AUTH, 1], format!("{code} {reason}").as_bytes())
 }
 
-/// Confirms or declines an update, for Hocuspocus.
+/// Acknowledges or rejects an update, for Hocuspocus.
 pub(super) fn status(is_stored: bool) -> Bytes {
     vec![STATUS as u8, u8::from(is_stored)].into()
 }

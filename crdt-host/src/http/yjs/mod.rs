@@ -1,21 +1,22 @@
 //! The protocols of y-websocket and Hocuspocus. `docs/browser/yjs.md` is the guide.
 //!
-//! A Yjs document is an ordinary object of *parts*: updates in base64, under random keys. So stores, backups, placement and older
-//! hosts know nothing of Yjs. A client is no guest, because the host writes each part as its own update.
+//! A Yjs document is stored as an ordinary JSON object of *parts*: base64 updates under random keys. Stores, backups,
+//! placement and older hosts therefore need no Yjs support. A Yjs client is not a client replica: the host writes each
+//! part as a local update.
 
 // The layers. Each one uses only those above it.
-// - `update`: checks, cuts and joins updates
-// - `messages`: the bytes of both protocols
+// - `update`: validates, splits and merges updates
+// - `messages`: the wire format of both protocols
 // - `figures`: metrics
-// - `outbox`: the messages that wait for one socket
+// - `outbox`: the send queue of one socket
 // - `inbox`: the messages that a socket has read ahead
-// - `handshake`: the confirmations for Hocuspocus while it connects
+// - `handshake`: the acks for a Hocuspocus client while it connects
 // - `audience`: the clients of a document, and their awareness
-// - `parts`: the stored parts of a document, their union and their merges
-// - `room`: one document in memory, with its confirmations and timers
+// - `parts`: the stored parts of a document, their union and their compaction
+// - `room`: one loaded document, with its acks and timers
 // - `rooms`: all rooms of a host
-// - `admission`: the checks before a socket gets a document
-// - `lobby`: the documents of a socket that wait for these checks
+// - `admission`: authorizes a socket for a document
+// - `lobby`: the documents of a socket that await admission
 // - `session`: one admitted document on one socket
 // - `socket`: a WebSocket of either protocol
 // - `routes`: the handlers

@@ -1,4 +1,4 @@
-//! The messages that wait for one socket.
+//! The bounded send queue of one socket.
 
 use std::sync::Arc;
 
@@ -7,29 +7,29 @@ use axum::extract::ws::close_code;
 use crdt_web::server::Refusal;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
-/// About the memory of a waiting message without its body.
+/// The approximate memory of a queued message, excluding its body.
 pub(super) const OVERHEAD: usize = 128;
 
 pub(super) enum Event {
-    /// A message, and its room in the outbox.
+    /// A message, with the outbox capacity that it occupies.
     Send(Bytes, OwnedSemaphorePermit),
     End(Refusal),
 }
 
-/// Gets each event with the address of its document.
+/// Receives each event with the address of its document.
 pub(super) type Events = mpsc::UnboundedReceiver<(Bytes, Event)>;
 
-/// The way to one document of a socket. It never waits, so a slow client delays no other one.
+/// The sender for one document of a socket. It never blocks, so a slow client cannot delay others.
 #[derive(Clone)]
 pub(super) struct Outbox {
-    /// The bytes before each message. They are empty for y-websocket.
+    /// The prefix that identifies the document in each message. Empty for y-websocket.
     pub(super) address: Bytes,
     events: mpsc::UnboundedSender<(Bytes, Event)>,
     room: Arc<Semaphore>,
 }
 
 impl Outbox {
-    /// Returns an outbox that ends its socket if more than `bytes` wait.
+    /// Returns an outbox that closes its socket if more than `bytes` are queued.
     pub(super) fn new(bytes: usize) -> (Self, Events) {
         let (events, receiver) = mpsc::unbounded_channel();
         let room = Arc::new(Semaphore::new(bytes.min(Semaphore::MAX_PERMITS)));
@@ -46,7 +46,7 @@ impl Outbox {
         }
     }
 
-    /// Takes the room for a message that is [posted](Self::post) later.
+    /// Reserves capacity for a message that is [posted](Self::post) later.
     pub(super) fn reserve(&self, message: Bytes) -> Option<Event> {
         let bytes = u32::try_from(message.len() + OVERHEAD).unwrap_or(u32::MAX);
         let permit = self.room.clone().try_acquire_many_owned(bytes);

@@ -1,7 +1,7 @@
-//! The stored parts of one document, their union, and their merges.
+//! Stores a Yjs document as a set of updates, called parts, and compacts them.
 //!
-//! A merge is one update that adds the union of some parts and removes exactly their keys. Nothing else removes a part. So
-//! hosts need no agreement: concurrent merges cause duplicates, but no loss.
+//! A merge is one atomic update that adds the union of some parts and removes exactly their keys. Nothing else removes
+//! a part. Hosts therefore need no coordination: concurrent merges cause duplicates, but no loss.
 
 use std::collections::BTreeMap;
 
@@ -21,10 +21,11 @@ use super::update::ranges::{Ranges, Vector};
 use crate::http::limits::heavy;
 use crate::http::message::problem::Problem;
 
-/// A document may have this many parts, and this many bytes above one and a half times its size.
+/// A document with more parts than this is compacted.
 const SPARE_PARTS: usize = 32;
+/// A document is also compacted if its parts exceed 1.5 times its merged size by this much.
 const SPARE_BYTES: usize = 16 << 10;
-/// The bytes of an update beside the base64 of its part, and for each key that it removes.
+/// The size of an update excluding the base64 of its part, and the extra size per removed key.
 const UPDATE_OVERHEAD: usize = 256;
 const KEY_OVERHEAD: usize = 32;
 
@@ -36,7 +37,7 @@ pub(super) struct Parts {
     sizes: BTreeMap<String, usize>,
     union: Ranges,
     frontier: Frontier,
-    /// The bytes of the union at its last measurement, plus those of all news since.
+    /// The encoded size of the union when last measured, plus the size of all later additions.
     estimate: usize,
 }
 
@@ -46,10 +47,10 @@ pub(super) struct Stored {
     pub(super) ready: Option<Vec<u8>>,
 }
 
-/// The parts that a merge takes.
+/// Selects the parts to merge.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Scope {
-    /// Some or all of them, if they are too many or too large.
+    /// Some or all parts, but only if they are too many or too large.
     Excess,
     All,
 }
@@ -68,8 +69,8 @@ impl Parts {
         }
     }
 
-    /// Reads the parts that have arrived from the store or from peers, in the order of their keys. `tell` gets their news.
-    /// Returns whether there were any parts.
+    /// Loads the parts that have arrived from the store or from peers, in key order, and passes their new content to
+    /// `broadcast`. Returns whether any part arrived.
     pub(super) fn refresh(&mut self, mut tell: impl FnMut(&[u8])) -> Result<bool, Problem> {
         let had_parts = !self.is_empty();
         let mut arrived = BTreeMap::new();
@@ -84,7 +85,7 @@ impl Parts {
                 }
             }
         });
-        // Beside a member of 0.1.1, a deletion only empties the document.
+        // While a member runs version 0.1.1, a deletion only empties the document.
         let is_emptied = had_parts && self.is_empty() && arrived.is_empty();
         if self.node.is_deleted() || is_emptied {
             return Err(deleted());
@@ -93,7 +94,7 @@ impl Parts {
         let has_arrived = !arrived.is_empty();
         let bytes: usize = arrived.values().map(|part| base64_of(part).len()).sum();
         heavy::run(bytes > heavy::BYTES, || {
-            // Keys are random, so single updates would reach the clients out of order.
+            // Broadcast one combined update. Keys are random, so individual parts would reach the clients out of order.
             let mut news = Ranges::default();
             for (key, value) in arrived {
                 let Some((part, size)) = decode(&value) else {
@@ -115,9 +116,10 @@ impl Parts {
         Ok(has_arrived)
     }
 
-    /// Stores the new part of an update, and returns it. The document may grow to `most` bytes. A client repeats all removals at
-    /// each connection, which must write nothing. With `creates`, even an empty update makes the first part. The key of
-    /// `request` is stored with the part, so it needs one too.
+    /// Stores the new content of an update as a part, and returns it. The document may grow to `max_bytes`.
+    ///
+    /// An update without new content writes nothing, because clients resend all removals on each connection. It still
+    /// gets a part if it `creates` the document, or if the idempotency key of `request` must be stored.
     pub(super) fn write(
         &mut self,
         update: &Ranges,
@@ -148,7 +150,7 @@ impl Parts {
         {
             return Ok(None);
         }
-        // The watch does not report a part that has come and gone since its last look.
+        // The watch does not report a part that was added and removed between two polls.
         self.node.read(|doc| self.sizes.retain(|key, _| doc.get(key).is_some()))?;
         let whole = self.union.encode(self.removed);
         self.estimate = whole.len();
@@ -209,7 +211,7 @@ impl Parts {
         self.measure_with(news, usize::MAX).map_or(0, |merged| apart.saturating_sub(merged) / 3 * 4)
     }
 
-    /// Returns an update with the runs that were waiting for the news.
+    /// Adds `delta` to the union. Returns an update with the runs that it has unblocked.
     fn add(&mut self, news: Ranges) -> Option<Vec<u8>> {
         self.frontier.add(&mut self.union, news).map(|ready| ready.encode(self.removed))
     }
@@ -254,8 +256,8 @@ impl Parts {
     }
 }
 
-/// Returns the keys for a merge, the smallest part first. A part stays while it is twice as large as all smaller ones, so each
-/// byte is written again only a few times.
+/// Returns the keys to merge, smallest part first. As in size-tiered compaction, a part is skipped while it is more
+/// than twice as large as all smaller ones together, so each byte is rewritten only a few times.
 fn choose(sizes: &BTreeMap<String, usize>, whole: usize, scope: Scope) -> Vec<String> {
     let mut parts: Vec<_> = sizes.iter().map(|(key, size)| (*size, key)).collect();
     parts.sort_unstable();
@@ -275,7 +277,7 @@ fn base64_of(value: &Value) -> &str {
     if let Value::String(text) = value { text } else { "" }
 }
 
-/// Returns a part with its size. A stored part is never refused for its size (I13).
+/// Decodes a part, and returns it with its size. A stored part is never rejected for its size (I13).
 fn decode(value: &Value) -> Option<(Ranges, usize)> {
     let bytes = STANDARD.decode(base64_of(value)).ok()?;
     Some((Ranges::read(&bytes, usize::MAX).ok()?, bytes.len()))

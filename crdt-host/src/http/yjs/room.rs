@@ -1,4 +1,4 @@
-//! One document in memory, with its confirmations and its timer for merges.
+//! A room: one loaded Yjs document, with its clients, pending acks and compaction timer.
 
 use std::convert::Infallible;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -29,16 +29,17 @@ use crate::http::limits::quotas::{Exceeded, Growth, lock};
 use crate::http::message::problem::Problem;
 use crate::http::write::idempotency::KEY_BYTES;
 
-/// The wait for a merge has a fixed and a random share. So hosts rarely repeat each other's work.
+/// The delay before a merge is a fixed time plus jitter, so that hosts rarely duplicate each other's work.
 const MERGE_WAIT_FIXED: Duration = Duration::from_secs(2);
 const MERGE_WAIT_RANDOM: Duration = Duration::from_secs(8);
-/// Each merge without a write of an own client doubles the random share, this many times.
+/// Each merge without a write from a local client doubles the jitter, up to this many times.
 const MAX_DOUBLINGS: u32 = 5;
 /// The time that one attempt waits for the store.
 const STORE_WAIT: Duration = Duration::from_secs(10);
-/// The pause after the presence of other hosts, and that of a socket above a rate.
+/// The backoff of a rate-limited socket, and the minimum interval between batches of remote presence changes.
 pub(super) const PAUSE: Duration = Duration::from_millis(30);
-/// The memory for an update while it is written: for each byte, and for each run or interval, which takes two bytes or more.
+/// The memory needed to write an update: per byte, and per run or interval. Each of those takes at least two encoded
+/// bytes.
 const MEMORY_PER_BYTE: usize = 12;
 const MEMORY_PER_RANGE: usize = 400;
 
@@ -51,8 +52,9 @@ pub(super) struct Room {
     parts: tokio::sync::Mutex<Parts>,
     audience: Mutex<Audience>,
     unconfirmed: Mutex<Vec<(Outbox, Event)>>,
-    /// The signals for a new confirmation, for a new part, and for one of an own client.
+    /// Wakes the task that sends acks.
     confirmation: Notify,
+    /// Starts the compaction timer.
     part: Notify,
     own_part: Notify,
 }
@@ -70,7 +72,7 @@ impl Room {
         lock(&self.audience)
     }
 
-    /// Returns the parts, with all that the node has now.
+    /// Locks the parts, and brings them up to date with the node.
     pub(super) async fn parts(&self) -> Result<tokio::sync::MutexGuard<'_, Parts>, Problem> {
         let mut parts = self.parts.lock().await;
         if self.has_ended.load(Ordering::SeqCst) {
@@ -86,7 +88,8 @@ impl Room {
         Ok(parts)
     }
 
-    /// Returns the update for a client with this vector, and the vector of the room. `share` gets the memory to send it.
+    /// Returns the update that a client with the state vector `known` lacks, and the room's vector. Reserves the memory
+    /// to send it.
     pub(super) async fn difference(
         &self,
         known: &Vector,
@@ -100,8 +103,8 @@ impl Room {
         Ok((difference, heavy::run(parts.is_large(), || parts.union().vector())))
     }
 
-    /// Stores the news of an update, and sends it to all other clients. `seat` is `None` for a request. Returns `false`
-    /// for the repeat of a request with a key.
+    /// Stores the new content of an update, and broadcasts it to the other clients. `sender` is `None` for an HTTP
+    /// request. Returns `false` for a retry whose idempotency key is already stored.
     pub(super) async fn write(
         &self,
         user: &User,
@@ -114,7 +117,7 @@ impl Room {
         let _hold = self.charge(user, update, seat.is_some()).await?;
         let most = app.options.max_yjs_bytes().min(app.rules.max_bytes(name));
         let mut parts = self.parts().await?;
-        // A document with parts continues after its deadline, until its keepers agree on the deletion.
+        // A document with parts stays writable after its expiry time, until its replica hosts agree on the deletion.
         if seat.is_some() && parts.is_empty() && is_closed(app, name) {
             return Err(deleted());
         }
@@ -140,7 +143,7 @@ impl Room {
         Ok(true)
     }
 
-    /// Sends messages when the store has all that the room has now. Confirmations keep their order.
+    /// Queues acks, which are sent in order once the room's current state is durable.
     pub(super) fn confirm(&self, outbox: &Outbox, messages: impl Iterator<Item = Bytes>) {
         let events = messages.map_while(|message| outbox.reserve(message));
         lock(&self.unconfirmed).extend(events.map(|event| (outbox.clone(), event)));
@@ -172,7 +175,8 @@ impl Room {
         Ok(self.node.read(|doc| doc.has_run(request))??)
     }
 
-    /// Counts an update for the quotas of its user. A socket `waits` for the rate, because its client repeats nothing.
+    /// Charges an update to the user's quotas. With `waits`, a rate limit delays the update instead of rejecting it,
+    /// because socket clients do not retry.
     async fn charge(&self, user: &User, update: &Update, waits: bool) -> Result<Option<Hold>, Problem> {
         let Some(mut hold) = Hold::new(&self.app, self.node.document()) else { return Ok(None) };
         hold.admit_document(user)?;
@@ -181,7 +185,8 @@ impl Room {
         drop(parts);
         let bytes = bytes + if update.request.is_some() && !self.has_run(update)? { KEY_BYTES } else { 0 };
         if waits && bytes > 0 && self.app.quotas.changes.is_low(&user.name, Instant::now().into_std()) {
-            // More updates join the next change, so a drag leaves a reserve for the requests and pages of its user.
+            // Let more updates coalesce, so that a mouse drag leaves some of the rate limit for the user's other
+            // clients.
             sleep(PAUSE).await;
         }
         let growth = Growth { bytes, deferred: 0 };
@@ -207,7 +212,8 @@ impl Room {
         }
     }
 
-    /// Frees removed content for a user at the limit of bytes. Returns `false` if that user has caused too much work for now.
+    /// Garbage-collects removed content for a user at the byte quota. Returns `false` if the user's work budget is
+    /// exhausted.
     async fn merge_for(&self, user: &User) -> Result<bool, Problem> {
         let mut parts = self.parts().await?;
         let effort = &self.app.quotas.effort;
@@ -218,7 +224,7 @@ impl Room {
         self.merge(&mut parts, Scope::All).map(|_| true)
     }
 
-    /// Returns whether it has written a part.
+    /// Merges parts if this is a replica host of the document. Returns whether a part was written.
     fn merge(&self, parts: &mut Parts, scope: Scope) -> Result<bool, Problem> {
         if !self.app.documents.host().holds(self.node.document()) {
             return Ok(false);
@@ -255,7 +261,7 @@ impl Room {
     async fn send_confirmations(&self, epoch: Instant) -> Result<Infallible, Problem> {
         loop {
             self.confirmation.notified().await;
-            // All rooms ask the store at the same full second, so that they share one commit.
+            // Align all rooms to the same full second, so that they share one commit.
             sleep_until(epoch + Duration::from_secs(epoch.elapsed().as_secs() + 1)).await;
             let count = lock(&self.unconfirmed).len();
             if count == 0 {
@@ -302,7 +308,7 @@ pub(super) struct Update {
 }
 
 impl Update {
-    /// Joins updates, and shows each one to `inspect`. `share` gets the memory to write them.
+    /// Parses and merges updates, passing each to `inspect`. Reserves the memory to write them.
     pub(super) async fn read(
         updates: &[&[u8]],
         share: &Share,
@@ -325,14 +331,14 @@ impl Update {
     }
 }
 
-/// Returns whether a name is closed to sockets. A browser with a local copy would bring its deleted document back.
+/// Returns whether sockets may not open a deleted or expired name. A browser's local copy would resurrect the document.
 pub(super) fn is_closed(app: &App, name: &str) -> bool {
     let host = app.documents.host();
     let has_expired = || host.expires_at(name).is_some_and(|deadline| deadline.elapsed().is_ok());
     !host.is_listed(name) && (host.deletion_mark(name).has_deletion() || has_expired())
 }
 
-/// Draws the time until the next merge.
+/// Returns the jittered delay until the next merge.
 fn merge_wait(doublings: u32) -> Duration {
     MERGE_WAIT_FIXED + MERGE_WAIT_RANDOM * (u32::from(random::<1>()[0]) << doublings) / 256
 }

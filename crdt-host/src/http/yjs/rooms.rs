@@ -15,7 +15,7 @@ use crate::http::app::App;
 use crate::http::limits::quotas::lock;
 use crate::http::message::problem::Problem;
 
-/// A room ends this long after its last use, so that its last merge can run.
+/// A room stays open this long after its last use, so that its final merge can run.
 const LINGER: Duration = Duration::from_secs(30);
 const LOOK: Duration = Duration::from_secs(2);
 
@@ -32,7 +32,7 @@ impl Rooms {
         Self { figures: Figures::new(&app), app, open: Mutex::default(), epoch: Instant::now() }
     }
 
-    /// Returns the room of a name. Only its first part creates a document.
+    /// Opens the room of a name. The document is not created until its first part is written.
     pub(super) async fn open(self: &Arc<Self>, name: &str) -> Result<Arc<Room>, Problem> {
         let node = self.app.documents.open_draft(name).await?;
         let mut open = lock(&self.open);
@@ -70,8 +70,8 @@ impl Rooms {
         self.figures.rooms.decrement(1);
     }
 
-    /// A room without a document ends at once, because it takes a place below the limit of documents. So does one
-    /// that only an export or an import has used.
+    /// Removes an idle room, and returns whether it did. A room without a document does not linger, because it counts
+    /// toward the document limit. Nor does a room that only an export or an import has used.
     fn remove_if_unused(&self, room: &Arc<Room>) -> bool {
         let name = room.node.document();
         let host = self.app.documents.host();
@@ -89,7 +89,7 @@ impl Rooms {
     }
 }
 
-/// Returns the code of a socket for the status of a request. After a code below 4400, the client should connect again.
+/// Maps an HTTP error to a WebSocket close code. After a code below 4400, the client should reconnect.
 pub(super) fn refusal(Problem { status, text }: Problem) -> Refusal {
     let code = match status.as_u16() {
         403 | 507 => 4429,

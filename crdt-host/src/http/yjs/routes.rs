@@ -66,7 +66,7 @@ async fn attach_or_read(Extension(rooms): Extension<Arc<Rooms>>, mut parts: Part
     }
 }
 
-/// Editors add parameters of their own to the address, so those are no error.
+/// Serves a WebSocket. Unknown query parameters are ignored, because editors add their own.
 fn attach(upgrade: WebSocketUpgrade, rooms: Arc<Rooms>, name: Option<String>, parts: &Parts) -> Response {
     let mut parameters = parts.uri.query().unwrap_or_default().split('&');
     let download = match parameters.find(|pair| pair.split('=').next() == Some("pieces")) {
@@ -90,7 +90,7 @@ async fn read(rooms: &Arc<Rooms>, call: &Call, headers: &HeaderMap) -> Result<Re
     check(call, Right::Read, headers)?;
     call.wait_for_tokens().await?;
     if !app.documents.host().is_listed(name) {
-        // A back end creates default content after a 404.
+        // Avoid a premature 404, after which a back end would create default content.
         wait_for_document(app, name, call.until).await?;
     } else {
         call.look_up(Dependence::Read).await?;
@@ -143,7 +143,7 @@ async fn write(
         call.wait_for_name().await?;
         let room = rooms.open(name).await?;
         match room.write(&caller.0, &update, None).await {
-            // The update goes to the next document of the name.
+            // Deleted concurrently: retry on the next document with this name.
             Err(problem) if problem.status == StatusCode::GONE => {}
             written => break (room.node.clone(), !written?),
         }
@@ -156,7 +156,7 @@ async fn write(
     Ok(Pending { call, has_key, applied: Ok(Some(applied)) }.reply(Instant::now()).await.into_response())
 }
 
-/// Checks the right, and refuses the parameters and headers that only JSON can have.
+/// Checks the permission, and rejects parameters and headers that apply only to JSON documents.
 fn check(
     Call { app, name, caller, parameters, .. }: &Call,
     right: Right,

@@ -26,7 +26,7 @@ use crate::http::message::problem::Problem;
 /// Clients close a socket after 30 seconds without a whole message. These bytes take 21 seconds at 100 kbit/s.
 const PIECE: usize = 256 << 10;
 
-/// The form in which a client gets a large document.
+/// How a client downloads a large document.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Download {
     Whole,
@@ -42,7 +42,8 @@ pub(super) struct Session {
     download: Download,
     user: Arc<User>,
     handshake: Option<Handshake>,
-    /// The task that waits for the end of the access. It holds the places, and ends with the session.
+    /// The task that ends the session when access is revoked. It holds the follower slot and quota guard, and is
+    /// aborted on drop.
     guard: JoinSet<()>,
 }
 
@@ -70,14 +71,15 @@ impl Session {
         })
     }
 
-    /// Continues with a new token. The client keeps its seat, and so its caret.
+    /// Continues with a new token. The client keeps its socket id, and thus its awareness state.
     pub(super) fn renew(&mut self, access: RoomAccess) {
         self.user = access.user.clone();
         self.may_write = access.may_write;
         self.guard = guard(access, self.outbox.clone());
     }
 
-    /// Returns the memory of the answer. Keep it until the answer is sent. `further` has the updates that wait behind an update.
+    /// Handles a message. `queued` contains the updates that follow it, to be written in the same change. The caller
+    /// must hold the returned memory reservation until the response is sent.
     pub(super) async fn handle(
         &mut self,
         message: Incoming<'_>,
@@ -92,7 +94,8 @@ impl Session {
         match message {
             Incoming::Vector(known) => {
                 let (difference, vector) = room.difference(&known, &share).await.map_err(refusal)?;
-                // The difference makes a client report `synced`. It may leave then, so it must have answered the vector.
+                // Send the vector first. The difference makes a client report `synced`, and it may then leave without
+                // uploading its edits.
                 outbox.send(messages::vector(&vector));
                 self.send_difference(difference).map_err(refusal)?;
                 self.send_awareness();
@@ -141,7 +144,8 @@ impl Session {
         !self.outbox.address.is_empty()
     }
 
-    /// Writes updates as one change. If that fails, those before the refused one still arrive.
+    /// Writes updates as one change. If that fails, writes them one by one, so that those before the rejected one are
+    /// kept.
     async fn write_all(
         &mut self,
         first: &[u8],
@@ -159,7 +163,8 @@ impl Session {
         read
     }
 
-    /// The updates of a reader are dropped. Yjs tidies formats by itself, so an honest reader sends some too.
+    /// Writes and acknowledges updates. Updates from read-only clients are dropped without an error, because Yjs cleans
+    /// up formatting automatically, so honest readers send some too.
     async fn write(&mut self, updates: &[&[u8]], is_first: bool, share: &Share) -> Result<(), Problem> {
         let mut first_ids = Vec::new();
         let update = Update::read(updates, share, |update| {
@@ -174,7 +179,7 @@ impl Session {
             } else if self.is_hocuspocus() {
                 self.room.confirm(&self.outbox, repeat_n(messages::status(true), held + updates.len()));
             } else {
-                // Version 4 of y-websocket takes its own update for the confirmation.
+                // Version 4 of y-websocket treats the echo of its update as the ack.
                 self.room.confirm(&self.outbox, updates.iter().copied().map(messages::update));
             }
         } else if self.is_hocuspocus() {

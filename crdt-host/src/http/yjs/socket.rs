@@ -31,26 +31,28 @@ use crate::pace;
 const TICK: Duration = Duration::from_secs(5);
 /// Clients ignore pings, and close a socket after 30 seconds without a message.
 const KEEP_ALIVE: Duration = Duration::from_secs(15);
-/// After these silences of the client, it gets a ping, and counts as gone.
+/// A client that is idle for this long gets a ping.
 const PING: Duration = Duration::from_secs(20);
+/// A client that is idle for this long is disconnected.
 const SILENCE: Duration = Duration::from_secs(60);
-/// The time that a socket may have no document.
+/// How long a socket may stay open without an admitted document.
 const ADMISSION: Duration = Duration::from_secs(30);
-/// The time for the vector of a document that is out of sync. A new provider sends it right after its token.
+/// How long to wait for the state vector of an out-of-sync document. A new provider sends it right after its token.
 const RESYNC: Duration = Duration::from_secs(1);
 const FAREWELL: Duration = Duration::from_secs(2);
-/// The documents of one socket, with the refused ones, and the bytes of a name with its session id.
+/// The maximum number of documents per socket, including rejected ones.
 const MAX_DOCUMENTS: usize = 16_384;
+/// The maximum length of a document name with its session id.
 const MAX_ADDRESS: usize = 512;
-/// The bytes of the reason in a close frame.
+/// The maximum length of the reason in a close frame.
 const MAX_REASON: usize = 123;
 const BUFFER: usize = 1 << 10;
 const TOO_LONG: &str = "nothing was written: the message exceeds --max-yjs-bytes";
 
-/// The end of a socket has a reason, unless the client is gone.
+/// The close frame to send, or `None` if the client has disconnected.
 type End = Option<Refusal>;
 
-/// The address of a socket.
+/// The settings from a socket's upgrade request.
 pub(super) struct Target {
     /// The document of y-websocket. Hocuspocus names one in each message.
     pub(super) name: Option<String>,
@@ -66,20 +68,21 @@ struct Socket {
     places: Arc<SocketPlaces>,
     lobby: Lobby,
     inbox: Inbox,
-    /// Whether the socket has had a document. Until then, it can send few bytes.
+    /// Whether any document has been admitted. Until then, the client may send only a few kilobytes.
     is_admitted: bool,
     outbox: Outbox,
     events: Events,
-    /// By their addresses. A refused document has `None` until its next token.
+    /// The sessions by address. A rejected document has `None` until its next token.
     sessions: HashMap<Bytes, Option<Session>>,
-    /// The documents whose clients may not know that the host has dropped messages. Unless they sync by `resync_at`, the socket
-    /// closes, because only a new one makes Hocuspocus sync and count its unconfirmed changes again.
+    /// The documents whose clients may not know that the host has dropped messages. Unless they sync by `resync_at`,
+    /// the socket closes, because only a reconnect makes Hocuspocus sync and recount its unacknowledged changes.
     out_of_sync: HashSet<Bytes>,
     resync_at: Instant,
     sent_at: Instant,
-    /// The ticks since the last message of the client, less the time for its bytes since. A long download counts as one.
+    /// The time since the client's last message, counted in ticks, minus a credit for bytes received since. A long
+    /// download counts as one tick.
     silence: Duration,
-    /// The last time at which it had a document.
+    /// When the socket last had an admitted document.
     used_at: Instant,
 }
 
@@ -131,7 +134,7 @@ impl Socket {
         let mut stopped = pin!(app.stopped());
         let mut ticks = interval_at(Instant::now() + TICK, TICK);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        // The end of the stream takes effect after the messages before it.
+        // Defer a read error or the end of the stream until all earlier messages are handled.
         let mut reading = Ok(());
         loop {
             let mut share = None;
@@ -155,7 +158,7 @@ impl Socket {
             if reading.is_err() {
                 continue;
             }
-            // The answers to one message leave before the next one is handled, so they cannot pile up.
+            // Flush the responses before handling the next message, so that they cannot pile up.
             for _ in 0..self.events.len() {
                 let Ok((address, event)) = self.events.try_recv() else { break };
                 self.deliver(address, event).await?;
@@ -172,7 +175,7 @@ impl Socket {
             match message.ok_or(None)?.map_err(|error| self.unreadable(error))? {
                 Message::Binary(bytes) => self.inbox.push_back(bytes),
                 Message::Text(_) => return Err(Some(invalid(Error::Invalid("a message is text")))),
-                // The next read answers it, and ends the stream.
+                // The next read completes the close handshake, and ends the stream.
                 Message::Close(_) => {}
                 _ => return Ok(()),
             }
@@ -227,7 +230,8 @@ impl Socket {
                 self.begin_admission(address, name, "", Some(bytes));
             }
             Incoming::Vector(_) => _ = self.out_of_sync.remove(address),
-            // The farewell of a provider can arrive after the greeting of its successor, which then answers the host's vector.
+            // An old provider's leave message can arrive after its successor has joined. The successor then responds to
+            // the host's vector without having a session.
             Incoming::Update(_, true) if self.is_admitted && !self.sessions.contains_key(address) => {
                 self.expect_vector(address);
             }
@@ -244,7 +248,7 @@ impl Socket {
         session.handle(message, &further).await.map(Some)
     }
 
-    /// Without a token, that of the socket's address counts.
+    /// Starts the admission of a document. An empty `token` falls back to that of the upgrade request.
     fn begin_admission(&mut self, address: &[u8], name: &str, token: &str, first: Option<&[u8]>) {
         let rooms = self.rooms.clone();
         let places = self.places.clone();
@@ -294,7 +298,7 @@ impl Socket {
         self.resync_at = Instant::now() + RESYNC;
     }
 
-    /// Ends one document of Hocuspocus, or else the socket.
+    /// Rejects one Hocuspocus document. With y-websocket or a retryable code, closes the whole socket instead.
     fn refuse(&mut self, address: &[u8], refusal: Refusal) -> Result<(), End> {
         if address.is_empty() || refusal.code < 4400 {
             return Err(Some(refusal));
@@ -314,7 +318,7 @@ impl Socket {
                 let is_long = pace::time_for(body.len()) > SILENCE;
                 let message = if address.is_empty() { body } else { [address, body].concat().into() };
                 self.stream.feed(Message::Binary(message)).await.map_err(|_| None)?;
-                // A proxy can hold minutes of a download, and a later ping would wait behind all of it.
+                // Ping now: a proxy can buffer minutes of a download, and a later ping would queue behind all of it.
                 if is_long {
                     self.stream.feed(Message::Ping(Bytes::new())).await.map_err(|_| None)?;
                 }

@@ -22,7 +22,7 @@ struct Audit<'a> {
 }
 
 impl Audit<'_> {
-    /// Refuses a subschema that applies itself to the same value.
+    /// Rejects a subschema that applies itself to the same value, which would recurse forever.
     fn refuse_circle(&mut self, id: Id, way: &mut Vec<Id>) -> Result<(), String> {
         let node = &self.schema.nodes[id];
         if way.contains(&id) {
@@ -53,12 +53,12 @@ impl Audit<'_> {
         Ok(())
     }
 
-    /// Checks a subschema for each container that a writer makes at its place.
+    /// Checks a subschema against each kind of container that a writer can create at its path.
     fn place(&mut self, id: Id, kinds: &Kinds) -> Result<(), String> {
         let containers = match kinds.kind() {
             Some(Kind::Value) => return Ok(()),
             Some(declared) => vec![declared],
-            // Below all declarations, a schema that contains itself has nothing new.
+            // Below all declared kinds, one visit suffices. This ends the traversal of a recursive schema.
             None if kinds.next_steps().next().is_none() && !self.visited.insert(id) => return Ok(()),
             None => vec![Kind::Map, Kind::List],
         };

@@ -46,14 +46,14 @@ enum Keyword {
     /// The schema `false`.
     Never,
     Type(Vec<Type>),
-    /// The values in their canonical form, their types, and their text for a reason.
+    /// The canonical values, their types, and their text for error messages.
     Enum(HashSet<String>, Vec<Type>, String),
     Bound(Bound, Number),
     MultipleOf(Number),
     /// Limits for the number of characters, items or keys.
     MinLength(Type, usize),
     MaxLength(Type, usize),
-    /// The expression, and its text for a reason.
+    /// The regular expression, and its text for error messages.
     Pattern(Regex, String),
     UniqueItems,
     /// The subschemas are in the node.
@@ -89,7 +89,8 @@ enum Bound {
 }
 
 impl Schema {
-    /// Reads a schema for documents with these kinds. Refuses unknown keywords, and those that a merge cannot keep.
+    /// Parses a schema for documents with these kinds. Rejects unknown keywords, and those that a merge cannot
+    /// preserve.
     pub(super) fn read(schema: &Value, kinds: &Kinds) -> Result<Self, String> {
         let schema = Self { nodes: read::nodes(schema)? };
         audit::check(&schema, kinds)?;
@@ -157,8 +158,8 @@ impl Schema {
         self.excluding(id, wanted).is_none()
     }
 
-    /// Adds a subschema that admits a kind, and those that it applies to such a container. An error has a keyword that a merge
-    /// of the container cannot keep, and its subschema.
+    /// Adds a subschema that admits `kind` to `all`, along with the subschemas that it applies to such a container.
+    /// Fails with the subschema and name of a keyword that merges of the container cannot preserve.
     fn expand(&self, id: Id, kind: Kind, all: &mut Vec<Id>) -> Result<(), (Id, &str)> {
         if all.contains(&id) {
             return Ok(());
@@ -182,7 +183,8 @@ impl Schema {
                     }
                     true
                 }
-                // Entries that fit different branches would fit none together.
+                // Only one branch may apply, because entries that satisfy different branches would satisfy none once
+                // merged.
                 Keyword::AnyOf(branches) | Keyword::OneOf(branches) => {
                     let mut open = branches.iter().filter(|branch| self.admits(**branch, own));
                     let (Some(branch), None) = (open.next(), open.next()) else { return Err((id, name)) };
@@ -212,7 +214,7 @@ impl Node {
 }
 
 impl Keyword {
-    /// Returns the condition for a reason.
+    /// Describes the constraint, for error messages.
     fn demand(&self) -> String {
         match self {
             Self::Never => "it can have no value".to_owned(),
@@ -284,7 +286,7 @@ impl Type {
 }
 
 impl Fault {
-    /// Turns the fault of a string into that of a key.
+    /// Converts an error about a string into one about a key.
     fn of_key(self) -> Self {
         Self::new("propertyNames", format!("its key breaks `{}`; {}", self.rule, self.detail))
     }

@@ -6,7 +6,7 @@ use crdt_core::json::{Number, Value};
 
 use crate::equality::integer;
 
-/// Returns a whole number that is not negative.
+/// Returns the value as a non-negative integer, if it is one.
 pub(in crate::rules) fn count(value: &Value) -> Option<usize> {
     let Value::Number(number) = value else { return None };
     usize::try_from(integer(*number)?).ok()
@@ -19,7 +19,7 @@ pub(super) fn compare(one: Number, other: Number) -> Ordering {
     }
 }
 
-/// Fractions count as their decimal text, so 19.99 is a multiple of 0.01. `unit` is above 0.
+/// Implements `multipleOf` on decimal representations, so that 19.99 is a multiple of 0.01. `unit` must be positive.
 pub(super) fn is_multiple(number: Number, unit: Number) -> bool {
     let (digits, power) = decimal(number);
     let (unit_digits, unit_power) = decimal(unit);
@@ -38,7 +38,7 @@ pub(super) fn is_multiple(number: Number, unit: Number) -> bool {
     (0.5..1e14).contains(&quotient) && (quotient - quotient.round()).abs() <= quotient * 2.0 * f64::EPSILON
 }
 
-/// Returns the digits of a number without its sign and last zeros, and their power of ten.
+/// Returns the decimal significand of a number, without sign and trailing zeros, and its exponent.
 fn decimal(number: Number) -> (u128, i32) {
     let text = match number.as_integer() {
         Some(integer) => format!("{:e}", integer.unsigned_abs()),

@@ -1,4 +1,4 @@
-//! The regular expressions of a schema.
+//! Translates the ECMA-262 regular expressions of JSON Schema for the `regex` crate.
 
 use std::str::Chars;
 
@@ -7,7 +7,7 @@ use regex::Regex;
 /// The characters of `\s`.
 const SPACES: &str = r"\t-\r\p{Zs}\u2028\u2029\uFEFF";
 
-/// The last item in a class of characters. It decides the meaning of a `-`.
+/// The previous item in a character class, which determines the meaning of a `-`.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Last {
     /// A character that can begin a range.
@@ -19,7 +19,7 @@ enum Last {
 
 /// Compiles an expression of ECMA-262. It matches in linear time, so look-around and back references are errors.
 pub(super) fn compile(pattern: &str) -> Result<Regex, String> {
-    // Version 0.1.2 took `--` for the difference of two classes. That stays if it cannot be a range.
+    // Version 0.1.2 parsed `--` as class difference. Fall back to that if it cannot be a range.
     let difference = |error| Regex::new(&translated(pattern, "-")).map_err(|_| error);
     Regex::new(&translated(pattern, r"\-")).or_else(difference).map_err(|error| {
         let text = error.to_string();
@@ -28,8 +28,8 @@ pub(super) fn compile(pattern: &str) -> Result<Regex, String> {
     })
 }
 
-/// Rewrites the parts that mean something else to the crate `regex`. There, `\d` matches the digits of all scripts.
-/// `dash` is the text for a `-` that stands for itself in a class.
+/// Rewrites the syntax that means something else in the `regex` crate. For example, its `\d` matches the digits of all
+/// scripts. `dash` replaces a literal `-` in a class.
 fn translated(pattern: &str, dash: &str) -> String {
     let mut out = String::new();
     let mut class = None;

@@ -1,4 +1,4 @@
-//! Reads the keywords of a schema.
+//! Parses the keywords of a schema.
 
 use std::collections::HashMap;
 
@@ -29,7 +29,7 @@ const UNSUPPORTED: [&str; 15] = [
     "writeOnly",
     "$recursiveRef",
 ];
-/// The most characters of a schema in a reason.
+/// The maximum number of schema characters that an error message quotes.
 const QUOTED: usize = 100;
 
 /// Returns all subschemas. The first one is the root.
@@ -51,7 +51,7 @@ pub(super) fn refusal(place: &str, name: &str, reason: &str) -> String {
 struct Reader<'a> {
     root: &'a Value,
     ids: HashMap<String, Id>,
-    /// The pointers of the subschemas that were named so far, by their ids.
+    /// The pointers of the subschemas that have been referenced so far, indexed by id.
     places: Vec<String>,
 }
 
@@ -82,12 +82,12 @@ impl Reader<'_> {
             }
             _ => return Err(format!("schema at \"#{}\": a schema is an object, true or false", node.place)),
         }
-        // A wrong type is the best reason.
+        // Check `type` first, because it gives the most helpful error.
         node.keywords.sort_by_key(|(name, _)| name != "type");
         Ok(node)
     }
 
-    /// Reads a keyword. It puts the subschemas for keys and items into the node, and returns an assertion.
+    /// Parses a keyword. Stores subschemas for keys and items in `node`, and returns the assertion, if any.
     fn keyword(&mut self, node: &mut Node, name: &str, value: &Value) -> Result<Option<Keyword>, String> {
         let root = self.root;
         let at = format!("{}/{}", node.place, escape_key(name));
@@ -196,7 +196,7 @@ fn assertion(name: &str, value: &Value) -> Result<Option<Keyword>, String> {
     Ok(Some(keyword))
 }
 
-/// Returns the reason why a keyword was not read.
+/// Returns the reason why a keyword is rejected.
 fn fault_of(name: &str) -> &'static str {
     match name {
         "enum" | "required" => "needs a list",

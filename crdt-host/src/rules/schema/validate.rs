@@ -27,7 +27,7 @@ impl Schema {
 
 struct Validation<'a> {
     schema: &'a Schema,
-    /// The remaining visits. At 0, the result has no meaning.
+    /// The remaining number of visits. If it reaches 0, the result is meaningless.
     left: usize,
 }
 
@@ -78,7 +78,7 @@ impl Validation<'_> {
         self.validate(id, value).is_ok()
     }
 
-    /// Returns whether a keyword holds, or the fault of a subschema that says more.
+    /// Returns whether a keyword holds, or the more specific error of a subschema.
     fn holds(&mut self, keyword: &Keyword, value: &Value) -> Result<bool, Fault> {
         Ok(match (keyword, value) {
             (Keyword::Never, _) => false,

@@ -1,10 +1,10 @@
-//! Numbers, strings and values. A number has seven bits in each byte, the lowest first.
+//! The primitives of the Yjs (lib0) encoding: numbers, strings and values. Numbers are unsigned LEB128 varints.
 
 use serde::de::IgnoredAny;
 
-/// The highest integer of JavaScript.
+/// JavaScript's `Number.MAX_SAFE_INTEGER`.
 const MAX_NUMBER: u64 = (1 << 53) - 1;
-/// Clients read values by recursion.
+/// The nesting limit, because clients decode values recursively.
 const MAX_DEPTH: usize = 128;
 const TOO_DEEP: Error = Error::Invalid("a value has more than 128 levels");
 
@@ -19,7 +19,7 @@ pub(crate) enum Error {
 
 pub(crate) type Result<T> = std::result::Result<T, Error>;
 
-/// The bytes that are left.
+/// A cursor over the unread bytes.
 #[derive(Clone, Copy)]
 pub(crate) struct Reader<'a>(pub(crate) &'a [u8]);
 
@@ -44,7 +44,7 @@ impl<'a> Reader<'a> {
         Err(Error::Invalid("a number has more than 53 bits"))
     }
 
-    /// Reads a number of things that each take at least one byte.
+    /// Reads a count of items. Each takes at least one byte, so the count cannot exceed the remaining input.
     pub(crate) fn count(&mut self) -> Result<usize> {
         let count = usize::try_from(self.number()?).ok().filter(|count| *count <= self.0.len());
         count.ok_or(Error::Invalid("a count or length exceeds the remaining bytes"))

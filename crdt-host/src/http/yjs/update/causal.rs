@@ -1,7 +1,7 @@
-//! Finds the runs that were waiting for an update.
+//! Finds the runs that an update unblocks.
 //!
-//! Yjs keeps a run that comes before its dependencies, but does not always try it again when they arrive. The editor then shows
-//! no further edits of that client. So the host repeats such a run once, when Yjs can apply it.
+//! Yjs buffers a run that arrives before its dependencies, but does not always retry it when they arrive. The editor
+//! then shows no further edits of that client. The host therefore resends such a run once, when Yjs can apply it.
 
 use std::collections::BTreeSet;
 
@@ -12,18 +12,19 @@ use super::run::{Cutter, Id, Place, Run};
 #[derive(Default)]
 pub(crate) struct Frontier {
     ends: Vector,
-    /// A missing dependency, and the client whose next run has it.
+    /// Pairs of a missing id and the client whose next run depends on it.
     waiting: BTreeSet<(Id, u64)>,
 }
 
 impl Frontier {
-    /// Adds news to the union. If earlier runs were waiting for it, returns all runs that the frontier has passed.
+    /// Adds `delta` to the union. If that unblocks earlier runs, returns all runs that the frontier has passed.
     pub(crate) fn add(&mut self, union: &mut Ranges, news: Ranges) -> Option<Ranges> {
         let spans: Vec<_> = news.runs.iter().map(|(id, run)| (*id, run.len)).collect();
         union.add(news);
         let starts = self.advance(union, spans.iter().map(|(id, _)| id.client).collect());
         let passed: u128 = starts.iter().map(|(client, start)| u128::from(self.end(*client) - start)).sum();
         let new = spans.iter().filter(|(id, _)| self.has(*id)).map(|(_, len)| u128::from(*len));
+        // Earlier runs were unblocked only if the frontier has passed more clocks than `delta` contributed.
         if passed <= new.sum() {
             return None;
         }

@@ -8,7 +8,7 @@ use super::run::{Cutter, GAP, GONE, Id, Place, Run};
 
 const NO_REMOVALS: &[u8] = &[0];
 
-/// The treatment of removed content. Snapshots of Yjs need it.
+/// Whether removed content is garbage-collected. Yjs snapshots need it to be kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Removed {
     Dropped,
@@ -108,14 +108,14 @@ impl Section {
     }
 }
 
-/// Splits a difference into pieces of about `most` bytes, and a last update. A single value stays whole.
+/// Splits a difference into pieces of about `max_bytes`, and a final update. A single value is never split.
 ///
-/// An editor must not see half a change, because y-prosemirror deletes a node that lacks required content. So the last
-/// update has the start of each client and all removals, and later clocks go first. Yjs keeps the pieces aside until then,
-/// and applies everything in one transaction.
+/// An editor must not see half a change, because y-prosemirror deletes a node that lacks required content. The final
+/// update therefore has the first clocks of each client and all removals, and later clocks are sent first. Yjs buffers
+/// the pieces until then, and applies everything in one transaction.
 ///
-/// That holds only if the client has no more than its vector said. If a local copy loads later, Yjs applies the pieces that
-/// follow it at once, without their removals.
+/// This holds only if the client has no more than its state vector announced. If a local copy loads later, Yjs
+/// immediately applies the pieces that follow that copy, without their removals.
 pub(crate) fn split(difference: &[u8], most: usize) -> Result<(Vec<Vec<u8>>, Vec<u8>)> {
     let mut from = Reader(difference);
     let mut starts = Vec::new();

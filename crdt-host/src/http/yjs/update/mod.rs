@@ -1,4 +1,5 @@
-//! Updates of Yjs in its encoding 1, as ranges of clocks. The host checks, cuts and joins them, and never orders characters.
+//! Yjs updates in the v1 encoding, as ranges of clocks. The host validates, splits and merges them, but never orders
+//! characters.
 //!
 //! An update has *runs* and *removals*. A run covers consecutive clocks of one client, and names its neighbours or its parent.
 //!
@@ -11,7 +12,7 @@
 
 // The layers. Each one uses only those above it.
 // - `bytes`: numbers, strings and values
-// - `run`: one run, with its cuts and joins
+// - `run`: one run, which can be split and joined
 // - `ranges`: the union of updates
 // - `causal`: the runs that wait for their dependencies
 // - `encode`: a union as one update, without removed content, and its pieces

@@ -5,14 +5,14 @@ use std::collections::{BTreeMap, HashSet};
 use super::bytes::{Error, Reader, Result};
 use super::run::{Cutter, GAP, GONE, Id, REMOVED, Run};
 
-/// For each client, the end of the clocks that continue from 0.
+/// A Yjs state vector: for each client, the end of its contiguous clocks from 0.
 pub(crate) type Vector = BTreeMap<u64, u64>;
 
-/// Runs and removals, by their first ids. Gaps are allowed. If two runs claim a clock, the first one stays.
+/// Runs and removals, keyed by their first ids. Gaps are allowed. If two runs cover the same clock, the first one wins.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Ranges {
     pub(super) runs: BTreeMap<Id, Run>,
-    /// The lengths of intervals that do not touch. They include the runs without content.
+    /// The delete set: the lengths of disjoint, non-adjacent intervals. It includes the runs without content.
     pub(super) removed: BTreeMap<Id, u64>,
 }
 
@@ -34,7 +34,7 @@ impl Span for u64 {
 }
 
 impl Ranges {
-    /// Reads an update with at most `most` runs and intervals.
+    /// Decodes an update with at most `max_ranges` runs and intervals.
     pub(crate) fn read(bytes: &[u8], most: usize) -> Result<Self> {
         let mut from = Reader(bytes);
         let mut ranges = Self::default();
@@ -70,7 +70,7 @@ impl Ranges {
         from.finish().map(|()| ranges)
     }
 
-    /// Adds a result of [`news`](Self::news).
+    /// Adds ranges that do not overlap this union, as returned by [`news`](Self::news).
     pub(crate) fn add(&mut self, news: Self) {
         for (id, run) in news.runs {
             self.insert(id, run);
@@ -120,7 +120,8 @@ impl Ranges {
         })
     }
 
-    /// Returns whether this does nothing but remove runs of a document. Other removals could grow without a limit.
+    /// Returns whether this update only removes existing runs of `document`. Removals of unknown runs could grow
+    /// without bound.
     pub(crate) fn only_removes_from(&self, document: &Self) -> bool {
         !self.has_runs() && self.removed.keys().all(|id| covering(&document.runs, *id).is_some())
     }
@@ -158,13 +159,13 @@ impl Ranges {
     }
 }
 
-/// Returns the span that has an id, with its first id.
+/// Returns the span that contains `id`, with its first id.
 pub(super) fn covering<S: Span>(spans: &BTreeMap<Id, S>, id: Id) -> Option<(Id, &S)> {
     let (start, span) = spans.range(id.at(0)..=id).next_back()?;
     (start.clock + span.clocks() > id.clock).then_some((*start, span))
 }
 
-/// Divides a range at the borders of spans. Returns the start and end of each piece, and whether a span covers it.
+/// Splits a range at span boundaries. Yields the start and end of each segment, and whether a span covers it.
 pub(super) fn pieces<S: Span>(
     spans: &BTreeMap<Id, S>,
     mut at: Id,

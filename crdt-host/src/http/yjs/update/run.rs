@@ -1,11 +1,11 @@
-//! Consecutive clocks of one client.
+//! A run: consecutive clocks of one client, which Yjs calls a struct.
 //!
 //! The low five bits of a run's first byte are its kind. The bits 128 and 64 announce the ids of its left and right neighbours.
 //! Without both, its parent follows, and with the bit 32 a key. Then comes the content.
 
 use super::bytes::{Error, OBJECT, Reader, Result, check_json, put_bytes, put_numbers};
 
-/// Content of a removed parent. It has no neighbours either.
+/// Garbage-collected content of a removed parent (`GC` in Yjs). It has no neighbours either.
 pub(super) const GONE: u8 = 0;
 pub(super) const REMOVED: u8 = 1;
 const OLD_VALUES: u8 = 2;
@@ -16,7 +16,7 @@ const FORMAT: u8 = 6;
 const CONTAINER: u8 = 7;
 const VALUES: u8 = 8;
 const SUBDOCUMENT: u8 = 9;
-/// Clocks that the update lacks.
+/// Clocks that the update lacks (`Skip` in Yjs).
 pub(super) const GAP: u8 = 10;
 
 const HAS_KEY: u8 = 32;
@@ -36,15 +36,15 @@ pub(super) struct Run {
     pub(super) kind: u8,
     has_key: bool,
     pub(super) place: Place,
-    /// Checked bytes, without the length of a text or the count of values.
+    /// Validated bytes, without the length of a text or the count of values.
     content: Vec<u8>,
 }
 
 #[derive(Clone, Debug)]
 pub(super) enum Place {
-    /// The left and the right neighbour. Only [`GONE`] and [`GAP`] have none.
+    /// The left and the right neighbour. Only [`COLLECTED`] and [`GAP`] have neither.
     Between(Option<Id>, Option<Id>),
-    /// The parent, unless it is a root, and the bytes of parent and key.
+    /// The parent's id, unless it is a root type, and the encoded parent and key.
     In(Option<Id>, Box<[u8]>),
 }
 
@@ -53,14 +53,15 @@ impl Id {
         Self { clock, ..self }
     }
 
-    /// Returns the clock behind a range that begins here.
+    /// Returns the exclusive end of a range that starts at this id.
     pub(super) fn end(self, len: u64) -> Result<u64> {
         Some(self.clock + len)
             .filter(|end| *end <= 1 << 48)
             .ok_or(Error::Invalid("a clock has more than 48 bits"))
     }
 
-    /// Reads an id that the run with this id names. Yjs would throw for a later one of the same client.
+    /// Reads the id of a neighbour or parent of the run at `self`. Rejects a later id of the same client, for which Yjs
+    /// would throw.
     fn read_other(self, from: &mut Reader<'_>) -> Result<Self> {
         let other = Self { client: from.number()?, clock: from.number()? };
         if other.client == self.client && other.clock >= self.clock {
@@ -71,7 +72,7 @@ impl Id {
 }
 
 impl Run {
-    /// Returns a run of the kind [`GONE`] or [`GAP`].
+    /// Returns a run of the kind [`COLLECTED`] or [`GAP`].
     pub(super) fn placeless(kind: u8, len: u64) -> Self {
         Self { len, kind, has_key: false, place: Place::Between(None, None), content: Vec::new() }
     }
@@ -128,14 +129,14 @@ impl Run {
     }
 }
 
-/// Makes all cuts of a run in one pass.
+/// Splits a run into consecutive pieces in a single pass.
 pub(super) struct Cutter<'a> {
     run: &'a Run,
     id: Id,
-    /// The first clock and the content that are left.
+    /// The first remaining clock.
     clock: u64,
     rest: Reader<'a>,
-    /// Whether the last cut has divided a surrogate pair. Each half becomes U+FFFD, as in Yjs.
+    /// Whether the last split has divided a surrogate pair. Each half becomes U+FFFD, as in Yjs.
     has_half: bool,
 }
 
