@@ -1,9 +1,9 @@
-//! The progress of a link, by which timers tell a slow peer from a dead one.
+//! Tracks the progress of a link, so that timeouts can distinguish a slow peer from a dead one.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-/// A link progresses each time that it has moved this many bytes. A trickle therefore keeps no timer alive.
+/// The number of bytes that counts as progress. A threshold prevents a trickle from postponing a timeout forever.
 pub(crate) const STEP: u64 = 1 << 10;
 
 /// The measurements of one link. The driver writes them, and all engines on the link read them when a timer is due.
@@ -22,12 +22,12 @@ pub(crate) struct Flow {
 }
 
 impl Activity {
-    /// Sets the present round trip, which includes the queues of the network.
+    /// Sets the current round-trip time, including queueing delay in the network.
     pub(crate) fn set_round_trip(&self, time: Duration) {
         self.round_trip_ms.store(time.as_millis() as u64, Relaxed);
     }
 
-    /// Returns the time that a wait for an answer on this link adds to its limit: three round trips.
+    /// Returns the margin to add to a response timeout on this link: three round trips.
     pub(crate) fn allowance(&self) -> Duration {
         3 * self.round_trip()
     }
@@ -38,7 +38,7 @@ impl Activity {
 }
 
 impl Flow {
-    /// Counts bytes, also those of an incomplete frame.
+    /// Counts transferred bytes, including those of an incomplete frame.
     pub(crate) fn add(&self, bytes: usize, now: impl FnOnce() -> Duration) {
         if self.bytes.fetch_add(bytes as u64, Relaxed) % STEP + bytes as u64 >= STEP {
             self.note_progress(now());

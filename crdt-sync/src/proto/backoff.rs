@@ -1,8 +1,8 @@
-//! Exponential back-off.
+//! Exponential backoff.
 
 use std::time::Duration;
 
-/// The pause before the next attempt. It doubles with each failure, up to a limit.
+/// The delay before the next retry. It doubles with each failure, up to a limit.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Backoff {
     shortest: Duration,
@@ -15,7 +15,7 @@ impl Backoff {
         Self { shortest, longest, next: shortest }
     }
 
-    /// Returns the pause after a failure. The caller adds the jitter.
+    /// Records a failure and returns the delay before the retry. The caller adds the jitter.
     pub(crate) fn failed(&mut self) -> Duration {
         let longer = self.next.saturating_mul(2).min(self.longest);
         std::mem::replace(&mut self.next, longer)
@@ -25,7 +25,7 @@ impl Backoff {
         self.longest
     }
 
-    /// Starts again with the shortest pause.
+    /// Resets the delay to its minimum.
     pub(crate) fn reset(&mut self) {
         self.next = self.shortest;
     }

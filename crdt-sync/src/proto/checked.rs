@@ -1,4 +1,4 @@
-//! Checked guests: their keys, their changes, and the answers of a host.
+//! Validated client replicas: their keys, the rules for their changes, and the host's responses.
 
 use std::any::Any;
 use std::fmt;
@@ -9,13 +9,13 @@ use crdt_core::codec::Wire;
 use crdt_core::{Doc, Objection, Offered, ReplicaId};
 use sha2::{Digest, Sha256};
 
-/// The largest number of changes on a link that may wait for their verdicts.
+/// The maximum number of changes on a link that may await their validation results.
 pub const MAX_UNANSWERED: usize = 256;
 
-/// The room that is left in a group of changes.
+/// The remaining capacity of a group of changes.
 ///
-/// A decoder may copy more for each byte of a small change than of a large one. So a group has a limit of weight too: it takes
-/// 16,384 tiny changes, 1 MiB of small ones, or 16 large ones.
+/// A decoder may copy more per byte for a small change than for a large one. A group therefore also has a weight limit,
+/// which allows 16,384 tiny changes, 1 MiB of small ones, or 16 large ones.
 #[derive(Clone, Copy, Debug)]
 #[doc(hidden)]
 pub struct GroupRoom {
@@ -29,13 +29,13 @@ impl GroupRoom {
         Self { bytes, weight: 1 << 20, takes_conversions }
     }
 
-    /// Returns whether a group may have the conversion of a string. A host of 0.1.5 takes that only alone.
+    /// Returns whether a group may contain a string conversion. A host of version 0.1.5 accepts one only on its own.
     #[must_use]
     pub fn takes_conversions(&self) -> bool {
         self.takes_conversions
     }
 
-    /// Takes the room for a change. Returns whether it fits.
+    /// Reserves capacity for a change. Returns `false`, and reserves nothing, if the change does not fit.
     pub fn take(&mut self, change: &[u8]) -> bool {
         let Some(weight) = self.weight.checked_sub(change.len().clamp(64, 64 << 10)) else { return false };
         let Some(bytes) = self.bytes.checked_sub(change.len() as u64) else { return false };
@@ -45,13 +45,15 @@ impl GroupRoom {
     }
 }
 
-/// The secret behind the replica id of a guest. Who has it can write under that id. Hosts neither store nor forward it.
+/// The secret from which a client's replica id is derived. It authorises writes under that id. Hosts neither store nor
+/// forward it.
 #[derive(Clone, Copy, PartialEq, Eq)]
+#[doc(alias = "client key")]
 pub struct GuestKey(pub [u8; 32]);
 
 impl GuestKey {
-    /// Returns the first half of the SHA-256 of the text `crdt guest key` and the key. So nobody knows a key for the id of a
-    /// member.
+    /// Returns the replica id: the first half of the SHA-256 of the text `crdt guest key` and the key. The hash
+    /// prevents a client from finding a key for a member's id.
     #[must_use]
     pub fn id(&self) -> ReplicaId {
         let mut id = [0; 16];
@@ -70,39 +72,41 @@ pub(super) fn sha256(parts: &[&[u8]]) -> [u8; 32] {
     parts.iter().fold(Sha256::new(), Digest::chain_update).finalize().into()
 }
 
-/// A message of a host to a checked guest. Each change or group of changes gets one of the four verdicts, in the order of the link.
+/// A host's response to a validated client. Each change or group of changes gets one of the four validation results, in
+/// the order in which the client sent them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
+#[doc(alias = "response")]
 pub enum Answer {
-    /// The first answer on a link.
+    /// The first response on a link.
     Welcome {
         /// The name under which the host records the changes.
         user: String,
         /// The time of the host, in milliseconds since 1970.
         wall_ms: u64,
     },
-    /// The store of the host has all of the change.
+    /// The whole change is durable on the host.
     Taken,
-    /// The change names data that the host lacks. The store of the host has the rest.
+    /// The change refers to data that the host lacks. The rest of the change is durable on the host.
     Part,
-    /// Nothing was written, for a reason that can pass.
+    /// A temporary rejection. Nothing was written.
     Later(String),
-    /// Nothing was written, and the change is wrong.
+    /// A permanent rejection of an invalid change. Nothing was written.
     Refused(String),
-    /// All members have stored what the host took of the first changes on this link. Since then, the host has received all that
-    /// the members had.
+    /// The first changes on this link are causally stable. All members have stored the parts that the host accepted,
+    /// and the host has since received all updates that the members had.
     Agreed {
         /// The number of these changes.
         changes: u64,
-        /// Whether the guest has updates that the cluster has lost.
+        /// Whether the client has updates that the cluster has lost.
         has_lost_updates: bool,
     },
 }
 
-/// The rule of the application for documents of one type.
+/// The application's validation rule for documents of one type.
 pub(super) type Rule<T> = Box<dyn Fn(&Offered<'_, T>, &Doc<T>) -> Result<(), Objection> + Send + Sync>;
 
-/// The conditions under which a guest may change a document: see [`Engine::connected_checked`](super::Engine::connected_checked).
+/// The validation settings for a client's changes: see [`Engine::connected_checked`](super::Engine::connected_checked).
 ///
 /// ```
 /// use crdt_core::{Crdt, LwwRegister, OrSet};
@@ -122,6 +126,7 @@ pub(super) type Rule<T> = Box<dyn Fn(&Offered<'_, T>, &Doc<T>) -> Result<(), Obj
 /// });
 /// # drop(checks);
 /// ```
+#[doc(alias = "validation")]
 pub struct Checks<T> {
     pub(crate) terms: Terms,
     document: PhantomData<fn(&T)>,
@@ -146,19 +151,20 @@ impl<T: Wire> Checks<T> {
         Self { terms: Terms { quota: 16 << 20, rule: None }, document: PhantomData }
     }
 
-    /// Sets the bytes that the entries of one user may take in the document. Beyond that, changes wait. Removed entries do not
-    /// count.
+    /// Sets how many bytes one user's entries may occupy in the document. Changes beyond the quota are deferred.
+    /// Removed entries do not count.
     #[must_use]
     pub fn quota(mut self, bytes: u64) -> Self {
         self.terms.quota = bytes;
         self
     }
 
-    /// Sets the rule of the application. It gets each change and the document before it. Changes that a guest offers
-    /// together count as one, so the rule does not see a value that comes and goes among them.
+    /// Sets the validation rule, which receives each change and the document before that change. Changes that a client
+    /// submits together count as one, so the rule does not see a value that they both add and remove.
     ///
-    /// It runs on one host, under the lock of the document. So it must be quick, and need not be deterministic. After
-    /// [`Objection::Later`], further changes of the link wait too, unless they only remove, or replace a waiting entry.
+    /// The rule runs on one host, under the document's lock. It must therefore be fast, but need not be deterministic.
+    /// After [`Objection::Later`], further changes on the link are deferred too, unless they only remove, or replace a
+    /// deferred entry.
     #[must_use]
     pub fn rule(
         mut self,

@@ -1,8 +1,8 @@
-//! Finds the named documents that differ between two hosts, with few bytes.
+//! Range-based set reconciliation, which finds the named documents that differ between two hosts.
 //!
-//! A document has a *key*, which is a hash of its name, and a state hash. Two hosts that keep all documents compare
-//! hashes of ranges of keys. They divide each range that differs, until it has few documents. Then one of them sends
-//! its *lines*: the keys and state hashes in that range.
+//! A document has a *key*, which is a hash of its name, and a state hash. Two hosts that store all documents compare
+//! hashes of key ranges. They split each range that differs, until it has few documents. Then one host sends its
+//! *digests*: the keys and state hashes in that range.
 
 use std::collections::BTreeSet;
 use std::hash::Hasher;
@@ -17,9 +17,9 @@ pub(crate) type Key = [u8; 16];
 /// A key and a state hash. A host that does not know the state hash uses 0.
 pub(crate) type Digest = (Key, u64);
 
-/// The largest number of documents in a range whose lines are sent.
+/// A range with at most this many documents is sent as digests instead of being split.
 const FEW: usize = 16;
-/// The largest number of ranges or lines in one frame.
+/// The maximum number of ranges or digests in one frame.
 pub(crate) const MOST: usize = 4_096;
 /// The longest prefix of a range, in steps of four bits.
 const DEEPEST: u8 = 8;
@@ -34,21 +34,21 @@ pub(crate) struct Range {
     pub(crate) prefix: u32,
 }
 
-/// The answer to ranges of a peer.
+/// The response to a peer's range hashes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Answer {
-    /// These parts of a range may differ. They have these hashes here.
+    /// The subranges that may differ, with their local hashes.
     Ranges(Vec<(Range, u64)>),
-    /// All lines of a range.
+    /// All local digests in a range.
     Digests(Range, Vec<Digest>),
 }
 
-/// The result of a comparison of lines.
+/// The result of comparing local digests with a peer's.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Plan {
     /// Both hosts have these documents, with the same content.
     pub(crate) same: Vec<Key>,
-    /// This host has these documents, and the peer has others or older ones.
+    /// This host has these documents, and the peer lacks them or has different content.
     pub(crate) open: Vec<Key>,
     /// Only the peer has these documents.
     pub(crate) missing: Vec<Key>,
@@ -73,7 +73,7 @@ impl Range {
         fits.then_some(Self { depth, prefix })
     }
 
-    /// Returns the smallest range that has a key.
+    /// Returns the smallest range that contains `key`.
     pub(crate) fn around(key: &Key) -> Self {
         Self { depth: DEEPEST, prefix: Self { depth: DEEPEST, prefix: 0 }.prefix_of(key) }
     }
@@ -99,7 +99,7 @@ impl Range {
         first.to_be_bytes()..=(first | u128::MAX >> bits).to_be_bytes()
     }
 
-    /// Returns the lines in this range. All lines must be sorted.
+    /// Returns the digests in this range. `digests` must be sorted.
     pub(crate) fn of(self, digests: &[Digest]) -> &[Digest] {
         let begin = digests.partition_point(|(key, _)| self.prefix_of(key) < self.prefix);
         let len = digests[begin..].partition_point(|(key, _)| self.contains(key));
@@ -116,7 +116,7 @@ impl Range {
         hasher.finish()
     }
 
-    /// Returns the parts of this range: 256 of the whole, and 16 of each other one.
+    /// Splits the full range into 256 subranges, and any other range into 16.
     fn parts(self) -> impl Iterator<Item = Self> {
         let steps = if self.depth == 0 { 2 } else { 1 };
         let depth = self.depth + steps;
@@ -125,9 +125,10 @@ impl Range {
     }
 }
 
-/// Compares the ranges of a peer with the lines of this host, which must be sorted.
+/// Compares a peer's range hashes with the local `digests`, which must be sorted.
 ///
-/// A frame has ranges of one depth in ascending order. Others are ignored, so that each line is hashed once.
+/// A frame has ranges of one depth in ascending order. Other ranges are ignored, so that a peer cannot force repeated
+/// hashing of the same digests.
 pub(crate) fn compare(digests: &[Digest], theirs: &[(Range, u64)]) -> Vec<Answer> {
     let mut answers = Vec::new();
     let mut parts = Vec::new();
@@ -151,8 +152,10 @@ pub(crate) fn compare(digests: &[Digest], theirs: &[(Range, u64)]) -> Vec<Answer
     answers
 }
 
-/// Compares the lines of a peer with those of this host, which must be sorted. With a range, the peer keeps all
-/// documents and has only these in that range. Otherwise it is interested in these only.
+/// Compares a peer's digests with the local `digests`, which must be sorted.
+///
+/// With a `range`, the peer stores all documents, and `theirs` is its complete list for that range. Otherwise the peer
+/// is interested only in the listed documents.
 pub(crate) fn plan(digests: &[Digest], range: Option<Range>, theirs: &[Digest]) -> Plan {
     let mut plan = Plan::default();
     for (key, state) in theirs {
@@ -175,7 +178,7 @@ pub(crate) fn plan(digests: &[Digest], range: Option<Range>, theirs: &[Digest]) 
 mod tests {
     use super::*;
 
-    /// Two hosts compare their lines until nothing is left to say. Returns the keys that differ, the bytes and the
+    /// Runs a reconciliation between two hosts to completion. Returns the keys that differ, the bytes sent and the
     /// number of steps.
     fn differing(hosts: [&[Digest]; 2]) -> (BTreeSet<Key>, usize, usize) {
         let (mut found, mut bytes, mut steps) = (BTreeSet::new(), 0, 0);

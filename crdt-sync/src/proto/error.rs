@@ -1,4 +1,4 @@
-//! The errors of the engine. Each says whose fault it is and if data has changed.
+//! The errors of the engine. Each one documents its cause, and whether data has changed.
 
 use core::time::Duration;
 
@@ -57,11 +57,11 @@ pub enum RecoverError {
     },
 }
 
-/// The cause of an error: it says where to make a change.
+/// The category of an error, which shows where the fix belongs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Fault {
-    /// The peer broke the protocol: its code is faulty or hostile.
+    /// The peer violated the protocol: it is buggy or malicious.
     Peer,
     /// Both sides follow the protocol but cannot work together. Their configurations or versions differ.
     Configuration,
@@ -73,9 +73,9 @@ pub enum Fault {
 
 /// The reason why a connection must be closed. No other connection is affected.
 ///
-/// The document keeps every update that was applied before the error. In a refused frame, these can be all
-/// updates before the one in the error. The version vector does not include refused updates, so a later
-/// connection to any peer brings them again.
+/// The document keeps every update that was applied before the error. In a rejected frame, these can be all updates
+/// before the one that the error names. The version vector does not include rejected updates, so a later connection to
+/// any peer delivers them again.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum PeerError {
@@ -169,7 +169,7 @@ pub enum PeerError {
         /// `Config::chatter_patience`.
         patience: Duration,
     },
-    /// The driver used an unknown or refused connection.
+    /// The driver used an unknown or rejected connection.
     #[error("connection {} is unknown", .peer.0)]
     UnknownPeer {
         /// The connection.
@@ -217,7 +217,7 @@ impl PeerError {
         Self::Undecodable { update, reason: error.to_string() }
     }
 
-    /// Returns the cause of the error, which says where to make a change.
+    /// Returns the category of the error, which shows where the fix belongs.
     #[must_use]
     pub fn fault(&self) -> Fault {
         match self {
@@ -328,14 +328,14 @@ pub enum UpdateError {
     /// The peers that have the document let this node read it only. They would not accept the update.
     #[error("this node may only read the document; nothing was written")]
     ReadOnly,
-    /// An undo or redo would take units from the stock of a [`Json`](crdt_core::Json) that other nodes hold. This node has
-    /// asked for them, so try again.
+    /// An undo or redo would subtract from a bounded counter in a [`Json`](crdt_core::Json), but other nodes hold the
+    /// escrow rights. This node has requested them, so retry.
     #[error("{units} units of the stock are on other nodes, try again; nothing was written")]
     UnitsElsewhere {
         /// The units that this node lacks.
         units: u64,
     },
-    /// A [`Fork`](crdt_core::Fork) has added units to a stock. No node could sell them.
+    /// A [`Fork`](crdt_core::Fork) has added units to a bounded counter. No node would hold their escrow rights.
     #[error("a fork cannot add stock, use `update`; nothing was written")]
     StockInFork,
 }
@@ -347,7 +347,7 @@ pub enum TryUpdateError<E> {
     /// The error of the closure.
     #[error("{0}")]
     Closure(#[source] E),
-    /// The engine refused the changes of the closure.
+    /// The engine rejected the changes of the closure.
     #[error("{0}")]
     Update(#[from] UpdateError),
 }

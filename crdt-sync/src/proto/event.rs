@@ -33,7 +33,7 @@ pub enum Event {
     Applied {
         /// The update id: the writer's replica id and a sequence number.
         update: Dot,
-        /// The peer that sent the update or offered its change, or `None` for a write of this node.
+        /// The peer that sent the update or submitted its change, or `None` for a local write.
         from: Option<PeerId>,
     },
     /// A state transfer began.
@@ -92,11 +92,11 @@ pub enum Event {
         /// The number of such entries since the last event.
         entries: u64,
     },
-    /// Records in the store do not show, because they lack a new required field. The node keeps them.
+    /// Records in the store are hidden, because they lack a new required field. The node keeps them.
     HiddenRecords(crdt_core::codec::HiddenRecords),
-    /// A timestamp is ahead of this node's wall clock by more than
-    /// [`Config::max_drift`](super::Config::max_drift). The node merges the entry but does not advance its
-    /// own clock. One of the clocks is wrong, possibly that of this node.
+    /// Clock skew: a timestamp is ahead of this node's wall clock by more than
+    /// [`Config::max_drift`](super::Config::max_drift). The node merges the entry but does not advance its own clock.
+    /// One of the clocks is wrong, possibly that of this node.
     Drift {
         /// The update with the timestamp, or `None` if it came in a state transfer or a group of merged
         /// updates.
@@ -104,7 +104,7 @@ pub enum Event {
         /// The difference between the timestamp and the wall clock.
         ahead: Duration,
     },
-    /// A cluster member is new, missing, back, or has a new address.
+    /// A cluster member has joined, become unreachable, rejoined or changed its address.
     Member(Member),
     /// Data is larger than the peer accepts, see
     /// [`Config::max_update_bytes`](super::Config::max_update_bytes). Other peers are not affected. Raise the
@@ -140,17 +140,17 @@ pub enum Event {
         /// The size of the step.
         back: Duration,
     },
-    /// Two hosts have admitted different contents under the same dots of a checked guest. This node has removed these
-    /// entries. An honest page never causes this.
+    /// Two hosts have accepted different contents under the same dots of a validated client. This node has removed
+    /// these entries. An honest client never causes this.
     Voided {
         /// The update with the removal.
         update: Dot,
-        /// The users whose connections handed in the contents.
+        /// The users who submitted the contents.
         users: Vec<String>,
     },
     /// Older events were dropped because the application did not poll them.
     Lost {
-        /// The number of dropped events since the last report.
+        /// The number of events dropped since the last event of this kind.
         events: u64,
     },
     /// Nodes have run one [migration](super::Engine::migrate) on different data. This node has removed the losing copy.
@@ -163,6 +163,7 @@ pub enum Event {
 /// The role of a node in a state transfer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
+#[doc(alias = "state transfer role")]
 pub enum WalkRole {
     /// This node sends its state.
     Donor,
@@ -173,6 +174,7 @@ pub enum WalkRole {
 /// The result of a state transfer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
+#[doc(alias = "state transfer outcome")]
 pub enum WalkOutcome {
     /// The transfer is complete. The receiver adds the donor's version vector from the start to its own.
     Complete,

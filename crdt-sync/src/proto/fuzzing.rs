@@ -1,4 +1,4 @@
-//! The checks of private decoders, for the target `links` in `fuzz/`. Each one panics if a promise is broken.
+//! Property checks of private decoders, for the target `links` in `fuzz/`. Each one panics if an invariant is violated.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ use super::wire::vector;
 const NOW: Now = Now { mono: Duration::from_secs(1), wall_ms: 1_700_000_000_000 };
 const KEEP: Duration = Duration::from_secs(3600);
 
-/// Passes frames to a link until it refuses one. Only the engine of a running substream may get data.
+/// Passes frames to a link until it rejects one. Only the engine of a running substream may receive data.
 pub fn link(frames: &[&[u8]]) {
     let mut mux = Mux::new(true, true, 64);
     let mut running = Vec::new();
@@ -57,7 +57,7 @@ pub fn link(frames: &[&[u8]]) {
     }
 }
 
-/// Passes a frame to an empty document as early data, with and without a valid head. The hello must still follow.
+/// Passes a frame to an empty document as early data, with and without a valid header. The hello must still follow.
 pub fn early(frame: &[u8]) {
     let mut typed =
         Machine::<Typed<Json>>::named(Config::new("fuzz"), [1; 32], NOW, false).expect("the defaults");
@@ -71,7 +71,8 @@ pub fn early(frame: &[u8]) {
     assert!(matches!(frames, 1 | 2), "only a hello and a report leave before the hello of the peer");
 }
 
-/// Reads the head of a table, and merges tombstones into it. The host must read all rows that it writes.
+/// Reads the header of a table, and merges tombstones into it. The host must be able to read back every row that it
+/// writes.
 pub fn tombstones(head: &[u8], records: &[&[u8]]) {
     let Ok(mut table) = Tombstones::recover(vec![(HEAD, head.to_vec())], KEEP) else { return };
     let key = [1; 16];

@@ -1,89 +1,89 @@
-//! The protocol without I/O. It has no sockets, tasks, clock or randomness of its own.
+//! The sans-I/O replication protocol. The caller supplies sockets, tasks, time and randomness.
 //!
 //! [`Engine`] is the state machine. Its documentation explains how to drive it and connects two engines by
 //! hand.
 //!
 //! # Update ids
-//! Each committed update gets an id, even if it only removes data. The id is the replica id of this start and
-//! a sequence number from 1. The update is encoded once, and its bytes never change. Nodes send, forward and
-//! store it whole. If a node cut it down to the entries that a peer lacks, other nodes could hold an id
-//! without its content.
+//! Each committed update gets an id, even if it only removes data. The id is the replica id of this incarnation and a
+//! sequence number from 1. The update is encoded once, and its bytes never change. Nodes send, forward and store it
+//! whole. If a node trimmed it to the entries that a peer lacks, other nodes could hold an id without its content.
 //!
 //! The log can merge several consecutive updates into one, a *group*. A group stands for exactly the ids of
 //! its updates and travels like an update. A peer that lacks any of these ids receives and applies the whole
 //! group. The *version vector* of a node is the set of ids that it has applied, stored as runs.
 //!
-//! # Three ways for an update to travel
-//! 1. *Push.* The node sends each peer the updates that the peer's version vector lacks. It sends them in the
-//!    order in which it applied them, as soon as the stream has room, and never back to their sender. Updates
-//!    of other writers wait if the peer probably gets them on another way: see [`Config::relay_delay`]. All peers
-//!    share one log, which is limited in bytes. A slow peer costs only a position in it. When a connection
-//!    ends, the node forgets which updates it assumed the peer to have.
-//! 2. *Catch-up.* From time to time, a node compares a hash of its version vector and a fingerprint of its
-//!    state with one random peer. If the vectors differ, the nodes exchange them and send the missing updates
-//!    from the log. If the vectors are equal and the fingerprints differ, there is a fault. The node reports
-//!    it ([`Event::Diverged`]) and state transfers repair it.
-//! 3. *State transfer.* If the log is too short, or the logs of all peers would cost more than a state, one donor sends its
-//!    state as of the start of the transfer.
-//!    It sends the live entries first, each with its own dot only, and then the dots of removed entries. If
-//!    there are many of these dots, the two nodes first compare hashes of ranges to find the blocks that
-//!    differ. Only those blocks are sent ([`Past`](crdt_core::Past)). The receiver keeps the chunks beside its document.
-//!    After the last one, it merges them and the donor's version vector in one step. An interrupted transfer
-//!    continues with any donor.
+//! # Replication
+//! 1. *Push.* The node sends each peer the updates that the peer's version vector lacks. It sends them in the order in
+//!    which it applied them, as soon as the stream has capacity, and never back to their sender. Updates of other
+//!    writers wait if the peer probably gets them by another route: see [`Config::relay_delay`]. All peers share one
+//!    log, which is limited in bytes. A slow peer costs only a position in it. When a connection ends, the node forgets
+//!    which updates it assumed the peer to have.
+//! 2. *Anti-entropy.* Periodically, a node compares a hash of its version vector and a fingerprint of its state with
+//!    one random peer. If the vectors differ, the nodes exchange them and send the missing updates from the log. If the
+//!    vectors are equal and the fingerprints differ, the replicas have diverged. The node emits [`Event::Diverged`],
+//!    and state transfers repair the replicas.
+//! 3. *State transfer.* If the log is too short, or the logs of all peers would cost more than a state, one donor sends
+//!    its state as of the start of the transfer. It sends the live entries first, each with its own dot only, and then
+//!    the dots of removed entries. If there are many of these dots, the two nodes first compare range hashes, and only
+//!    the blocks that differ are sent ([`Past`](crdt_core::Past)). The receiver buffers the chunks outside its
+//!    document. After the last one, it merges them and the donor's version vector atomically. An interrupted transfer
+//!    resumes with any donor.
 //!
-//! Push is an optimisation. The exchange repairs lost, duplicated and late data without a new write.
+//! Push is an optimisation. Anti-entropy repairs lost, duplicated and late data without a new write.
 //!
-//! # Rights of bounded counters
-//! A node needs rights to subtract from a [`BoundedCounter`](crdt_core::BoundedCounter). If it lacks rights,
-//! or runs low, it asks the connected peers with the most rights. They answer with ordinary updates that
-//! transfer some of theirs. [`Engine::leave`] hands over the remaining rights before an orderly stop. A node
-//! gets no rights if no connected peer has any. The next start of a node from its store has its rights again.
-//! If it never starts, [`Engine::retire`] moves them to another node. Two nodes exchange messages about
-//! rights only if both have [`Config::move_rights`] on. In a [`Json`](crdt_core::Json) document, connected members also
-//! keep even shares of each stock.
+//! # Escrow for bounded counters
+//! A node needs escrow rights to subtract from a [`BoundedCounter`](crdt_core::BoundedCounter). If it lacks rights, or
+//! runs low, it requests some from the connected peers with the most. They respond with ordinary updates that transfer
+//! rights. A node gets no rights if no connected peer has any.
+//!
+//! [`Engine::leave`] hands over the remaining rights before a graceful shutdown. A node that restarts from its store
+//! recovers its rights. If it never restarts, [`Engine::retire`] moves them to another node.
+//!
+//! Two nodes exchange escrow messages only if both have [`Config::move_rights`] on. In a [`Json`](crdt_core::Json)
+//! document, connected members also keep even shares of each bounded counter.
 //!
 //! # Guarantees and limits
-//! - Nodes that have applied the same updates show the same state.
-//! - A node never refuses a well-formed update. The writer refuses an update that no node could accept.
+//! - Strong eventual consistency: nodes that have applied the same updates show the same state.
+//! - A node never rejects a well-formed update. The writer rejects an update that no node could accept.
 //! - An update that any connected node has applied reaches all nodes that stay connected to it.
-//! - A node shows an update only with all updates that its writer had seen. This *causal order* needs streams that deliver
-//!   each frame once and in order, and peers of version 0.1.6 or later.
+//! - Causal consistency: a node shows an update only with all updates that its writer had seen. This needs streams that
+//!   deliver each frame once and in order, and peers of version 0.1.6 or later.
 //! - An engine without a store loses its data at a restart, including updates that no other node has. An
 //!   engine with a store ([`Engine::recover`]) restarts with all durable data.
 //! - A read shows whole updates. Only a [fragment](Engine::is_partial) of version 0.1.4 or earlier has a part of one.
 
 // The layers. Each one uses only those above it.
 // - `activity`: the progress of a link
-// - `backoff`: pauses between attempts
+// - `backoff`: exponential backoff between retries
 // - `token_bucket`: rate limits
-// - `names`: checks of names and addresses
+// - `names`: validation of names and addresses
 // - `peer_id`: ids of connections
 // - `time`: time as an argument
-// - `token`: the result of a write
+// - `token`: session tokens, which writes return
 // - `error`: all errors
-// - `rights`: which node should have the rights of bounded counters
+// - `rights`: the policy for distributing escrow rights
 // - `config`: limits and intervals
-// - `checked`: the keys, conditions and answers of checked guests
-// - `document`: the access to a document of any type
+// - `checked`: keys, rules and responses for validated clients
+// - `document`: type-erased access to a document
 // - `wire`: numbers, ids and version vectors as bytes
 // - `log`: recent updates
 // - `frame`: the frames and datagrams
-// - `membership`: member list, roster, and agreements of all members
-// - `event`: reports to the application
+// - `membership`: member list, roster and causal stability
+// - `event`: events for the application
 // - `status`: the status report
 // - `peer`: the state of one connection
 // - `persist`: batches for the store
 // - `transfer`: state transfers
 // - `state`: the document with its version vector
 // - `machine`: the state machine of one document
-// - `engine`: its public, typed form
+// - `engine`: the public, typed wrapper of the state machine
 // - `digest`: finds the documents that differ between two hosts
 // - `placement`: which hosts hold which names
-// - `tombstones`: deletions and deadlines of named documents
+// - `tombstones`: deletion and expiry of named documents
 // - `multidoc`: many documents on one link
-// - `keepers`: the members that must answer about a name
-// - `duties`: the work that a host does without a request
-// - `fuzzing`: checks of private decoders
+// - `keepers`: the replica hosts that must respond about a name
+// - `duties`: the background work of a host
+// - `fuzzing`: fuzz targets for private decoders
 
 #![cfg_attr(not(feature = "quic"), allow(dead_code, reason = "the driver uses all of it"))]
 

@@ -1,4 +1,4 @@
-//! Checks of names and addresses that peers or users give.
+//! Validates the names and addresses that peers or users supply.
 
 /// Returns whether the text can be the name of a member or a host. It has up to 255 bytes, without spaces or
 /// control characters, so that logs can show it.

@@ -4,9 +4,10 @@
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct PeerId(pub u64);
 
-/// Values in the order of their peers, so that equal inputs give equal outputs.
+/// A map from connections to values. It iterates in id order, which keeps the engine deterministic.
 ///
-/// A host has an engine for each document, mostly with one or two peers. A `BTreeMap` would allocate room for eleven.
+/// A host has an engine for each document, mostly with one or two peers. A `BTreeMap` would allocate capacity for
+/// eleven.
 ///
 /// A value is *active* from each mutable access until [`settle`](Self::settle) finds it idle. The work after an input visits only
 /// the active ones, so a frame of one peer does not cost a scan of all. No change can forget to mark its peer.
@@ -70,7 +71,7 @@ impl<V> ByPeer<V> {
         }
     }
 
-    /// Visits the active values. Each one becomes idle if `is_idle` says so.
+    /// Visits the active values, and deactivates each one for which `is_idle` returns true.
     pub(super) fn settle(&mut self, mut is_idle: impl FnMut(PeerId, &mut V) -> bool) {
         for slot in self.slots.iter_mut().filter(|slot| slot.is_active) {
             slot.is_active = !is_idle(slot.id, &mut slot.value);

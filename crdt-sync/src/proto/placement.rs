@@ -1,17 +1,17 @@
-//! The setting that says which hosts hold which names.
+//! Placement: the rules that assign documents to their replica hosts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::Bound;
 use std::str::FromStr;
 
-/// The largest setting in bytes. It travels in one frame.
+/// The maximum size of a placement in bytes. It must fit into one frame.
 pub(super) const MAX_BYTES: usize = 32 << 10;
 
-/// Says which hosts hold which documents, by the prefix of their names.
+/// Assigns documents to replica hosts, by the prefix of their names.
 ///
-/// Each line has a prefix, `=`, and the names of hosts. The longest matching prefix decides, and `*` matches every name.
-/// All hosts hold a name without a match. A line that begins with `#` is a comment.
+/// Each line has a prefix, `=`, and the names of hosts. The longest matching prefix decides, and `*` matches every
+/// name. A document without a match is stored on all hosts. A line that begins with `#` is a comment.
 ///
 /// ```
 /// use crdt_sync::proto::Placement;
@@ -24,7 +24,7 @@ pub(super) const MAX_BYTES: usize = 32 << 10;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[doc(alias("sharding", "partitioning", "data residency"))]
 pub struct Placement {
-    /// The sorted holders, by prefix.
+    /// The sorted replica hosts, by prefix.
     rules: BTreeMap<String, Vec<String>>,
 }
 
@@ -37,7 +37,7 @@ pub enum PlacementError {
     Line {
         /// The number of the line, from 1.
         line: usize,
-        /// The fault.
+        /// Why the line is invalid.
         reason: &'static str,
     },
     /// The lines have more than 32 KiB, without comments.
@@ -48,57 +48,59 @@ pub enum PlacementError {
     Unsupported,
 }
 
-/// The progress of a host with the documents that it no longer holds.
+/// A host's progress in handing off the documents that are no longer assigned to it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Progress {
     #[default]
     Pending,
-    /// The holders have stored each of them.
+    /// Their replica hosts have stored all of them.
     Delivered,
-    /// The host has none, and takes none while the link lasts.
+    /// The host has none left, and accepts none while the link lasts.
     Clear,
 }
 
 impl Placement {
-    /// Reads a stored or received setting. No host holds anything under an unreadable one.
+    /// Parses a stored or received placement. An unreadable one assigns no document to any host.
     pub(crate) fn from_bytes(bytes: &[u8]) -> Self {
         str::from_utf8(bytes).ok().and_then(|text| text.parse().ok()).unwrap_or_else(Self::nobody)
     }
 
+    /// Returns the placement that assigns no document to any host.
     pub(crate) fn nobody() -> Self {
         Self { rules: [(String::new(), Vec::new())].into() }
     }
 
-    /// Returns whether all hosts hold all names, because there is no line.
+    /// Returns whether there are no rules, so that all hosts store all documents.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.rules.is_empty()
     }
 
-    /// Returns the hosts that hold a name, sorted. Returns `None` if all hosts do.
+    /// Returns the replica hosts of a document, sorted. Returns `None` if all hosts store it.
     #[must_use]
+    #[doc(alias = "replica hosts")]
     pub fn holders(&self, document: &str) -> Option<&[String]> {
         self.rule(document).map(|(_, hosts)| &hosts[..])
     }
 
-    /// Returns whether a host holds a name.
+    /// Returns whether `host` is a replica host of the document.
     #[must_use]
     pub fn holds(&self, host: &str, document: &str) -> bool {
         self.holders(document).is_none_or(|hosts| hosts.iter().any(|holder| holder == host))
     }
 
-    /// Returns each prefix with its holders. The prefix of `*` is empty.
+    /// Returns each prefix with its replica hosts. The prefix of `*` is empty.
     pub fn rules(&self) -> impl Iterator<Item = (&str, &[String])> {
         self.rules.iter().map(|(prefix, hosts)| (prefix.as_str(), &hosts[..]))
     }
 
-    /// Returns the prefix of the line that decides about a name. It is empty for a name without a match.
+    /// Returns the longest prefix that matches a document. It is empty if none matches.
     pub(super) fn line(&self, document: &str) -> &str {
         self.rule(document).map_or("", |(prefix, _)| prefix)
     }
 
-    /// Returns the lines that give a host some name for which `has_had` is false. Only the prefixes of this setting and of
-    /// `others` can change the result of `has_had`.
+    /// Returns the prefixes of the rules that assign `host` some name for which `was_assigned` is false. Only the
+    /// prefixes of this placement and of `others` can change the result of `was_assigned`.
     pub(super) fn gains(
         &self,
         host: &str,
@@ -112,6 +114,7 @@ impl Placement {
     }
 
     fn rule(&self, document: &str) -> Option<(&String, &Vec<String>)> {
+        // The prefixes of a name sort by length, so the last match is the longest.
         let mut before = self.rules.range::<str, _>((Bound::Unbounded, Bound::Included(document)));
         before.rfind(|(prefix, _)| document.starts_with(*prefix))
     }

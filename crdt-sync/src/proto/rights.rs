@@ -1,16 +1,16 @@
-//! Moves the rights of bounded counters to the nodes that use them.
+//! The escrow policy: moves the rights of bounded counters to the nodes that use them.
 //!
-//! Rights move on demand. After each subtraction, the node checks its rights. If it lacked some, or now has
-//! less than a quarter of a fair share, it asks the linked peers that have most. A peer answers with an
-//! ordinary update that transfers some of its own rights. No mistake or race in this module can therefore
-//! spend a right twice. A refused subtraction is remembered until the
-//! node has enough rights. When a new peer connects, the node asks it for them.
+//! Rights move on demand. After each subtraction, the node checks its rights. If it lacked some, or now has less than a
+//! quarter of a fair share, it requests more from the connected peers that have the most. A peer responds with an
+//! ordinary update that transfers some of its own rights. No bug or race in this module can therefore spend a right
+//! twice. The node remembers a rejected subtraction until it has enough rights, and also sends the request to each new
+//! peer.
 //!
-//! A request contains the number of rights that its sender wants to *have*. The answering node subtracts
-//! those that the sender already has, including those from its own earlier answers. If a request is repeated
-//! while an answer is on its way, nothing moves twice.
+//! A request contains the number of rights that its sender wants to *have*. The responding node subtracts those that
+//! the sender already has, including its own earlier grants. Requests are therefore idempotent: a retry during a grant
+//! moves nothing twice.
 //!
-//! The units of a stock in a JSON document also move without a request: see [`shares`].
+//! The rights of a bounded counter in a JSON document are also rebalanced without a request: see [`shares`].
 
 use super::peer_id::PeerId;
 
@@ -20,13 +20,13 @@ pub(super) const MAX_WANTS: usize = 256;
 /// A node is low on rights if it has less than a fair share divided by this.
 const LOW: u128 = 4;
 
-/// The shares of a stock are even until one lacks more than a share divided by this.
+/// The shares of a counter count as even until one falls short by more than a share divided by this.
 const SLACK: u128 = 16;
 
 /// The number of rights that a node wants to have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Levels {
-    /// The number that a refused subtraction needs.
+    /// The number that a rejected subtraction needs.
     pub(super) needed: u64,
     /// The number that is enough for a while.
     pub(super) wished: u64,
@@ -75,10 +75,10 @@ pub(super) fn plan(mine: u128, lacking: u64, mut others: Vec<(PeerId, u128)>) ->
     asked
 }
 
-/// Returns how many rights to give to a peer. It has `theirs`, and this node has `mine`.
+/// Returns how many rights to grant to a peer. It has `theirs`, and this node has `mine`.
 ///
-/// The peer gets all rights that it needs, if this node has them. For its further wish, it gets at most half
-/// of them. Otherwise two nodes with the same wish would send the rights back and forth.
+/// The peer gets all rights that it needs, if this node has them. For its desired level, it gets at most half of this
+/// node's rights. Otherwise two nodes with the same desired level would send the rights back and forth.
 pub(super) fn gift(mine: u128, theirs: u128, levels: Levels) -> u64 {
     let needed = u128::from(levels.needed).saturating_sub(theirs).min(mine);
     let wished = u128::from(levels.wished).saturating_sub(theirs).min(mine / 2);
@@ -88,8 +88,8 @@ pub(super) fn gift(mine: u128, theirs: u128, levels: Levels) -> u64 {
 /// Returns how many units to give to each peer, so that all have even shares. This node has `mine`, and keeps at least
 /// `reserved`.
 ///
-/// Units go only from above an even share to below it, so they never go back and forth. Each peer gets a part in proportion
-/// to its lack, because other nodes can give at the same time.
+/// Units move only from above an even share to below it, so they never oscillate. Each peer gets a part in proportion
+/// to its deficit, because other nodes can grant at the same time.
 pub(super) fn shares(mine: u128, reserved: u128, theirs: &[u128]) -> Vec<u128> {
     let all = theirs.iter().fold(mine, |sum, held| sum.saturating_add(*held));
     let even = all.div_ceil(theirs.len() as u128 + 1);

@@ -11,8 +11,9 @@ use super::peer_id::PeerId;
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Status {
-    /// The replica id of this start. `None` until the node writes or may receive rights. With
-    /// [`reuse_replica_ids`](super::Config::reuse_replica_ids), it can change once, and other nodes use it before and after this one.
+    /// The replica id of this incarnation. `None` until the node writes or may receive escrow rights. With
+    /// [`reuse_replica_ids`](super::Config::reuse_replica_ids), it can change once, and other nodes use it before and
+    /// after this one.
     pub replica: Option<ReplicaId>,
     /// The number of applied updates.
     pub updates: u64,
@@ -34,44 +35,50 @@ pub struct Status {
     /// Whether another process continued from a copy of this node's store, for example because the disk was cloned
     /// while it ran. See [`Reason::StoreCloned`](crate::Reason::StoreCloned).
     pub store_cloned: bool,
-    /// Rights of bounded counters that belong to earlier starts of this node, and that it has not taken over. The node
-    /// counts them after each new link, and then every ten seconds or, in large documents, less often. See
+    /// Escrow rights that belong to earlier incarnations of this node, and that it has not taken over. The node counts
+    /// them after each new link, and then every ten seconds or, in large documents, less often. See
     /// [`Node::reclaim_rights`](crate::Node::reclaim_rights).
     ///
-    /// The first holder of a named document also counts those of former holders.
+    /// The first replica host of a named document also counts the rights of former replica hosts.
     pub stranded_rights: u64,
     /// Whether the node is frozen and applies nothing, see [`Engine::freeze`](super::Engine::freeze). Waits
     /// for tokens with deferred updates continue until it thaws.
     pub frozen: bool,
     /// Deferred updates.
+    #[doc(alias = "deferred")]
     pub held: usize,
     /// Bytes of the deferred updates. The limit is `Config::held_bytes`.
     pub held_bytes: usize,
     /// The donor of the current incoming state transfer.
+    #[doc(alias = "incoming state transfer")]
     pub receiving_walk: Option<PeerId>,
     /// Outgoing state transfers in progress.
+    #[doc(alias = "outgoing state transfers")]
     pub donor_walks: usize,
     /// The usage of each limit in the configuration.
     pub limits: Vec<LimitUse>,
     /// The status of each connection to a member.
     pub peers: Vec<PeerStatus>,
-    /// The status of each connection to a guest, see [`Engine::connected_guest`](super::Engine::connected_guest).
+    /// The status of each connection to a client replica, see
+    /// [`Engine::connected_guest`](super::Engine::connected_guest).
+    #[doc(alias = "clients")]
     pub guests: Vec<PeerStatus>,
     /// Peers that were connected since the start and are not connected now, sorted by name. There are at most
-    /// `Config::max_peers`. With [few links](super::Config::few_links), only missed members are listed.
+    /// `Config::max_peers`. With [few links](super::Config::few_links), only unreachable members are listed.
     pub absent: Vec<AbsentPeer>,
-    /// The obstacles to an agreement of all members, at most 16. Only after an agreement can nodes free the memory
-    /// of removed keys and take over the rights of a retired member. Nothing of this happens by age.
+    /// The obstacles to causal stability, at most 16. Nodes garbage-collect tombstones, and take over the escrow rights
+    /// of a retired member, only after a stability round with all members. No timeout replaces that round.
     pub blockers: Vec<Blocker>,
     /// Totals since the start.
     pub counters: Counters,
 }
 
-/// An obstacle to an agreement of all members.
+/// An obstacle to causal stability, and therefore to garbage collection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Blocker {
-    /// The member has no link to this node. Start it, or [retire](super::Engine::retire) it if it never returns.
+    /// The member is unreachable from this node. Start it, or [retire](super::Engine::retire) it if it will never
+    /// rejoin.
     Away {
         /// The member's name.
         name: String,
@@ -85,9 +92,9 @@ pub enum Blocker {
     /// In the first case, start all nodes once. Then call [`retire_unlisted`](super::Engine::retire_unlisted) on one of them.
     /// In the second case, raise [`Config::max_members`](super::Config::max_members) on all nodes.
     Unlisted,
-    /// A guest that may write was attached to some node. It could bring older writes of removed keys, so these keep
-    /// their memory. See [`Config::free_beside_guests`](super::Config::free_beside_guests). Retired members do not
-    /// wait for this.
+    /// A client replica with write access has connected to some node. It could send older writes of removed keys, so
+    /// their tombstones stay. See [`Config::free_beside_guests`](super::Config::free_beside_guests). This does not
+    /// block the takeover of a retired member's rights.
     Guests,
 }
 
@@ -165,16 +172,16 @@ pub struct PeerStatus {
     pub name: String,
     /// The phase of the connection.
     pub state: PeerState,
-    /// Updates that this node has, deferred ones included, and the peer has not reported. `None` while this
-    /// is unknown.
+    /// The replication lag in updates: those that this node has, deferred ones included, and the peer has not
+    /// acknowledged. `None` while this is unknown.
     pub lag_updates: Option<u64>,
     /// Bytes of these updates. `None` unless the connection is [`PeerState::Live`], for example while the peer
     /// needs a state transfer. Beyond the first 64 updates, it is an estimate from their mean size.
     pub lag_bytes: Option<u64>,
-    /// The age of the oldest update that the peer has not reported. `None` if it has reported all, or while
+    /// The age of the oldest update that the peer has not acknowledged. `None` if it has acknowledged all, or while
     /// this is unknown.
     pub lag: Option<Duration>,
-    /// Updates that the peer has reported and that this node lacks. `None` while this is unknown.
+    /// Updates that the peer has announced and that this node lacks. `None` while this is unknown.
     pub missing_updates: Option<u64>,
     /// Whether the peer's state was incomplete at the last exchange.
     pub partial: bool,
@@ -190,7 +197,7 @@ pub struct PeerStatus {
 pub struct AbsentPeer {
     /// The peer's name.
     pub name: String,
-    /// Updates that this node has and that the peer had not reported.
+    /// Updates that this node has and that the peer had not acknowledged.
     pub lag_updates: u64,
     /// Bytes of these updates. `None` if the log has dropped some of them. The peer will then need a state
     /// transfer.
@@ -209,7 +216,7 @@ pub enum PeerState {
     Live,
     /// The peer lacks updates that the log has dropped. It needs a state transfer.
     Reconciling,
-    /// A frame of the peer was refused. The driver must close the connection.
+    /// A frame of the peer was rejected. The driver must close the connection.
     Failed,
 }
 
@@ -248,13 +255,13 @@ pub struct Counters {
     pub trimmed: u64,
     /// Updates that were merged into groups because the log was full.
     pub compacted: u64,
-    /// Exchanges that found different version vectors.
+    /// Anti-entropy exchanges that found different version vectors.
     pub differences: u64,
     /// State transfers started as receiver.
     pub walks_in: u64,
     /// State transfers completed as receiver.
     pub walks_in_complete: u64,
-    /// Questions of donors about differences in ranges that this node answered.
+    /// Requests of donors to compare range hashes, to which this node responded.
     pub walk_questions_in: u64,
     /// State transfers started as donor.
     pub walks_out: u64,
@@ -275,11 +282,11 @@ pub struct Counters {
     pub rights_asked: u64,
     /// Updates of this node that only transferred rights.
     pub rights_given: u64,
-    /// Changes of checked guests that were refused.
+    /// Changes of validated clients that were rejected permanently.
     pub changes_refused: u64,
-    /// Changes of checked guests that had to wait. A change counts each time that it is offered.
+    /// Changes of validated clients that were deferred. A change counts each time that it is submitted.
     pub changes_put_off: u64,
-    /// Updates that removed entries of a checked guest, because it gave two contents one dot.
+    /// Updates that removed entries of a validated client, because it submitted different contents under one dot.
     pub voids: u64,
     /// Events that were dropped because the application did not poll them.
     pub events_lost: u64,

@@ -1,4 +1,4 @@
-//! Time as an argument.
+//! The time that the driver supplies, and the detection of wall clock steps.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! The result of a write, with a causality token.
+//! Session tokens, which give read-your-writes across nodes, and the result of a write.
 
 use std::sync::Arc;
 
@@ -6,7 +6,7 @@ use crdt_core::Dot;
 use crdt_core::clock::CausalContext;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// A set of update ids: all updates that a node had applied, including the write that returned the token.
+/// A session token: the ids of all updates that a node had applied, including the write that returned the token.
 ///
 /// A node that [covers](super::Engine::covers) a token shows every write that the writer had seen. Pass the
 /// token to a reader that must see at least as much, for example with a redirect to another data centre.
@@ -19,6 +19,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 /// ```
 #[doc(alias = "causality token")]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[doc(alias = "session token")]
 pub struct Token(Arc<CausalContext>);
 
 impl Token {
@@ -64,9 +65,9 @@ pub struct Written<R> {
 impl<R> Written<R> {
     /// Returns a token for the writes of this node alone, up to this one, or `None` if the closure changed nothing.
     ///
-    /// The full [`token`](Self::token) names each start of each node that ever wrote. This one takes under 100 bytes as JSON, so
-    /// it fits a cookie. A node that covers it shows the write. By causal order, it also shows all that the writer had seen,
-    /// unless the cluster has nodes up to version 0.1.5.
+    /// The full [`token`](Self::token) names each incarnation of each node that ever wrote. This one takes under 100
+    /// bytes as JSON, so it fits a cookie. A node that covers it shows the write. By causal consistency, that node also
+    /// shows all updates that the writer had seen, unless the cluster has nodes up to version 0.1.5.
     ///
     /// ```
     /// use crdt_core::GCounter;

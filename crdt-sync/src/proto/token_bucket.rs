@@ -19,7 +19,7 @@ impl TokenBucket {
         self.paid_at = self.paid_at.max(now).saturating_add(cost);
     }
 
-    /// Takes back an earlier charge.
+    /// Undoes an earlier charge.
     #[cfg(any(feature = "quic", feature = "sim"))]
     pub(super) fn refund(&mut self, cost: Duration) {
         self.paid_at = self.paid_at.saturating_sub(cost);

@@ -1,7 +1,7 @@
-//! Encoded chunks of a JSON document, for the next guest without a copy.
+//! Caches the encoded chunks of a JSON document for state transfers to empty client replicas.
 //!
-//! A chunk is sent again only if all its entries are still live, and their paths have no further ones. So the guest gets
-//! the same entries as from a new walk, and no removed value.
+//! A chunk is reused only if all its entries are still live, and their paths have no further entries. The client
+//! therefore gets the same entries as from an uncached transfer, and no removed value.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -11,14 +11,14 @@ use crdt_core::{Delta, Doc, Json};
 
 use super::{Chunk, MaxChunk, TransferId};
 
-/// The entries of a chunk for the cache. One change makes the node encode this many again.
+/// The maximum number of entries in a cached chunk. One change forces the node to encode this many again.
 const ENTRIES: usize = 2048;
-/// Smaller chunks are not kept. Otherwise each guest would add one with the changes since the last guest.
+/// Smaller chunks are not cached. Otherwise each client would add one with the changes since the previous client.
 const LEAST_BYTES: usize = 4 << 10;
 
 #[derive(Default)]
 pub(super) struct ChunkCache {
-    /// Each with the dots of its entries. No dot is in two chunks.
+    /// The cached chunks, each with the dots of its entries. No dot is in two chunks.
     chunks: Vec<(CausalContext, Arc<Chunk>)>,
     /// The dots of all chunks.
     dots: CausalContext,
@@ -27,7 +27,8 @@ pub(super) struct ChunkCache {
 }
 
 impl ChunkCache {
-    /// Begins a transfer with the chunks that are still valid. Returns their dots, which the walk must leave out.
+    /// Begins a transfer with the chunks that are still valid. Returns their dots, which the rest of the transfer must
+    /// skip.
     pub(super) fn begin(&mut self, id: TransferId, doc: &Doc<Json>, most: MaxChunk) -> CausalContext {
         if !self.chunks.is_empty() {
             let outdated = doc.outdated(&self.dots);
@@ -45,6 +46,7 @@ impl ChunkCache {
         self.transfers.retain(|(other, _)| *other != id);
     }
 
+    /// Returns the next cached chunk that the transfer has not sent yet.
     pub(super) fn next(&mut self, id: TransferId) -> Option<Chunk> {
         let (_, chunks) = self.transfers.iter_mut().find(|(other, _)| *other == id)?;
         chunks.pop_front().map(Arc::unwrap_or_clone)
@@ -55,7 +57,7 @@ impl ChunkCache {
         if self.serves(id) { ENTRIES } else { usize::MAX }
     }
 
-    /// Keeps a new chunk, unless a concurrent transfer has added one of its entries.
+    /// Caches a new chunk, unless a concurrent transfer has added one of its entries.
     pub(super) fn add(&mut self, id: TransferId, delta: &Delta<Json>, chunk: &Chunk) {
         if self.serves(id) && chunk.bytes.len() >= LEAST_BYTES && delta.dead().is_empty() {
             let dots = delta.live();

@@ -1,4 +1,4 @@
-//! The changes of checked guests in the document of a host.
+//! Validates the changes of client replicas, and stages them in a host's document.
 
 use std::any::Any;
 use std::time::Duration;
@@ -11,22 +11,22 @@ use crdt_core::{Delta, Doc, Json, Objection, Replica, ReplicaId};
 use super::typed::{Parts, join_all};
 use crate::proto::checked::{GuestKey, Rule, Terms, sha256};
 
-/// The largest number of keys in an offer. A page has one for each visit with an edit.
+/// The maximum number of keys in an offer. A browser client has one for each page load with an edit.
 const MAX_KEYS: usize = 1024;
 
-/// One change of a guest, or a group of them, with its circumstances.
+/// A change or group of changes that a client has submitted, with the context for its validation.
 pub(crate) struct Offer<'a> {
     pub(in crate::proto) user: &'a str,
     pub(in crate::proto) keys: &'a [GuestKey],
     pub(in crate::proto) deltas: &'a [&'a [u8]],
     pub(in crate::proto) terms: &'a Terms,
     pub(in crate::proto) limits: &'a Limits,
-    /// The highest stamp that the clock allows.
+    /// The highest timestamp that the clock allows.
     pub(in crate::proto) latest: Stamp,
     pub(in crate::proto) now: Duration,
     /// Whether the document has a part of a state transfer.
     pub(in crate::proto) is_partial: bool,
-    /// The reason why a change with entries has to wait.
+    /// If set, changes that add entries are deferred for this reason.
     pub(in crate::proto) held_back: Option<&'a str>,
 }
 
@@ -68,10 +68,10 @@ impl Offer<'_> {
     }
 }
 
-/// The reason why nothing of a change was staged.
+/// The reason why no part of a change was staged.
 pub(crate) struct Rejection {
     pub(in crate::proto) objection: Objection,
-    /// Whether it comes from the rule of the application.
+    /// Whether the application's rule raised the objection.
     pub(in crate::proto) is_of_rule: bool,
 }
 
@@ -81,10 +81,10 @@ impl From<Objection> for Rejection {
     }
 }
 
-/// A document that can admit changes. A module for browsers has none of this code.
+/// A document that can accept validated client changes. Browser builds omit this code.
 pub(crate) trait GuestChanges {
-    /// Checks a change, and stages its new part with receipts. Returns whether the document will have all of the change.
-    /// `read` gets the number of entries that the check has taken from the document.
+    /// Validates a change, and stages its new part with receipts. Returns whether the document will have the whole
+    /// change. `entries_read` receives the number of document entries that the validation has read.
     fn stage_offer(
         &mut self,
         offer: &Offer<'_>,
@@ -92,10 +92,11 @@ pub(crate) trait GuestChanges {
         read: &mut usize,
     ) -> Result<bool, Rejection>;
 
-    /// Stages the removal of at most `most` runs of dots with two contents. Returns their users.
+    /// Stages the removal of at most `limit` runs of dots that were submitted with two different contents. Returns the
+    /// users who wrote them.
     fn stage_void(&mut self, most: usize) -> Option<Vec<String>>;
 
-    /// Stages the removal of about `most` receipts that all members have. Returns whether there are any.
+    /// Stages the garbage collection of about `limit` receipts that all members have. Returns whether there are any.
     fn stage_spare_receipts(&mut self, stable: &CausalContext, most: usize) -> bool;
 }
 
@@ -136,7 +137,7 @@ impl<T: Wire> GuestChanges for Parts<T> {
             return Err(Objection::Later("this server is still receiving the document".to_owned()).into());
         }
         let is_whole = change.is_whole();
-        // A change that removes or replaces something may be the remedy for the one that waits.
+        // A change that removes or replaces data is not deferred, because it may unblock the deferred change.
         if let Some(reason) = offer.held_back
             && !change.overtakes()
             && !change.offered().only_removes()
@@ -176,8 +177,9 @@ impl<T: Wire> GuestChanges for Parts<T> {
     }
 }
 
-/// Returns the part of a group that removes some of its content without a key. The sum of the group hides that removal, but the rule
-/// must see it, because other users write the same dots. Any other use of their replica ids is an error.
+/// Returns the part of `group` that removes some of its keyless `content`. Joining the group hides that removal, but
+/// the rule must see it, because other users write the same dots. Any other use of the content's replica ids is an
+/// error.
 fn screen_shared<T: Wire>(content: Delta<T>, group: &Delta<T>) -> Result<Option<Screened<T>>, Objection> {
     let shared = content.context();
     let all = group.context();

@@ -13,7 +13,7 @@ pub(crate) struct UntypedStruct {
     _nothing: EwFlag,
 }
 
-/// Holds a document of any other type. Its entries are bytes, whose lengths the writer gives.
+/// Holds a document of any other type. Its entries are opaque bytes, which the writer must length-prefix.
 #[derive(Default)]
 pub(crate) struct UntypedBytes {
     entries: usize,

@@ -1,4 +1,4 @@
-//! Checked guests, on both sides of their link.
+//! The engine's API for validated client replicas, on both sides of their link.
 
 use crdt_core::clock::CausalContext;
 use crdt_core::codec::{DecodeError, Wire};
@@ -11,40 +11,44 @@ use crate::proto::error::UpdateError;
 use crate::proto::peer_id::PeerId;
 use crate::proto::time::Now;
 
-/// The side of the host.
+/// The host side.
 impl<T: Wire> Engine<T> {
-    /// Reports that a link to a guest is up that nobody trusts. It works like a [guest](Self::connected_guest) that may
-    /// only read, but it can offer changes. The engine checks each one, and writes it as an update of its own.
+    /// Reports that a link to an untrusted client replica is up. The client works like a read-only
+    /// [client](Self::connected_guest), but can submit changes. The engine validates each one, and writes it as a local
+    /// update.
     ///
-    /// Whatever such guests send, all members end with equal contents, and no guest affects later writes of others.
-    /// [`Doc::authors`](crdt_core::Doc::authors) returns `user` for the entries. `SECURITY.md` in the repository has the
-    /// promises and their conditions. Give the engine a [name](crate::proto::Config::name), because guests wait for
-    /// agreements of all members.
+    /// No input from such clients prevents the members from converging, or affects later writes of others.
+    /// [`Doc::authors`](crdt_core::Doc::authors) returns `user` for the entries. `SECURITY.md` in the repository has
+    /// the guarantees and their conditions. Give the engine a [name](crate::proto::Config::name), because clients wait
+    /// for causal stability, which needs a membership list.
+    #[doc(alias = "validated client")]
     pub fn connected_checked(&mut self, peer: PeerId, user: &str, checks: Checks<T>, now: Now) {
         self.machine.any_mut().connected_checked(peer, user, checks.terms, now);
     }
 
-    /// Reports that this member started from an empty or copied store. Call it before the first link. Changes of checked guests
-    /// then wait until [`check_sure`](Self::check_sure) has returned true.
+    /// Marks this member as possibly incomplete, because it started from an empty or copied store. Call it before the
+    /// first link. Changes of validated clients are then deferred until [`check_sure`](Self::check_sure) has returned
+    /// true.
     #[doc(hidden)]
     pub fn lose_certainty(&mut self) {
         self.machine.any_mut().set_sure(false);
     }
 
-    /// Returns whether this member knows that it has lost no data. That needs all data of one member that knows it, or of
-    /// all members. After a restart, call [`lose_certainty`](Self::lose_certainty) again unless the store had that data.
+    /// Returns whether this member is known to be complete. That requires all data of one complete member, or of all
+    /// members. After a restart, call [`lose_certainty`](Self::lose_certainty) again unless the store had that data.
     #[doc(hidden)]
     pub fn check_sure(&mut self) -> bool {
         self.machine.any_mut().check_sure()
     }
 }
 
-/// The side of the guest. The `Client` of `crdt-web` uses these methods, and keeps the changes until all members have them.
+/// The client side. The `Client` of `crdt-web` uses these methods, and keeps the changes until all members have them.
 impl<T: Wire> Engine<T> {
-    /// Makes this engine a guest whose replica ids come from [keys](Self::key). Call it before the first write or link.
+    /// Makes this engine a client replica whose ids derive from [keys](Self::key). Call it before the first write or
+    /// link.
     ///
-    /// With `makes_changes`, a write creates no update but a [change](Self::poll_change). The store of the engine need not
-    /// have it. A later call can alter this setting.
+    /// With `makes_changes`, a write creates a [change](Self::poll_change) instead of an update. The engine's store may
+    /// lack that change. A later call can alter this setting.
     #[doc(hidden)]
     pub fn use_keys(&mut self, makes_changes: bool) {
         self.machine.any_mut().use_keys(makes_changes);
@@ -57,7 +61,7 @@ impl<T: Wire> Engine<T> {
         self.machine.any().key()
     }
 
-    /// Lets the next write draw a new key. A host accepts each key from one user only.
+    /// Makes the next write generate a new key. A host accepts each key from one user only.
     #[doc(hidden)]
     pub fn renew_key(&mut self) {
         self.machine.any_mut().renew_key();
@@ -69,25 +73,25 @@ impl<T: Wire> Engine<T> {
         self.machine.any_mut().poll_change()
     }
 
-    /// Merges a change of an earlier start.
+    /// Merges a change from an earlier incarnation.
     ///
     /// # Errors
-    /// If the bytes are no delta of this type.
+    /// If the bytes are not a delta of this type.
     #[doc(hidden)]
     pub fn merge_change(&mut self, change: &[u8], now: Now) -> Result<(), DecodeError> {
         self.machine.any_mut().merge_change(change, now)
     }
 
-    /// Writes a change as an update, for a host that does not check. Writes must not make changes at this time.
+    /// Writes a change as an update, for a host that does not validate. `makes_changes` must be off.
     ///
     /// # Errors
-    /// If the bytes are no delta of this type.
+    /// If the bytes are not a delta of this type.
     #[doc(hidden)]
     pub fn publish(&mut self, change: &[u8], now: Now) -> Result<(), UpdateError> {
         self.machine.any_mut().publish(change, now)
     }
 
-    /// Returns whether the node at the other end accepts changes and no updates.
+    /// Returns whether the peer validates this client, and therefore accepts changes instead of updates.
     #[must_use]
     #[doc(hidden)]
     pub fn is_checked_at(&self, peer: PeerId) -> bool {
@@ -96,20 +100,21 @@ impl<T: Wire> Engine<T> {
 
     /// Sends a change with the keys of its entries. [Initial content](crdt_core::Delta::initial) has no key.
     ///
-    /// Repeat a change byte for byte: other bytes under its dots remove them. At most
-    /// [`MAX_UNANSWERED`](crate::proto::MAX_UNANSWERED) changes may wait for their verdicts.
+    /// A retry must be byte-identical, because different content under the same dots makes the hosts remove those dots.
+    /// At most [`MAX_UNANSWERED`](crate::proto::MAX_UNANSWERED) changes may await their validation results.
     #[doc(hidden)]
     pub fn offer_change(&mut self, peer: PeerId, keys: &[GuestKey], change: &[u8]) {
         self.offer_group(peer, keys, &[change]);
     }
 
-    /// Sends changes for one verdict on their sum. Several must fit into the [room](Self::group_room) of a group.
+    /// Sends changes that the host validates as one. Several changes must fit the [capacity](Self::group_room) of a
+    /// group.
     #[doc(hidden)]
     pub fn offer_group(&mut self, peer: PeerId, keys: &[GuestKey], changes: &[&[u8]]) {
         self.machine.any_mut().offer_group(peer, keys, changes);
     }
 
-    /// Returns the room of one group, or `None` if the host accepts only single changes.
+    /// Returns the capacity of one group, or `None` if the host accepts only single changes.
     #[must_use]
     #[doc(hidden)]
     pub fn group_room(&self, peer: PeerId) -> Option<GroupRoom> {
@@ -118,26 +123,27 @@ impl<T: Wire> Engine<T> {
 
     /// Fills a new engine with the updates and the document of another one, except for some dots.
     ///
-    /// It keeps I14 only after it has [fetched](Self::fetch_state) the state of a host with all these updates. Until then,
-    /// neither store it nor link it to a node that takes its data.
+    /// The copy satisfies I14 only after it has [fetched](Self::fetch_state) the state of a host with all these
+    /// updates. Until then, neither store it nor connect it to a node that accepts its data.
     #[doc(hidden)]
     pub fn copy_without(&mut self, other: &Self, dots: &CausalContext, now: Now) {
         self.machine.copy_without(&other.machine, dots, now);
     }
 
-    /// Asks for a state transfer, even if the version vectors are equal.
+    /// Requests a state transfer, even if the version vectors are equal.
     #[doc(hidden)]
     pub fn fetch_state(&mut self, peer: PeerId, now: Now) {
         self.machine.any_mut().fetch_state(peer, now);
     }
 
-    /// Returns the next answer of the host.
+    /// Returns the host's next response.
     #[doc(hidden)]
     pub fn poll_answer(&mut self) -> Option<Answer> {
         self.machine.any_mut().poll_answer()
     }
 
-    /// Reports whether the document has changes that the host has not taken. The engine then compares no fingerprints.
+    /// Sets whether the document has changes that the host has not accepted. If so, the engine compares no
+    /// fingerprints.
     #[doc(hidden)]
     pub fn set_ahead(&mut self, is_ahead: bool) {
         self.machine.any_mut().set_ahead(is_ahead);
@@ -151,7 +157,8 @@ impl<T: Wire> Engine<T> {
 }
 
 impl Engine<Json> {
-    /// Makes a plain string a text that all its writers share. A checked guest gets two changes: the text, and the removal.
+    /// Converts a plain string to a collaborative text that all its writers share. A validated client produces two
+    /// changes: the text, and the removal of the string.
     #[doc(hidden)]
     pub fn convert_string(&mut self, now: Now, string: Dot) -> Option<Conversion> {
         self.machine.convert_string(now, string)

@@ -1,4 +1,4 @@
-//! Guests, and transports without datagrams.
+//! The engine's API for client replicas, and for transports without datagrams.
 
 use crdt_core::codec::Wire;
 
@@ -9,18 +9,18 @@ use crate::proto::time::Now;
 use crate::proto::token::Token;
 
 impl<T: Wire> Engine<T> {
-    /// Reports that a link to a guest is up. A guest is a replica outside the cluster, such as a browser.
+    /// Reports that a link to a client replica is up. A client is a replica outside the cluster, such as a browser.
     ///
-    /// A guest gets all data, and its updates reach all nodes. It differs from a member in these points:
+    /// A client receives all data, and its updates reach all nodes. It differs from a member in these points:
     ///
     /// - It does not count in [`replicas_covering`](Self::replicas_covering), and no other node dials it.
-    /// - It gets no rights of bounded counters, because it can disappear with them.
-    /// - It counts towards [`Config::max_guests`](crate::proto::Config::max_guests). Any number of guests can have
-    ///   the same name.
-    /// - If `may_write` is false, this engine refuses its updates with [`PeerError::ReadOnly`]. The guest learns
-    ///   that from the hello. Its engine keeps its updates and does not send them here.
+    /// - It gets no escrow rights, because it can disappear with them.
+    /// - It counts towards [`Config::max_guests`](crate::proto::Config::max_guests). Any number of clients can have the
+    ///   same name.
+    /// - If `may_write` is false, this engine rejects its updates with [`PeerError::ReadOnly`]. The client learns that
+    ///   from the hello, and keeps its updates instead of sending them here.
     ///
-    /// The engine of the guest calls [`connected`](Self::connected) for its side of the link.
+    /// The client's engine calls [`connected`](Self::connected) for its side of the link.
     ///
     /// ```
     /// use crdt_core::OrSet;
@@ -47,6 +47,7 @@ impl<T: Wire> Engine<T> {
     /// assert_eq!(browser.may_write_at(link), Some(false));
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
+    #[doc(alias = "client replica")]
     pub fn connected_guest(&mut self, peer: PeerId, name: &str, may_write: bool, now: Now) {
         self.machine.any_mut().connected_guest(peer, name, may_write, now);
     }
@@ -58,13 +59,16 @@ impl<T: Wire> Engine<T> {
         self.machine.any().may_write_at(peer)
     }
 
-    /// Tells the nodes of later links that this guest calls [`ask_to_save`](Self::ask_to_save) before it waits for their store.
-    /// They then gather its updates for one commit, and report them after that commit. Otherwise they store each update at once.
+    /// Announces on later links that this client calls [`ask_to_save`](Self::ask_to_save) before it waits for
+    /// durability. The nodes then batch its updates into one commit, and acknowledge them after that commit. Otherwise
+    /// they store each update immediately.
     pub fn will_ask_to_save(&mut self) {
         self.machine.any_mut().will_ask_to_save();
     }
 
-    /// Asks the connected nodes to store these updates at once. A node gets no request before its hello has arrived.
+    /// Requests that the connected nodes flush these updates to their stores. A node gets no request before its hello
+    /// has arrived.
+    #[doc(alias = "flush")]
     pub fn ask_to_save(&mut self, token: &Token, now: Now) {
         self.machine.any_mut().ask_to_save(token, now);
     }

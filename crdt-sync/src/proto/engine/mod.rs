@@ -56,14 +56,15 @@ use super::token::{Token, Written};
 ///    is full. Then poll `poll_datagram`.
 /// 4. Call `poll_timeout` for the time of the next timer.
 ///
-/// When a full stream has room again, poll it again. This needs no input in between. The engine has no queue
-/// for a slow peer. It builds each frame when the stream has room.
+/// When a full stream becomes writable, poll again. This needs no input in between. The engine has no queue for a slow
+/// peer, because it builds each frame only when the stream can take it.
 ///
-/// The stream of a connection must deliver frames whole, in order and once. If it does not, the nodes still
-/// converge, because the periodic exchange finds the missing updates. But they lose causal order.
-/// Datagrams may be lost, duplicated or
-/// late. If an input returns an error, the driver closes that connection. When a connection ends for any
-/// reason, the driver calls `disconnected`. It never uses a [`PeerId`] twice.
+/// The stream of a connection must deliver frames whole, in order and once. Otherwise the nodes lose causal
+/// consistency, although they still converge, because anti-entropy finds the missing updates. Datagrams may be lost,
+/// duplicated or late.
+///
+/// If an input returns an error, the driver closes that connection. When a connection ends for any reason, the driver
+/// calls `disconnected`. It never uses a [`PeerId`] twice.
 ///
 /// # Time
 ///
@@ -195,8 +196,8 @@ impl<T: Wire> Engine<T> {
         self.machine.any_mut().set_addresses(addresses, now);
     }
 
-    /// Reports the address at which the driver sees `peer`. If the peer listens and dials with one socket,
-    /// other members can dial this address, and the engine tells them.
+    /// Reports the observed address of `peer`. If the peer listens and dials with one socket, other members can dial
+    /// this address, and the engine announces it to them.
     #[doc(hidden)]
     pub fn saw(&mut self, peer: PeerId, address: String, now: Now) {
         self.machine.any_mut().saw(peer, address, now);
@@ -206,8 +207,8 @@ impl<T: Wire> Engine<T> {
     ///
     /// # Errors
     ///
-    /// If the frame is refused. The error describes the fault and its cause. The driver closes this
-    /// connection and no other. Updates before the refused one stay applied.
+    /// If the frame is rejected. The error describes the cause. The driver closes this connection and no other. Updates
+    /// before the rejected one stay applied.
     pub fn handle_frame(&mut self, peer: PeerId, frame: &[u8], now: Now) -> Result<(), PeerError> {
         self.machine.any_mut().handle_frame(peer, frame, now)
     }
@@ -300,17 +301,16 @@ impl<T: Wire> Engine<T> {
     /// Stops all changes of the document until [`thaw`](Self::thaw), for a copy, a migration or an
     /// inspection.
     ///
-    /// Reads continue. Writes fail with [`UpdateError::Frozen`](crate::proto::UpdateError::Frozen). The node
-    /// defers updates from peers: it stores and forwards them, but does not apply them. Deferred updates
-    /// count in [`replicas_covering`](Self::replicas_covering) on their writer and in all other reports of
-    /// the updates that a node has. They are neither in the document nor in [`vector`](Self::vector), so
-    /// [`covers`](Self::covers) returns false. The node stops an incoming state transfer and requests no
-    /// other. It still serves state transfers, with the frozen document.
+    /// Reads continue. Writes fail with [`UpdateError::Frozen`](crate::proto::UpdateError::Frozen). The node defers
+    /// updates from peers: it stores, forwards and acknowledges them, but does not apply them. They therefore count in
+    /// [`replicas_covering`](Self::replicas_covering) on their writer. They are neither in the document nor in
+    /// [`vector`](Self::vector), so [`covers`](Self::covers) returns false. The node aborts an incoming state transfer
+    /// and requests no other. It still serves state transfers from the frozen document.
     ///
     /// Beyond [`Config::held_bytes`](crate::proto::Config::held_bytes), the node drops new updates. All
     /// connections stay up, and peers send these updates again after the thaw.
     ///
-    /// A frozen node neither requests nor gives rights of bounded counters.
+    /// A frozen node neither requests nor grants escrow rights.
     ///
     /// A restart ends the freeze. A node that starts from its store has applied its deferred updates.
     ///
@@ -337,13 +337,13 @@ impl<T: Wire> Engine<T> {
         self.machine.any_mut().thaw(now)
     }
 
-    /// Prepares the node for an orderly stop. Hands over all its rights of bounded counters to a peer that
-    /// stays, and also rights that arrive later. With [`Config::reuse_replica_ids`], it hands over its replica id.
+    /// Prepares the node for a graceful shutdown. Hands over all its escrow rights to a peer that stays, including
+    /// rights that arrive later. With [`Config::reuse_replica_ids`], it hands over its replica id.
     ///
-    /// Rights belong to the replica id of one start. After the program ends, no other node can use them. Call
-    /// this before an orderly stop, and drive the engine until peers have its updates. The transfer takes one
-    /// ordinary update, or a few if there are many counters. If no peer can take the rights, they stay here
-    /// until one connects. Does nothing for types without such counters, or if
+    /// Escrow rights belong to the replica id of one incarnation. After the process exits, no other node can use them.
+    /// Call this before shutting down, and drive the engine until peers have its updates. The transfer takes one
+    /// ordinary update, or a few if there are many counters. If no peer can take the rights, they stay here until one
+    /// connects. No rights move for types without bounded counters, or if
     /// [`Config::move_rights`](crate::proto::Config::move_rights) is off.
     ///
     /// ```
@@ -366,19 +366,19 @@ impl<T: Wire> Engine<T> {
     /// assert!(cluster.write(1, |stock| stock.sub(40))?.value.is_ok());
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
+    #[doc(alias = "graceful shutdown")]
     pub fn leave(&mut self, now: Now) {
         self.machine.any_mut().leave(now);
     }
 
-    /// Declares that the store does not survive the process. The engine still writes to it, but does not
-    /// count its content as durable. Call this before the first connection, because the hello tells it to
-    /// peers.
+    /// Declares that the store does not survive the process. The engine still writes to the store, but does not count
+    /// its content as durable. Call this before the first connection, because the hello announces the setting.
     pub fn assume_volatile(&mut self) {
         self.machine.any_mut().assume_volatile();
     }
 
-    /// Reports that the batch is durable in the store. It then counts for
-    /// [`covers_durably`](Self::covers_durably), and the engine reports it to peers.
+    /// Reports that the batch is durable in the store. Its updates then count for
+    /// [`covers_durably`](Self::covers_durably), and the engine acknowledges them to peers.
     pub fn persisted(&mut self, now: Now) {
         self.machine.any_mut().persisted(now);
     }
@@ -395,9 +395,9 @@ impl<T: Wire> Engine<T> {
 impl<T: Wire> Engine<T> {
     /// Returns the next frame for the stream of `peer`, of about `budget` bytes, or `None`.
     ///
-    /// Call it when the stream has room, because the frame counts as sent. An indivisible frame may exceed
-    /// the budget, but never [`Config::max_frame`](crate::proto::Config::max_frame). Small frames come first,
-    /// then updates, then state transfers.
+    /// Call it only when the stream is writable, because the frame counts as sent. An indivisible frame may exceed the
+    /// budget, but never [`Config::max_frame`](crate::proto::Config::max_frame). Control frames come first, then
+    /// updates, then state transfers.
     pub fn poll_transmit(&mut self, peer: PeerId, budget: usize, now: Now) -> Option<Vec<u8>> {
         self.machine.any_mut().poll_transmit(peer, budget, now)
     }
@@ -419,7 +419,8 @@ impl<T: Wire> Engine<T> {
         self.machine.any_mut().poll_event()
     }
 
-    /// Returns a connection that the driver must close, for a reason that no call could return.
+    /// Returns a rejected connection that the driver must close. These are the errors that no input could return, such
+    /// as a handshake timeout.
     #[must_use]
     pub fn poll_refused(&mut self) -> Option<(PeerId, PeerError)> {
         self.machine.any_mut().poll_refused()
@@ -465,7 +466,7 @@ impl<T: Wire> Engine<T> {
         self.machine.doc()
     }
 
-    /// Returns the ids of all updates applied here.
+    /// Returns the version vector: the ids of all updates applied here.
     #[must_use]
     pub fn vector(&self) -> &CausalContext {
         self.machine.any().vector()
@@ -498,15 +499,16 @@ impl<T: Wire> Engine<T> {
         self.machine.any().has_old_fragment()
     }
 
-    /// Returns how long the driver should not read from this connection. The reason is that its peer exceeded
-    /// [`Config::max_chatter`]. Its data waits in the streams meanwhile. A driver that continues to read does
-    /// no harm, and the peer is refused at the same time.
+    /// Returns how long the driver should stop reading from this connection, as backpressure on a peer that exceeded
+    /// [`Config::max_chatter`]. The peer's data waits in the streams meanwhile. Ignoring the result is safe, and does
+    /// not change when the peer is rejected.
     #[must_use]
+    #[doc(alias = "backpressure")]
     pub fn pause(&self, peer: PeerId, now: Now) -> Option<Duration> {
         self.machine.any().pause(peer, now)
     }
 
-    /// Returns a token for everything applied here so far.
+    /// Returns a session token for all updates applied here so far.
     #[must_use]
     pub fn token(&self) -> Token {
         self.machine.any().token()
@@ -537,7 +539,7 @@ impl<T: Wire> Engine<T> {
         self.machine.any().covers_durably(token)
     }
 
-    /// Returns how many *other* nodes have reported everything in the token. A node reports the content of
+    /// Returns how many *other* nodes have acknowledged all updates in the token. A node acknowledges the content of
     /// its store, or of its memory if its hello announced no store. Deferred updates of a frozen peer count.
     ///
     /// Only live connections count, and each name counts once. A disconnected node may have lost its data.
@@ -552,7 +554,7 @@ impl<T: Wire> Engine<T> {
         self.machine.any().config()
     }
 
-    /// Returns the status of the engine. The cost grows with the updates that peers have not reported yet.
+    /// Returns the status of the engine. The cost grows with the number of unacknowledged updates.
     #[must_use]
     pub fn status(&self) -> Status {
         self.machine.any().status()
@@ -579,7 +581,7 @@ impl<T: Wire> Engine<T> {
         self.machine.any().has_handed_off_ids()
     }
 
-    /// Tells the members that this node stops and keeps no data. Returns whether the linked ones know it.
+    /// Announces that this node shuts down and keeps no data. Returns whether the connected members know that.
     #[doc(hidden)]
     pub fn depart(&mut self) -> bool {
         self.machine.any_mut().depart()
@@ -605,15 +607,16 @@ impl<T: Wire> Engine<T> {
 }
 
 impl<T: Wire> Engine<T> {
-    /// Returns the changes of the document since the last call, by own writes and by peers.
+    /// Returns the local and remote changes to the document since the last call.
     ///
-    /// The first call starts the journal and returns `None`. From then on, removed entries collect until the next call.
+    /// The first call starts the journal and returns `None`. From then on, removed entries accumulate until the next
+    /// call.
     pub fn take_journal(&mut self) -> Option<Journal<T>> {
         self.machine.take_journal()
     }
 
-    /// Merges a delta that came by another way than a peer, such as a saved copy of the document. Its new part becomes
-    /// an update of this node, which may exceed `max_update_bytes`.
+    /// Merges a delta that arrived out of band, such as a saved copy of the document. Its new part becomes a local
+    /// update, which may exceed `max_update_bytes`.
     ///
     /// # Errors
     ///
@@ -631,7 +634,8 @@ impl<T: Wire> Engine<T> {
         self.machine.commit_fork(now, fork)
     }
 
-    /// Runs a [migration](Delta::migration), and from now on removes the losing runs of this name.
+    /// Runs a [migration](Delta::migration). If nodes have run the migration `name` on different data, the engine
+    /// removes the losing results from now on.
     ///
     /// # Errors
     ///

@@ -6,15 +6,14 @@ use super::Engine;
 use crate::proto::error::{RecoverError, RetireError};
 use crate::proto::time::Now;
 
-/// The confirmation of an operator that a member has stopped for good, and that its store is never used
-/// again.
+/// An operator's confirmation that a member has stopped permanently, and that its store will never be used again.
 ///
-/// A program cannot know this. A member without a link may be alive in another part of the network. If it still runs
-/// when it is retired, or if its store starts somewhere without contact to the others:
+/// A program cannot know this, because an unreachable member may be alive behind a network partition. If the member
+/// still runs when it is retired, or restarts from its store without contact to the others:
 ///
-/// - All other members refuse it from then on. Its new writes never reach them.
-/// - It can use its rights of bounded counters until a member refuses it. Its heir uses the same rights. So units can
-///   be sold twice, once there and once here.
+/// - All other members reject it from then on. Its new writes never reach them.
+/// - It can spend its escrow rights until a member rejects it. Its successor spends the same rights, so units can be
+///   sold twice.
 ///
 /// Data that only the retired member had is lost. To keep a sale safe from this, wait until it is
 /// [`replicated`](crate::Node::replicated) before you confirm it to the customer.
@@ -22,12 +21,12 @@ use crate::proto::time::Now;
 pub struct GoneForGood;
 
 impl<T: Wire> Engine<T> {
-    /// Retires a member that has stopped for good, and makes this node its heir. All members refuse the name from
-    /// now on, also after restarts, and the member's store under any name. The name never returns.
+    /// Permanently removes a stopped member, and makes this node its successor. From now on, all members reject its
+    /// name, even after restarts, and its store under any name. The name cannot be reused.
     ///
-    /// The member's rights of bounded counters move to this node. This needs the agreement of all other members.
-    /// [`Status::blockers`](crate::proto::Status::blockers) names those that are missing. If the heir is retired
-    /// too, its own heir takes over.
+    /// The member's escrow rights move to this node, after a stability round with all other members.
+    /// [`Status::blockers`](crate::proto::Status::blockers) names the missing ones. If the successor is retired too,
+    /// its own successor takes over.
     ///
     /// Does nothing if the member is retired already.
     ///
@@ -68,7 +67,7 @@ impl<T: Wire> Engine<T> {
     /// missing on the list. [`Status::blockers`](crate::proto::Status::blockers) reports this as
     /// [`Blocker::Unlisted`](crate::proto::Blocker::Unlisted).
     ///
-    /// An unlisted node is not refused if it returns. But its old writes can then bring removed keys back.
+    /// An unlisted node is not rejected if it rejoins, but its old writes can then resurrect removed keys.
     pub fn retire_unlisted(&mut self, _: GoneForGood, now: Now) {
         self.machine.any_mut().retire_unlisted(now);
     }
@@ -79,13 +78,13 @@ impl<T: Wire> Engine<T> {
         self.machine.any_mut()
     }
 
-    /// Continues with the list of members from the store: the last
-    /// [`Batch::members`](crate::proto::Batch::members). Call this after [`recover`](Self::recover), before the first
-    /// connection. Does nothing if `members` is empty.
+    /// Restores the membership list from the store: the last [`Batch::members`](crate::proto::Batch::members). Call
+    /// this after [`recover`](Self::recover), before the first connection. Does nothing if `members` is empty.
     ///
     /// # Errors
     ///
     /// If the list is damaged.
+    #[doc(alias = "restore members")]
     pub fn recall(&mut self, members: &[u8]) -> Result<(), RecoverError> {
         self.machine.any_mut().recall_roster(members)
     }

@@ -1,4 +1,4 @@
-//! Saved copies in an engine without peers.
+//! Loads a saved copy into an engine without peers.
 
 use crdt_core::codec::{DecodeError, Wire};
 
@@ -6,10 +6,10 @@ use super::Engine;
 use crate::proto::time::Now;
 
 impl<T: Wire> Engine<T> {
-    /// Returns whether it has filled an empty document with a saved copy. If not, use [`import`](Self::import).
+    /// Tries to load a saved copy into an empty document. If it returns `false`, use [`import`](Self::import).
     ///
-    /// This needs no decoded delta, which is larger than the document. The content gets no update id, so the engine must never
-    /// have a peer or a store. `progress` runs for each entry with a stamp.
+    /// This avoids a decoded delta, which is larger than the document. The content gets no update id, so the engine
+    /// must never have a peer or a store. `progress` runs for each entry with a timestamp.
     ///
     /// # Errors
     ///

@@ -24,7 +24,8 @@ impl<T: Wire> Engine<T> {
         self.machine.update_undoable(now, log, edit)
     }
 
-    /// Makes a write and returns its step, for a user with several logs. `edit` returns false to cancel the write.
+    /// Edits the document and returns the undo step, for a user with several logs. `edit` returns false to cancel the
+    /// write.
     ///
     /// Pass `is_undo` for the edits of [`UndoLog::undo_in`] and [`UndoLog::redo_in`]. They may exceed `max_update_bytes`.
     ///
@@ -42,7 +43,7 @@ impl<T: Wire> Engine<T> {
         Ok(Written::new(step, self.token(), update))
     }
 
-    /// Takes back the last change of `log`. Returns `None` if there is nothing to take back.
+    /// Undoes the last change in `log`. Returns `None` if there is nothing to undo.
     ///
     /// # Errors
     ///
@@ -51,11 +52,11 @@ impl<T: Wire> Engine<T> {
         self.machine.undo(now, log)
     }
 
-    /// Makes the last undone change of `log` again. Returns `None` if no change was undone.
+    /// Redoes the last undone change in `log`. Returns `None` if there is nothing to redo.
     ///
     /// # Errors
     ///
-    /// As [`update`](Self::update). The change can then be made again later.
+    /// As [`update`](Self::update). The change can then be redone later.
     pub fn redo(&mut self, now: Now, log: &mut UndoLog<T>) -> Result<Option<Written<()>>, UpdateError> {
         self.machine.redo(now, log)
     }

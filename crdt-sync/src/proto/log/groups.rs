@@ -28,6 +28,7 @@ pub(super) struct Groups {
     list: VecDeque<Placed>,
     /// The position of the first group.
     start: Position,
+    /// The total cost of the groups in `list`.
     pub(super) bytes: usize,
     /// The bytes of all deltas that were ever in `list`.
     pushed: u64,
@@ -38,7 +39,7 @@ struct Placed {
     group: Group,
     /// The position after the group.
     end: Position,
-    /// The value of [`Groups::pushed`] before the group.
+    /// The value of [`Groups::pushed_bytes`] before the group.
     offset: u64,
 }
 
@@ -93,6 +94,7 @@ impl Groups {
         self.list.get(self.place(position)).map_or(0, |placed| self.pushed - placed.offset)
     }
 
+    /// Returns the index of the first group that ends after `position`.
     fn place(&self, position: Position) -> usize {
         self.list.partition_point(|placed| placed.end <= position)
     }

@@ -1,7 +1,7 @@
 //! The log of recent updates, in the order in which this node applied them.
 //!
-//! All peers and the store read this one log, each from its own [`Position`]. So a slow reader costs a number, and
-//! no queue. A reader that needs a dropped update gets the whole state instead.
+//! All peers and the store read this one log, each from its own [`Position`]. A slow reader therefore costs a cursor
+//! instead of a queue. A reader that needs a dropped update gets the whole state instead.
 //!
 //! ```text
 //! start()              start_as_came()                  end()
@@ -13,7 +13,7 @@
 //! - Positions never move. Dropping an update only advances the start, and a group keeps the positions of its
 //!   members (I27).
 //! - The log has no gap, and only its oldest update or group is dropped. Readers rely on this for causal order (I15).
-//! - An update is kept whole, with the bytes with which it came (I12).
+//! - An update is kept whole, with its original bytes (I12).
 
 mod groups;
 
@@ -35,9 +35,9 @@ const ORIGIN: usize = 64;
 const SEGMENT: usize = 64 << 10;
 /// Bytes of the first segment.
 const FIRST_SEGMENT: usize = 512;
-/// The log always keeps room for this many entries, so that a short log does not shrink and grow all the time.
+/// The entry queue is not shrunk at or below this capacity, so that a short log does not reallocate all the time.
 const KEPT_ENTRIES: usize = 256;
-/// [`Log::lacking`] reads this many updates, and estimates the rest.
+/// [`Log::lag`] reads this many updates, and estimates the rest.
 const READ_FOR_LAG: usize = 64;
 
 /// A position in the log: the number of updates applied before it. It counts from the start of the engine, or
@@ -103,7 +103,7 @@ pub(super) struct Update<'a> {
     pub(super) own: bool,
 }
 
-/// The updates in the log that a peer lacks.
+/// The replication lag of a peer: the updates in the log that it lacks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Lacking {
     pub(super) bytes: u64,
@@ -140,8 +140,8 @@ impl Log {
         self.pushed_bytes += len as u64;
     }
 
-    /// Drops the oldest update or group if the log costs more than `limit` bytes, and returns how many update ids
-    /// it has. These ids are added to `lost`, so that the node knows which peers need a state transfer.
+    /// Drops the oldest update or group if the log costs more than `limit` bytes, and returns how many update ids it
+    /// has. These ids are added to `not_in_log`, so that the node knows which peers need a state transfer.
     pub(super) fn trim(&mut self, limit: usize, lost: &mut CausalContext) -> Option<u64> {
         if self.cost <= limit {
             return None;
@@ -161,7 +161,7 @@ impl Log {
         debug_assert!(members <= self.entries.len(), "the members of a group are in the log");
         let first_position = self.entries_start;
 
-        // The ids of the members do not count as lost, because the group still supplies them.
+        // The ids of the members stay out of `not_in_log`, because the group still supplies them.
         let mut member_ids = CausalContext::default();
         for _ in 0..members {
             self.drop_entry(&mut member_ids);
@@ -249,7 +249,7 @@ impl Log {
 
     /// Returns the update with this id, if it is not in a group. The search starts with the newest update.
     pub(super) fn find(&self, number: Dot) -> Option<Update<'_>> {
-        // A group has the id of one member as its `number`, but its bytes are more than that update.
+        // A group uses one member's id as its `id`, but its bytes contain more than that update.
         let entry =
             self.entries.iter().rev().find(|entry| entry.group.is_none() && entry.number == number)?;
         Some(self.read(entry))
@@ -260,7 +260,7 @@ impl Log {
         self.groups.start().unwrap_or(self.entries_start)
     }
 
-    /// Returns the position from which the log has each update as it came, at a position of its own.
+    /// Returns the position from which the log holds each update unmerged, at a position of its own.
     pub(super) fn start_as_came(&self) -> Position {
         self.entries_start
     }
@@ -290,7 +290,7 @@ impl Log {
         self.cost
     }
 
-    /// Returns the cost of the updates from [`start_as_came`](Self::start_as_came) on.
+    /// Returns the cost of the updates from [`unmerged_start`](Self::unmerged_start) on.
     pub(super) fn bytes_as_came(&self) -> usize {
         self.cost - self.groups.bytes
     }
@@ -303,9 +303,9 @@ impl Log {
         self.groups.bytes_since(position) + entry_bytes
     }
 
-    /// Measures the `missing` updates that a version vector lacks. It has all updates before the position `from`.
+    /// Measures the `missing` updates that `vector` lacks. The vector has all updates before the position `from`.
     ///
-    /// A status holds the lock of the document, so only the first updates are read. The others are estimated.
+    /// A status query holds the document's lock, so only the first updates are read. The others are estimated.
     pub(super) fn lacking(&self, vector: &CausalContext, from: Position, mut missing: u64) -> Lacking {
         let mut lacking = Lacking::default();
         let mut position = from.max(self.start());
@@ -361,7 +361,7 @@ impl Log {
 }
 
 impl<'a> Update<'a> {
-    /// Returns a group of merged updates. `numbers` are their ids, and must not be empty.
+    /// Returns a group of merged updates. `ids` must not be empty.
     pub(super) fn group(numbers: &'a CausalContext, bytes: &'a [u8], at: Duration, own: bool) -> Self {
         // Any member could name the group. This is the last update of the first writer.
         let (writer, seqs) = numbers.iter().next().expect("a group has a number");

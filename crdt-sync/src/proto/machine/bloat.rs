@@ -15,17 +15,19 @@ const MIN_RUNNING: usize = 8;
 /// A stability round that takes longer counts as blocked.
 const SLOW_ROUND: Duration = Duration::from_secs(60);
 
-/// The estimates of the last look. Each is 0 unless it exceeds half of the entries.
+/// The estimates from the last check. Each is 0 unless it exceeds half of the entries.
 #[derive(Debug, Default)]
 pub(super) struct Bloat {
     counter_entries: usize,
     blocked_tombstones: usize,
     was_blocked: bool,
+    /// The peak number of reachable members, but at least `MIN_RUNNING`.
     most_running: usize,
     next_look: Duration,
 }
 
 impl Machine {
+    /// Refreshes the estimates, if the document is large and a check is due.
     pub(super) fn measure_bloat(&mut self, now: Now) {
         let doc = self.state.doc();
         if doc.live_len() < MIN_ENTRIES {
@@ -45,7 +47,8 @@ impl Machine {
         let listed = self.roster.others().count() + 1;
         let members = if self.members.is_kept() { listed.min(most_running) } else { listed };
         let is_blocked = !self.obstacles().is_empty();
-        // A named document opens its substreams only after a look has found tombstones.
+        // A named document opens its substreams only after a check has found tombstones, so one blocked check proves
+        // nothing.
         let is_lasting =
             self.kind == Kind::Unnamed || self.bloat.as_ref().is_some_and(|bloat| bloat.was_blocked);
         let tombstones = if is_blocked { if_dominant(doc.estimate_tombstones()) } else { 0 };

@@ -14,26 +14,26 @@ use crate::proto::state::State;
 
 /// A peer that lacks fewer bytes of the log gets them, which saves a round trip.
 const SHORT_BACKLOG: usize = 64 << 10;
-/// The same if other donors would send these bytes too. Each link costs about this much anyway.
+/// The lower threshold that applies if other donors would send these bytes too. Each link costs about this much anyway.
 const SHORT_DUPLICATE: usize = 8 << 10;
-/// The same for a named document, which shares the link with thousands of others.
+/// The threshold with other donors for a named document, which shares the link with thousands of others.
 const SHORT_NAMED_DUPLICATE: usize = 512;
 
 /// A linked peer lags if it has not been sent an update of this age.
 const LONG_LAG: Duration = Duration::from_secs(5);
-/// A peer keeps up if it has reported all updates of this age.
+/// A peer keeps up if it has acknowledged all updates of this age.
 const SHORT_LAG: Duration = Duration::from_secs(1);
 /// The interval between two comparisons of a backlog with the state.
 const COMPARE_EVERY: Duration = Duration::from_secs(2);
 /// A peer that lags gets the state if its backlog is this many times as large.
 const BACKLOG_RATIO: usize = 4;
-/// The time in which it must request the state. Otherwise it gets the log for at least as long.
+/// The time in which a lagging peer must request the offered state. Otherwise it gets the log for at least as long.
 const OFFER_TIME: Duration = Duration::from_secs(10);
 /// The state is measured under the lock, up to this many bytes. A larger one follows only when the log overflows.
 const MAX_MEASURED: usize = 4 << 20;
 
 impl Machine {
-    /// Decides whether a peer that has just told its updates gets the state, although the log would do.
+    /// Decides whether a peer that has just sent its version vector gets the state, although the log would suffice.
     pub(super) fn prefer_state(&mut self, id: PeerId) {
         let has_other_donors = self.has_other_donors(id);
         let Some(peer) = self.peers.get_mut(&id).filter(|peer| !peer.capabilities.has_no_document) else {
@@ -75,7 +75,8 @@ impl Machine {
         }
     }
 
-    /// Returns to the log if the peer takes no state, for example because it has frozen since its hello. Call it between transfers.
+    /// Falls back to the log if the peer has not requested the offered state, for example because it has frozen since
+    /// its hello. Call it between transfers.
     pub(super) fn resume_backlog(&mut self, id: PeerId) {
         if let Some(peer) = self.peers.get_mut(&id)
             && peer.transfers.skip_ends.take_if(|end| *end <= self.now).is_some()

@@ -1,4 +1,4 @@
-//! First edits of plain strings. `crdt-core/src/json/conversion.rs` has the rule.
+//! Converts a plain string to a collaborative text at its first edit. `crdt-core/src/json/conversion.rs` has the rule.
 
 use crdt_core::json::Conversion;
 use crdt_core::{Delta, Dot, Json};
@@ -14,7 +14,7 @@ impl Machine<Typed<Json>> {
     pub(crate) fn convert_string(&mut self, now: Now, string: Dot) -> Option<Conversion> {
         let conversion = self.doc().conversion(string)?;
         if self.offering.as_ref().is_some_and(|offering| offering.makes_changes) {
-            // A host takes a change without a key only if all its dots have the id of its hash.
+            // A host accepts a keyless change only if all its dots have the replica id that derives from its hash.
             self.write_part(now, conversion.text.clone()).ok()?;
             // The text is written, so the caller must offer it in any case.
             _ = self.write_part(now, conversion.removal.clone());

@@ -1,8 +1,9 @@
-//! Early data: new updates that travel before the hellos of a substream, so that their copy takes one round trip.
+//! Early data: new updates that are sent before the hellos of a substream, so that replicating them takes one round
+//! trip.
 //!
-//! The fields are the features for the document's type, a hash of the version vector before the updates, and a frame
-//! *updates*. The sender assumes nothing about their fate. So a receiver may ignore them, and the hellos then bring the
-//! updates as usual, or report the fault.
+//! The fields are the feature flags for the document's type, a hash of the version vector before the updates, and an
+//! *updates* frame. Delivery is best effort, so a receiver may ignore early data. The handshake then leads to an
+//! ordinary push of the updates, or reports the error.
 
 use crdt_core::clock::CausalContext;
 
@@ -20,7 +21,7 @@ const MAX_EARLY: usize = 32 << 10;
 impl Machine {
     /// Returns the updates that a peer without a substream probably lacks: all of a new document, and otherwise the last one.
     pub(crate) fn early_data(&self) -> Option<Vec<u8>> {
-        // Rights need the store (I18) and the roster first.
+        // Escrow rights must wait for the store (I18) and for the roster.
         if self.has_rights() || self.undurable_from() < self.state.log().end() || self.state.is_frozen() {
             return None;
         }
@@ -64,7 +65,7 @@ impl Machine {
         }
         peer.handshake.accept_early_data(format);
         peer.hurry(now.mono);
-        // Agreements must include the writer, even if its hello never comes (I34).
+        // Stability rounds must include the writer, even if its hello never arrives (I34).
         self.roster.greeted(id, &peer.name, false, &self.config);
         let taken = self.handle_updates(id, (kind, body), &[], now);
         self.keep_confirmed_shape(id);

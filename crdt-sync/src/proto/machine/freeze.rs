@@ -8,6 +8,7 @@ use crate::proto::peer_id::PeerId;
 use crate::proto::time::Now;
 
 impl Machine {
+    /// Starts deferring updates, and aborts the incoming state transfer.
     pub(crate) fn freeze(&mut self, now: Now) {
         self.now = now.mono;
         self.stop_receiving(WalkOutcome::Cut, now);
@@ -17,6 +18,7 @@ impl Machine {
         self.state.freeze();
     }
 
+    /// Applies one batch of deferred updates. Returns whether more are left.
     pub(crate) fn thaw(&mut self, now: Now) -> bool {
         self.now = now.mono;
         if !self.state.is_frozen() {
@@ -38,7 +40,7 @@ impl Machine {
         if !self.state.thaw() {
             return true;
         }
-        // The node may have dropped updates during the freeze. Peers up to version 0.1.5 find them by an exchange.
+        // The node may have dropped updates during the freeze. Peers up to version 0.1.5 find them by anti-entropy.
         for peer in self.peers.values_mut().filter(|peer| peer.is_live()) {
             peer.repeat_rewind();
             peer.queue.add_digest(DigestKind::Question);
@@ -48,7 +50,7 @@ impl Machine {
         false
     }
 
-    /// Defers an update if there is room for it.
+    /// Defers an update, or drops it if the buffer is full.
     pub(super) fn defer(&mut self, update: Update<'_>, from: PeerId) {
         let news = update.group.map_or(1, |numbers| numbers.difference(self.state.held()).len());
         let room = if self.content == Content::Nothing { 0 } else { self.config.held_bytes };

@@ -1,7 +1,9 @@
-//! The host's side of checked guests: verdicts, voids, and the agreements that they need.
+//! The host side of validated client replicas: validation results, the removal of conflicting dots, and causal
+//! stability.
 //!
-//! A guest writes no updates. It offers changes, and the host writes their accepted parts as updates of its own. So a refusal
-//! leaves no gap (I13). The entries keep the dots of the guest, so a change that reaches two hosts counts once.
+//! A validated client writes no updates. It submits changes, and the host writes their accepted parts as local updates.
+//! A rejection therefore leaves no gap (I13). The entries keep the client's dots, so a change that reaches two hosts
+//! counts once.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -26,30 +28,32 @@ use crate::proto::time::Now;
 use crate::proto::token_bucket::TokenBucket;
 use crate::proto::wire::Reader;
 
-/// A guest offers a change again after a second at the earliest. Its following changes arrive within this time.
+/// How long later changes are deferred after the rule has deferred one. The client's following changes arrive within
+/// this time, and it retries after a second at the earliest.
 const HOLD_BACK: Duration = Duration::from_millis(500);
 
-/// Each entry that a rejected change would have removed costs its user this time. So the checks take a small share of it.
+/// The debt that a user incurs for each entry that a rejected change would have removed. This limits such validations
+/// to a small share of the CPU time.
 const WASTE_EACH: Duration = Duration::from_micros(20);
-/// The changes of a user with a higher debt are not checked.
+/// The changes of a user with a higher debt are deferred without validation.
 const MAX_WASTE: Duration = Duration::from_secs(10);
 
-/// A run of removed dots takes fewer bytes in an update, even with its own replica id.
+/// An upper bound on the encoded size of a run of removed dots, including its replica id.
 pub(super) const MAX_RUN_BYTES: usize = 64;
 
-/// A repeated offer above this size is worth an early agreement.
+/// A retried change above this size triggers an early stability round.
 const LARGE_REPEAT_BYTES: usize = 4 << 10;
 
 const NOT_SURE: &str = "this server is new or was restored, and waits for the data of the other servers";
 
-/// The knowledge of a host that its checked guests depend on.
+/// The host's state for all validated clients of a document.
 #[derive(Debug, Default)]
 pub(super) struct CheckedGuests {
-    /// Whether the node may have lost data. It could then admit a second content under a dot whose receipt is gone.
+    /// Whether the node may have lost data. It could then accept different content under a dot whose receipt is gone.
     pub(super) is_unsure: bool,
-    /// Whether a checked guest was connected since the document is in memory.
+    /// Whether a validated client has connected since the document was loaded.
     had_guests: bool,
-    /// The debts of users for the checks of rejected changes.
+    /// Each user's debt for the validation of rejected changes.
     waste: BTreeMap<String, TokenBucket>,
 }
 
@@ -57,7 +61,7 @@ pub(super) struct CheckedGuests {
 #[derive(Debug)]
 pub(crate) struct Donor {
     pub(crate) name: String,
-    /// Whether it knew at the start of the link that it has lost no data.
+    /// Whether the member was known to be complete when the link came up.
     pub(crate) is_sure: bool,
     /// Whether it has this document, or this node has none either.
     pub(crate) has_root: bool,
@@ -72,7 +76,7 @@ impl Machine {
         }
     }
 
-    /// Handles the hello of a guest that can offer changes. Any other one stays a reader.
+    /// Welcomes a client whose hello announces that it can submit changes. Any other client stays read-only.
     pub(super) fn greet_checked(&mut self, id: PeerId, now: Now) {
         let Some(peer) = self.peers.get_mut(&id) else { return };
         let Some(link) = &mut peer.checked else { return };
@@ -82,7 +86,7 @@ impl Machine {
         self.roster.admit_guests();
     }
 
-    /// Returns whether one of the changes was new.
+    /// Validates each change in a frame, and queues the results. Returns whether one of the changes was new.
     pub(super) fn handle_changes(
         &mut self,
         id: PeerId,
@@ -94,7 +98,7 @@ impl Machine {
             let (keys, deltas) = changes::read_offer(&mut from)?;
             let link = self.peers.get(&id).and_then(|peer| peer.checked.as_ref());
             let link = link.ok_or(PeerError::Unexpected { frame: Kind::Changes.name() })?;
-            // Two answers can be about no change.
+            // The queue can also hold one `Welcome` and one `Agreed`, which belong to no change.
             if link.answers.len() >= MAX_UNANSWERED + 2 {
                 let allowed = MAX_UNANSWERED as u64;
                 let found = allowed + 1;
@@ -106,7 +110,7 @@ impl Machine {
         Ok(self.counters.applied > before)
     }
 
-    /// Returns whether the document has all of the change now.
+    /// Validates a change and applies its accepted part. Returns whether the document now has the whole change.
     fn admit(
         &mut self,
         id: PeerId,
@@ -154,17 +158,20 @@ impl Machine {
             self.has_applied(update, None, id);
             self.grown(now);
         } else if is_whole && deltas.iter().map(|delta| delta.len()).sum::<usize>() > LARGE_REPEAT_BYTES {
-            // A guest repeats its changes on each link until an agreement. Its links can be shorter than the usual pause.
+            // A client resends its changes on each link until they are stable. Its links may end before the next
+            // regular stability round.
             self.check_stability_soon(now);
         }
         Ok(is_whole)
     }
 
-    /// A guest divides a group that is not taken. So only the verdict of a single change counts, or holds others back.
+    /// Queues the validation result. A client splits a rejected group and retries, so only the result for a single
+    /// change counts in the metrics, or defers later changes.
     fn give_verdict(&mut self, id: PeerId, admitted: Result<bool, Rejection>, is_single: bool, now: Now) {
         let end = self.state.log().end();
         let Some(peer) = self.peers.get_mut(&id) else { return };
         let Some(link) = &mut peer.checked else { return };
+        // Each response carries the log position that must be durable before it is sent.
         let answer = match admitted {
             Ok(is_whole) => (if is_whole { Answer::Taken } else { Answer::Part }, end),
             Err(Rejection { objection: Objection::Later(reason), is_of_rule }) => {
@@ -188,7 +195,7 @@ impl Machine {
         peer.queue.add(Message::Answers);
     }
 
-    /// Returns the answers that need not wait for the store.
+    /// Returns a frame with the responses that no longer wait for the store.
     pub(super) fn answers_frame(&mut self, id: PeerId) -> Option<Vec<u8>> {
         let stored = self.disk.as_ref().map_or(Position::MAX, Disk::cursor);
         let peer = self.peers.get_mut(&id).filter(|peer| peer.queue.has(Message::Answers))?;
@@ -198,13 +205,13 @@ impl Machine {
         changes::encode_answers(answers.drain(..ready).map(|(answer, _)| answer))
     }
 
-    /// Removes the dots that two hosts have admitted with different contents.
+    /// Removes the dots that two hosts have accepted with different contents.
     pub(super) fn void_forks(&mut self, now: Now) {
         if !self.state.doc().ledger().is_some_and(Ledger::may_void) || !self.may_repair() {
             return;
         }
         let most = self.config.max_update_bytes / MAX_RUN_BYTES;
-        // A document without forks must not get a replica id.
+        // Stage before `begin_write`, because a document without such conflicts must not allocate a replica id.
         while let Some(users) = self.state.doc_mut().for_guests().and_then(|doc| doc.stage_void(most))
             && self.begin_write(now).is_ok()
             && let Ok(Some(update)) = self.finish_write(Vec::new(), now)
@@ -221,19 +228,23 @@ impl Machine {
         self.content == Content::Readable && self.offering.is_none() && !self.state.is_frozen() && is_heard
     }
 
-    /// Returns whether guests or receipts wait for an agreement. The host of the guests seeks it, before the document rests.
+    /// Returns whether clients or receipts wait for causal stability. The clients' host runs a round before it evicts
+    /// the document.
     pub(super) fn guests_need_stability(&self) -> bool {
         self.collects_receipts()
             || self.guests.had_guests && self.peers.values().any(|peer| self.awaits_agreement(peer))
     }
 
-    /// Returns whether this is a checked guest with changes since the last agreement, or with updates that this node lacks.
+    /// Returns whether `peer` is a validated client with changes since the last stability round, or with updates that
+    /// this node lacks.
     fn awaits_agreement(&self, peer: &Peer) -> bool {
         let Some(link) = &peer.checked else { return false };
         peer.is_live()
             && (link.changes > link.agreed.unwrap_or(0) || peer.holdings.beyond(self.state.held()) > 0)
     }
 
+    /// Returns whether this node should garbage-collect receipts. That falls to a host with clients, and to the member
+    /// with the lowest name.
     pub(super) fn collects_receipts(&self) -> bool {
         if !self.state.doc().ledger().is_some_and(Ledger::has_spare) {
             return false;
@@ -243,11 +254,12 @@ impl Machine {
         is_responsible && self.may_repair()
     }
 
-    /// Returns whether this document has guests or their receipts. Any member can admit the same guests.
+    /// Returns whether this document has had clients or has their receipts. Any member can accept the same clients.
     pub(crate) fn has_guest_receipts(&self) -> bool {
         self.guests.had_guests || self.state.doc().ledger().is_some_and(Ledger::has_spare)
     }
 
+    /// Records how many changes of each client the new stability round covers.
     pub(super) fn begin_guests_round(&mut self) {
         for peer in self.peers.values_mut() {
             let is_known = peer.is_live_with_vector();
@@ -257,11 +269,11 @@ impl Machine {
         }
     }
 
-    /// Tells the guests about a complete agreement.
+    /// Notifies the clients that a stability round is complete.
     pub(super) fn end_guests_round(&mut self) {
         for peer in self.peers.values_mut() {
             let Some(link) = &mut peer.checked else { continue };
-            // The store of a closed tab can bring a page such updates at any time.
+            // A browser client can load such updates from the store of a closed tab at any time.
             let has_lost_updates = peer.holdings.beyond(self.state.held()) > 0;
             let Some(changes) = link.in_round.take() else { continue };
             if !has_lost_updates && link.agreed == Some(changes) {
@@ -285,13 +297,14 @@ impl Machine {
         self.guests.is_unsure = !is_sure;
     }
 
-    /// Lets later hellos say that this node is unsure, also if it has heard all the members that it knows so far.
+    /// Makes later hellos announce this node as possibly incomplete, even if it has caught up with all members that it
+    /// knows.
     pub(crate) fn set_joining(&mut self, is_joining: bool) {
         self.is_joining = is_joining;
     }
 
-    /// Returns whether a node without named documents knows that it has lost no data. It learns that from one member that
-    /// knows it, or from all.
+    /// Returns whether a node without named documents is known to be complete. It becomes so by catching up with one
+    /// complete member, or with all members.
     pub(crate) fn check_sure(&mut self) -> bool {
         if self.guests.is_unsure {
             let donors = self.donors();
@@ -324,7 +337,7 @@ impl Machine {
     }
 }
 
-/// Returns the rejection that lets a guest offer its change again.
+/// Returns a temporary rejection, after which the client may retry its change.
 fn later(reason: &str) -> Rejection {
     Rejection::from(Objection::Later(reason.to_owned()))
 }

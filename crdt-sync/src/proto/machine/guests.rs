@@ -1,4 +1,4 @@
-//! Guests: replicas outside the cluster, on links that the application provides.
+//! Client replicas: replicas outside the cluster, on links that the application provides.
 
 use super::Machine;
 use crate::proto::error::PeerError;
@@ -27,7 +27,7 @@ impl Machine {
         self.poll_transmit(peer, budget, now).or_else(|| self.poll_datagram(peer, now))
     }
 
-    /// Counts this moment as progress of the state transfers with a peer.
+    /// Restarts the timeouts of the state transfers with a peer.
     pub(crate) fn extend_transfers(&mut self, peer: PeerId, now: Now) {
         let deadline = now.mono + self.config.walk_timeout;
         self.receiver.extend(peer, deadline);

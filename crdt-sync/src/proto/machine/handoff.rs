@@ -23,7 +23,8 @@ use crate::proto::config::CAN_BE_MEMBER;
 use crate::proto::frame::{Frame, Handoff, IdOffer, MAX_SPARE_IDS, SpareId};
 use crate::proto::peer_id::{ByPeer, PeerId};
 
-/// The most grants that wait for updates (I16). A wait never ends if the sender has crashed with the only copy.
+/// The maximum number of grants that wait for updates (I16). A wait never ends if the sender has crashed with the only
+/// copy.
 const MAX_WAITING: usize = 16;
 
 /// The replica ids that this node owns, except the one under which it writes.
@@ -37,6 +38,7 @@ pub(super) struct IdPool {
     links: ByPeer<Link>,
 }
 
+/// Granted ids that this node may not use yet.
 #[derive(Debug)]
 struct WaitingGrant {
     from: PeerId,
@@ -45,6 +47,7 @@ struct WaitingGrant {
     after: CausalContext,
 }
 
+/// The handoff state of one connection.
 #[derive(Debug, Default)]
 struct Link {
     received_offer: Option<IdOffer>,
@@ -53,7 +56,7 @@ struct Link {
     giving: Giving,
 }
 
-/// The request of this node on one link.
+/// The progress of this node's request for ids.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Taking {
     #[default]
@@ -63,7 +66,7 @@ enum Taking {
     OwesAck,
 }
 
-/// The request of the peer.
+/// The progress of the peer's request for ids.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Giving {
     #[default]
@@ -215,7 +218,7 @@ impl Machine {
             (_, Giving::OwesGrant(nonce)) => {
                 link.giving = Giving::AwaitsAck;
                 link.sent_offer = None;
-                // Halves spread the ids over the peers, so that one crash ends few of them.
+                // Granting half at a time spreads the ids over the peers, so that one crash loses few of them.
                 let kept =
                     if offer.is_stopping { pool.spare.len() / 2 } else { pool.spare.len().saturating_sub(1) };
                 let ids = pool.spare.split_off(kept);
@@ -249,7 +252,7 @@ impl Machine {
         !self.roster.others().all(|name| names.contains(name))
     }
 
-    /// Returns whether the end of this node would lose no id that a peer can take.
+    /// Returns whether this node can exit without losing an id that a peer could take.
     pub(crate) fn has_handed_off_ids(&self) -> bool {
         let Some(pool) = &self.id_pool else { return true };
         let has_taker =

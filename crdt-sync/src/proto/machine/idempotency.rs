@@ -1,7 +1,7 @@
-//! The work of a member for JSON requests that can run on several nodes: see `JsonEditor::run_once`.
+//! Deduplicates JSON requests whose retries ran on several nodes: see `JsonEditor::run_once`.
 //!
-//! It removes what a later run should not have written, and releases delivered units after an agreement. Both are only
-//! removals, so any member may make them.
+//! A member removes the writes of duplicate executions, and releases delivered units once they are causally stable.
+//! Both steps only remove entries, so any member may perform them.
 
 use crdt_core::clock::CausalContext;
 
@@ -11,13 +11,13 @@ use crate::proto::membership::stability::{NEXT, RETRY};
 use crate::proto::time::Now;
 
 impl Machine {
-    /// Repairs the later runs of requests, if there is a new run or a new conflict since the last repair.
+    /// Removes the writes of duplicate executions, if there is a new duplicate or conflict since the last call.
     pub(super) fn repair_repeats(&mut self, now: Now) {
         let Some(repeats) = self.state.doc().json().map(|json| json.repeats()).filter(|repeats| *repeats > 0)
         else {
             return;
         };
-        // A part of a state can have a value without the change that has replaced it.
+        // A fragment can have a value without the change that replaced it.
         if self.state.has_old_fragment() || !self.may_repair() {
             self.repaired = None;
             return;
@@ -26,17 +26,17 @@ impl Machine {
         if std::mem::replace(&mut self.repaired, seen) == seen {
             return;
         }
-        // The units of a repeated sale return to its writer, which can be an earlier start.
+        // The units of a duplicate sale return to its writer, which can be an earlier incarnation.
         self.escrow.expect_late(now);
         let most = self.config.max_update_bytes / MAX_RUN_BYTES;
-        // A document without a repair must not get a replica id.
+        // Stage before `begin_write`, because a document without duplicates must not allocate a replica id.
         while self.state.doc_mut().stage_json(&|json| json.repair_repeats(&CausalContext::default(), most))
             && self.begin_write(now).is_ok()
             && matches!(self.finish_write(Vec::new(), now), Ok(Some(_)))
         {}
     }
 
-    /// Returns whether an agreement would let this node release units of a stock, or repair a run.
+    /// Returns whether a stability round would let this node release units of a bounded counter, or remove a duplicate.
     pub(super) fn requests_need_stability(&self) -> bool {
         let Some(json) = self.state.doc().json() else { return false };
         let has_work = json.has_held_units()
@@ -45,12 +45,13 @@ impl Machine {
         has_work && self.may_repair()
     }
 
-    /// Looks for an agreement sooner, because a stock has held units. `is_awaited` says that a sale lacks units.
+    /// Schedules an early stability round, because a bounded counter has held units. `is_awaited` means that a sale
+    /// lacks units.
     pub(super) fn hasten_release(&mut self, is_awaited: bool, now: Now) {
         self.check_stability_within(if is_awaited { NEXT } else { RETRY }, now);
     }
 
-    /// Stages some releases or repairs for requests that all members have. Returns whether there are any.
+    /// Stages some releases or deduplications for causally stable requests. Returns whether there are any.
     pub(super) fn stage_agreed_requests(&mut self, stable: &CausalContext, most: usize) -> bool {
         self.may_repair()
             && (self.state.doc_mut().stage_json(&|json| json.release_units(stable, most))

@@ -14,7 +14,7 @@ use crate::proto::event::Event;
 use crate::proto::time::Now;
 use crate::proto::token::Written;
 
-/// The migrations whose losing runs this node removes.
+/// The migrations that this node watches. If nodes have run one on different data, it removes the losing runs.
 pub(super) struct MigrationRepair {
     names: Migrations,
     /// A pointer, so that only a program with migrations compiles the function.
@@ -39,7 +39,8 @@ impl<T: Wire> Machine<Typed<T>> {
         Ok(written)
     }
 
-    /// No writer continues the counts of a fork, so tombstones need not stay.
+    /// Writes the edits of a fork. Unlike after an import, tombstones stay collectable, because no writer continues a
+    /// fork's counts.
     pub(crate) fn commit_fork(&mut self, now: Now, fork: Fork<T>) -> Result<Written<()>, UpdateError> {
         if Fork::adds_stock(&fork) {
             return Err(UpdateError::StockInFork);
@@ -88,7 +89,7 @@ impl Machine {
     pub(super) fn repair_migrations(&mut self, now: Now) {
         let generation = Some(self.state.generation());
         let is_due = self.migrations.as_ref().is_some_and(|repair| repair.checked != generation);
-        // A part of a state can have a part of the winner.
+        // A fragment may contain only a part of the winning run.
         if !is_due || self.state.has_old_fragment() || !self.may_repair() {
             return;
         }

@@ -1,14 +1,14 @@
-//! Frames and datagrams from peers, and the way of a received update into the document.
+//! Handles frames and datagrams from peers, and merges received updates into the document.
 //!
 //! An update can arrive several times, on several links. The version vector decides whether it is new, so each is applied once.
-//! [`accept`](Machine::accept) then gives a new update one of four fates:
+//! [`accept`](Machine::accept) then picks one of four outcomes for a new update:
 //!
-//! | fate | when | later |
+//! | outcome | when | later |
 //! |---|---|---|
 //! | applied | usually | |
 //! | parked | it names an earlier update that this node lacks (I15) | applied when that one arrives |
 //! | deferred | the node is frozen (I26) | applied when the node thaws |
-//! | dropped | the node has dropped earlier data of this link, or has no room | sent again after a rewind |
+//! | dropped | the node has dropped earlier data of this link, or its buffer is full | sent again after a rewind |
 //!
 //! Each error ends the connection. A valid update of a peer that may write is never an error (I13).
 //!
@@ -33,7 +33,8 @@ use crate::proto::wire::vector::Run;
 
 /// The maximum number of replica ids that are kept from an offer.
 const OFFERED_IDS: usize = 64;
-/// Duplicates in a frame of this size show that several peers send the same backlog. Even in a mesh, all then get a report.
+/// Duplicates in a frame of this size show that several peers send the same backlog. Even in a mesh, all peers then get
+/// an ack.
 const BULK_FRAME: usize = 8 << 10;
 
 /// The limit for a frame in parts is the larger of two sizes. The first is this many frames of the maximum
@@ -44,7 +45,7 @@ const SMALL_FRAMES: usize = 4 << 20;
 /// The second is this many bytes for each known replica id: three version vectors, and the same amount again.
 const JOINED_BYTES_EACH_ID: usize = 128;
 
-/// The entry of frames and datagrams.
+/// Entry points for frames and datagrams.
 impl Machine {
     /// Processes the next frame of a peer's stream. After an error, the driver must close the connection.
     pub(crate) fn handle_frame(&mut self, peer: PeerId, frame: &[u8], now: Now) -> Result<(), PeerError> {
@@ -60,7 +61,7 @@ impl Machine {
             self.fail(peer, now);
         }
 
-        // This also follows an error, because the frame can have brought valid updates before its fault.
+        // These steps also follow an error, because the frame can have valid updates before the invalid part.
         self.escrow_after_input(now);
         if CAN_BE_MEMBER {
             self.advance_rounds();
@@ -201,7 +202,8 @@ impl Machine {
             Kind::Group => self.merge_group(id, body, now),
             _ => self.merge_updates(id, body, missing, now),
         };
-        // The counter decides, and not the result: the updates before a faulty one stay applied, and need these steps too.
+        // Check the counter instead of the result: the updates before an invalid one stay applied, and need these steps
+        // too.
         if self.accepted_count() > accepted_before {
             self.release_all(now);
             self.grown(now);
@@ -209,7 +211,7 @@ impl Machine {
         brought
     }
 
-    /// Processes the updates of one frame in their order, up to the first faulty one.
+    /// Processes the updates of one frame in order, up to the first invalid one.
     fn merge_updates(
         &mut self,
         id: PeerId,
@@ -251,7 +253,7 @@ impl Machine {
         bytes: &mut Vec<u8>,
         now: Now,
     ) -> Result<bool, PeerError> {
-        // An earlier update of this frame can have freed a parked one that precedes this one in the sender's log.
+        // An earlier update of this frame can have unblocked a parked one that precedes this one in the sender's log.
         self.release(from, now);
         // The test needs the exact id, because a vector can have gaps. The held updates include the deferred ones, which
         // would otherwise enter the log twice.
@@ -280,11 +282,12 @@ impl Machine {
         if peer.role == Role::Reader {
             return Err(PeerError::ReadOnly);
         }
-        // A frozen node without room drops each update. It skips the two returns below, so that `defer` counts the loss.
+        // A frozen node with a full buffer drops each update. It skips the two returns below, so that `defer` counts
+        // the loss.
         let has_room = !self.state.is_full();
         if has_room && peer.intake.is_dropping() {
-            // The update can build on dropped data. The sender has made no mistake, so the rate limit spares a member. But a
-            // guest could stay in this state on purpose.
+            // The update can depend on dropped data. The sender has made no mistake, so the rate limit exempts a
+            // member. A client is not exempt, because it could stay in this state on purpose.
             return Ok(peer.is_member());
         }
         // A parked or deferred update is decoded now too. A later error could no longer end the connection of its sender.
@@ -295,7 +298,7 @@ impl Machine {
             self.park(&update, missing, from);
             return Ok(true);
         }
-        // The update of a guest may be in another form. The log needs the one that a host without the type can read.
+        // A client's update may lack entry lengths. The log needs the format that a host without the type can read.
         let delimited = self.state.doc().delimited(update.bytes);
         let update = Update { bytes: delimited.as_deref().unwrap_or(update.bytes), ..update };
         if self.state.is_frozen() {
@@ -316,12 +319,13 @@ impl Machine {
         let new_count = numbers.difference(self.state.held()).len();
         let brought =
             new_count > 0 && self.accept(Update::group(&numbers, bytes, now.mono, false), &[], id, now)?;
-        // In a mesh, the writer of an update tells all peers who has it. Nobody does that for a group.
+        // In a mesh, the writer of an update confirms its acks to all peers. No node does that for a group.
         self.report_to_all();
         self.counters.in_groups += new_count;
         self.counters.duplicates += numbers.len() - new_count;
 
-        // The sender has these updates, so the group must not go back to it. It may wait for the report of their commit.
+        // The sender has these updates, so the group must not go back to it. The sender may wait for the ack of their
+        // commit.
         let Some(peer) = self.peers.get_mut(&id) else { return Ok(brought) };
         peer.holdings.reported(&numbers);
         peer.advance_reported(self.state.log());
@@ -355,7 +359,7 @@ impl Machine {
     pub(super) fn handle_unresolved(&mut self, from: PeerId) {
         self.counters.unresolved += 1;
         self.start_dropping(from);
-        // The exchange tells this node the ids of the lost updates, and lets a peer up to version 0.1.5 send them again.
+        // Anti-entropy reveals the ids of the lost updates, and makes a peer up to version 0.1.5 resend them.
         if let Some(peer) = self.peers.get_mut(&from) {
             peer.queue.add_digest(DigestKind::Question);
         }
@@ -371,11 +375,11 @@ impl Machine {
             peer.holdings.limit(self.state.held(), self.config.max_runs);
             return;
         }
-        // A peer sends no report about its own updates.
+        // A peer does not acknowledge the updates that it has sent.
         peer.advance_reported(self.state.log());
         peer.await_store();
         if CAN_BE_MEMBER && peer.role == Role::Guest {
-            // No other member has a link to this guest, so its updates must not wait for their reports.
+            // No other member has a link to this client, so its updates are forwarded without waiting for acks.
             for member in self.peers.values_mut().filter(|peer| peer.is_member()) {
                 member.relay.adopt(run.id);
             }
@@ -389,15 +393,15 @@ impl Machine {
         self.watch_arrivals(from);
     }
 
-    /// Tells the sender of a duplicate to stop forwarding this writer's updates. If it does not stop, it is
-    /// probably the writer itself. Then the other peers that have the update are told instead.
+    /// Asks the sender of a duplicate to stop forwarding this writer's updates. If the sender continues, it is probably
+    /// the writer itself. The prune then goes to the other peers that have the update.
     fn prune(&mut self, from: PeerId, update: Dot) {
         // A reader is no source of updates, so it must not change the routes of the others.
         if self.peers.get(&from).is_some_and(|peer| peer.role == Role::Reader) {
             return;
         }
         let now = self.now;
-        // The build for guests has one link, so it has no other source to stop.
+        // A client-only build has one link, so it has no other source to prune.
         let sender_insists =
             CAN_BE_MEMBER && self.peers.get_mut(&from).is_some_and(|peer| peer.relay.insists(update, now));
         if sender_insists {
@@ -423,13 +427,14 @@ impl Machine {
     fn handle_control(&mut self, id: PeerId, frame: Frame<'_>, now: Now) -> Result<bool, PeerError> {
         let Some(peer) = self.peers.get_mut(&id) else { return Err(PeerError::UnknownPeer { peer: id }) };
         match frame {
-            // A guest must not add members, or retire them.
+            // A client must not add or retire members.
             Frame::Members(_) | Frame::Roster(_) if !CAN_BE_MEMBER || !peer.is_member() => {
                 return Err(PeerError::Unexpected { frame: "members" });
             }
             Frame::Members(body) => return self.handle_members(id, body, now),
             Frame::Roster(body) => return self.handle_roster(id, body, now),
-            // A confirmation reports the updates of other members, so only a member that has announced them may send one.
+            // A confirmation relays the acks of other members, so only a member that has announced the feature may send
+            // one.
             Frame::Mesh { .. } | Frame::Confirm(_) if !CAN_BE_MEMBER || peer.capabilities.tag.is_none() => {
                 return Err(PeerError::Unexpected { frame: "mesh" });
             }
@@ -450,8 +455,8 @@ impl Machine {
                     return Err(PeerError::Unexpected { frame: Kind::Handoff.name() });
                 }
             }
-            // A caller at the peer waits until the store of this node has these updates. So neither the commit nor its report
-            // may wait for further ones, and the document goes first on a shared link.
+            // A caller at the peer waits until these updates are durable here. Neither the commit nor its ack may
+            // therefore wait for more updates, and the document has priority on a shared link.
             Frame::Save(updates) => {
                 peer.hurry(now.mono);
                 peer.await_store();
@@ -481,17 +486,18 @@ impl Machine {
                 peer.holdings.limit(self.state.held(), self.config.max_runs);
                 self.mesh_after_report(id, Level::Stored);
             }
-            // The peer asks for the vector that did not fit into the hello. That answer can be long, so it is given only once.
+            // The peer requests the vector that did not fit into the hello. The response can be long, so it is sent
+            // only once.
             Frame::Buckets(buckets) => {
                 peer.queue.rest = peer.handshake.owes_vector().then(|| Box::new(buckets));
             }
             Frame::Rest(rest) => self.handle_rest(id, &rest),
             Frame::Prune(writers) => peer.handle_prune(&writers, self.state.log(), now.mono, &self.config),
-            // If its space for deferred updates is full, the node does not answer. The peer would otherwise
-            // send the missing updates again and again, and the node would drop them.
+            // If its buffer for deferred updates is full, the node does not respond. The peer would otherwise keep
+            // resending the missing updates, and the node would drop them.
             Frame::Ask { id: question } => {
                 peer.queue.answer = (!self.state.is_full()).then_some(question);
-                // A stream that loses frames can lose the request to rewind, or its answer.
+                // A stream that loses frames can lose the rewind request or its response.
                 peer.repeat_rewind();
             }
             Frame::All { id: question } => {
@@ -507,7 +513,7 @@ impl Machine {
             }
             Frame::Limits(accepts) => peer.set_limits(accepts, self.config.max_update_bytes),
             Frame::Offer(updates) => {
-                // In a mesh, the peer may only lack a report.
+                // In a mesh, the peer may only lack an ack.
                 if peer.mesh.is_some() {
                     peer.queue.add(Message::Applied);
                 }

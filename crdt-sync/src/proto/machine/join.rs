@@ -25,7 +25,7 @@ impl Machine {
         }
     }
 
-    /// Removes the record as soon as the present updates are durable.
+    /// Removes the record as soon as the current updates are durable.
     pub(crate) fn end_join(&mut self) {
         if self.unfinished_join().is_some() {
             self.joined_with.get_or_insert_with(|| self.state.held().clone());

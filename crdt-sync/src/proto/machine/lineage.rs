@@ -1,4 +1,4 @@
-//! The origin of the data here and at peers, for the deletion of a whole document.
+//! Tracks which writers contributed to each copy of a document, so that a deletion can identify the copies to drop.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +8,7 @@ use siphasher::sip::SipHasher24;
 use super::Machine;
 use crate::proto::peer_id::PeerId;
 
-/// The origin of the data in one copy of a document.
+/// The writers that contributed to one copy of a document.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Lineage {
     /// Hashes of the replica ids in its version vector.
@@ -44,7 +44,7 @@ impl Machine {
         lineage
     }
 
-    /// Includes the data of all connected peers, which can arrive at any time.
+    /// Returns the local lineage plus that of all connected peers, whose data can arrive at any time.
     pub(crate) fn lineage_with_peers(&self) -> Lineage {
         let mut lineage = self.lineage();
         for peer in self.peers.values() {
@@ -53,7 +53,7 @@ impl Machine {
         lineage
     }
 
-    /// Returns `None` before the hello of the peer.
+    /// Returns the lineage of a peer's copy, or `None` before its hello.
     pub(crate) fn lineage_of(&self, peer: PeerId) -> Option<Lineage> {
         let peer = self.peers.get(&peer).filter(|peer| peer.is_live())?;
         let mut lineage = Lineage::default();

@@ -1,4 +1,4 @@
-//! Connections: start, hello and end.
+//! The connection lifecycle: setup, handshake and teardown.
 
 use std::sync::Arc;
 
@@ -28,6 +28,7 @@ impl Machine {
         self.connected_as(peer, (name, Role::Member), now);
     }
 
+    /// Registers a connection. Rejects it if the member is retired, or if the connection limit is reached.
     pub(super) fn connected_as(&mut self, peer: PeerId, (name, role): (&str, Role), now: Now) {
         self.now = now.mono;
         let is_member = role == Role::Member;
@@ -47,7 +48,7 @@ impl Machine {
         self.peers.insert(peer, Peer::new(name, role, handshake, deadline, self.state.log().start(), relay));
     }
 
-    /// Lets the timers of a connected peer follow the measurements of its link.
+    /// Attaches the link's measurements to a peer, so that its timeouts adapt to the link.
     pub(crate) fn measure_link(&mut self, peer: PeerId, activity: Arc<Activity>) {
         if let Some(peer) = self.peers.get_mut(&peer) {
             peer.activity = Some(activity);
@@ -103,7 +104,7 @@ impl Machine {
         self.trim();
     }
 
-    /// Returns the hello for a peer, and notes the updates that it tells.
+    /// Returns the hello for a peer, and records the updates that it acknowledges.
     pub(super) fn hello(&mut self, id: PeerId) -> Option<Vec<u8>> {
         let features = self.features_for(id)?;
         let peer = self.peers.get_mut(&id)?;
@@ -118,7 +119,7 @@ impl Machine {
         } else {
             peer.reports.restart_from(updates.clone());
         }
-        // The fingerprint covers applied updates only. The next report therefore includes the deferred ones.
+        // The fingerprint covers applied updates only, so deferred updates follow in the next ack.
         peer.queue.set(Message::Applied, vector_follows || self.state.is_frozen());
         let hello = Hello {
             features: features | flag_if(vector_follows, VECTOR_FOLLOWS),
@@ -152,6 +153,7 @@ impl Machine {
         Some(of_release | of_document | of_node | of_link)
     }
 
+    /// Validates the peer's hello. If the document types must be compared first, the hello waits for the peer's shape.
     pub(super) fn handle_hello(&mut self, id: PeerId, frame: &[u8], now: Now) -> Result<(), PeerError> {
         let Some(peer) = self.peers.get_mut(&id) else { return Err(PeerError::UnknownPeer { peer: id }) };
         let Phase::Greeting { deadline, unchecked_hello: None } = peer.phase else {
@@ -165,7 +167,7 @@ impl Machine {
                 self.remember_limits(name, limits);
                 return Err(error);
             }
-            // The application chooses the name of a guest, for example that of its user.
+            // The application chooses a client's name, for example the user name, so the hello need not match it.
             Err(PeerError::Name { announced, .. }) if CAN_BE_MEMBER && !peer.is_member() => {
                 Hello::decode(frame, &announced, &told_limits, &self.config)?
             }
@@ -184,7 +186,7 @@ impl Machine {
         Ok(())
     }
 
-    /// Makes a peer live.
+    /// Completes the handshake, and makes the peer live.
     pub(super) fn accept_hello(&mut self, id: PeerId, hello: &Hello, now: Now) {
         let Some(peer) = self.peers.get_mut(&id) else { return };
         if hello.features & OFFERS_CHANGES == 0 {
@@ -237,7 +239,7 @@ impl Machine {
         } else if CAN_BE_MEMBER {
             self.greet_checked(id, now);
         }
-        // A guest that expects checks can have changes that are in no update yet.
+        // A validated client can have changes that are in no update yet.
         if hello.features & (VECTOR_FOLLOWS | OFFERS_CHANGES) == 0 && hello.updates == **self.state.applied()
         {
             self.compare_states(id, hello.fingerprint, hello.partial);
@@ -277,7 +279,7 @@ fn sample(applied: &CausalContext, accepts: PeerLimits) -> Option<CausalContext>
 }
 
 impl Machine {
-    /// Returns the request for the peer's vector, or the answer to the peer's request.
+    /// Returns the request for the peer's version vector, or the response to the peer's request.
     pub(super) fn vector_frame(&mut self, id: PeerId) -> Option<Vec<u8>> {
         let peer = self.peers.get_mut(&id)?;
         let held = self.state.held();
@@ -295,7 +297,8 @@ impl Machine {
         Some(Frame::Rest(buckets.answer(held, durable)).encode())
     }
 
-    /// Processes the peer's vector. An answer without a request is ignored.
+    /// Processes the part of the peer's version vector that did not fit into its hello. An unsolicited response is
+    /// ignored.
     pub(super) fn handle_rest(&mut self, id: PeerId, rest: &Rest) {
         let Some(peer) = self.peers.get_mut(&id) else { return };
         let Some(hashed) = peer.handshake.take_hashed_vector() else { return };

@@ -14,9 +14,9 @@ use crate::proto::membership::list::{Member, MemberState};
 use crate::proto::peer_id::PeerId;
 use crate::proto::time::Now;
 
-/// In a cluster with more members, changes of the tables gather after each frame.
+/// In a cluster with more members, changes of the member list and the roster are batched.
 const MANY_MEMBERS: usize = 8;
-/// Without this pause, 1,000 members that start at once would cause 2,000 frames on each link.
+/// The batching delay. Without it, 1,000 members that start at once would cause 2,000 frames on each link.
 const GATHER: Duration = Duration::from_millis(100);
 
 impl Machine {
@@ -24,13 +24,13 @@ impl Machine {
         self.members.others()
     }
 
-    /// Returns the members to which this node should have links. With few links, at least `least` of them can
-    /// probably be reached.
+    /// Returns the members to which this node should have links. With `few_links`, at least `min_reachable` of them are
+    /// probably reachable.
     pub(crate) fn wanted_members(&self, least: usize) -> Vec<Member> {
         self.members.wanted(least, &self.config)
     }
 
-    /// Returns the schedule of calls to members. The first call of this function sets the back-off.
+    /// Returns the schedule for dialling members. Only the first call uses `backoff`.
     #[cfg(any(feature = "quic", feature = "sim"))]
     pub(crate) fn calls(&mut self, backoff: Backoff) -> &mut Calls {
         self.members.calls.get_or_insert_with(|| Box::new(Calls::new(&self.config, backoff)))
@@ -52,7 +52,7 @@ impl Machine {
         self.tell_members();
     }
 
-    /// Notes that a peer has closed its link because it stops.
+    /// Records that a peer has closed its link in a graceful shutdown.
     #[cfg(any(feature = "quic", feature = "sim"))]
     pub(crate) fn peer_stopped(&mut self, peer: PeerId, now: Now) {
         self.now = now.mono;
@@ -67,7 +67,7 @@ impl Machine {
         self.tell_members();
     }
 
-    /// Makes a node with few links link to these members for a while.
+    /// Makes a node with `few_links` connect to these members temporarily.
     pub(crate) fn seek_members(&mut self, names: &[String], now: Now) {
         for name in names {
             self.members.seek(name, now.mono);
@@ -76,7 +76,8 @@ impl Machine {
 
     /// Returns the hello's feature flags for the member list.
     pub(super) fn member_features(&self, id: PeerId) -> u64 {
-        // A member that this node visits cannot know that the link is needed. Without the flag, it does not end it.
+        // The other side of a temporary link cannot know that the link is needed. Omitting the flag keeps it from
+        // closing the link.
         let is_visit = self.peers.get(&id).is_some_and(|peer| self.members.is_sought(&peer.name));
         let few = if self.config.few_links && !is_visit { FEW_LINKS } else { 0 };
         if self.members.is_kept() { KEEPS_MEMBERS | few } else { 0 }
@@ -106,12 +107,12 @@ impl Machine {
         Some(Frame::Members(&body).encode())
     }
 
-    /// Returns whether changes of the table and of the roster wait for further ones.
+    /// Returns whether changes of the member list and the roster are being batched for this peer.
     pub(super) fn gathers_for(&self, peer: PeerId) -> bool {
         self.peers.get(&peer).is_some_and(|peer| peer.gathers_until.is_some())
     }
 
-    /// Lets the next changes wait, if the cluster is large and the peer has got all earlier ones.
+    /// Starts batching the next changes, if the cluster is large and all earlier changes were sent to the peer.
     pub(super) fn gather_for(&mut self, id: PeerId) {
         let gathers = self.members.len() > MANY_MEMBERS && !self.members.waits(id) && !self.roster.waits(id);
         if gathers && let Some(peer) = self.peers.get_mut(&id) {
@@ -130,7 +131,7 @@ impl Machine {
         self.tell_members();
     }
 
-    /// Handles a change of the table or of the links.
+    /// Handles a change of the member list or of the links.
     pub(super) fn tell_members(&mut self) {
         self.review_mesh();
         let in_mesh = self.mesh.is_some() && self.members.is_kept() || self.members.are_all_linked();
@@ -140,8 +141,9 @@ impl Machine {
         self.publish_members();
     }
 
-    /// Drops the updates of a link to another incarnation of a running member, until it answers a rewind. A dead one never does.
-    /// Its parked or delayed update could otherwise show after a stability round has missed it.
+    /// Drops the updates from other incarnations of a running member, until they respond to a rewind. A dead
+    /// incarnation never responds. Its parked or delayed update could otherwise become visible after a stability round
+    /// has missed it.
     fn fence_other_incarnations(&mut self, member: &Member) {
         if member.state != MemberState::Here {
             return;
@@ -158,7 +160,7 @@ impl Machine {
         }
     }
 
-    /// Passes the changes of the table to the application and the roster.
+    /// Passes the changes of the member list to the application and the roster.
     fn publish_members(&mut self) {
         for member in self.members.take_news() {
             self.roster.note_addresses(&member.name, &member.addresses);

@@ -36,7 +36,7 @@ impl Machine {
         Some(numbers.difference(self.state.applied()))
     }
 
-    /// Reports an update that was just applied.
+    /// Emits the events for an update that was just applied. `new_ids` is set for a group.
     pub(super) fn has_applied(&mut self, number: Dot, news: Option<&CausalContext>, from: PeerId) {
         match news {
             None => self.tell_applied(number, from),

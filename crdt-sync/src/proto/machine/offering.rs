@@ -1,4 +1,4 @@
-//! The side of a guest that can offer its changes to a host that checks them.
+//! The client side of validation: submits changes to a host, and queues the host's responses.
 
 use std::collections::VecDeque;
 
@@ -16,15 +16,16 @@ use crate::proto::peer_id::PeerId;
 use crate::proto::time::Now;
 use crate::proto::wire::Reader;
 
+/// The state of a client replica that submits its changes for validation.
 #[derive(Debug, Default)]
 pub(super) struct Offering {
-    /// The key of the present replica id.
+    /// The key of the current replica id.
     pub(super) key: Option<GuestKey>,
     /// Whether writes become changes instead of updates.
     pub(super) makes_changes: bool,
     /// The changes that the application has not taken yet.
     pub(super) changes: VecDeque<Vec<u8>>,
-    /// Whether the document has changes that the host may lack. Equal vectors then say nothing about the states.
+    /// Whether the document has changes that the host may lack. Equal vectors then do not imply equal states.
     pub(super) is_ahead: bool,
     answers: VecDeque<Answer>,
 }
@@ -130,7 +131,7 @@ impl Machine {
         self.offering.as_mut()?.answers.pop_front()
     }
 
-    /// Drops the answers of a link that ends.
+    /// Discards the queued responses when the link to the validating host ends.
     pub(super) fn forget_answers(&mut self, id: PeerId) {
         if self.peers.get(&id).is_some_and(|peer| peer.capabilities.checks_changes)
             && let Some(offering) = &mut self.offering

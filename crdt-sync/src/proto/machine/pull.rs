@@ -46,7 +46,7 @@ pub(super) struct Pulls {
     too_short: u32,
     /// The number of pulls since the last prompt response.
     unanswered: u32,
-    /// The last peer to send a new update that lacked nothing.
+    /// The last peer to send a new update without missing dependencies.
     pub(super) source: Option<PeerId>,
     /// Set from a prune until the node lacks nothing.
     watch: Option<Watch>,
@@ -104,7 +104,7 @@ impl Machine {
         let arrivals = Some(self.arrivals());
         let Some(pulls) = &mut self.pulls else { return };
         let Some(watch) = pulls.watch.take_if(|watch| watch.at <= self.now) else { return };
-        // A state transfer brings the missing updates, and a frozen node without room would drop them.
+        // A state transfer delivers the missing updates, and a frozen node with a full buffer would drop them.
         if self.receiver.donor().is_some() || self.state.is_full() {
             return;
         }
@@ -182,7 +182,7 @@ impl Machine {
         }
     }
 
-    /// Returns the frame *pull*. It includes a report, so that the peer sends only missing updates.
+    /// Returns the *pull* frame. It includes an ack, so that the peer sends only missing updates.
     pub(super) fn pull_frame(&mut self, id: PeerId) -> Option<Vec<u8>> {
         let peer = self.peers.get_mut(&id)?;
         let span_ms = u64::try_from(peer.queue.pull.take()?.as_millis()).unwrap_or(u64::MAX);
@@ -197,7 +197,7 @@ impl Machine {
     }
 }
 
-/// Returns the time of which the spans and the waits are multiples.
+/// Returns the base time, of which all pull spans and timeouts are multiples.
 fn unit(config: &Config) -> Duration {
     config.relay_delay.max(MIN_UNIT)
 }

@@ -25,12 +25,12 @@ use crate::proto::wire::vector;
 /// The memory of a machine with a few peers and without data, in bytes.
 const ENGINE: usize = 8 << 10;
 
-/// A connected member, as a node sees it that waits for its first data.
+/// A connected member from which a joining node can get its first data.
 pub(crate) struct Source<'a> {
     pub(crate) id: PeerId,
     /// `None` until its whole version vector has arrived.
     pub(crate) updates: Option<&'a CausalContext>,
-    /// Whether its hello said that it has the data of its cluster.
+    /// Whether its hello announced that it has the complete data of its cluster.
     pub(crate) is_sure: bool,
 }
 
@@ -57,8 +57,8 @@ impl Machine {
         state_hash(&CausalContext::default(), Doc::<PnCounter>::default().fingerprint())
     }
 
-    /// Returns whether the machine can leave memory: the store has everything, and nothing depends on this machine.
-    /// Rights of bounded counters do, if the store does not list the starts that have them.
+    /// Returns whether the document can be evicted: the store has everything, and nothing depends on this machine.
+    /// Escrow rights depend on it if the store does not list the incarnations that hold them.
     pub(crate) fn can_evict(&self) -> bool {
         let is_busy = self.state.is_frozen() || self.state.is_saving() || self.escrow_needs_memory();
         let has_state = self.disk.as_ref().is_some_and(|disk| !disk.lacks_transfer(self.state.generation()));
@@ -107,8 +107,8 @@ impl Machine {
         self.state.has_old_fragment() || self.is_receiving()
     }
 
-    /// Returns the lag of a peer, and whether this node has everything that the peer has. Returns `None` until the peer
-    /// has reported its updates.
+    /// Returns the status of a peer, and whether this node has all of the peer's updates. Returns `None` until the
+    /// peer's version vector has arrived.
     pub(crate) fn standing(&self, id: PeerId, now: Duration) -> Option<(PeerStatus, bool)> {
         let peer = self.peers.get(&id).filter(|peer| peer.is_live_with_vector())?;
         let mut status = self.peer_status(id, peer, now);
@@ -120,8 +120,8 @@ impl Machine {
         Some((status, has_all))
     }
 
-    /// Returns whether the store of a member has these updates. Returns `None` if the peer has not reported its updates,
-    /// or is no copy.
+    /// Returns whether a member's store has these updates. Returns `None` if the peer's version vector has not arrived,
+    /// or if the peer does not count as a replica.
     pub(crate) fn has_stored(&self, id: PeerId, updates: &CausalContext) -> Option<bool> {
         let peer = self.peers.get(&id)?;
         let is_copy = peer.is_live_with_vector() && peer.is_member() && peer.capabilities.takes_updates;
@@ -208,7 +208,7 @@ impl Machine {
         members.any(|peer| peer.holdings.applied().is_superset(token.updates()))
     }
 
-    /// Returns how many other nodes can report at the same time which updates they have.
+    /// Returns the maximum number of other nodes whose acks can count at the same time.
     pub(crate) fn most_replicas(&self) -> usize {
         if self.config.few_links { self.config.most_dialled() } else { self.config.max_peers }
     }
@@ -296,15 +296,15 @@ fn state_hash(updates: &CausalContext, fingerprint: u128) -> u64 {
 }
 
 impl Machine {
-    /// Asks one member, or each connected one, once for its version vector. `asked` has the numbers of the questions. Returns
-    /// whether all have answered, and this node has their updates.
+    /// A read barrier. Requests the version vector of the member `only`, or of each connected member, once. `requests`
+    /// keeps the request ids between calls. Returns whether all have responded, and this node has their updates.
     pub(crate) fn catch_up(&mut self, only: Option<&str>, asked: &mut BTreeMap<PeerId, u64>) -> bool {
         let is_asked = |peer: &Peer| only.is_none_or(|name| peer.name == name);
         let is_linked = only.is_none() || self.peers.values().any(|peer| peer.is_member() && is_asked(peer));
         self.catch_up_with(is_asked, asked) && is_linked
     }
 
-    /// Does the same for some of the connected members.
+    /// Like `catch_up`, for the connected members that `is_selected` accepts.
     pub(super) fn catch_up_with(
         &mut self,
         is_asked: impl Fn(&Peer) -> bool,

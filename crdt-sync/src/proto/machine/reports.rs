@@ -1,4 +1,4 @@
-//! Reports: a node tells its peers which updates it has applied, and which are in its store.
+//! Acks: a node announces to its peers which updates it has applied, and which are durable.
 
 use crdt_core::clock::CausalContext;
 
@@ -10,10 +10,12 @@ use crate::proto::peer_id::PeerId;
 use crate::proto::wire::vector;
 
 impl Machine {
+    /// Starts the delayed-ack timer, unless it is running. The delay lets one ack cover many updates.
     pub(super) fn report_soon(&mut self) {
         self.report_at.get_or_insert(self.now.saturating_add(self.config.ack_delay));
     }
 
+    /// Queues the acks of applied updates, if the timer has expired.
     pub(super) fn report_if_due(&mut self) {
         if self.report_at.take_if(|at| *at <= self.now).is_none() {
             return;
@@ -28,7 +30,7 @@ impl Machine {
         }
     }
 
-    /// Lets a member of the mesh get the reports of these updates directly.
+    /// Acknowledges these updates directly to a mesh peer, which would otherwise wait for their writer's confirmation.
     pub(super) fn report_directly(&mut self, id: PeerId, updates: &CausalContext) {
         if CAN_BE_MEMBER
             && let Some(peer) = self.peers.get_mut(&id)
@@ -40,7 +42,8 @@ impl Machine {
         }
     }
 
-    /// Call it before a complete report or answer. A peer that needs one may get no confirmation for the store either.
+    /// Makes a durable ack follow a full ack or a vector response, so call it before those. A mesh peer that needs one
+    /// of them may get no confirmation of durability either.
     pub(super) fn follow_with_store(&mut self, id: PeerId) {
         let Some(peer) = self.peers.get(&id).filter(|peer| peer.mesh_link().is_some()) else { return };
         if (peer.queue.has(Message::Applied) || peer.queue.has_answer()) && self.durable().is_some() {
@@ -49,11 +52,11 @@ impl Machine {
         }
     }
 
-    /// Reports the updates that this node has received since its last report to the peer.
+    /// Returns the next ack frame for a peer. It lists only the updates since the previous ack.
     pub(super) fn report(&mut self, id: PeerId) -> Option<Vec<u8>> {
         let peer = self.peers.get_mut(&id)?;
         if peer.handshake.owes_vector() && peer.capabilities.takes_buckets {
-            // The peer is about to ask for the vector, and the answer includes both reports.
+            // The peer is about to request the vector, and the response includes both kinds of ack.
             peer.queue.cancel(Message::Applied);
             peer.queue.cancel(Message::Durable);
         }
@@ -69,7 +72,7 @@ impl Machine {
         Some(Frame::Applied(news).encode())
     }
 
-    /// Reports the updates that the store has received since the last such report to the peer.
+    /// Returns the ack for the updates that have become durable since the last such ack.
     fn report_durable(&mut self, id: PeerId) -> Option<Vec<u8>> {
         let peer = self.peers.get_mut(&id)?;
         if !peer.queue.take(Message::Durable) {
@@ -84,7 +87,8 @@ impl Machine {
         Some(Frame::Durable(news).encode())
     }
 
-    /// Reports the awaited updates to a member of the mesh. It names all updates of their writers, so that no vector gets gaps.
+    /// Returns the ack that a mesh peer awaits. It lists all updates of the awaited writers, so that no vector gets
+    /// gaps.
     fn report_awaited(&mut self, id: PeerId) -> Option<Vec<u8>> {
         if !CAN_BE_MEMBER {
             return None;
@@ -99,7 +103,7 @@ impl Machine {
         let applied = awaited_in(self.state.held()).difference(peer.reports.told());
         if !applied.is_empty() {
             peer.reports.add(&applied);
-            // The next call reports the store.
+            // The next call sends the durable ack.
             peer.queue.add(Message::Awaited);
             return Some(Frame::Applied(applied).encode());
         }

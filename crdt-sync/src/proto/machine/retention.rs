@@ -1,4 +1,4 @@
-//! The length of the log: which updates it keeps, and for whom.
+//! Log retention: trims and compacts the log, while keeping the updates that its readers still need.
 
 use super::{Kind, Machine};
 use crate::proto::config::CAN_BE_MEMBER;
@@ -12,7 +12,7 @@ use crate::proto::persist::Disk;
 const DELIVERED_BYTES: usize = 4 << 20;
 
 impl Machine {
-    /// Lets the log keep the updates of this many events that the driver has taken, for [`delta_of`](Machine::delta_of).
+    /// Retains the updates of the last `unread_events` polled events in the log, for [`delta_of`](Machine::delta_of).
     pub(crate) fn keep_deltas(&mut self, unread_events: usize) {
         self.unread_events = unread_events;
     }
@@ -24,7 +24,7 @@ impl Machine {
         if self.state.wants_compaction(&self.config) {
             self.compact();
         }
-        // A page is often offline, and its updates are not delivered then.
+        // A browser client is often offline, so having no peer does not mean that its updates are delivered.
         if CAN_BE_MEMBER && self.offering.is_none() {
             self.trim_delivered();
         }
@@ -78,6 +78,7 @@ impl Machine {
         self.counters.compacted += self.state.compact(before, &self.config);
     }
 
+    /// Returns whether a state transfer, or a peer that catches up after one, needs the oldest update in the log.
     fn pins_at_start(&self) -> bool {
         let start = self.state.log().start();
         let transfer = self.state.outgoing_transfers().iter().any(|(_, outgoing)| outgoing.pin <= start);
@@ -88,6 +89,7 @@ impl Machine {
                 .any(|peer| peer.transfers.is_catching_up(peer.cursor) && peer.cursor <= start)
     }
 
+    /// Aborts the transfers and catch-ups that pin the oldest update in the log.
     fn release_pins(&mut self) {
         let start = self.state.log().start();
         let pinned = self.state.outgoing_transfers().iter().filter(|(_, outgoing)| outgoing.pin <= start);

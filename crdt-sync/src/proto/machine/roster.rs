@@ -1,4 +1,4 @@
-//! The roster of members, and retirement.
+//! Maintains the roster (the membership list), and retires members.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -52,13 +52,13 @@ impl Machine {
         self.observe_members(now);
         let Some((absences, limit)) = self.absences.as_mut().zip(self.config.retire_after) else { return };
         let mut verdict = absences.judge(limit, self.roster.has_returned(self.roster.own()), now.mono);
-        // With few links, one node visits the others, some at a time.
+        // With few links, one node probes the others, a few at a time.
         if self.config.few_links && self.members.here().next() == Some(self.roster.own()) {
             for name in verdict.unproven.iter().take(self.config.most_dialled().div_ceil(2)) {
                 self.members.seek(name, now.mono);
             }
         }
-        // The heir must be able to read the rights.
+        // The successor must be able to read the escrow rights.
         verdict
             .retired
             .retain(|name| self.content == Content::Readable || self.roster.ids_of(name).next().is_none());
@@ -123,13 +123,13 @@ impl Machine {
         self.check_shape()
     }
 
-    /// Returns those of these retired members that the roster of this document still counts.
+    /// Returns the members in `retired` that this document's roster still counts.
     pub(crate) fn unretired_among(&self, retired: &NameSet) -> Vec<String> {
         // A host that cannot read the document cannot take over rights either, and leaves this to others.
         if self.content == Content::Readable { self.roster.members_among(retired) } else { Vec::new() }
     }
 
-    /// Retires those of these members that are on the roster.
+    /// Retires each member in `retired` that is on the roster.
     pub(crate) fn retire_all(&mut self, retired: &[String], now: Now) {
         self.now = now.mono;
         let listed: Vec<&String> = retired.iter().filter(|name| self.roster.has(name)).collect();
@@ -144,13 +144,13 @@ impl Machine {
         self.roster.is_saved()
     }
 
-    /// Returns the members that keep all documents, with their lag at the last note.
+    /// Returns the members that store all documents, with their last recorded lag.
     pub(crate) fn stored_lags(&self) -> Vec<(String, StoredLag)> {
         let lags = self.roster.lags().iter().filter(|(name, _)| !self.roster.is_retired(name));
         lags.map(|(name, lag)| (name.clone(), *lag)).collect()
     }
 
-    /// Lets the store keep the lag of a member.
+    /// Records the lag of a member, for the store.
     pub(crate) fn note_lag(&mut self, name: &str, lag: StoredLag) {
         self.roster.note_lag(name, lag);
     }
@@ -163,22 +163,23 @@ impl Machine {
         names
     }
 
-    /// Returns the same without the departed ones.
+    /// Returns the other members on the roster that are neither retired nor departed.
     pub(crate) fn present(&self) -> Vec<String> {
         self.roster.others().map(str::to_owned).collect()
     }
 
-    /// Returns the members that agreements need, and that are missed.
+    /// Returns the unreachable members that stability rounds must wait for.
     pub(crate) fn away(&self) -> Vec<String> {
         self.roster.others().filter(|name| !self.members.is_here(name)).map(str::to_owned).collect()
     }
 
-    /// Returns the members without a store that have stopped in order.
+    /// Returns the members without a store that have shut down gracefully.
     pub(crate) fn departed(&self) -> Arc<NameSet> {
         self.roster.departed()
     }
 
-    /// Tells the members that this node stops, and keeps no data and no rights. Returns whether the linked ones know it.
+    /// Announces that this node shuts down, and keeps no data and no rights. Returns whether the connected members know
+    /// that.
     pub(crate) fn depart(&mut self) -> bool {
         self.roster.set_departed(&self.config.name, true, &self.config);
         let mut is_known = true;
@@ -198,7 +199,7 @@ impl Machine {
         self.roster.save().map(|members| Batch { members: Some(members), ..Batch::default() })
     }
 
-    /// Returns the members without a connection, if an agreement waits only for them. Returns them once for each look.
+    /// Takes the unconnected members, if a stability round waits only for them. Each stability check yields them once.
     pub(crate) fn take_missing(&mut self) -> Vec<String> {
         std::mem::take(&mut self.stability.missing)
     }
@@ -241,7 +242,7 @@ impl Machine {
         let is_ack = !was_shared && self.roster.is_shared_with(peer);
         self.escrow_after_roster(peer, now);
         self.refuse_retired(now);
-        // A deployment can stop the next pod before the next regular look.
+        // A deployment can stop the next pod before the next regular check.
         if self.absences.as_ref().is_some_and(|absences| {
             absences.others() < self.roster.others().count() || is_ack && absences.awaits_acks()
         }) {
@@ -259,8 +260,9 @@ impl Machine {
         Some(Frame::Roster(&body).encode())
     }
 
-    /// Returns whether anything except the tables may go to the peer. The roster goes first then: an heir must know each id
-    /// of a retired member whose updates it has, or it takes over rights that are used.
+    /// Returns whether frames other than membership changes are ready for the peer. The roster must precede them: a
+    /// successor must know each id of a retired member whose updates it has, or it takes over rights that are already
+    /// spent.
     fn has_other_frames(&mut self, id: PeerId) -> bool {
         let is_stopping = self.is_stopping();
         let undurable_from = self.undurable_from();
@@ -270,7 +272,7 @@ impl Machine {
             || self.state.outgoing(id).is_some()
     }
 
-    /// Ends the links to newly retired members, and reports them.
+    /// Closes the links to newly retired members, and emits their events.
     fn refuse_retired(&mut self, now: Now) {
         let names = self.roster.take_retired();
         let is_history = names.len() > MANY_RETIRED;
@@ -292,12 +294,12 @@ impl Machine {
         }
     }
 
-    /// Returns whether removed keys stay because a guest may bring older writes of them.
+    /// Returns whether tombstones must stay, because a client replica may still send older writes of their keys.
     pub(super) fn waits_for_guests(&self) -> bool {
         self.roster.has_guests() && !self.config.free_beside_guests
     }
 
-    /// Returns the obstacles to an agreement of all members.
+    /// Returns the obstacles to causal stability.
     pub(super) fn blockers(&self) -> Vec<Blocker> {
         let mut blockers = Vec::new();
         if !self.roster.is_kept() {
@@ -317,7 +319,7 @@ impl Machine {
             let linked =
                 self.peers.iter().find(|(_, peer)| peer.is_live() && peer.is_member() && peer.name == name);
             match linked {
-                // A node with few links makes the others when it needs them.
+                // A node with few links dials the other members on demand.
                 None if self.config.few_links && is_here => {}
                 None => blockers.push(Blocker::Away { name: name.to_owned() }),
                 Some((id, _)) if !self.roster.can_agree(*id, &self.config) => {

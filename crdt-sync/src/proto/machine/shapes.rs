@@ -1,4 +1,5 @@
-//! The comparison of two nodes' types. Until it has passed, the peer gets no data and is on no roster.
+//! Checks that two nodes have compatible document types. Until the check passes, the peer gets no data and is on no
+//! roster.
 
 use crdt_core::codec::{DecodeError, Shape};
 
@@ -18,20 +19,21 @@ impl Machine {
         }
     }
 
-    /// Returns the features of a hello that offer the comparison.
+    /// Returns the hello's feature flags that offer the type check.
     pub(super) fn shape_features(&self) -> u64 {
         let checks = CAN_BE_MEMBER && self.config.check_type && self.content == Content::Readable;
         if checks { frame::shape_features(&self.state.doc().shape()) } else { 0 }
     }
 
-    /// Returns the frame with this node's shape. One that is too long for the peer becomes the shape that fits all types.
+    /// Returns the frame with this node's shape. If that is too long for the peer, sends the wildcard shape, which fits
+    /// all types.
     pub(super) fn shape_frame(&self, id: PeerId) -> Option<Vec<u8>> {
         let whole = frame::shape(&self.state.doc().shape());
         let fits = whole.len() <= self.peers.get(&id)?.accepts.frame_bytes();
         Some(if fits { whole } else { frame::shape(&Shape::default()) })
     }
 
-    /// Lets the store record the type once the document has data, if this peer's type fits it.
+    /// Records the type for the store, once the document has data and this peer's type has proved compatible.
     pub(super) fn keep_confirmed_shape(&mut self, id: PeerId) {
         if let Some(peer) = self.peers.get_mut(&id)
             && peer.handshake.confirms_type()

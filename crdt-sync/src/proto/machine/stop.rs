@@ -1,4 +1,4 @@
-//! The updates that a node must deliver before it stops.
+//! Graceful shutdown: tracks the updates that a node must deliver before it exits.
 
 use std::sync::Arc;
 
@@ -19,22 +19,25 @@ impl Machine {
         self.escrow_leave(now);
     }
 
-    /// Takes back [`leave`](Self::leave).
+    /// Cancels [`leave`](Self::leave).
     pub(crate) fn stay(&mut self, now: Now) {
         self.now = now.mono;
         self.left_with = None;
         self.escrow_stay();
     }
 
-    /// Returns whether a stop has begun. A host hands its stock over before it calls [`leave`](Self::leave).
+    /// Returns whether a shutdown has begun. A host hands over its escrow rights before it calls
+    /// [`leave`](Self::leave).
     pub(super) fn is_stopping(&self) -> bool {
         self.left_with.is_some() || self.escrow.is_leaving()
     }
 
-    /// Returns the updates that depend on this node. Before a stop, these are all.
+    /// Returns the updates that this node must deliver before it exits. Until a shutdown begins, these are all its
+    /// updates.
     ///
-    /// Other members keep writing, so a stop that waited for each update would never end. A later update therefore counts only
-    /// if it is an own one, or if no linked member has it: its sender is a guest, or has gone.
+    /// Other members keep writing, so a shutdown that waited for every update would never end. A later update therefore
+    /// counts only if it is local, or if no connected member has it, because its sender is a client or has
+    /// disconnected.
     pub(crate) fn owed(&self) -> Token {
         let held = self.state.held();
         let Some(left_with) = &self.left_with else { return Token::new(Arc::clone(held)) };
@@ -48,7 +51,7 @@ impl Machine {
         Token::new(owed)
     }
 
-    /// Returns the owed updates without those that a frozen node has deferred.
+    /// Returns the updates to drain, without those that a frozen node has deferred.
     pub(crate) fn owed_and_applied(&self) -> Token {
         Token::new(self.owed().updates().intersection(self.vector()))
     }
@@ -59,7 +62,7 @@ impl Machine {
         members.all(|peer| peer.is_live() && peer.holdings.applied().is_superset(token.updates()))
     }
 
-    /// Returns whether the store, if there is one, has the [owed](Self::owed) updates.
+    /// Returns whether the store, if there is one, has the [updates to drain](Self::updates_to_drain).
     pub(crate) fn has_stored_owed(&self) -> bool {
         !self.is_converting() && self.disk.as_ref().is_none_or(|disk| disk.holds(self.owed().updates()))
     }

@@ -6,15 +6,15 @@ use super::Machine;
 use crate::proto::peer::queue::Message;
 use crate::proto::peer_id::PeerId;
 
-/// The assumed size of a state transfer, if the log does not tell it.
+/// The assumed minimum size of a state transfer, which the log cannot measure.
 const STATE_BYTES: usize = 64 << 10;
-/// The estimate reads this many updates, and takes the others for as large.
+/// The estimate reads this many updates, and extrapolates to the others.
 const SAMPLE: usize = 32;
 
 /// The data that an engine has for a peer.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Pending {
-    /// An estimate. Frames without updates do not count.
+    /// The estimated size. Frames without updates do not count.
     pub(crate) bytes: usize,
     /// The time of the oldest unsent update, or else of the last update. It is not before the start of the substream.
     pub(crate) since: Duration,
@@ -22,7 +22,7 @@ pub(crate) struct Pending {
     pub(crate) is_urgent: bool,
     /// Whether the hello of the peer is missing, so that the estimate is the whole document.
     pub(crate) is_guess: bool,
-    /// See [`Machine::is_asking`].
+    /// See [`Machine::has_vector_request`].
     pub(crate) is_asking: bool,
 }
 
@@ -32,8 +32,8 @@ impl Machine {
         [state, !state].contains(&Self::empty_state_hash())
     }
 
-    /// Notes that a connected peer is a substream, which loses no datagrams. With `has_other_donors`, the engine offers
-    /// its backlog as a state transfer. The peer takes only one of those, whereas each donor would push its log.
+    /// Marks a connected peer as a substream, which loses no datagrams. With `has_other_donors`, the engine offers its
+    /// backlog as a state transfer. The peer accepts only one transfer, whereas each donor would push its log.
     pub(crate) fn share_link(&mut self, peer: PeerId, has_other_donors: bool) {
         if let Some(peer) = self.peers.get_mut(&peer) {
             peer.is_substream = true;

@@ -5,8 +5,9 @@
 //! 3. The chunks are *pending* beside the document. At the end, one step merges them and the donor's version vector (I14).
 //! 4. Push continues with the updates that the donor has applied meanwhile. Its log keeps them until then.
 //!
-//! Both nodes keep accepting writes. If a transfer is *cut*, its pending chunks stay, and any donor can continue. The receiver
-//! numbers its requests, so that the late frames of an earlier transfer do no harm. Settings and events call a transfer a *walk*.
+//! Both nodes keep accepting writes. If a transfer is interrupted, its pending chunks stay, and any donor can resume
+//! it. The receiver numbers its requests, so that late frames of an earlier transfer do no harm. Settings and events
+//! call a transfer a *walk*, and an interruption a *cut*.
 
 use std::time::Duration;
 
@@ -30,16 +31,17 @@ use crate::proto::time::Now;
 use crate::proto::transfer::places::DonorPlace;
 use crate::proto::transfer::receiver::{DonorState, Step};
 
-/// The pause before the next state transfer if the last one had data that is larger than the peer accepts.
+/// The backoff before the next state transfer, if the last one had data that is larger than the peer accepts.
 const STUCK_PAUSE: Duration = Duration::from_secs(30);
 
-/// A guest may fill `max_pending_bytes` divided by this, which leaves room for members.
+/// A client may fill `max_pending_bytes` divided by this, which reserves capacity for members.
 const GUEST_SHARE: u64 = 4;
 
 /// A state of this many times `walk_entries` is small.
 const SMALL_STATE: usize = 64;
 
-/// A receiver keeps only whole chunks, and the link of a page can end after a few kilobytes.
+/// The size of a browser client's first chunk. A receiver keeps only whole chunks, and a browser's link can end after a
+/// few kilobytes.
 const FIRST_CHUNK_OF_PAGE: usize = 4 << 10;
 
 /// The receiver's side.
@@ -72,7 +74,7 @@ impl Machine {
         }
         let mut donors: Vec<PeerId> =
             self.peers.active().filter(|(_, peer)| peer.wants_transfer(applied)).map(|(id, _)| *id).collect();
-        // The last transfer of this donor was cut. It gets another try only if there is no other donor.
+        // The last transfer from this donor was interrupted. It gets another try only if there is no other donor.
         if donors.len() > 1 {
             donors.retain(|id| Some(*id) != self.receiver.stalled_donor);
         }
@@ -150,7 +152,7 @@ impl Machine {
             unfinished.last_chunk_at = now.mono;
             return Ok(true);
         }
-        // This makes room for other donors. But a guest must not undo the progress of a member.
+        // This frees capacity for other donors. But a client must not undo the progress of a member.
         if found > limit || !unfinished.has_member_donor {
             self.stop_receiving(WalkOutcome::Cut, now);
             self.drop_chunks();
@@ -158,7 +160,7 @@ impl Machine {
         Err(PeerError::LimitExceeded { limit: "max_pending_bytes", found, allowed })
     }
 
-    /// Answers the donor's question about differences between the two documents.
+    /// Responds to the donor's request to compare range hashes.
     pub(super) fn handle_question(
         &mut self,
         donor: PeerId,
@@ -178,7 +180,7 @@ impl Machine {
                 }
             }
             Err(Step::Cut) => self.stop_at_gap(now),
-            // The question is a duplicate, or belongs to an earlier transfer.
+            // The request is a duplicate, or belongs to an earlier transfer.
             Err(_) => {}
         }
     }
@@ -190,7 +192,7 @@ impl Machine {
             Step::Cut => self.stop_at_gap(now),
             Step::Nothing | Step::Part | Step::Chunk(_) => {}
         }
-        // This node has given the transfer up, but the next updates of the donor build on its state.
+        // This node has abandoned the transfer, but the donor's next updates depend on its state.
         self.start_dropping(donor);
     }
 
@@ -201,7 +203,8 @@ impl Machine {
         }
         self.counters.walks_in_complete += 1;
         if let Some(peer) = self.peers.get_mut(&donor) {
-            // These updates are not in the log. Without this report, the donor itself would seem to have a gap.
+            // These updates are not in the log. Unless they count as acknowledged, the donor itself would seem to have
+            // a gap.
             peer.holdings.reported(&state.updates);
             // The donor may wait to learn when its updates are durable here.
             peer.await_store();
@@ -233,11 +236,11 @@ impl Machine {
         self.stop_receiving(WalkOutcome::Cut, now);
     }
 
-    /// Ends the current transfer. The next request follows after a pause.
+    /// Ends the incoming transfer. The next request follows after a backoff.
     pub(super) fn stop_receiving(&mut self, outcome: WalkOutcome, now: Now) {
         let donor = self.receiver.donor();
         let has_begun = self.receiver.running().is_some();
-        // The pause is random. If one donor refused many nodes, they do not all return at once.
+        // The backoff has jitter, so that many nodes that one donor has rejected do not all retry at once.
         let mut pause = spread_around(self.config.walk_retry, &mut self.rng);
         // After progress, the next transfer starts at once. It has less to do the sooner it begins, because
         // other nodes keep writing.
@@ -246,7 +249,8 @@ impl Machine {
         }
         self.receiver.stop(now.mono, pause);
         self.receiver.stalled_donor = if outcome == WalkOutcome::Cut { donor } else { None };
-        // A transfer without *begin* had no event at its start, and gets none now. Only a refusal is reported anyway.
+        // A transfer without *begin* had no start event, so it gets no end event either, except for a busy donor's
+        // rejection.
         if let Some(donor) = donor
             && (has_begun || outcome == WalkOutcome::Busy)
         {
@@ -285,7 +289,7 @@ impl Machine {
         if self.receiver.donor().is_some() {
             return;
         }
-        // The repair of a divergence brings no update, and must outlast a cut too.
+        // The repair of a divergence brings no update id, but its chunks must survive an interruption too.
         let is_covered =
             !unfinished.updates.is_empty() && self.state.applied().is_superset(&unfinished.updates);
         if is_covered || !self.has_pending_chunks() || unfinished.expiry() <= now.mono {
@@ -314,7 +318,8 @@ impl Machine {
         }
         let is_early = self.peers.get(&id).is_some_and(|peer| now.mono < peer.transfers.next_start);
         let may_start = !is_early && self.take_place(id, now);
-        // The state can include an own update that moved rights. It must not leave before the store has that update (I18).
+        // The state can include a local update that moved rights. It must not be sent before that update is durable
+        // (I18).
         let undurable_until = self.disk.as_mut().map_or(0, |disk| disk.hold_state(self.state.applied_end()));
         let Some(peer) = self.peers.get_mut(&id) else { return };
         // The peer has given up the previous transfer, so it needs neither the updates after it nor its abort.
@@ -332,7 +337,7 @@ impl Machine {
         self.tell(Event::WalkStarted { peer: id, role: WalkRole::Donor });
     }
 
-    /// Returns whether there is a place for a transfer to this peer. Members and guests have separate places.
+    /// Returns whether a slot is available for a transfer to this peer. Members and clients have separate slots.
     fn take_place(&mut self, id: PeerId, now: Now) -> bool {
         let is_member = |id: &PeerId| self.peers.get(id).is_some_and(|peer| peer.is_member());
         let served: Vec<PeerId> = self
@@ -342,11 +347,11 @@ impl Machine {
             .map(|(receiver, _)| *receiver)
             .filter(|receiver| is_member(receiver) == is_member(&id))
             .collect();
-        // A guest has no guests of its own.
+        // A client serves no clients of its own.
         if !CAN_BE_MEMBER || is_member(&id) {
             return served.len() < self.config.max_donor_walks;
         }
-        // First visitors come in crowds, and a small state is sent at once.
+        // Small states skip the limit, because new clients arrive in bursts and such a transfer ends quickly.
         if self.state.doc().live_len() <= self.config.walk_entries.saturating_mul(SMALL_STATE) {
             return true;
         }
@@ -365,7 +370,7 @@ impl Machine {
         if self.peers.get(&id)?.transfers.undurable_until > stored {
             return None;
         }
-        // Only the engine of a web page offers changes to a host.
+        // Only a browser client submits changes to a host.
         let first_chunk = if self.offering.is_some() { FIRST_CHUNK_OF_PAGE } else { usize::MAX };
         let piece = self.state.next_piece(id, budget, first_chunk, now, &self.config);
         let outgoing = self.state.outgoing(id)?;
@@ -402,7 +407,7 @@ impl Machine {
         self.trim();
     }
 
-    /// Stops the state transfer to this peer and tells the peer.
+    /// Aborts the state transfer to this peer, and notifies the peer.
     pub(super) fn abort(&mut self, id: PeerId, reason: AbortReason) {
         let Some(outgoing) = self.state.stop_giving(id) else { return };
         if let Some(peer) = self.peers.get_mut(&id) {

@@ -54,6 +54,7 @@ impl<T: Wire> Machine<Typed<T>> {
         self.any().state.replica().unwrap_or(ReplicaId::from_u128(0))
     }
 
+    /// Writes the edit of an undo or a redo, and stores its update id in `written`.
     fn write_again(
         &mut self,
         now: Now,
@@ -68,7 +69,7 @@ impl<T: Wire> Machine<Typed<T>> {
         Ok(step)
     }
 
-    /// Makes a write, unless `edit` returns false. Returns its change and its update id.
+    /// Commits an edit, unless `edit` returns false. Returns its undo step and its update id.
     pub(crate) fn write_step(
         &mut self,
         now: Now,

@@ -33,7 +33,7 @@ impl Machine {
         uses.map(|(limit, used, allowed)| LimitUse { limit, used, allowed }).into()
     }
 
-    /// Reports each limit that is nearly reached, once until there is room again.
+    /// Emits an event for each limit that is nearly reached. The event repeats only after the usage has dropped.
     pub(super) fn watch_limits(&mut self) {
         for (index, line) in self.limits_in_use().into_iter().enumerate() {
             let bit = 1 << index;
@@ -57,7 +57,7 @@ impl Machine {
         }
     }
 
-    /// Reports data that is larger than this peer accepts, once.
+    /// Emits one event for data that is larger than this peer accepts.
     pub(super) fn tell_too_large(&mut self, id: PeerId) {
         let Some(peer) = self.peers.get_mut(&id) else { return };
         let name = peer.name.clone();
@@ -78,7 +78,8 @@ impl Machine {
     }
 }
 
-/// A release that writes a new kind of value would otherwise cause an event for every update.
+/// Rate-limits the events about unreadable entries. A release that writes a new kind of value would otherwise cause one
+/// for every update.
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// Unreadable entries that no event has reported yet.
@@ -110,7 +111,7 @@ impl Machine {
         }
     }
 
-    /// Counts the unreadable entries that are about to be merged, and reports them now and then.
+    /// Counts the unreadable entries that are about to be merged, and emits a rate-limited event.
     pub(super) fn tell_unreadable(&mut self, update: Option<Dot>, now: Now) {
         let Some((count, first)) = self.state.doc().staged_unreadable() else { return };
         self.counters.unreadable += count as u64;

@@ -1,9 +1,9 @@
-//! Writes of this node.
+//! Local writes.
 //!
 //! Each write has three steps:
 //!
 //! 1. [`begin_write`](Machine::begin_write) makes sure that the node may write, and has a replica id.
-//! 2. The closure of the application *stages* a delta beside the document. A *rule* can still refuse that delta.
+//! 2. The application's closure *stages* a delta outside the document. A validation *rule* can still reject that delta.
 //! 3. [`finish_edit`](Machine::finish_edit) commits it: the delta gets the next update id, is merged, and enters the log.
 //!
 //! Only the last step changes the document (I6). So if the closure, the rule or the encoding fails, nothing is written, and the
@@ -58,7 +58,7 @@ impl<T: Wire> Machine<Typed<T>> {
         })
     }
 
-    /// Does the same, unless the closure fails.
+    /// Like `update`, but writes nothing if the closure fails.
     pub(crate) fn try_update<R, E>(
         &mut self,
         now: Now,
@@ -69,7 +69,7 @@ impl<T: Wire> Machine<Typed<T>> {
         self.write_if(now, observed, edit, |_, _| Ok(()))
     }
 
-    /// Does the same, unless the closure fails or the rule refuses the change.
+    /// Like `try_update`, but also writes nothing if the rule rejects the change.
     pub(crate) fn try_update_if<R, E>(
         &mut self,
         now: Now,
@@ -77,7 +77,7 @@ impl<T: Wire> Machine<Typed<T>> {
         edit: impl FnOnce(T::Editor<'_>) -> Result<R, E>,
         rule: impl FnOnce(&Offered<'_, T>, &Doc<T>) -> Result<(), E>,
     ) -> Result<Written<R>, TryUpdateError<E>> {
-        // The rule would take the removal of other users' leftovers for a part of this change.
+        // The rule would mistake the removal of other users' leftovers for a part of this change.
         self.assume_order(false);
         self.write_if(now, observed, edit, |delta, doc| rule(&doc.offered(delta), doc))
     }
@@ -91,7 +91,7 @@ impl<T: Wire> Machine<Typed<T>> {
         Ok(Written::new((), self.any().token(), update))
     }
 
-    /// Does the same, unless the rule refuses the content.
+    /// Like `initialize`, but writes nothing if the rule rejects the content.
     pub(crate) fn initialize_if<E>(
         &mut self,
         now: Now,
@@ -118,10 +118,12 @@ impl<T: Wire> Machine<Typed<T>> {
         self.state.doc_mut().take_watched(watcher)
     }
 
-    /// Lets the next edit drop the *leftovers* in the place of a new value: the hidden edits of a value that was removed.
+    /// Lets the next edit drop the *leftovers* at the path of a new value: the hidden edits of a value that was
+    /// removed.
     ///
-    /// An edit that has arrived before its value looks the same, and must stay. So this needs causal order. Links keep it (I15),
-    /// but a checked guest can bring an edit from another host. A page cannot tell whether there are such guests.
+    /// An edit that has arrived before its value looks the same, and must stay, so this needs causal order. Links keep
+    /// that order (I15), but a validated client can bring an edit from another host. A browser client cannot know
+    /// whether such clients exist.
     pub(crate) fn assume_order(&mut self, is_wanted: bool) {
         let machine = self.any();
         let has_no_guests = machine.offering.is_none()
@@ -162,8 +164,8 @@ impl<T: Wire> Machine<Typed<T>> {
         Ok(Written::new(value, self.any().token(), update))
     }
 
-    /// Makes each edit of the application. It is compiled once per document type, not for each closure. `edit` returns
-    /// whether it succeeded. `accepts` gets a change that is not empty, and the document before it.
+    /// Runs and commits an edit of the application. It is compiled once per document type, not for each closure. `edit`
+    /// returns whether it succeeded. `accepts` gets a non-empty change, and the document before it.
     pub(super) fn write(
         &mut self,
         now: Now,
@@ -174,9 +176,10 @@ impl<T: Wire> Machine<Typed<T>> {
     ) -> Result<Option<Dot>, UpdateError> {
         self.any_mut().begin_write(now)?;
         let (doc, writer) = self.state.writing();
-        // A failed or refused edit stages an empty delta, which gets no update id below.
+        // A failed or rejected edit stages an empty delta, which gets no update id below.
         let drawn = doc.edit(writer, observed, edit, accepts);
-        // The units of a `Json` stock spread by themselves, so an undo would take back only the share of this node.
+        // The rights of a bounded counter in `Json` are rebalanced automatically, so an undo would revert only this
+        // node's share.
         if kind == EditKind::Restoring
             && T::GAINS_RIGHTS
             && let Some(units) = self.any().units_elsewhere(&drawn)
@@ -231,19 +234,19 @@ impl Machine {
         Ok(Some(update))
     }
 
-    /// Commits a staged write that the node makes by itself. `drawn` lists the rights that it used or lacked. Returns the
-    /// update id, or `None` if nothing changed.
+    /// Commits a staged write that the node makes by itself. `demands` lists the escrow rights that it used or lacked.
+    /// Returns the update id, or `None` if nothing changed.
     pub(super) fn finish_write(&mut self, drawn: Vec<Drawn>, now: Now) -> Result<Option<Dot>, UpdateError> {
         self.commit(drawn, self.config.max_update_bytes, now)
     }
 
-    /// Ensures that this start has a replica id.
+    /// Ensures that this incarnation has a replica id.
     pub(super) fn ready_writer(&mut self, now: Now) {
         let earlier_id = self.state.replica();
         let new_id = || draw_replica_id(&mut self.rng, self.offering.as_deref_mut());
         self.state.ready_writer(new_id, now, &self.config);
         debug_assert!(self.state.replica().is_some(), "the node has a replica id to write with");
-        // If this member is retired, its heir takes over the rights of only those ids that the roster lists.
+        // If this member is retired, its successor takes over the rights of only those ids that the roster lists.
         if self.state.replica() != earlier_id {
             self.list_ids();
         }
@@ -251,9 +254,9 @@ impl Machine {
         self.tell_step();
     }
 
-    /// Merges the staged delta as the next own update, and starts all work that follows a write.
+    /// Merges the staged delta as the next local update, and starts all work that follows a write.
     fn commit(&mut self, drawn: Vec<Drawn>, max_bytes: usize, now: Now) -> Result<Option<Dot>, UpdateError> {
-        // The host of a checked guest can refuse a change. With an update id, that would leave a permanent gap (I13).
+        // The host can reject a validated client's change. With an update id, that would leave a permanent gap (I13).
         if let Some(offering) = &mut self.offering
             && offering.makes_changes
         {
@@ -276,10 +279,12 @@ impl Machine {
         written
     }
 
-    /// Returns whether the staged edit has the receipt of a request, and a linked guest could return it as an update (I18).
+    /// Returns whether the staged edit has the receipt of a request, and a connected client replica could send it back
+    /// as an update (I18).
     ///
-    /// A *receipt* makes a repeated request count once. If a crash lost this edit, the client would repeat the request. The
-    /// guest could return the lost edit after the receipt of that repeat is gone, and the request would count twice.
+    /// A *receipt* makes a request idempotent. If a crash lost this edit, the caller would retry the request. The
+    /// client replica could send the lost edit back after the retry's receipt is gone, and the request would count
+    /// twice.
     fn must_store_before_sending(&self) -> bool {
         CAN_BE_MEMBER
             && self.peers.values().any(|peer| peer.role == Role::Guest && peer.checked.is_none())
@@ -287,15 +292,15 @@ impl Machine {
     }
 }
 
-/// The right to write, and the rights of earlier starts, while a document rests. Both are moved, and never copied or
-/// stored (I7).
+/// The replica id, and the escrow rights of earlier incarnations, while a document is evicted. Both are moved, and
+/// never copied or stored (I7).
 pub(crate) struct ParkedWriter {
     writer: Writer,
     inherited: Option<Box<InheritedRights>>,
 }
 
 impl Machine {
-    /// Takes the right to write out of a machine that leaves memory.
+    /// Takes the replica id out of a machine that is being evicted.
     pub(crate) fn park_writer(&mut self) -> Option<ParkedWriter> {
         let inherited = self.escrow.park();
         Some(ParkedWriter { writer: self.state.take_writer()?, inherited })
@@ -314,7 +319,7 @@ impl Machine {
 
 /// Returns a new random replica id (I7).
 fn draw_replica_id(rng: &mut ChaCha12Rng, offering: Option<&mut Offering>) -> ReplicaId {
-    // A guest derives its id from a secret key. Its host can then check that the guest writes only its own dots.
+    // A client derives its id from a secret key. Its host can then check that the client writes only its own dots.
     if let Some(offering) = offering {
         let key = offering.key.insert(GuestKey([0; 32]));
         rng.fill_bytes(&mut key.0);

@@ -1,4 +1,4 @@
-//! The facts about a peer that its hello fixes for the whole connection.
+//! The features that a peer announces in its hello. They are fixed for the whole connection.
 
 use crdt_core::codec::Shape;
 
@@ -13,17 +13,17 @@ use crate::proto::frame::{
 /// The features of a peer, as far as this node can use them.
 #[derive(Clone, Copy, Debug, Default)]
 pub(in crate::proto) struct Capabilities {
-    /// Whether the peer accepts updates from this node. A node tells a guest with read access that it does not.
+    /// Whether the peer accepts updates from this node. False if this node is a read-only client there.
     pub(in crate::proto) takes_updates: bool,
-    /// Whether it is a host that accepts changes from this guest.
+    /// Whether the peer is a host that validates this client's changes.
     pub(in crate::proto) checks_changes: bool,
     /// Whether it also accepts groups of changes. A host of 0.1.2 does not.
     pub(in crate::proto) checks_groups: bool,
-    /// Whether it is a guest here and a member elsewhere. It may treat this node as a guest too.
+    /// Whether the peer is a client here and a member elsewhere. It may treat this node as a client too.
     pub(in crate::proto) is_attached_node: bool,
-    /// Whether its hello said that it may have lost data.
+    /// Whether the peer has announced that it may have lost data.
     pub(in crate::proto) is_unsure: bool,
-    /// Whether it asks before it waits for this node's store, and accepts such requests.
+    /// Whether the peer requests a flush before it waits for this node's store, and accepts such requests.
     pub(in crate::proto) asks_to_save: bool,
     /// Whether it accepts updates merged into one.
     pub(in crate::proto) takes_groups: bool,
@@ -33,8 +33,8 @@ pub(in crate::proto) struct Capabilities {
     pub(in crate::proto) is_untyped: bool,
     /// Whether it only keeps the member list, and has no document.
     pub(in crate::proto) has_no_document: bool,
-    /// Whether it supports separate limits for each link. Nodes of the first release refuse a peer with
-    /// different limits.
+    /// Whether the peer supports separate limits for each link. Nodes of the first release reject a peer with different
+    /// limits.
     pub(in crate::proto) limits_each_link: bool,
     /// Whether it exchanges long vectors by their differences.
     pub(in crate::proto) takes_buckets: bool,
@@ -42,21 +42,23 @@ pub(in crate::proto) struct Capabilities {
     pub(in crate::proto) parks: bool,
     /// Whether it is a member that sends and serves pulls. Nodes up to version 0.1.6 do not.
     pub(in crate::proto) pulls: bool,
-    /// Whether it is a member that takes a state as well as the log. A frozen node takes none. Nodes up to version 0.1.5 do
-    /// not always say that they are frozen, and those up to 0.1.4 show fragments during a transfer.
+    /// Whether the peer is a member that accepts a state transfer in place of the log. A frozen node does not. Nodes up
+    /// to version 0.1.5 do not always announce that they are frozen, and those up to 0.1.4 expose fragments during a
+    /// transfer.
     pub(in crate::proto) takes_states: bool,
-    /// Whether it rewinds on request. Nodes and pages up to version 0.1.5 do not.
+    /// Whether the peer rewinds on request. Nodes and browser clients up to version 0.1.5 do not.
     pub(in crate::proto) rewinds: bool,
     /// Whether it is a member that gives and takes replica ids.
     pub(in crate::proto) reuses_ids: bool,
-    /// The random value of its start, as in the member list.
+    /// The random value of the peer's incarnation, as in the member list.
     pub(in crate::proto) incarnation: [u8; 4],
     /// Its name in confirmations, if it is a member that takes part in them.
     pub(in crate::proto) tag: Option<Tag>,
 }
 
 impl Capabilities {
-    /// A peer counts as a receiver until it says otherwise, so that a document does not look delivered too early.
+    /// Returns the defaults until the hello arrives. The peer counts as a receiver, so that a document does not look
+    /// delivered too early.
     pub(super) fn before_hello() -> Self {
         Self { takes_updates: true, ..Self::default() }
     }
@@ -76,7 +78,7 @@ impl Capabilities {
             checks_groups: has(CHECKS_GROUPS),
             is_attached_node: CAN_BE_MEMBER && !peer.is_member() && has(KEEPS_ROSTER),
             is_unsure: has(IS_UNSURE),
-            // A checked guest waits for each answer, and an answer waits for the store.
+            // A validated client waits for each response, and a response waits for the store.
             asks_to_save: has(ASKS_TO_SAVE) && peer.checked.is_none(),
             takes_groups: has(TAKES_GROUPS),
             takes_v6: v6_shape.is_some_and(|shape| hello.takes_v6(shape)),

@@ -1,4 +1,4 @@
-//! The state of a host's link to a checked guest.
+//! The state of a host's link to a validated client.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -9,14 +9,16 @@ use crate::proto::log::Position;
 #[derive(Debug)]
 pub(in crate::proto) struct CheckedLink {
     pub(in crate::proto) terms: Terms,
-    /// The answers that were not sent yet. Each waits until the store has the log up to its position.
+    /// The unsent responses. Each waits until the log is durable up to its position.
     pub(in crate::proto) answers: VecDeque<(Answer, Position)>,
-    /// The number of changes so far.
+    /// The number of changes received on this link.
     pub(in crate::proto) changes: u64,
-    /// That number at the start of the running agreement, and at the start of the last complete one.
+    /// The value of `changes` when the running stability round began.
     pub(in crate::proto) in_round: Option<u64>,
+    /// The value of `changes` when the last complete stability round began.
     pub(in crate::proto) agreed: Option<u64>,
-    /// Until this time, changes with entries wait for the same reason as an earlier one. So they keep their order.
+    /// Until this time, changes that add entries are deferred with an earlier change's reason. This preserves their
+    /// order.
     pub(in crate::proto) held_back: Option<(Duration, String)>,
 }
 

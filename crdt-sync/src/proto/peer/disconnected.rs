@@ -1,4 +1,4 @@
-//! Peers that were connected and are not connected now.
+//! Tracks the replication lag of disconnected peers.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,16 +16,16 @@ use crate::proto::status::AbsentPeer;
 #[derive(Debug, Default)]
 pub(in crate::proto) struct Absent {
     peers: BTreeMap<String, Report>,
-    /// Whether one of them may lack nothing. Only then do new updates change a report.
+    /// Whether one of the peers may still be up to date. Only then do new updates change a record.
     has_current: bool,
 }
 
-/// The updates of this node.
+/// A view of this node's updates.
 #[derive(Clone, Copy)]
 pub(in crate::proto) struct Own<'a> {
     pub(in crate::proto) held: &'a CausalContext,
     pub(in crate::proto) log: &'a Log,
-    /// Those that the log lacks.
+    /// The applied updates that the log has dropped or never had.
     pub(in crate::proto) lost: &'a CausalContext,
     /// Grows with each state transfer that brings data.
     pub(in crate::proto) generation: u64,
@@ -43,13 +43,13 @@ struct Report {
     reported: Position,
     /// The end of the log.
     end: Position,
-    /// The value of [`Own::generation`], if the log had all updates that the peer lacked.
+    /// The value of [`LocalUpdates::generation`], if the log had all updates that the peer lacked.
     generation: Option<u64>,
     left: Duration,
 }
 
 impl Absent {
-    /// Stores the report of a disconnected peer. If there are already `most`, removes the oldest one.
+    /// Records the lag of a peer that has disconnected. If there are already `capacity` records, evicts the oldest one.
     pub(in crate::proto) fn left(&mut self, mut peer: Peer, own: Own<'_>, now: Duration, most: usize) {
         if !self.peers.contains_key(&peer.name) && self.peers.len() >= most {
             let oldest =
@@ -75,7 +75,8 @@ impl Absent {
         self.grown(own.held, now);
     }
 
-    /// Notes the time at which a peer begins to lag. The log can drop that update long before the peer returns.
+    /// Records the time at which a peer begins to lag, because the log can drop that update long before the peer
+    /// rejoins.
     pub(in crate::proto) fn grown(&mut self, held: &CausalContext, now: Duration) {
         if !std::mem::take(&mut self.has_current) {
             return;
@@ -90,7 +91,7 @@ impl Absent {
         }
     }
 
-    /// Returns the lag of the chosen peers, sorted by name. A peer that has connected again still has a report.
+    /// Returns the lag of the chosen peers, sorted by name. A peer that has reconnected still has a record.
     pub(in crate::proto) fn lags(
         &self,
         is_chosen: impl Fn(&str) -> bool,
@@ -107,7 +108,7 @@ impl Absent {
 }
 
 impl Report {
-    /// Returns the lag of the peer. `count` is the number of updates in `own`.
+    /// Returns the lag of the peer. `count` is the number of updates in `local`.
     fn lag(&self, name: &str, own: Own<'_>, count: u64, now: Duration) -> AbsentPeer {
         let lag_updates = self.missing(own.held, count);
         let is_in_log = self.generation == Some(own.generation) && own.log.start() <= self.reported;

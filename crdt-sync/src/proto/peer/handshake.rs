@@ -1,11 +1,11 @@
-//! The start of a connection.
+//! The connection handshake.
 //!
 //! 1. Each side sends a *hello* with its features, its limits and its version vector.
 //! 2. If the hellos do not show that the two document types fit, each side also sends the *shape* of its type.
 //! 3. If a vector is too long for a hello, it *follows*: the other side sends hashes of its own vector, the *buckets*, and
 //!    gets the parts that differ.
 //!
-//! [`Phase`] is the progress of the peer through these steps. [`Handshake`] is the part of this node.
+//! [`Phase`] tracks the peer's progress through these steps, and [`Handshake`] tracks this node's.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,14 +30,14 @@ pub(in crate::proto) enum Phase {
         /// Whether its vector did not fit into its hello and has not arrived yet.
         vector_follows: bool,
     },
-    /// This node has refused the peer. It no longer sends or accepts anything on this connection.
+    /// This node has rejected the peer, and no longer sends or accepts anything on this connection.
     Failed {
         /// Whether the connection was live before. The application then expects an event at its end.
         was_greeted: bool,
     },
 }
 
-/// The facts that this node has announced to a peer, and the steps that it still owes.
+/// The parameters that this node has announced to a peer, and its outstanding handshake steps.
 #[derive(Debug)]
 pub(in crate::proto) struct Handshake {
     /// The limits that this node announces in its hello.
@@ -46,9 +46,9 @@ pub(in crate::proto) struct Handshake {
     shape_features: u64,
     /// Whether the peer's type fits, and the store has yet to record this node's type for that reason.
     confirms_type: bool,
-    /// Whether the vector of this node did not fit into its hello and has not been sent as an answer yet.
+    /// Whether this node's vector did not fit into its hello, and has not been sent in a response yet.
     owes_vector: bool,
-    /// The vector whose buckets this node has sent, until the peer answers.
+    /// The vector whose buckets this node has sent, until the peer responds.
     hashed: Option<Arc<CausalContext>>,
     /// Whether this node has accepted updates of the peer before its hello.
     has_early_data: bool,
@@ -98,12 +98,12 @@ impl Handshake {
         self.owes_vector = false;
     }
 
-    /// Keeps the vector whose buckets were sent, because the answer names only the differences from it.
+    /// Keeps the vector whose buckets were sent, because the response lists only the differences from it.
     pub(in crate::proto) fn buckets_sent(&mut self, vector: Arc<CausalContext>) {
         self.hashed = Some(vector);
     }
 
-    /// Takes the vector whose buckets were sent. Returns `None` if no answer is expected.
+    /// Takes the vector whose buckets were sent. Returns `None` if no response is expected.
     pub(in crate::proto) fn take_hashed_vector(&mut self) -> Option<Arc<CausalContext>> {
         self.hashed.take()
     }
@@ -129,7 +129,7 @@ impl Handshake {
         self.owes_vector
     }
 
-    /// Returns whether reports may leave before the hello of the peer has arrived.
+    /// Returns whether acks may be sent before the peer's hello has arrived.
     pub(super) fn allows_early_report(&self) -> bool {
         self.has_early_data && !self.owes_vector
     }
@@ -142,7 +142,7 @@ impl Peer {
         unchecked_hello.take()
     }
 
-    /// Notes that the peer has named its updates, if its hello had not.
+    /// Records that the peer's full version vector has arrived.
     pub(in crate::proto) fn vector_arrived(&mut self) {
         if let Phase::Live { vector_follows } = &mut self.phase {
             *vector_follows = false;
@@ -172,7 +172,7 @@ impl Peer {
         matches!(self.phase, Phase::Live { vector_follows: true })
     }
 
-    /// Returns whether the peer is live, and has named all its updates.
+    /// Returns whether the peer is live, and its full version vector has arrived.
     pub(in crate::proto) fn is_live_with_vector(&self) -> bool {
         matches!(self.phase, Phase::Live { vector_follows: false })
     }

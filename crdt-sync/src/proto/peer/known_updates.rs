@@ -1,12 +1,13 @@
 //! The updates that a peer has, as far as this node knows.
 //!
-//! Push sends a peer each update that is not [known](Holdings::known) to be there. That set has two sources:
+//! Push sends a peer each update that is not [known](PeerUpdates::known) to be there. That set has two sources:
 //!
-//! - The peer has *reported* an update, or has sent it. That is a fact.
+//! - The peer has acknowledged an update, or has sent it. That is a fact.
 //! - This node has sent the update. That is an assumption, which saves a round trip for each write.
 //!
-//! Anti-entropy checks the assumption with a *question*. The question travels behind the updates that were sent before it, so
-//! the answer must name all of those. A missing one was lost, leaves the known set, and is sent again.
+//! Anti-entropy checks the assumption by requesting the peer's version vector. The request travels behind the updates
+//! that were sent before it, so the response must list all of those. A missing one was lost, leaves the known set, and
+//! is sent again.
 //!
 //! If a set wrongly lacks an update, that costs only a duplicate or a wait. But an update that is wrongly in the applied or the
 //! durable set counts as a copy that does not exist. So an assumption never enters these two.
@@ -15,43 +16,43 @@ use crdt_core::clock::CausalContext;
 
 use crate::proto::wire::vector::{self, Run};
 
-/// The updates that one peer has reported, and those that were sent to it on this connection.
+/// The updates that one peer has acknowledged, and those that were sent to it on this connection.
 ///
 /// Only update ids are compared. If the peer lacks an update id, it receives the whole update, even if it
 /// already has some of its entries.
 #[derive(Debug, Default)]
 pub(in crate::proto) struct Holdings {
-    /// Whether the peer has no durable store. Its reports of applied updates then count instead.
+    /// Whether the peer has no durable store. Its acks of applied updates then count instead.
     volatile: bool,
-    /// The updates in the peer's store, according to its reports.
+    /// The updates that the peer has acknowledged as durable.
     durable: CausalContext,
-    /// The updates that the peer has applied, according to its reports.
+    /// The updates that the peer has acknowledged as applied.
     applied: CausalContext,
     /// The same updates, and those sent since. The stream delivers them, or the connection is lost and this
     /// value with it.
     known: CausalContext,
-    /// The last question, until its answer arrives.
+    /// The last vector request, until its response arrives.
     open_question: Option<Question>,
-    /// The id of the last question. Ids start at 1.
+    /// The id of the last request. Ids start at 1.
     last_asked: u64,
-    /// The id of the last question with an answer that named all updates of the peer.
+    /// The id of the last request whose response established all updates of the peer.
     last_answered: u64,
     /// How many replica ids the peer had when [`limit`](Self::limit) dropped some, or 0.
     replicas_before_cut: usize,
 }
 
-/// The question which updates the peer has.
+/// An outstanding request for the peer's version vector.
 #[derive(Debug)]
 struct Question {
     id: u64,
-    /// The updates that left after the question. They are in transit, so the answer may lack them.
+    /// The updates sent after the request. They are in transit, so the response may lack them.
     sent_since: CausalContext,
 }
 
-/// The result of a peer's answer.
+/// The result of comparing a peer's response with the updates that it should have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::proto) enum Answer {
-    /// The peer has the expected updates, or the answer is old.
+    /// The peer has the expected updates, or the response is stale.
     Expected,
     /// The peer lacks an update that this node has sent. It was lost in transit.
     Lost,
@@ -60,18 +61,18 @@ pub(in crate::proto) enum Answer {
     Unclear,
 }
 
-/// Reports and sent updates.
+/// Acks and sent updates.
 impl Holdings {
     /// Adds a run of updates that were sent to the peer. A *run* is a range of update ids of one writer.
     pub(in crate::proto) fn sent(&mut self, run: Run) {
         run.add_to(&mut self.known);
-        // Otherwise the answer, which cannot name these updates, would look like a loss.
+        // Otherwise the response, which cannot list these updates, would look like a loss.
         if let Some(question) = &mut self.open_question {
             run.add_to(&mut question.sent_since);
         }
     }
 
-    /// Does the same for any set of updates.
+    /// Like `mark_sent`, for any set of updates.
     pub(in crate::proto) fn sent_all(&mut self, updates: &CausalContext) {
         self.known.union_with(updates);
         if let Some(question) = &mut self.open_question {
@@ -96,10 +97,10 @@ impl Holdings {
         self.durable.union_with(updates);
     }
 
-    /// Counts only the reported updates from now on, because the peer has dropped data.
+    /// Counts only the acknowledged updates from now on, because the peer has dropped data.
     pub(in crate::proto) fn forget_sent(&mut self) {
         self.known = self.applied.clone();
-        // Otherwise the answer would bring the dropped updates back into `known`.
+        // Otherwise the response would bring the dropped updates back into `known`.
         if let Some(question) = &mut self.open_question {
             question.sent_since = CausalContext::default();
         }
@@ -115,12 +116,13 @@ impl Holdings {
         &self.known
     }
 
-    /// Returns the updates that the peer has applied, according to its reports.
+    /// Returns the updates that the peer has acknowledged as applied.
     pub(in crate::proto) fn applied(&self) -> &CausalContext {
         &self.applied
     }
 
-    /// Returns the most durable updates of the peer: those in its store, or those applied if it has no store.
+    /// Returns the updates that count as replicated to the peer: those in its store, or those applied if it has no
+    /// store.
     pub(in crate::proto) fn kept(&self) -> &CausalContext {
         if self.volatile { &self.applied } else { &self.durable }
     }
@@ -131,20 +133,21 @@ impl Holdings {
     }
 }
 
-/// Questions and answers.
+/// Version vector requests and responses.
 impl Holdings {
-    /// Opens a question, and returns its id. The caller must send it before any further update.
+    /// Opens a request, and returns its id. The caller must send it before any further update.
     ///
-    /// It replaces an earlier question, because its answer will include everything that was sent before.
+    /// It replaces an earlier request, because its response will cover everything that was sent before.
     pub(in crate::proto) fn ask(&mut self) -> u64 {
         self.last_asked += 1;
         self.open_question = Some(Question { id: self.last_asked, sent_since: CausalContext::default() });
         self.last_asked
     }
 
-    /// Processes an answer with only the update ids that the peer had not reported, and the hash of all.
+    /// Processes an incremental response: the update ids that the peer had not acknowledged, and the hash of its whole
+    /// vector.
     ///
-    /// `own` are the updates of this node.
+    /// `local` are the updates of this node.
     pub(in crate::proto) fn answered_news(
         &mut self,
         id: u64,
@@ -152,18 +155,18 @@ impl Holdings {
         hash: u64,
         own: &CausalContext,
     ) -> Answer {
-        // Even an old answer is a report, and the peer will not name these ids again.
+        // Even a stale response is an ack, and the peer will not list these ids again.
         self.reported(news);
         let Some(question) = self.take_question(id) else { return Answer::Expected };
         if vector::hash(&self.applied) == hash {
             return self.close(&question);
         }
-        // An almost empty node would only cut the whole vector again. It compares when it has the same updates.
+        // An almost empty node would only truncate the whole vector again. It compares once it has the same updates.
         if self.is_cut(own) { Answer::Expected } else { Answer::Unclear }
     }
 
-    /// Processes an answer with the peer's whole version vector. Only updates that were sent after the
-    /// question may be missing from it.
+    /// Processes a response with the peer's whole version vector. Only updates that were sent after the request may be
+    /// missing from it.
     pub(in crate::proto) fn answered(&mut self, id: u64, updates: CausalContext) -> Answer {
         let Some(question) = self.take_question(id) else { return Answer::Expected };
         self.applied = updates;
@@ -171,28 +174,28 @@ impl Holdings {
         self.close(&question)
     }
 
-    /// Returns whether a question has no answer yet.
+    /// Returns whether a request has no response yet.
     pub(in crate::proto) fn is_asked(&self) -> bool {
         self.open_question.is_some()
     }
 
-    /// Returns the id of the next question.
+    /// Returns the id of the next request.
     pub(in crate::proto) fn next_question(&self) -> u64 {
         self.last_asked + 1
     }
 
-    /// Returns whether the peer has named all its updates in answer to this question or a later one.
+    /// Returns whether the peer has listed all its updates in response to this request or a later one.
     pub(in crate::proto) fn has_answered(&self, question: u64) -> bool {
         self.last_answered >= question
     }
 
-    /// Takes the open question, if it has this id. The answer to an earlier one lacks the updates that were sent between
-    /// the two, which would then look lost.
+    /// Takes the open request, if it has this id. The response to an earlier one lacks the updates that were sent
+    /// between the two, which would then look lost.
     fn take_question(&mut self, id: u64) -> Option<Question> {
         self.open_question.take_if(|question| question.id == id)
     }
 
-    /// Replaces the assumption by the answer. `applied` must be exactly the vector of the peer.
+    /// Replaces the assumption by the response. `applied` must be exactly the peer's vector.
     fn close(&mut self, question: &Question) -> Answer {
         debug_assert_eq!(question.id, self.last_asked, "only the last question is open");
         debug_assert!(question.id > self.last_answered, "a question is closed once");
@@ -207,12 +210,12 @@ impl Holdings {
     }
 }
 
-/// Memory. In each method, `own` are the updates of this node.
+/// Memory limits. In each method, `local` are the updates of this node.
 impl Holdings {
     /// Forgets updates of each set that has too many runs, first those that this node lacks.
     ///
-    /// A peer can report any ids, so the sets would otherwise grow without a bound (I16). The limit grows with the vector of
-    /// this node, because no number of replica ids is an error (I28).
+    /// A peer can acknowledge arbitrary ids, so the sets would otherwise grow without a bound (I16). The limit grows
+    /// with the local vector, because any number of replica ids is valid (I28).
     pub(in crate::proto) fn limit(&mut self, own: &CausalContext, max_runs: usize) {
         let max_runs = max_runs.max(2 * own.replicas());
         for updates in [&mut self.durable, &mut self.applied, &mut self.known] {
@@ -234,8 +237,8 @@ impl Holdings {
         self.applied.difference(own).len().max(dropped_replicas as u64)
     }
 
-    /// Returns whether [`limit`](Self::limit) has cut the vector of the peer, and would cut it again: this node still has less
-    /// than half of its replica ids.
+    /// Returns whether [`limit`](Self::limit) has truncated the peer's vector, and would truncate it again, because
+    /// this node still has less than half of its replica ids.
     fn is_cut(&self, own: &CausalContext) -> bool {
         own.replicas() < self.replicas_before_cut / 2
     }

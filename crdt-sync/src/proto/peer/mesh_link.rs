@@ -10,28 +10,31 @@ use crate::proto::config::CAN_BE_MEMBER;
 use crate::proto::frame::Reporters;
 use crate::proto::log::Log;
 
-/// Stores gather updates for two seconds by default. Two rounds for the stores fit into this time.
+/// How long to wait for a confirmation of durability. Stores batch updates for two seconds by default, and two
+/// durability rounds fit into this time.
 const STORE_PATIENCE: Duration = Duration::from_secs(7);
 
-/// A frozen peer without room answers no question, so a node repeats one after this time.
+/// A query is retried after this time, because a frozen peer with a full buffer does not respond.
 const ASK_AGAIN: Duration = Duration::from_secs(10);
 
+/// The state of acks and confirmations on one link of a mesh.
 #[derive(Debug, Default)]
 pub(in crate::proto) struct MeshLink {
-    /// The updates whose report the peer needs, until they are stored here: it has sent, received or asked for them.
+    /// The updates that need a direct ack, because the peer has sent, received or requested them. They stay until they
+    /// are durable here.
     pub(in crate::proto) awaited: CausalContext,
-    /// The time of its last complete report. Its silence about a later update means nothing.
+    /// The time of the peer's last full ack. A missing ack for a later update does not mean that the peer lacks it.
     pub(in crate::proto) answered_at: Duration,
-    /// The time of an open question about an overdue update.
+    /// The time of the outstanding query about an overdue update.
     pub(in crate::proto) asked_at: Option<Duration>,
-    /// Whether it has missed a round, and has sent no report since.
+    /// Whether the peer has missed a round, and has sent no ack since.
     pub(in crate::proto) is_silent: bool,
-    /// Whether it lacked the updates of the last round of each level.
+    /// Whether the peer lacked the updates of the last round of each level.
     pub(in crate::proto) has_missed: [bool; 2],
     /// The reporters in the last confirmation to the peer, and in the last one from it.
     pub(in crate::proto) sent_reporters: Option<Arc<Reporters>>,
     pub(in crate::proto) received_reporters: Reporters,
-    /// Updates that its store lacked, and the time to ask for them. The log can drop them sooner.
+    /// Updates that the peer's store lacked, and the time to query them. The log can drop them sooner.
     pub(in crate::proto) unstored: Option<(CausalContext, Duration)>,
 }
 
@@ -41,8 +44,8 @@ impl Peer {
         if CAN_BE_MEMBER && self.is_live() { self.mesh.as_deref() } else { None }
     }
 
-    /// Returns whether this is a member of the mesh without a route, a timer, a parked update, an awaited report or a state to
-    /// offer. Other peers are never idle, because each update starts a timer and a report for them.
+    /// Returns whether this is a mesh peer without a route, a timer, a parked update, an awaited ack or a state to
+    /// offer. Other peers are never idle, because each update starts a timer and an ack for them.
     pub(in crate::proto) fn is_idle(&self, applied: &CausalContext) -> bool {
         self.mesh_link().is_some_and(|link| link.awaited.is_empty())
             && self.relay.holds_all_copies()
@@ -53,7 +56,7 @@ impl Peer {
             && !self.wants_transfer(applied)
     }
 
-    /// Returns when to ask a member of the mesh for its updates, unless a confirmation comes first.
+    /// Returns when to query a mesh peer's version vector, unless a confirmation comes first.
     pub(in crate::proto) fn question_due(
         &mut self,
         log: &Log,
@@ -61,7 +64,7 @@ impl Peer {
         patience: Duration,
         now: Duration,
     ) -> Option<Duration> {
-        // A peer with a gap reports after its state transfer.
+        // A peer with a gap sends its ack after its state transfer.
         if self.mesh_link().is_none() || self.gap {
             return None;
         }
@@ -79,7 +82,7 @@ impl Peer {
         Some(link.asked_at.map_or(due, |asked| due.max(asked + ASK_AGAIN)))
     }
 
-    /// Returns whether this is a member of the mesh that can lack only updates of the last moments.
+    /// Returns whether this is a mesh peer that is known to have all updates applied up to `time`.
     pub(in crate::proto) fn is_confirmed_until(&mut self, log: &Log, time: Duration) -> bool {
         if self.mesh_link().is_none() || self.gap || self.vector_follows() || self.holdings.is_asked() {
             return false;

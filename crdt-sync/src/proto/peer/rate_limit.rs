@@ -5,11 +5,11 @@ use std::time::Duration;
 use crate::proto::config::Config;
 use crate::proto::token_bucket::TokenBucket;
 
-/// The redundant traffic of one connection, as a bucket that empties with time.
+/// A leaky bucket for the redundant traffic of one connection.
 ///
-/// New updates and the chunks of a state transfer do not count. Honest peers send them as fast as possible,
-/// and other frames rarely. If a peer fills the bucket, this node reads from it more slowly. If the bucket
-/// stays full, this node refuses the peer.
+/// New updates and the chunks of a state transfer do not count. Honest peers send them as fast as possible, and other
+/// frames rarely. If a peer fills the bucket, this node reads from it more slowly. If the bucket stays full, this node
+/// rejects the peer.
 #[derive(Debug, Default)]
 pub(in crate::proto) struct Meter {
     bucket: TokenBucket,
@@ -39,7 +39,7 @@ impl Meter {
         now >= since.saturating_add(config.chatter_patience)
     }
 
-    /// Returns how long to wait until there is room for more, or `None` if there is room.
+    /// Returns how long to stop reading from the peer, or `None` if the bucket has capacity.
     pub(in crate::proto) fn pause(&self, now: Duration) -> Option<Duration> {
         self.bucket.debt(now).checked_sub(DEPTH).filter(|pause| !pause.is_zero())
     }

@@ -1,6 +1,6 @@
-//! The reports that a peer has got from this node. The module `machine::reports` makes them.
+//! Tracks the acks that this node has sent to a peer. The module `machine::acks` builds them.
 //!
-//! A report names only the updates that earlier ones have not named, so its size follows the change and not the vector.
+//! Acks are incremental. Each lists only new updates, so its size follows the change instead of the whole vector.
 
 use std::time::Duration;
 
@@ -14,22 +14,22 @@ use crate::proto::wire::vector::Run;
 /// The knowledge of one peer about the updates of this node.
 #[derive(Debug, Default)]
 pub(in crate::proto) struct Reports {
-    /// The updates that the peer knows to be on this node, from a report or because this node sent them.
+    /// The updates that the peer knows to be on this node, from an ack or because this node sent them.
     told: CausalContext,
-    /// The updates that this node has reported as durable to the peer.
+    /// The updates that this node has acknowledged as durable.
     told_durable: CausalContext,
     store: StoreReport,
 }
 
-/// The urgency of the next report of the store. Only a [patient guest](Peer::is_patient_guest) gets a late one.
+/// The urgency of the next durable ack. Only a [batching client](Peer::is_batching_client) gets a delayed one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum StoreReport {
-    /// The peer may wait for it: the peer is new, has sent updates, or has asked.
+    /// The peer may wait for the ack, because the peer is new, has sent updates, or has requested a flush.
     #[default]
     Awaited,
-    /// The peer does not wait for it.
+    /// The peer does not wait for the ack.
     Unawaited,
-    /// The peer does not wait for it, and gets it at this time.
+    /// The peer does not wait for the ack, and gets it at this time.
     Late(Duration),
 }
 
@@ -48,12 +48,12 @@ impl Reports {
         self.told_durable.union_with(updates);
     }
 
-    /// Notes that the peer has got this whole vector. Later reports name only the updates beyond it.
+    /// Records that the peer has received this whole vector. Later acks list only the updates beyond it.
     pub(in crate::proto) fn restart_from(&mut self, vector: CausalContext) {
         self.told = vector;
     }
 
-    /// Does the same for the vector of the store.
+    /// Like `restart_from`, for the durable updates.
     pub(in crate::proto) fn restart_durable_from(&mut self, vector: CausalContext) {
         self.told_durable = vector;
     }
@@ -65,14 +65,14 @@ impl Reports {
         }
     }
 
-    /// Sets the time of a report that the peer does not wait for, unless it has a time already.
+    /// Schedules an ack that the peer does not wait for, unless one is scheduled already.
     pub(in crate::proto) fn schedule_late_report(&mut self, due: impl FnOnce() -> Duration) {
         if self.store == StoreReport::Unawaited {
             self.store = StoreReport::Late(due());
         }
     }
 
-    /// Returns whether the late report is due, and then stops its timer.
+    /// Returns whether the delayed ack is due, and if so stops its timer.
     pub(in crate::proto) fn take_late_report(&mut self, now: Duration) -> bool {
         let is_due = self.late_report_due().is_some_and(|due| due <= now);
         if is_due {
@@ -95,7 +95,7 @@ impl Reports {
         &self.told_durable
     }
 
-    /// Returns whether the peer may wait for the next report of the store.
+    /// Returns whether the peer may wait for the next durable ack.
     pub(in crate::proto) fn awaits_store(&self) -> bool {
         self.store == StoreReport::Awaited
     }
@@ -109,19 +109,19 @@ impl Reports {
 }
 
 impl Peer {
-    /// Notes that the peer has sent updates or has asked for the store.
+    /// Records that the peer may wait for a durable ack, because it has sent updates or requested a flush.
     pub(in crate::proto) fn await_store(&mut self) {
         if !CAN_BE_MEMBER {
             return;
         }
         let before = std::mem::replace(&mut self.reports.store, StoreReport::Awaited);
-        // The store may have these updates already. No further commit would then cause their report.
+        // The store may have these updates already. No further commit would then trigger their ack.
         if matches!(before, StoreReport::Late(_)) {
             self.report_store();
         }
     }
 
-    /// Queues the report of new updates. A member of a mesh gets only those that it awaits, unless `is_for_all`.
+    /// Queues the ack of new updates. A mesh peer gets only those that it awaits, unless `is_for_all`.
     pub(in crate::proto) fn report_applied(&mut self, is_for_all: bool) {
         match self.mesh_link() {
             Some(link) if !is_for_all => {
@@ -133,7 +133,7 @@ impl Peer {
         }
     }
 
-    /// Queues the report of the store. A member of a mesh gets only the updates that it awaits.
+    /// Queues the durable ack. A mesh peer gets only the updates that it awaits.
     pub(in crate::proto) fn report_store(&mut self) {
         if let Some(link) = self.mesh_link() {
             if !link.awaited.is_empty() {
@@ -142,19 +142,19 @@ impl Peer {
             return;
         }
         self.queue.add(Message::Durable);
-        // Such a guest has got no report before the commit.
+        // Such a client has received no ack before the commit.
         if self.is_patient_guest() {
             self.queue.add(Message::Applied);
         }
     }
 
-    /// Returns whether a report about early data is due. It does not wait for the hello of the peer.
+    /// Returns whether an ack of early data is due. That ack does not wait for the peer's hello.
     pub(in crate::proto) fn reports_early(&self) -> bool {
         self.handshake.allows_early_report()
             && (self.queue.has(Message::Applied) || self.queue.has(Message::Durable))
     }
 
-    /// Returns whether this is a guest that lets the store gather its updates. It needs no report before their commit.
+    /// Returns whether this is a client that lets the store batch its updates. It needs no ack before their commit.
     pub(in crate::proto) fn is_patient_guest(&self) -> bool {
         self.capabilities.asks_to_save && !self.is_member()
     }

@@ -22,7 +22,7 @@ use crate::proto::wire::{Reader, Writer};
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
-    /// Its position among all updates that this node has ever applied, over all its starts.
+    /// The record's position among all updates that this node has ever applied, across restarts.
     pub index: u64,
     /// The id of the update. For merged updates, the id of one of them.
     pub number: Dot,

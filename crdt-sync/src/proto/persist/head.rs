@@ -1,4 +1,4 @@
-//! The first piece of a stored state.
+//! The header of a snapshot, which is its first piece.
 //!
 //! ```text
 //! version   2 or 3; or 4, which is version 2 for a store that can contain version 6 of the document format
@@ -9,8 +9,9 @@
 //! updates   the version vector of all other applied updates
 //! parts     the version vector of the updates of which the document may have only parts
 //! ```
-//! The other pieces name each replica of the document, so version 3 saves 18 bytes for each. The first release cannot read
-//! it. A node therefore writes it only if that release would refuse so many ids, by default and with this configuration.
+//! The other pieces name each replica of the document, so version 3 saves 18 bytes for each. The first release cannot
+//! read version 3. A node therefore writes it only if that release would reject this many ids, both by default and with
+//! this configuration.
 
 use crdt_core::Dot;
 use crdt_core::clock::CausalContext;
@@ -39,14 +40,14 @@ pub(in crate::proto) struct Head {
     pub(in crate::proto) uses_v6: bool,
 }
 
-/// A head whose version is right. Its vectors can be read after the document.
+/// A header whose version is supported. Its vectors can be read only after the document.
 pub(in crate::proto) struct Opened<'a> {
     version: u8,
     rest: Reader<'a>,
 }
 
 impl Head {
-    /// Returns the bytes of the head. `seen` has the dots of the document in the snapshot.
+    /// Encodes the header. `seen` has the dots of the document in the snapshot.
     pub(in crate::proto) fn encode(&self, seen: &CausalContext, config: &Config) -> Vec<u8> {
         let has_many = self.updates.replicas() > config.max_replicas.max(OLD_LIMIT);
         let old = if has_many { WITH_COUNTS } else { WITH_IDS };
@@ -73,6 +74,7 @@ impl Head {
         to.finish()
     }
 
+    /// Checks the version and the cluster name, and returns a reader for the rest of the header.
     pub(in crate::proto) fn open<'a>(bytes: &'a [u8], config: &Config) -> Result<Opened<'a>, RecoverError> {
         let (cluster, opened) = Self::begin(bytes)?;
         if cluster != config.cluster {
@@ -81,7 +83,7 @@ impl Head {
         Ok(opened)
     }
 
-    /// Returns the name of the cluster, and the rest of the head.
+    /// Returns the name of the cluster, and a reader for the rest of the header.
     pub(super) fn begin(bytes: &[u8]) -> Result<(&str, Opened<'_>), RecoverError> {
         let mut rest = Reader::new(bytes);
         let version = rest.u8().map_err(corrupt)?;
@@ -94,7 +96,7 @@ impl Head {
 }
 
 impl Opened<'_> {
-    /// Reads the rest of the head. `seen` has the dots of the document in the snapshot.
+    /// Reads the rest of the header. `seen` has the dots of the document in the snapshot.
     pub(in crate::proto) fn read(mut self, seen: &CausalContext) -> Result<Head, RecoverError> {
         let head = self.read_all(seen).map_err(corrupt)?;
         self.rest.finish().map_err(corrupt)?;

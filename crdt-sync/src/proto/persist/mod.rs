@@ -11,8 +11,8 @@
 //!
 //! - An update counts as durable only after the store has acknowledged its batch. A failed batch may or may not be in
 //!   the store, so its content is written again (I20).
-//! - The records continue the snapshot without a gap. If the log has dropped an update that the store lacks, or a
-//!   state transfer has brought updates past the log, further records wait for a new snapshot (I19).
+//! - The records continue the snapshot without a gap. If the log has dropped an update that the store lacks, or a state
+//!   transfer has bypassed the log, further records wait for a new snapshot (I19).
 //! - An update that moves or uses rights of a bounded counter leaves the node only after it is durable (I18).
 
 mod batch;
@@ -36,7 +36,7 @@ use super::wire::vector;
 /// The largest number of runs of updates for which other nodes wait.
 const MAX_WANTED_RUNS: usize = 1_024;
 
-/// The number of latest updates that [`Disk::lacks_others`] examines after each input.
+/// The number of latest updates that [`Disk::lacks_remote_updates`] examines after each input.
 const EXAMINED_UPDATES: Position = 8;
 
 /// After this many updates, the engine retries a snapshot that could not be encoded.
@@ -130,7 +130,7 @@ pub(super) struct FinishedSnapshot {
     pub(super) bytes: usize,
 }
 
-/// The content of a store at a start.
+/// The content of a store at startup.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Content {
     /// The size of the snapshot.
@@ -140,7 +140,7 @@ pub(super) struct Content {
     pub(super) uses_v6: bool,
 }
 
-/// The course of a batch.
+/// The lifecycle of a batch.
 impl Disk {
     /// Starts to track a store that has the updates in `durable`, and the log up to `end`. `stored` is `None` for an
     /// empty store.
@@ -153,7 +153,7 @@ impl Disk {
             awaited_end: 0,
             wanted: CausalContext::default(),
             held_back: 0..0,
-            // Each start counts its generations from 0. An empty store needs a snapshot first.
+            // Each incarnation counts its generations from 0. An empty store needs a snapshot first.
             snapshot_generation: stored.is_some().then_some(0),
             snapshot_bytes: content.state_bytes,
             record_bytes: content.later_bytes,
@@ -190,7 +190,7 @@ impl Disk {
         // Without the snapshot of the last state transfer, a crash would leave later updates without the state on
         // which they build, such as a booking without its ledger (I15).
         let has_base = self.snapshot_generation == Some(generation);
-        // Before `start_as_came`, the log has dropped or merged its updates, and so has no record for each index.
+        // Before `unmerged_start`, the log has dropped or merged its updates, and so has no record for each index.
         has_base && self.cursor >= log.start_as_came()
     }
 
@@ -359,7 +359,7 @@ impl Disk {
     }
 }
 
-/// Callers and updates that wait for the store. If none does, small updates may gather and share a commit.
+/// Callers and updates that wait for the store. If none does, small updates may be batched into one commit.
 impl Disk {
     /// Notes that a caller waits until everything in the log before `end` is durable.
     pub(super) fn request_flush(&mut self, end: Position) {
@@ -388,7 +388,7 @@ impl Disk {
         self.request_flush(end);
     }
 
-    /// Returns the position from which own updates wait for the store, or `Position::MAX` if none does.
+    /// Returns the position from which local updates wait for the store, or `Position::MAX` if none does.
     pub(super) fn undurable_from(&self) -> Position {
         // The store may have written a part of the range.
         if self.holds_back() { self.held_back.start.max(self.cursor) } else { Position::MAX }
@@ -400,8 +400,8 @@ impl Disk {
         if !self.holds_back() {
             return 0;
         }
-        // The state also waits for the updates after `held_back`. Otherwise a peer could build on an own update that
-        // the links still hold back, and its answer would pass that update (I15).
+        // The state also waits for the updates after `held_back`. Otherwise a peer could build on a local update that
+        // the links still hold back, and the peer's update would overtake it (I15).
         self.request_flush(end);
         end
     }
@@ -425,7 +425,7 @@ impl Disk {
         log.since(first_examined).any(|update| !update.own)
     }
 
-    /// Returns whether the updates that the store lacks do not fill a batch. If `is_own_only`, this node must have
+    /// Returns whether the updates that the store lacks do not fill a batch. If `is_local_only`, this node must have
     /// written all of them.
     pub(super) fn may_gather(&self, log: &Log, is_own_only: bool, config: &Config) -> bool {
         let mut room = config.store_batch_bytes;

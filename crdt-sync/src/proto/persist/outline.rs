@@ -1,4 +1,4 @@
-//! The facts of a stored document that need no type.
+//! Reads the metadata of a stored document without knowing its type.
 
 use crdt_core::ReplicaId;
 use crdt_core::clock::CausalContext;
@@ -14,7 +14,8 @@ impl Stored {
         self.state.first().map(|head| Head::begin(head).map(|(cluster, _)| cluster.to_owned())).transpose()
     }
 
-    /// Returns all stored updates. Checks the head of the state, and that the records continue it without a gap.
+    /// Returns the ids of all stored updates. Checks the snapshot's header, and that the records continue it without a
+    /// gap.
     pub(crate) fn updates(&self) -> Result<CausalContext, RecoverError> {
         let Some((head, pieces)) = self.state.split_first() else {
             let is_empty = self.records.is_empty();
@@ -25,7 +26,7 @@ impl Stored {
             };
         };
         let mut seen = CausalContext::default();
-        // Only a head of version 3 needs the ids, and its pieces are not in format 6.
+        // Only a header of version 3 needs the ids, and its pieces are not in format 6.
         for piece in pieces.iter().filter(|piece| !is_v6(piece)) {
             add_replicas(piece, &mut seen).map_err(|error| corrupt(&error.to_string()))?;
         }

@@ -28,7 +28,7 @@ const MAX_BYTES: usize = 64 << 10;
 /// A group must be smaller than its members by at least this factor. Merging takes about a microsecond per
 /// update, a third of the remaining cost of a forwarded update. A smaller saving is not worth it.
 const LEAST_SAVING: usize = 3;
-/// After this many failures, the pauses stop growing. One update in 64 is then tried.
+/// After this many failures, the backoff stops growing. One update in 64 is then tried.
 const MAX_FAILURES: u32 = 6;
 
 impl Compaction {
@@ -59,6 +59,8 @@ impl Compaction {
         joined
     }
 
+    /// Replaces the oldest unmerged updates by one group, and returns its number of updates. Backs off if the group is
+    /// unusable.
     fn step(
         &mut self,
         log: &mut Log,

@@ -51,8 +51,8 @@ impl State {
         self.frozen.is_none()
     }
 
-    /// Defers a new update, and adds it to the end of the log. Returns whether there was room for it. If not,
-    /// the node ignores the update.
+    /// Defers a new update, and appends it to the log. Returns `false`, and ignores the update, once the deferred
+    /// updates would exceed `capacity` bytes.
     pub(in crate::proto) fn defer(&mut self, update: Update<'_>, from: PeerId, room: usize) -> bool {
         let Some(frozen) = &mut self.frozen else { return false };
         frozen.full |= frozen.bytes.saturating_add(update.cost()) > room;

@@ -14,7 +14,8 @@
 //! These invariants hold between calls:
 //!
 //! - An update is in `applied` only if `doc` has all of its content (I14).
-//! - An update in `applied` is in `log` or in `lost`, or in both. So the node knows how each one can reach a peer.
+//! - An update in `applied` is in `log` or in `not_in_log`, or in both. So the node knows how each one can reach a
+//!   peer.
 //! - The updates that a frozen node has deferred are the end of `log`, and are never dropped (I26).
 //! - Each state transfer out of `doc` belongs to one of `outgoing_transfers` or to `saving`, and ends with it.
 
@@ -83,9 +84,9 @@ pub(super) struct State<D: ?Sized = dyn Document> {
     /// The bytes of a large first write, while they are the whole document. The next snapshot uses them in place of
     /// the document, so any other merge must clear them.
     only_update: Option<Vec<u8>>,
-    /// Set while the node is frozen: it then logs the updates of peers and applies nothing. The engine refuses writes.
+    /// Set while the node is frozen: it then logs the updates of peers and applies nothing. The engine rejects writes.
     frozen: Option<Frozen>,
-    /// `None` until this start needs a replica id (I7).
+    /// `None` until this incarnation needs a replica id (I7).
     writer: Option<Writer>,
     wall: Wall,
     clock_steps: Steps,
@@ -136,7 +137,7 @@ impl<D: ?Sized> State<D> {
         &mut self.doc
     }
 
-    /// Returns the document and the writing replica. Call [`ready_writer`](State::ready_writer) first.
+    /// Returns the document and the writing replica. Call [`ensure_writer`](State::ensure_writer) first.
     pub(super) fn writing(&mut self) -> (&mut D, &mut Replica) {
         let writer = self.writer.as_mut().expect("the node has a replica id to write with");
         (&mut self.doc, &mut writer.replica)
@@ -158,8 +159,8 @@ impl State {
             return Ok(None);
         }
 
-        // Only this step can fail, so it comes first. If a refused edit used up a number, the version vectors of
-        // all nodes would keep a gap there.
+        // Only this step can fail, so it comes first. If a rejected edit used up a sequence number, the version vectors
+        // of all nodes would keep a gap there.
         let bytes = encode_update(&self.doc, max_bytes, config)?;
         let writer = self.writer.as_mut().expect("the node has a replica id to write with");
         let number = Dot::new(writer.replica.id(), writer.next_seq);
@@ -188,7 +189,7 @@ impl State {
 
     /// Decodes a delta of a peer, and stages it in place of the previous one.
     pub(super) fn stage(&mut self, bytes: &[u8], limits: &Limits) -> Result<(), DecodeError> {
-        // An update goes to the log and the store as it came. So a node that keeps the old format must refuse the
+        // An update enters the log and the store unchanged. A node that keeps the old format must therefore reject the
         // compact one, or an earlier release could no longer read its store.
         if is_v6(bytes) && !self.doc.uses_v6() {
             return Err(DecodeError::Version { found: bytes[0] });
@@ -249,8 +250,8 @@ impl State {
         self.vector_changed();
     }
 
-    /// Merges the staged edit of a *checked guest*, and returns its bytes unless it is empty. Such a replica offers
-    /// its changes to a host, which can refuse them. So a change gets no update id, and stays out of the log.
+    /// Merges the staged edit of a validated client, and returns its bytes unless it is empty. Such a replica submits
+    /// its changes to a host, which can reject them. A change therefore gets no update id, and stays out of the log.
     pub(super) fn commit_change(
         &mut self,
         max_bytes: usize,
@@ -264,19 +265,19 @@ impl State {
         Ok(Some(bytes))
     }
 
-    /// Merges a staged delta of a checked guest. It has no update id, so no update is marked as applied.
+    /// Merges a staged delta of a validated client. It has no update id, so no update is marked as applied.
     pub(super) fn merge_change(&mut self) {
         self.merge_staged();
     }
 
     /// Merges the staged delta into the document. Every such merge goes through this function.
     fn merge_staged(&mut self) {
-        // Otherwise the next snapshot would claim this delta, and contain only the first write.
+        // Otherwise the next snapshot would list this delta as applied, but contain only the first write.
         self.take_only_update();
         self.doc.merge();
     }
 
-    /// Renews the data that depends on `applied` and `parts`. Each change of their content must call this.
+    /// Refreshes the data that derives from `applied` and `fragments`. Each change of their content must call this.
     fn vector_changed(&mut self) {
         // With a stale hash, anti-entropy would take different vectors for equal ones.
         self.cached_hash = None;
@@ -287,7 +288,7 @@ impl State {
         }
     }
 
-    /// Removes and returns `only_update`. The build for guests never sets it, and so needs no code for it.
+    /// Removes and returns `only_update`. Client-only builds never set it, and so need no code for it.
     fn take_only_update(&mut self) -> Option<Vec<u8>> {
         if CAN_BE_MEMBER { self.only_update.take() } else { None }
     }
@@ -366,13 +367,13 @@ impl State {
         self.held().difference(peer_vector)
     }
 
-    /// Returns the updates that this peer can get only by a state transfer, or *walk*, if it lacks them.
+    /// Returns the updates that this peer can get only by a state transfer, if it lacks them.
     pub(super) fn beyond_log(&self, peer: &Peer) -> CausalContext {
         let mut beyond_log = self.lost.clone();
         // The log has these, but the node has chosen a state transfer for them.
         beyond_log.union_with(&peer.skipped);
 
-        // A peer with lower limits refuses some updates of the log (I13). Other peers need no scan.
+        // A peer with lower limits rejects some updates of the log (I13). Other peers need no scan.
         if peer.is_limited() {
             for update in self.log.since(self.log.start()) {
                 if !peer.takes_update(&update) {
@@ -407,7 +408,7 @@ impl State {
         !self.parts.is_empty()
     }
 
-    /// Returns the id under which this start writes, if it has one yet.
+    /// Returns the id under which this incarnation writes, if it has one yet.
     pub(super) fn replica(&self) -> Option<ReplicaId> {
         self.writer.as_ref().map(|writer| writer.replica.id())
     }
@@ -415,7 +416,7 @@ impl State {
 
 /// Returns the staged edit as an update of at most `allowed` bytes.
 ///
-/// Only the writer can refuse an update (I13). If peers could not decode it, they would never get its content.
+/// Only the writer can reject an update (I13). If peers could not decode it, they would never get its content.
 fn encode_update(doc: &dyn Document, allowed: usize, config: &Config) -> Result<Vec<u8>, UpdateError> {
     let bytes = match doc.encode_staged(allowed.saturating_mul(MEASURED_EXCESS)) {
         Ok(Some(bytes)) => bytes,

@@ -1,8 +1,8 @@
-//! The start from a store: rebuilds the document, its version vector and its log.
+//! Recovery from a store: rebuilds the document, its version vector and its log.
 //!
 //! A store has a *snapshot* and *records*. The snapshot is the state at one position of the log. Its first piece, the
-//! *head*, has that position and the version vector, and the other pieces are deltas. A record is one update, and
-//! its index is its position in the log.
+//! header (`head`), has that position and the version vector, and the other pieces are deltas. A record is one update,
+//! and its index is its position in the log.
 //!
 //! ```text
 //!                                 head.end
@@ -14,7 +14,7 @@
 //! indices, or the node could show an update without those on which it builds (I15). They must not stop before
 //! `head.end`, or the node would give a position of the log to a second update.
 //!
-//! No replica id is read from the store, because each start writes under a new one (I22).
+//! No replica id is read from the store, because each incarnation writes under a new one (I22).
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -35,11 +35,11 @@ const EARLY_RECORDS_PER_DROP: usize = 1_024;
 /// The content of a store. Each owned piece and record is freed after it was read, so that the growing document can use
 /// this memory.
 pub(in crate::proto) struct Loaded<'a> {
-    /// The pieces of the snapshot, beginning with its head.
+    /// The pieces of the snapshot, beginning with its header.
     pub(in crate::proto) pieces: &'a mut dyn Iterator<Item = Cow<'a, [u8]>>,
     /// The records, in the order of their indices.
     pub(in crate::proto) records: &'a mut dyn Iterator<Item = Record>,
-    /// The number of records at the beginning for which the log has no room.
+    /// The number of leading records that exceed the capacity of the log.
     pub(in crate::proto) early: usize,
 }
 
@@ -74,7 +74,7 @@ impl State {
             state_bytes += piece.len();
         }
 
-        // The vectors in the head can refer to the replica ids of the document, so they are read after the pieces.
+        // The vectors in the header can refer to the replica ids of the document, so they are read after the pieces.
         let head = opened_head.read(&self.doc.context())?;
         self.applied = Arc::new(head.updates);
         self.parts = head.parts;
@@ -148,7 +148,7 @@ impl State {
             Some((numbers, delta)) => (Some(numbers), *delta),
             None => (None, &record.bytes[..]),
         };
-        // No stored update counts as an own one, because an earlier start was another writer.
+        // No stored update counts as local, because an earlier incarnation was another writer.
         let update = Update { number: record.number, group, bytes, at: now.mono, own: false };
 
         if record.index != self.log.end() {

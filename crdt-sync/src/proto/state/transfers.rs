@@ -103,7 +103,7 @@ impl State {
         Some(frame)
     }
 
-    /// Handles the answer of a peer to a question of its state transfer.
+    /// Handles a peer's response to a *compare* frame of its state transfer.
     pub(in crate::proto) fn answered(
         &mut self,
         (peer, id): (PeerId, u64),
@@ -121,7 +121,7 @@ impl State {
 
 /// Snapshots for the store.
 impl State {
-    /// Starts to save the current state to the store.
+    /// Starts a snapshot of the current state.
     pub(in crate::proto) fn save(&mut self, config: &Config) {
         let updates = CausalContext::clone(&self.applied);
         let parts = self.parts.clone();
@@ -137,7 +137,7 @@ impl State {
         has_all && self.generation == 0 && self.frozen.is_none()
     }
 
-    /// Starts to save the state before the first update. The log then follows it as records.
+    /// Starts a snapshot of the empty state before the first update. The log then follows it as records.
     pub(in crate::proto) fn save_empty(&mut self, config: &Config) {
         debug_assert!(self.is_all_in_log());
         let head = Head {
@@ -155,7 +155,7 @@ impl State {
         self.saving.is_some()
     }
 
-    /// Returns the next piece of the state for the store. Any other result ends the saving.
+    /// Returns the next piece of the snapshot. Any other result ends the snapshot.
     pub(in crate::proto) fn next_saved(&mut self, config: &Config) -> Saved {
         if let Some(piece) = self.saving.as_mut().and_then(|saving| saving.next(&mut self.doc, config)) {
             return Saved::Piece(piece);

@@ -21,7 +21,8 @@ pub(crate) struct Writer {
     pub(super) replica: Replica,
     /// The sequence number of the next update.
     pub(super) next_seq: u64,
-    /// The number of the last dot before the wall clock stepped back.
+    /// The sequence number of the last dot that was issued before `replica` was created, as after a clock step or a
+    /// handoff.
     given: u64,
 }
 
@@ -51,7 +52,7 @@ impl State {
         self.writer.get_or_insert_with(|| Writer::new(id(), self.wall.clone(), self.highest_stamp));
     }
 
-    /// Takes the right to write out of a state that leaves memory.
+    /// Takes the right to write out of the state, for example before its eviction.
     pub(in crate::proto) fn take_writer(&mut self) -> Option<Writer> {
         self.writer.take()
     }
@@ -66,8 +67,8 @@ impl State {
         self.writer.as_ref().map_or(0, |writer| writer.progress().rank())
     }
 
-    /// Returns those ids of which this node has exactly the updates and dots that their last owner has named. A rejected edit can
-    /// leave a gap in the dots, and a new writer would then continue no counter entry.
+    /// Keeps the ids for which this node has exactly the updates and dots that their last owner announced. A rejected
+    /// edit can leave a gap in the dots, and a new writer would then continue no counter entry.
     pub(in crate::proto) fn continuable(&self, mut ids: Vec<SpareId>) -> Vec<SpareId> {
         if ids.is_empty() {
             return ids;
@@ -104,7 +105,7 @@ impl State {
         self.observe_by(now, config, &mut |doc, each| doc.staged_stamps(each))
     }
 
-    /// Does the same for the timestamps that `stamps` passes on.
+    /// Like `observe`, for the timestamps that `stamps` supplies.
     pub(in crate::proto) fn observe_by(
         &mut self,
         now: Now,
@@ -129,9 +130,9 @@ impl State {
         worst.map(Duration::from_millis)
     }
 
-    /// Follows the wall clock if it stepped back by more than a stamp may run ahead of it. Otherwise all later
-    /// writes would continue from the time before the step. A write still gets a larger stamp than every value
-    /// that it replaces.
+    /// Follows the wall clock if it has stepped back by more than the allowed clock skew. Otherwise all later writes
+    /// would continue from the time before the step. A write still gets a larger timestamp than every value that it
+    /// replaces.
     pub(in crate::proto) fn read_clock(&mut self, now: Now, config: &Config) {
         let Some(back) = self.clock_steps.read(now, config.max_drift) else { return };
         self.unreported_step = self.unreported_step.max(Some(back));

@@ -1,6 +1,6 @@
 //! State transfers, for peers that the log cannot serve.
 //!
-//! - `places`: which guests get a transfer
+//! - `admission`: which client replicas get a transfer
 //! - `receiver`: the incoming transfer
 //! - `sender`: one outgoing transfer
 

@@ -1,8 +1,9 @@
-//! Decides which guests get a state transfer.
+//! Admission control for state transfers to client replicas.
 //!
-//! Guests have places of their own, beside those of the members. Guests of one name get at most half of them.
-//! A free place goes to any guest that asks, because a refused guest returns only after a pause. If guests wait
-//! for long, one place is reserved for the first of them. That guest can also replace one whose turn is over.
+//! Clients have their own transfer slots, separate from those of the members. Clients with the same name get at most
+//! half of them. A free slot goes to any client that requests one, because a rejected client retries only after a
+//! backoff. If clients have waited for long, one slot is reserved for the first of them. That client can also preempt a
+//! transfer whose time slice is over.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,23 +11,23 @@ use std::time::Duration;
 use crate::proto::config::Config;
 use crate::proto::peer_id::PeerId;
 
-/// The first turn of a guest, in units of `walk_timeout`.
+/// The first time slice of a client, in units of `walk_timeout`.
 const TURN: u32 = 3;
-/// The turn of a guest doubles each time that it is replaced, so a large chunk passes a slow link in the end.
+/// A client's time slice doubles each time that it is preempted, so that a large chunk eventually passes a slow link.
 const MAX_DOUBLINGS: u32 = 4;
-/// A guest counts as waiting for this long after a request, in units of `walk_retry`.
+/// A client counts as waiting for this long after a request, in units of `walk_retry`.
 const PRESENCE: u32 = 3;
 
-/// The answer to the request of a guest.
+/// The decision about a client's request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::proto) enum DonorPlace {
     Start,
-    /// The transfer starts, and the one to this other guest ends.
+    /// The transfer starts, and the one to this other client is aborted.
     Replace(PeerId),
     Wait,
 }
 
-/// The guests that have asked for a state transfer on their present connection.
+/// The clients that have requested a state transfer on their current connection.
 #[derive(Debug, Default)]
 pub(in crate::proto) struct GuestPlaces {
     tickets: BTreeMap<PeerId, Ticket>,
@@ -36,27 +37,27 @@ pub(in crate::proto) struct GuestPlaces {
 struct Ticket {
     /// The start of the wait or of the transfer.
     since: Duration,
-    /// The time of the last refused request, while the guest waits.
+    /// The time of the last rejected request, while the client waits.
     refused: Option<Duration>,
     doublings: u32,
 }
 
 impl Ticket {
-    /// Returns whether the guest still asks for a place, and has waited for `walk_timeout`.
+    /// Returns whether the client still requests a slot, and has waited for `walk_timeout`.
     fn is_overdue(&self, now: Duration, config: &Config) -> bool {
         let is_present =
             self.refused.is_some_and(|at| now.saturating_sub(at) <= config.walk_retry * PRESENCE);
         is_present && now.saturating_sub(self.since) >= config.walk_timeout
     }
 
-    /// Returns the time from which a waiting guest may replace this running transfer.
+    /// Returns the time from which a waiting client may preempt this running transfer.
     fn end_of_turn(&self, config: &Config) -> Duration {
         self.since.saturating_add(config.walk_timeout * (TURN << self.doublings))
     }
 }
 
 impl GuestPlaces {
-    /// Answers a request. `served` are the other guests with a running transfer.
+    /// Decides on a request. `served` are the other clients with a running transfer.
     pub(in crate::proto) fn admit<'a>(
         &mut self,
         guest: PeerId,
@@ -96,6 +97,7 @@ impl GuestPlaces {
         let share = places / 2;
         let held = |guest| served.iter().filter(|other| name_of(**other) == name_of(guest)).count();
         let overdue = self.tickets.iter().filter(|(_, ticket)| ticket.is_overdue(now, config));
+        // Names with fewer running transfers have priority, and then the longest wait.
         let first = overdue.min_by_key(|(id, ticket)| (held(**id), ticket.since)).map(|(id, _)| *id);
 
         let reserved = first.filter(|first| *first != guest && held(*first) < share);
@@ -107,6 +109,7 @@ impl GuestPlaces {
         if first != Some(guest) {
             return DonorPlace::Wait;
         }
+        // A name that is at its quota may preempt only its own transfers.
         let rivals = served.iter().filter(|other| !has_share || is_namesake(**other));
         let turns = rivals.filter_map(|rival| Some((self.tickets.get(rival)?.end_of_turn(config), *rival)));
         match turns.min() {

@@ -1,17 +1,17 @@
 //! The receiver's side of state transfers: which frames count, and when a transfer is complete.
 //!
-//! A node that the logs of its peers cannot serve requests the state of one peer, the *donor*. The donor answers
-//! with *begin*, then with *chunk* and *compare* frames that share one sequence of indices, and then with *end*. A
-//! *chunk* is an encoded delta, which can take several frames. A *compare* frame is a question about the ranges of
-//! dots in which the two states differ.
+//! A node that the logs of its peers cannot serve requests the state of one peer, the *donor*. The donor responds with
+//! *begin*, then with *chunk* and *compare* frames that share one sequence of indices, and then with *end*. A *chunk*
+//! is an encoded delta, which can take several frames. A *compare* frame requests the ranges of dots in which the two
+//! states differ.
 //!
 //! This file checks the order of the frames and joins the pieces. Its caller keeps the whole chunks *pending* beside
 //! the document, and merges them when the transfer is complete. These rules hold:
 //!
 //! - A node receives at most one transfer at a time. Frames of another peer or with another id have no effect.
 //! - A transfer is complete only if each frame has arrived in order. The node then marks the donor's updates as
-//!   applied, so a missing chunk would be lost for good (I14). A gap therefore *cuts* the transfer.
-//! - The size of a chunk and the number of questions are limited (I16).
+//!   applied, so a missing chunk would be lost permanently (I14). A gap therefore interrupts the transfer.
+//! - The size of a chunk and the number of comparisons are limited (I16).
 
 use std::mem;
 use std::time::Duration;
@@ -24,8 +24,8 @@ use crate::proto::config::Config;
 use crate::proto::error::PeerError;
 use crate::proto::peer_id::PeerId;
 
-/// The largest number of questions in one transfer. Each question divides the differing range by at least two,
-/// and no state has 2⁶⁴ blocks. More questions would be useless, and each one costs a scan of the document.
+/// The maximum number of comparisons in one transfer. Each one at least halves the differing range, and no state has
+/// 2⁶⁴ blocks. More would be useless, and each one costs a scan of the document.
 const MAX_QUESTIONS: u32 = 64;
 
 /// After this many frames, a transfer that fails still counts as progress.
@@ -42,8 +42,8 @@ type TransferKey = (PeerId, u64);
 
 /// The receiving side of state transfers.
 ///
-/// Until a transfer is complete, readers, writers, peers and the store have the previous state. Pending entries
-/// outlast a cut. The next request names them, so any donor continues.
+/// Until a transfer is complete, readers, writers, peers and the store see the previous state. Pending entries survive
+/// an interruption. The next request lists them, so any donor can resume the transfer.
 #[derive(Debug, Default)]
 pub(in crate::proto) struct Receiver {
     /// The id of the latest request. Ids only grow, so a late frame never fits a newer transfer.
@@ -52,11 +52,11 @@ pub(in crate::proto) struct Receiver {
     not_before: Duration,
     /// Boxed, because most engines receive nothing at most times.
     transfer: Option<Box<Incoming>>,
-    /// Set while the document has a place for pending chunks.
+    /// Set while the document has a buffer for pending chunks.
     pub(in crate::proto) unfinished: Option<Box<Unfinished>>,
-    /// The donor of the last transfer that was cut. Another one gets the next request.
+    /// The donor of the last interrupted transfer. Another donor gets the next request.
     pub(in crate::proto) stalled_donor: Option<PeerId>,
-    /// The guests, such as browsers, that want to receive from this node.
+    /// The client replicas, such as browsers, that want a transfer from this node.
     pub(in crate::proto) guest_places: GuestPlaces,
 }
 
@@ -90,11 +90,11 @@ enum Phase {
 #[derive(Debug)]
 struct Progress {
     donor_state: DonorState,
-    /// The dots that both nodes had seen at the start. The questions are about ranges of these.
+    /// The dots that both nodes had seen at the start. The comparisons cover ranges of these.
     common: Past,
     /// The index that the next *chunk* or *compare* frame must have.
     next_index: u64,
-    /// The number of questions so far.
+    /// The number of *compare* frames so far.
     questions: u32,
     /// The received pieces of the current chunk. Empty between two chunks.
     partial_chunk: Vec<u8>,
@@ -116,7 +116,7 @@ pub(in crate::proto) struct Unfinished {
     pub(in crate::proto) updates: CausalContext,
     /// When the last chunk with new data arrived. Zero before the first one.
     pub(in crate::proto) last_chunk_at: Duration,
-    /// Whether a member of the cluster sent one of the chunks, and not only guests.
+    /// Whether a member of the cluster sent one of the chunks, and not only clients.
     pub(in crate::proto) has_member_donor: bool,
 }
 
@@ -135,11 +135,11 @@ pub(in crate::proto) enum Step {
     Chunk(Vec<u8>),
     /// The transfer is complete.
     Complete(DonorState),
-    /// A frame is missing, or the donor asks too many questions. The caller must stop the transfer.
+    /// A frame is missing, or the donor has sent too many *compare* frames. The caller must stop the transfer.
     Cut,
 }
 
-/// The course of a transfer, from the request to the end.
+/// The lifecycle of a transfer, from the request to the end.
 impl Receiver {
     /// Prepares the request of a transfer from `donor`. Returns the id of the transfer.
     pub(in crate::proto) fn ask(&mut self, donor: PeerId, now: Duration, config: &Config) -> u64 {
@@ -150,7 +150,7 @@ impl Receiver {
             id: self.last_id,
             deadline: now + config.walk_timeout,
             short_timeout: Duration::MAX,
-            // The document can change until the request leaves, so `requested` fills in the context.
+            // The document can change until the request is sent, so `request_sent` fills in the context.
             phase: Phase::Requested { context: CausalContext::default() },
         }));
         self.last_id
@@ -229,7 +229,7 @@ impl Receiver {
         Ok(Step::Part)
     }
 
-    /// Handles a *compare* frame. Returns the dots over which the caller computes its answer, or the step that
+    /// Handles a *compare* frame. Returns the dots over which the caller computes its response, or the step that
     /// results instead.
     pub(in crate::proto) fn question(
         &mut self,
@@ -246,7 +246,7 @@ impl Receiver {
         Ok(&progress.common)
     }
 
-    /// Handles *end*, in which the donor says how many *chunk* and *compare* frames it has sent.
+    /// Handles *end*, which has the number of *chunk* and *compare* frames that the donor has sent.
     pub(in crate::proto) fn end(&mut self, key: TransferKey, sent_frames: u64) -> Step {
         let Some(transfer) = self.current(key) else { return Step::Nothing };
         let Some(progress) = transfer.take_progress() else { return Step::Cut };
@@ -258,7 +258,7 @@ impl Receiver {
         if has_all_frames && has_whole_chunks { Step::Complete(progress.donor_state) } else { Step::Cut }
     }
 
-    /// Forgets the transfer, but not the pending chunks. No other one is requested before `pause` has passed.
+    /// Forgets the transfer, but not the pending chunks. No other one is requested before `backoff` has passed.
     pub(in crate::proto) fn stop(&mut self, now: Duration, pause: Duration) {
         self.transfer = None;
         self.not_before = now + pause;
@@ -360,7 +360,7 @@ impl Receiver {
         if let Some(deadline) = self.deadline() {
             return Some(deadline);
         }
-        // The next request is due at the end of the pause.
+        // The next request is due at the end of the backoff.
         if wants_transfer() {
             return Some(self.not_before);
         }

@@ -5,16 +5,15 @@
 //!
 //! 1. *Begin* has the donor's version vector.
 //! 2. Each *chunk* frame has a piece of a chunk. A large chunk takes several frames.
-//! 3. *Compare* frames go between the pieces, if many entries were removed. Each is a question: it has hashes of
-//!    ranges of dots, and the receiver answers with the ranges that differ. The donor then sends the removed dots
-//!    of those ranges only.
+//! 3. *Compare* frames go between the pieces, if many entries were removed. Each has hashes of ranges of dots, and the
+//!    receiver responds with the ranges that differ. The donor then sends the removed dots of those ranges only.
 //! 4. *End* has the number of *chunk* and *compare* frames.
 //!
 //! At *end*, the receiver marks all updates of *begin* as applied, and never asks for them again (I14). So:
 //!
 //! - *Chunk* and *compare* frames share one sequence of indices from 0, in which the receiver sees any loss.
-//! - *End* follows only after the last piece of the last chunk, and after the last answer.
-//! - At most one question is open at a time.
+//! - *End* follows only after the last piece of the last chunk, and after the last response.
+//! - At most one comparison is outstanding at a time.
 
 use std::mem;
 use std::time::Duration;
@@ -49,7 +48,7 @@ pub(in crate::proto) struct OutgoingTransfer {
     parts: CausalContext,
     /// Dots that the receiver had seen and the document had not. *Begin* takes them.
     unseen: CausalContext,
-    /// The ranges for the next question. Empty while a question is open, and after the comparison.
+    /// The ranges for the next *compare* frame. Empty while a response is outstanding, and after the last comparison.
     next_question: Vec<Span>,
     /// The log keeps all updates from this position on. They are newer than the start and are sent after the
     /// transfer.
@@ -72,7 +71,7 @@ pub(in crate::proto) struct OutgoingTransfer {
     sent_bytes: usize,
     /// The index of the next *chunk* or *compare* frame, which is also the number of those sent so far.
     next_index: u64,
-    /// The index of the *compare* frame that the receiver has not answered yet.
+    /// The index of the *compare* frame whose response is outstanding.
     open_question: Option<u64>,
 }
 
@@ -91,7 +90,7 @@ pub(in crate::proto) struct Start {
 enum Stage {
     /// No frame was sent yet.
     Begin,
-    /// *Begin* was sent. Chunks and questions follow.
+    /// *Begin* was sent. *Chunk* and *compare* frames follow.
     Chunks,
     /// *End* was sent.
     Ended,
@@ -107,8 +106,8 @@ impl OutgoingTransfer {
     ) -> Self {
         let handle = doc.begin_transfer(receiver_context, config.walk_stash, start.limits);
 
-        // The id is the salt of the hashes, so that a collision does not repeat in the next transfer. The
-        // answer must fit into one frame, which limits the number of ranges.
+        // The id is the salt of the hashes, so that a collision does not repeat in the next transfer. The response must
+        // fit into one frame, which limits the number of ranges.
         let max_ranges = config.walk_ranges.min(max_spans(config));
         let first_question = doc.compare(handle, start.id, max_ranges);
 
@@ -135,9 +134,9 @@ impl OutgoingTransfer {
 
     /// Returns the next frame. A *chunk* frame has about `budget` bytes.
     ///
-    /// Returns `None` if only the receiver's answer is missing, or if the transfer has failed. The caller tells
-    /// these apart by [`is_overflown`](Self::is_overflown). Chunks begin with `first_chunk_bytes`, and double up to
-    /// `batch_bytes`.
+    /// Returns `None` if only the receiver's response is missing, or if the transfer has failed.
+    /// [`has_overflowed`](Self::has_overflowed) distinguishes the two. Chunks begin with `first_chunk_bytes`, and
+    /// double up to `batch_bytes`.
     pub(in crate::proto) fn next_frame(
         &mut self,
         doc: &mut dyn Document,
@@ -149,22 +148,22 @@ impl OutgoingTransfer {
             return Some(self.begin_frame());
         }
 
-        // A question goes before further chunks, so that these can travel during its round trip.
+        // A comparison precedes further chunks, so that these can travel during its round trip.
         if !self.next_question.is_empty() {
             return Some(self.compare_frame());
         }
 
         let is_chunk_sent = self.sent_bytes == self.chunk.len();
         if is_chunk_sent && !self.load_chunk(doc, first_chunk_bytes, config) {
-            // The answer decides which removed dots are still to be sent. After an earlier *end*, the receiver
-            // would keep entries that the donor has removed.
+            // The response decides which removed dots are still to be sent. After a premature *end*, the receiver would
+            // keep entries that the donor has removed.
             if doc.is_comparing(self.handle) {
                 return None;
             }
             return Some(self.end_frame());
         }
 
-        // This check follows the loading, because the new chunk may be the one that the receiver would refuse.
+        // This check follows the loading, because the new chunk may be the one that the receiver would reject.
         // A document that has kept too many removed entries still has these to send, so that failure gets here too.
         if self.is_overflown(doc) {
             return None;
@@ -172,7 +171,7 @@ impl OutgoingTransfer {
         Some(self.chunk_frame(budget, config))
     }
 
-    /// Processes the receiver's answer to the question with this index, and prepares the next question.
+    /// Processes the response to the *compare* frame with this index, and prepares the next comparison.
     pub(in crate::proto) fn handle_answer(
         &mut self,
         doc: &mut dyn Document,
@@ -180,7 +179,7 @@ impl OutgoingTransfer {
         differing: &[Span],
         config: &Config,
     ) {
-        // A late duplicate would pass for the answer to a newer question, whose differences would then be missed.
+        // A late duplicate would pass for the response to a newer comparison, whose differences would then be missed.
         if self.open_question != Some(index) {
             return;
         }
@@ -211,7 +210,7 @@ impl OutgoingTransfer {
         self.next_index >= MIN_PROGRESS_FRAMES
     }
 
-    /// Returns whether the receiver has not answered the last question.
+    /// Returns whether the response to the last *compare* frame is outstanding.
     pub(in crate::proto) fn awaits_answer(&self) -> bool {
         self.open_question.is_some()
     }

@@ -53,7 +53,7 @@ fn an_update_that_the_peer_did_not_report_in_time_opens_the_link_for_its_origin(
     assert_eq!(waits(&relay, &update(1, 2 * DELAY + Duration::from_millis(1))), None);
 }
 
-/// A busy peer reports late. It gets one copy for each writer, not all copies of a burst.
+/// A busy peer acknowledges late. It gets one copy for each writer, not all copies of a burst.
 #[test]
 fn updates_that_already_wait_give_the_peer_time_to_report_the_first_one() {
     let mut relay = pruned(1);
@@ -104,7 +104,7 @@ fn a_large_update_of_an_unknown_origin_waits_on_a_new_link() {
     assert_eq!(waits(&relay, &large(2, 3 * DELAY)), None, "it needs most origins from here");
 }
 
-/// The peer had the update, but its report was late. The next report gets more time.
+/// The peer had the update, but its ack was late. The next ack gets more time.
 #[test]
 fn a_late_report_doubles_the_wait_and_quiet_minutes_halve_it() {
     let mut relay = pruned(1);
@@ -127,7 +127,7 @@ fn the_wait_never_exceeds_the_time_between_exchanges() {
     assert_eq!(waits(&relay, &update(1, DELAY)), Some(config().exchange_every));
 }
 
-/// The peer lost its other source for a while. Its reports were never late.
+/// The peer lost its other source for a while. Its acks were never late.
 #[test]
 fn a_route_that_comes_back_later_does_not_change_the_wait() {
     let mut relay = pruned(1);
