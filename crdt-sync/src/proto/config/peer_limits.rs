@@ -3,12 +3,12 @@
 use super::{Config, FRAME_HEAD};
 use crate::proto::error::PeerError;
 
-/// The limits that a node announces in its hello. Each peer keeps to them on its own link.
+/// The limits that a node announces in its hello. Each peer respects them when it sends to that node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::proto) struct PeerLimits {
     pub(in crate::proto) update_bytes: u64,
     pub(in crate::proto) chunk_bytes: u64,
-    /// The limit for one version vector. Only nodes of the first release refuse more.
+    /// The maximum number of replicas in a version vector. Only nodes of version 0.1.0 enforce it.
     pub(in crate::proto) replicas: u64,
     pub(in crate::proto) runs: u64,
 }
@@ -33,7 +33,7 @@ impl PeerLimits {
         self.fields().iter().zip(other.fields()).all(|((_, own), (_, other))| *own >= other)
     }
 
-    /// Fails if the limits differ, as in nodes of the first release.
+    /// Fails if the limits differ, as nodes of version 0.1.0 do.
     pub(in crate::proto) fn agree(&self, theirs: &Self) -> Result<(), PeerError> {
         let mut fields = self.fields().into_iter().zip(theirs.fields());
         let other = fields.find(|((_, ours), (_, theirs))| ours != theirs);

@@ -1,7 +1,7 @@
-//! Changes tombstones, drops the copies that they bury, and tells the store and the peers.
+//! Updates document tombstones, drops the copies that they bury, and persists and broadcasts the result.
 //!
-//! Each change has the [lock](HostEffects::lock). So no document of the name is loaded or created meanwhile, and no question
-//! of a peer passes the stamp of a new deletion.
+//! Each change holds the [lock](HostEffects::lock). So no document of that name is loaded or created meanwhile, and no
+//! peer's sync request overtakes the timestamp of a new deletion.
 
 use std::ops::Bound;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use crate::proto::multidoc::policy::LinkContext;
 use crate::proto::tombstones::tombstone::Tombstone;
 use crate::proto::tombstones::{HEAD, Purge};
 
-/// Deletes a document if the host has it and the verdict [buries](HostEffects::bury) it. Returns whether it was deleted.
+/// Deletes a document if the host has it and `try_bury` [buries](HostEffects::bury) it. Returns whether it was deleted.
 pub(crate) async fn delete<H: HostEffects>(
     host: &mut H,
     lock: &H::Lock,
@@ -38,7 +38,8 @@ pub(crate) async fn delete<H: HostEffects>(
     Ok(true)
 }
 
-/// Deletes a document if its deadline has passed at this time. Call it only after its keepers have answered.
+/// Deletes a document if it has expired by `time_ms`. Call this only after all its replica hosts have acknowledged a
+/// sync.
 pub(super) async fn delete_if_due<H: HostEffects>(
     host: &mut H,
     name: &str,
@@ -51,7 +52,8 @@ pub(super) async fn delete_if_due<H: HostEffects>(
     }
     let had_document = delete(host, &lock, name, |host, document| host.bury(document, |_, _| true)).await?;
     if !had_document {
-        // The document has not arrived here. Its deadline must not end the next one.
+        // The document has not arrived here. Clear its deadline, which would otherwise expire the next document of this
+        // name.
         let now = host.now();
         let stamp = host.tombstones(|known| known.stamp(now));
         apply(host, &lock, key, Some(name), |record| record.delete_unseen(stamp)).await;
@@ -60,7 +62,8 @@ pub(super) async fn delete_if_due<H: HostEffects>(
     Ok(())
 }
 
-/// Sets the deadline of a document. Returns whether the host has one whose deadline can still change.
+/// Sets a document's expiry time. Returns `false` if the host lacks the document, or if its deadline can no longer
+/// change.
 pub(crate) async fn expire(host: &mut impl HostEffects, name: &str, after: Option<Duration>) -> bool {
     let _lock = host.lock().await;
     let key = host.key_of(name);
@@ -86,10 +89,10 @@ pub(super) async fn merge<H: HostEffects>(host: &mut H, link: &H::Link, theirs: 
     deletion::received(&mut host.link_context(link), theirs, is_allowed);
 }
 
-/// Removes one batch of old tombstones without a document. Returns the position of the next one.
+/// Purges one batch of old tombstones that have no document. Returns the start of the next batch.
 pub(super) async fn purge(host: &mut impl HostEffects, from: Bound<Key>, right: Purge) -> Option<Bound<Key>> {
     let _lock = host.lock().await;
-    // A name without a tombstone has no deleted document in the store.
+    // Commit first: a deleted document must be gone from the store before its tombstone is.
     if host.tombstones(|known| known.len()) == 0 || !host.commit_tombstones().await {
         return None;
     }
@@ -136,7 +139,8 @@ async fn apply<H: HostEffects>(
     }
 }
 
-/// Ends the substreams of a name with a new deletion, and then drops its copy if that is buried.
+/// Completes a new deletion: closes the document's substreams, drops the local copy if it is buried, and publishes the
+/// tombstone.
 async fn settle<H: HostEffects>(host: &mut H, key: Key, name: &str, is_buried: impl FnOnce(&H) -> bool) {
     for link in &host.links() {
         deletion::interrupt(&mut host.link_context(link), name);
@@ -161,12 +165,13 @@ enum TombstoneChange {
     DroppedCopy,
 }
 
+/// Queues a changed tombstone for the store, the linked peers and the backlogs of disconnected peers.
 fn publish(host: &mut impl HostEffects, key: Key, name: Option<&str>, change: TombstoneChange) {
     host.save_tombstone(key, name, change == TombstoneChange::DroppedCopy);
     let placement = host.completeness(|ours| ours.placement().clone());
     let now = host.now().mono;
     for link in host.links() {
-        // A former holder can still have a copy. It gets the tombstone without the name.
+        // A former replica host can still have a copy, so it gets the tombstone too, but without the name.
         let name = name.filter(|name| placement.holds(host.peer(&link), name));
         deletion::spread(&mut host.link_context(&link), key, name, change != TombstoneChange::Deadline);
     }

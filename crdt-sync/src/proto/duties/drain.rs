@@ -1,6 +1,6 @@
-//! The orderly stop, and its question *copied*: whether a peer has stored a document, its deletions and its deadline.
+//! Graceful shutdown: waits until a peer has stored each document, its deletions and its expiry time.
 //!
-//! Each link works off its [`Backlog`]. A stop waits for that, and counts the names that no peer has stored.
+//! Each link drains its [`Backlog`]. The shutdown waits for that, and then counts the names that no peer has stored.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -15,33 +15,34 @@ use crate::proto::multidoc::backlog::Backlog;
 use crate::proto::multidoc::policy::{self, LinkContext};
 use crate::proto::tombstones::twin;
 
-/// The interval between two requests to the stores of peers.
+/// The interval between requests that peers flush their stores.
 const ASK_AGAIN: Duration = Duration::from_millis(250);
 
-/// The stop of a host, which [hands over its stock](Self::hand_over) and then [flushes its data](Self::flush).
+/// A graceful shutdown. The host [hands over its escrow rights](Self::hand_over) and then [flushes its
+/// data](Self::flush).
 pub(crate) struct Drain<H: HostEffects> {
-    /// The data that the host had at its stop, as far as no peer has stored it.
+    /// The documents that existed when the shutdown began, and that no peer has stored yet.
     documents: BTreeSet<Key>,
     tombstones: BTreeSet<Key>,
     has_other_members: bool,
     /// Whether a peer can lack any of that data.
     had_data: bool,
-    /// The time for the stock.
+    /// The time limit for handing over escrow rights.
     pub(crate) stock_limit: Duration,
     stock: Option<StockHandover<H>>,
-    /// The documents whose stock was not handed over, and the units that are known to stay here.
+    /// The number of documents whose rights were not handed over, and the number of rights known to remain here.
     pub(crate) stock_left: (usize, u64),
     /// `None` before the flush.
     unflushed: Option<Vec<H::Document>>,
     ask_at: Duration,
 }
 
-/// The facts about one name that no backlog has.
+/// The durability of one document, as far as the backlogs do not track it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct CopyStatus {
-    /// Whether the document needs no further copy: see [`is_elsewhere`].
+    /// Whether the document needs no further copy: see [`is_replicated`].
     pub(crate) is_elsewhere: bool,
-    /// Whether a lasting store of this host has the document.
+    /// Whether this host has the document in a persistent store.
     pub(crate) is_stored: bool,
     pub(crate) tombstone: TombstoneStatus,
 }
@@ -52,20 +53,20 @@ pub(crate) enum TombstoneStatus {
     Stored,
     /// The store has not committed it, or has lost it.
     Unstored,
-    /// The host has no lasting store.
+    /// The host has no persistent store.
     Volatile,
 }
 
-/// The number of names that depend on a host.
+/// Counts the documents and tombstones of which this host has the only copy.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct DrainCounts {
     pub(crate) only_here: usize,
-    /// Those of them that are in no lasting store.
+    /// The subset of `only_here` that is in no persistent store.
     pub(crate) unsaved: usize,
 }
 
 impl<H: HostEffects> Drain<H> {
-    /// Begins a stop that may take this long.
+    /// Begins a shutdown that may take up to `limit`.
     pub(crate) fn begin(host: &mut H, limit: Duration) -> Self {
         publish_members(host);
         let has_other_members = !host.root(Machine::others).is_empty();
@@ -85,9 +86,9 @@ impl<H: HostEffects> Drain<H> {
         }
     }
 
-    /// Gives the units of all stocks to hosts that stay. Returns whether that has ended.
+    /// Transfers all escrow rights to the remaining hosts. Returns whether the handover has finished.
     pub(crate) async fn hand_over(&mut self, host: &mut H) -> bool {
-        // The report tells of a store that fails.
+        // A store error is ignored here, because the shutdown report shows it.
         if self.stock.is_none()
             && self.unflushed.is_none()
             && !host.root(Machine::others).is_empty()
@@ -107,14 +108,15 @@ impl<H: HostEffects> Drain<H> {
             for document in &documents {
                 host.drive(document, |engine, now| {
                     engine.leave(now);
-                    // A slow peer of one document must not keep the others from the store.
+                    // Flush all documents now, so that a slow peer of one document does not delay the others'
+                    // durability.
                     engine.flush_store(&engine.token(), now);
                     engine.ask_to_save(&engine.token(), now);
                 });
             }
             documents
         });
-        // A document must be able to leave memory, so that others can be loaded for the peers.
+        // Release each flushed document, so that it can be evicted while others are loaded for the peers.
         while let Some(document) = unflushed.last() {
             if !host.is_deleted(document) && !host.flushed(document).await {
                 return false;
@@ -137,7 +139,7 @@ impl<H: HostEffects> Drain<H> {
         !waits
     }
 
-    /// Notes the copies that present and former peers have.
+    /// Stops tracking the data that a linked or disconnected peer has stored. Copies on retired peers do not count.
     fn note_copies(&mut self, host: &mut H) {
         for document in &host.loaded() {
             if !document.as_ref().is_empty() {
@@ -162,7 +164,7 @@ impl<H: HostEffects> Drain<H> {
         });
     }
 
-    /// Notes the copies of a linked peer. Later changes do not count.
+    /// Stops tracking the data that this linked peer has stored. Later changes do not count.
     fn note_link(&mut self, link: &mut impl LinkContext) {
         link.backlog(Backlog::finish);
         self.tombstones.retain(|key| !link.backlog(|backlog| backlog.has_tombstone(key)));
@@ -176,13 +178,13 @@ impl<H: HostEffects> Drain<H> {
         });
     }
 
-    /// Returns whether the stop waits for a linked host. Each one must receive all documents that it takes, and store the
-    /// tombstones. For a document, one store is enough.
+    /// Returns whether the shutdown must wait for a linked host. Each host must receive all documents that it accepts,
+    /// and store the tombstones. For a document, one peer's store is enough.
     fn waits_for(&self, link: &mut impl LinkContext) -> bool {
         self.had_data && (!link.backlog(|backlog| backlog.is_delivered()) || !self.unstored(link).is_empty())
     }
 
-    /// Asks a peer for everything that the stop waits for.
+    /// Sends a peer its backlog, and requests that it store the documents that have no durable copy yet.
     fn ask(&self, host: &mut H, link: &H::Link) {
         policy::pursue(&mut host.link_context(link));
         let names = self.unstored(&mut host.link_context(link));
@@ -192,7 +194,7 @@ impl<H: HostEffects> Drain<H> {
         }
     }
 
-    /// Counts the names that depend on this host. `standing` returns `None` for one that does not count.
+    /// Counts the names of which this host has the only copy. `status_of` returns `None` to exclude a name.
     pub(crate) fn report(
         &mut self,
         host: &mut H,
@@ -228,18 +230,18 @@ pub(crate) fn is_flushed(engine: &Machine) -> bool {
     engine.has_stored_owed() && engine.has_left() && engine.is_received_by_all(&engine.owed())
 }
 
-/// Returns whether a lasting store has all updates that depend on this node.
+/// Returns whether a persistent store has all updates that this node is responsible for.
 pub(crate) fn is_stored(engine: &Machine) -> bool {
     engine.durable().is_some() && engine.has_stored_owed()
 }
 
-/// Returns whether a connected peer has stored the updates that depend on this node. Without such updates, it is true.
+/// Returns whether a connected peer has stored all updates that this node is responsible for, if there are any.
 pub(crate) fn is_elsewhere(engine: &Machine) -> bool {
     let applied = engine.owed_and_applied();
     is_received(engine) && (applied.updates().is_empty() || engine.replicas_covering(&applied) > 0)
 }
 
-/// Returns whether a connected peer has received the updates that depend on this node. Without such updates, it is true.
+/// Returns whether a connected peer has received all updates that this node is responsible for, if there are any.
 pub(crate) fn is_received(engine: &Machine) -> bool {
     let owed = engine.owed();
     owed.updates().is_empty() || engine.is_received(&owed)

@@ -1,4 +1,4 @@
-//! The effects that the duties need from the driver or the simulator.
+//! The interface between the background tasks and their runtime, which is the driver or the simulator.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,13 +14,14 @@ use crate::proto::placement::Placement;
 use crate::proto::time::Now;
 use crate::proto::token::Token;
 
-/// A step of a duty, for the log, the status or the events of the host.
+/// A result of a background task, for the host's log, status or events.
 pub(crate) enum Outcome<'a, E> {
     /// The deletion of an expired name, and whether the host had its document.
     Expired(#[cfg_attr(not(feature = "sim"), allow(dead_code, reason = "for events"))] (&'a str, bool)),
     NotLoaded(&'a str, E),
     Purged,
-    /// The number of documents that the host no longer holds, and their holders that have no link or another setting.
+    /// The number of documents that must move away, and their replica hosts that are unreachable or use another
+    /// placement.
     Leaving(usize, Vec<String>),
 }
 
@@ -28,7 +29,7 @@ pub(crate) enum Outcome<'a, E> {
 ///
 /// The defaults suit a host with one thread, one store and one type of documents, whose links end with their peers.
 pub(crate) trait HostEffects: HostContext {
-    /// Keeps a document in memory, and gives its name.
+    /// A handle that keeps a document loaded. `as_ref` returns the document's name.
     type Document: AsRef<str>;
     type Link;
     type Lock;
@@ -46,9 +47,9 @@ pub(crate) trait HostEffects: HostContext {
     fn links(&self) -> Vec<Self::Link>;
     fn peer<'a>(&'a self, link: &'a Self::Link) -> &'a String;
     fn link_context<'a>(&'a mut self, link: &'a Self::Link) -> impl LinkContext;
-    /// Calls `each` with the name and the backlog of each former peer.
+    /// Calls `visit` with the name and the backlog of each disconnected peer.
     fn each_absent(&mut self, each: impl FnMut(&Self, &String, &mut Backlog));
-    /// Returns the linked peers that do not answer. The link to a host that has crashed lasts for some seconds.
+    /// Returns the linked peers that do not respond. A link outlives a crashed host by some seconds.
     async fn silent_peers(&self, _limit: Duration) -> Vec<String> {
         Vec::new()
     }
@@ -57,13 +58,13 @@ pub(crate) trait HostEffects: HostContext {
     fn names(&self) -> Vec<String>;
     /// Returns the documents in memory, including drafts and the document of the empty name.
     fn loaded(&self) -> Vec<Self::Document>;
-    /// Returns one of these.
+    /// Returns a document if it is loaded.
     fn find(&self, name: &str) -> Option<Self::Document>;
     /// Returns a document that the host has, and loads it unless the memory is full.
     async fn find_or_load(&mut self, name: &str) -> Result<Self::Document, CloseReason<'static>>;
-    /// The same for a caller with the lock, also if the memory is full.
+    /// Like `find_or_load`, for a caller that holds the lock. Ignores the memory limit.
     async fn load_locked(&mut self, lock: &Self::Lock, name: &str) -> Result<Self::Document, Self::Error>;
-    /// Returns `false` if a test is known to fail for the type of a resting document.
+    /// Returns `false` if the predicate is known to fail for the type of an evicted document.
     fn may_fit(&self, _name: &str, _fits: fn(&Machine) -> bool) -> bool {
         true
     }
@@ -73,19 +74,20 @@ pub(crate) trait HostEffects: HostContext {
     fn drive<R>(&mut self, document: &Self::Document, input: impl FnOnce(&mut Machine, Now) -> R) -> R;
     /// Adds the new updates of a named document to all backlogs.
     fn track(&mut self, document: &Self::Document);
-    /// Returns how often programs have opened a document, or `None` while it is open.
+    /// Returns how often the application has opened a document, or `None` while it is open.
     fn opened(&self, document: &Self::Document) -> Option<u64>;
 
-    /// Lets no substream of a document begin until [`bury`](Self::bury).
+    /// Blocks new substreams of a document until [`bury`](Self::bury) is called.
     fn suspend(&self, _document: &Self::Document) {}
-    /// Ends a document if the test holds, with no write in between. The test learns whether a program has it open.
+    /// Marks a document as deleted if `test` passes, with no write in between. The second argument of `test` is whether
+    /// the application has the document open.
     fn bury(&self, document: &Self::Document, test: impl FnOnce(&Machine, bool) -> bool) -> bool;
-    /// Removes a buried or resting document from memory. Returns `false` for a draft, or if there is none.
+    /// Removes a buried or evicted document from memory. Returns `false` for a draft or an unknown name.
     fn remove(&mut self, name: &str) -> bool;
     /// Frees the content of a removed document that is not in the store with the tombstones.
     async fn forget_volatile(&self, _name: &str) {}
-    /// Removes a document from memory and from the store. Gives it back if it is in use, if it was [opened](Self::opened)
-    /// again, if the placement has changed, or if the test fails.
+    /// Removes a document from memory and from the store. Returns it as the error if it is in use, if it was
+    /// [reopened](Self::open_count), if the placement has changed, or if `test` fails.
     async fn forget(
         &mut self,
         document: Self::Document,
@@ -109,6 +111,6 @@ pub(crate) trait HostEffects: HostContext {
     async fn stored_with_rights(&mut self) -> Result<Vec<String>, Self::Error>;
     /// Commits the saved tombstones. Returns whether that has succeeded.
     async fn commit_tombstones(&mut self) -> bool;
-    /// Notes in the store that it has lost nothing. Returns whether that has succeeded.
+    /// Records in the store that it is complete. Returns whether the write succeeded.
     async fn confirm_store(&mut self) -> bool;
 }

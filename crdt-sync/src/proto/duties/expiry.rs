@@ -1,4 +1,5 @@
-//! Removes expired documents and old tombstones. Both steps are final, so both need answers.
+//! Removes expired documents and old tombstones. Both steps are irreversible, so both first wait for acks from the
+//! other hosts.
 
 use std::ops::Bound;
 use std::time::Duration;
@@ -14,26 +15,28 @@ use crate::proto::multidoc::mux::CloseReason;
 use crate::proto::tombstones::clocks::Clocks;
 use crate::proto::tombstones::{MemberFlags, Purge, Times};
 
-/// The interval between two looks at the deadlines.
+/// The interval between checks for expired documents.
 const TICK: Duration = Duration::from_secs(1);
-/// The time for the answers of all keepers.
+/// How long a round waits for the acks of all replica hosts.
 pub(crate) const ANSWERS: Duration = Duration::from_secs(10);
 /// The longest interval between two purges.
 const PURGE: Duration = Duration::from_secs(3600);
-/// A host leaves an expired document to each keeper with a lower name for this long. So most expiries are one deletion.
+/// A host delays an expiry by this time for each replica host with a lower name, so that usually only one of them
+/// deletes the document.
 const TURN_MS: u64 = 1_000;
 
-/// The regular question about deadlines and tombstones.
+/// The periodic task that deletes expired documents and purges old tombstones.
 #[derive(Debug, Default)]
 pub(crate) struct ExpiryTask {
     round: Option<Round>,
     /// The position of a purge that is under way.
     purge: Option<(Bound<Key>, Purge)>,
-    /// The times of the next purge, and of the next [contact](crate::proto::tombstones::Tombstones::note_contact).
+    /// The times of the next purge, and of the next [contact](crate::proto::tombstones::Tombstones::record_contact).
     purge_at: Duration,
     contact_at: Duration,
 }
 
+/// One sync barrier, with the cluster time that was agreed at its start.
 #[derive(Debug)]
 struct Round {
     question: SyncBarrier,
@@ -43,10 +46,10 @@ struct Round {
     until: Duration,
 }
 
-/// The wait of a program that opens an expired name.
+/// Delays an application's attempt to open an expired document until the expiry is decided.
 pub(crate) struct ExpiredNameWait<H: HostEffects> {
     round: Option<Round>,
-    /// The roster of the document names the devices among its keepers.
+    /// Keeps the document loaded, because its roster lists the devices among its replica hosts.
     document: Option<Result<H::Document, CloseReason<'static>>>,
 }
 
@@ -60,6 +63,7 @@ impl ExpiryTask {
         if self.purge.is_some() { Duration::ZERO } else { pause }
     }
 
+    /// Starts or advances a round, and acts on its acks. Returns the time until the next poll.
     async fn ask(&mut self, host: &mut impl HostEffects) -> Duration {
         let now = host.now();
         if self.round.is_none() {
@@ -94,7 +98,7 @@ impl ExpiryTask {
         TICK
     }
 
-    /// Starts a round if there is a reason for one, and if the links allow its success.
+    /// Starts a round if an expiry or a purge is due, and if the required members are linked.
     fn begin(&mut self, host: &mut impl HostContext) {
         let now = host.now();
         let (is_enabled, has_tombstones, keep) =
@@ -122,7 +126,8 @@ impl<H: HostEffects> ExpiredNameWait<H> {
         Self { round: None, document: None }
     }
 
-    /// Returns the keepers that the name waits for, until its document is deleted or a keeper has brought a later deadline.
+    /// Returns the replica hosts whose acks are missing. Returns `None` once the document is deleted, or a replica host
+    /// has extended its deadline.
     pub(crate) async fn poll(&mut self, host: &mut H, name: &str) -> Result<Option<Silent>, H::Error> {
         if !is_expired(host, name) {
             return Ok(None);
@@ -141,7 +146,7 @@ impl<H: HostEffects> ExpiredNameWait<H> {
         Ok(is_expired(host, name).then(Silent::default))
     }
 
-    /// Returns the time to compare the deadline with, when all keepers have answered.
+    /// Returns the time to compare the deadline with, once all replica hosts have acknowledged the round.
     fn ask(&mut self, host: &mut H, name: &str) -> Result<u64, Silent> {
         if self.round.is_none() {
             let view = ClusterView::of(host);
@@ -203,9 +208,9 @@ pub(crate) fn is_expired(host: &mut impl HostContext, name: &str) -> bool {
     host.tombstones(|known| known.is_due(&key, known.early(now)))
 }
 
-/// Answers a *sync* when the store has all tombstones, because the peer may purge them after the answer.
+/// Acknowledges a *sync* once all tombstones are durable, because the peer may purge its own after the ack.
 pub(crate) async fn answer_sync(host: &mut impl HostEffects, link_id: u64, number: u64) {
-    // The store gets an age first. A copy of its file without one would pass for a new store.
+    // Record a time in the store first. A backup without one would be mistaken for a new store.
     let view = ClusterView::of(host);
     let now = host.now();
     note_contact(host, &view);
@@ -217,8 +222,8 @@ pub(crate) async fn answer_sync(host: &mut impl HostEffects, link_id: u64, numbe
     }
 }
 
-/// Lets a link stand in for the answers of all members, if some give none: those of version 0.1.2, and those without a direct
-/// link. Returns whether there is nothing more to do in this interval.
+/// Treats one link as contact with the whole cluster if some members never send acks: those of version 0.1.2, and those
+/// without a direct link. Returns whether this interval needs no further attempt.
 fn note_contact(host: &mut impl HostContext, view: &ClusterView) -> bool {
     if view.all_keep_promises() && view.unreached.is_empty() && !view.is_sparse {
         return true;
@@ -232,7 +237,7 @@ fn note_contact(host: &mut impl HostContext, view: &ClusterView) -> bool {
     has_contact
 }
 
-/// Returns the documents whose deadline has passed at this time, and whose keepers have all answered.
+/// Returns the documents that have expired by `time_ms`, and whose replica hosts have all sent an ack.
 fn due<'a, H: HostContext>(
     host: &'a mut H,
     answers: &'a Acks,

@@ -1,4 +1,4 @@
-//! The regular look at a document in memory.
+//! Periodic maintenance of a loaded document.
 
 use super::effects::HostEffects;
 use crate::proto::keepers::shares;
@@ -7,7 +7,7 @@ use crate::proto::machine::Machine;
 use crate::proto::multidoc::eviction::Usage;
 use crate::proto::multidoc::policy::{self, LinkContext};
 
-/// Tells the engine of a named document which members its agreements need, and lets it take its shares.
+/// Passes a named document's engine the members that its stability rounds need, and lets it take its escrow shares.
 pub(crate) fn name_keepers<H: HostEffects>(host: &mut H, view: &ClusterView, document: &H::Document) {
     if !document.as_ref().is_empty() {
         let needs = host.read(document, |engine| engine.needs(&view.departed));
@@ -18,8 +18,8 @@ pub(crate) fn name_keepers<H: HostEffects>(host: &mut H, view: &ClusterView, doc
     }
 }
 
-/// Ends the silent substreams of a document, and prepares its eviction. Returns its usage, which
-/// [decides](Usage::evicts) on that, and its state hash if a substream has ended.
+/// Closes the idle substreams of a document, and prepares its eviction. Returns its usage, which
+/// [decides](Usage::evicts) the eviction, and its state hash if a substream was closed.
 pub(crate) fn sweep<H: HostEffects>(
     host: &mut H,
     document: &H::Document,
@@ -35,7 +35,8 @@ pub(crate) fn sweep<H: HostEffects>(
     let usage = measure(host);
     let mut compared = None;
     let is_used = |host: &mut H, link: &H::Link| host.link_context(link).mux(|mux| mux.is_used(name));
-    // The next sale can come to any host, and need the units of any other one.
+    // An active bounded counter keeps all substreams open: the next decrement can reach any host, and need the rights
+    // of any other.
     let is_on_sale = !usage.is_full
         && host.read(document, Machine::lists_starts)
         && host.links().iter().any(|link| is_used(host, link));
@@ -48,7 +49,7 @@ pub(crate) fn sweep<H: HostEffects>(
         }
     }
     if usage.evicts() && host.read(document, Machine::lists_starts) {
-        // The status keeps the last count while the document rests.
+        // The status shows this last count while the document is evicted.
         host.drive(document, Machine::count_stranded);
     }
     (usage, compared)

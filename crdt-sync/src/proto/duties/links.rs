@@ -1,4 +1,4 @@
-//! The news of peers, and the regular review of the links.
+//! Handles cluster metadata from peers, and periodically reviews the links.
 
 use std::time::Duration;
 
@@ -12,25 +12,25 @@ use crate::proto::machine::Machine;
 use crate::proto::multidoc::policy::News;
 use crate::proto::tombstones::HostRecord;
 
-/// The longest pause between two reviews.
+/// The longest interval between reviews.
 pub(crate) const TICK: Duration = Duration::from_secs(1);
 /// With fewer peers than this, a host passes on each new member at once.
 pub(crate) const FEW_PEERS: usize = 9;
 
-/// Reviews the links, passes on new members, and notes in the store that the host has become sure or admitted.
+/// Reviews the links, gossips new members, and records in the store that the host has become complete or admitted.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct ReviewTask {
-    /// Whether the store has the data that made the host sure.
+    /// Whether the data that made the host complete is durable.
     pub(crate) is_confirmed: bool,
     published: Duration,
 }
 
 impl ReviewTask {
-    /// Call it after news of a link, and each [`TICK`].
+    /// Runs one review. Call this after a link's state changes, and every [`TICK`].
     pub(crate) async fn poll(&mut self, host: &mut impl HostEffects) -> Review {
         let review = review(host);
         let now = host.now().mono;
-        // In a large cluster, each tick sends all news at once.
+        // A large cluster batches membership changes into one message per tick.
         let is_small = review.view.links().count() < FEW_PEERS && !review.view.few_links;
         if now >= self.published + TICK || is_small {
             publish_members(host);
@@ -58,7 +58,7 @@ pub(crate) async fn record_end_of_join(host: &mut impl HostEffects) {
     }
 }
 
-/// Processes the news of a peer. After an error, the link must end.
+/// Applies metadata received from a peer. After an error, the caller must close the link.
 pub(crate) async fn learn<H: HostEffects>(
     host: &mut H,
     link: &H::Link,
@@ -70,7 +70,7 @@ pub(crate) async fn learn<H: HostEffects>(
         News::Tombstone(theirs) => deletions::merge(host, link, theirs).await,
         News::Note(times) if host.tombstones(|known| known.has_times(*times)) => {}
         News::Note(times) => {
-            // A deadline that was set before is then on its way to that peer.
+            // The lock ensures that any deadline set earlier is already on its way to that peer.
             let _lock = host.lock().await;
             host.tombstones(|known| known.adopt(*times));
         }
@@ -78,7 +78,7 @@ pub(crate) async fn learn<H: HostEffects>(
     Ok(())
 }
 
-/// Stores and sends the list of members, if it has news.
+/// Stores and broadcasts the member list if it has changed.
 pub(super) fn publish_members(host: &mut impl HostContext) {
     let has_documents = host.completeness(|ours| ours.keeps_all)
         || host.document_count() > 0
@@ -88,6 +88,7 @@ pub(super) fn publish_members(host: &mut impl HostContext) {
     }
 }
 
+/// Marks the store as complete, once all documents and tombstones are durable.
 async fn confirm(host: &mut impl HostEffects) -> bool {
     are_documents_stored(host).await && host.commit_tombstones().await && host.confirm_store().await
 }

@@ -1,13 +1,14 @@
-//! The duties of a host. The driver and the simulator run the same steps, and add only I/O, locks and timers (I17).
+//! The background tasks of a host. The driver and the simulator run the same steps, and add only I/O, locks and timers
+//! (I17).
 //!
-//! A duty that waits for peers is a state machine, which its host polls. A poll is `async` only for the effects of the host.
+//! A task that waits for peers is a state machine, which its host polls. A poll awaits only the host's local effects.
 //!
 //! - `effects`: the documents, the links and the store of a host
 //! - `deletions`: changes tombstones, and drops the copies that they bury
-//! - `links`: the news of peers, and the regular review of the links
+//! - `links`: metadata from peers, and the periodic review of the links
 //! - `idle`: ends the substreams of an unused document
-//! - `stock`: visits the documents with stock, for their shares, their handover and stranded units
-//! - `drain`: the orderly stop
+//! - `stock`: visits documents with bounded counters, for their shares, handover and stranded rights
+//! - `drain`: graceful shutdown
 //! - `expiry`: removes expired documents and old tombstones
 //! - `moves`: documents that the placement moves
 

@@ -1,4 +1,4 @@
-//! The work of a host while the placement moves documents to it or away from it.
+//! Rebalancing: moves documents to or from this host after a placement change.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,18 +13,18 @@ use crate::proto::multidoc::mux::CloseReason;
 use crate::proto::multidoc::policy::LinkContext;
 use crate::proto::placement::{Placement, Progress};
 
-/// The time for one attempt. The exchange of a large document continues after it.
+/// The time limit of one handover attempt. The sync of a large document continues after the timeout.
 const ATTEMPT: Duration = Duration::from_secs(10);
-/// The number of attempts at the same time.
+/// Limits the attempts in progress, because each one keeps its document loaded.
 const AT_ONCE: usize = 64;
 
-/// Hands over and drops the documents that the host no longer holds. Each round tries those whose holders are all linked,
-/// with the same setting.
+/// Hands over and drops the documents that are no longer placed on this host. Each round tries the documents whose
+/// replica hosts are all linked and use the same placement.
 pub(crate) struct MoveTask<H: HostEffects> {
     placement: Arc<Placement>,
-    /// The history of the placement in the store. After an error, the store can have either row.
+    /// The placement history in the store. `None` after a failed commit, which can leave the old or the new row.
     stored: Option<Vec<u8>>,
-    /// Whether that history is the last one of this setting.
+    /// Whether that history is final for the current placement.
     is_settled: bool,
     /// The documents and drafts that do not belong here.
     pub(crate) leaving: BTreeMap<String, Progress>,
@@ -37,7 +37,7 @@ pub(crate) struct MoveTask<H: HostEffects> {
 pub(crate) enum NextPoll {
     Soon,
     AfterPause,
-    /// After a new setting, or a note of a peer.
+    /// After a placement change, or a notification from a peer.
     AfterNews,
 }
 
@@ -83,7 +83,7 @@ impl<H: HostEffects> MoveTask<H> {
             self.placement = host.completeness(|ours| ours.placement().clone());
             self.leaving.clear();
             if !self.placement.is_empty() {
-                // No further ones can be created under this setting.
+                // One scan is enough, because no further misplaced document can be created under this placement.
                 let own = host.completeness(|ours| ours.name.clone());
                 let _lock = host.lock().await;
                 let names = host
@@ -106,7 +106,7 @@ impl<H: HostEffects> MoveTask<H> {
         self.stored.is_some() && !self.placement.is_empty() && !host.is_stopping()
     }
 
-    /// Selects the documents for the next round, and reports the holders that the others wait for.
+    /// Selects the documents for the next round, and reports the replica hosts that block the other documents.
     fn plan(&mut self, host: &mut H) {
         self.leaving.retain(|name, _| host.find(name).is_some() || host.has(name));
         self.untried.clear();
@@ -119,7 +119,8 @@ impl<H: HostEffects> MoveTask<H> {
         host.report(Outcome::Leaving(self.leaving.len(), awaited.into_iter().cloned().collect()));
     }
 
-    /// Continues an attempt, and drops its document if all holders have stored it and no program has opened it.
+    /// Continues an attempt. Drops the document if all replica hosts have stored it and the application has not
+    /// reopened it.
     async fn advance(&mut self, host: &mut H, (mut departure, mut document): (Departure, H::Document)) {
         if host.is_deleted(&document) {
             return;
@@ -151,12 +152,12 @@ impl<H: HostEffects> MoveTask<H> {
     }
 }
 
-/// One attempt to hand over a document that the host no longer holds (I51).
+/// One attempt to hand over a document that is no longer placed on this host (I51).
 struct Departure {
     name: String,
     opened: u64,
     placement: Arc<Placement>,
-    /// The former holders that had delivered their documents when the attempt began.
+    /// The former replica hosts that had delivered their documents when the attempt began.
     delivered: Vec<String>,
     had_all_rights: bool,
     handover: Handover,
@@ -191,13 +192,13 @@ impl Departure {
         Some((this, document))
     }
 
-    /// Returns whether all holders have stored the document, or `None` while the attempt continues.
+    /// Returns whether all replica hosts have stored the document, or `None` while the attempt continues.
     fn poll(&mut self, host: &mut impl HostContext) -> Option<bool> {
         host.offer(&self.name);
         let holders = self.placement.holders(&self.name).unwrap_or_default();
         let is_stored =
             host.input(&self.name, |engine, now| engine.deliver_to(&mut self.handover, holders, now));
-        // A holder with another setting may be about to hand the document to this host.
+        // A replica host with another placement may be about to hand the document to this host.
         let view = ClusterView::of(host);
         let is_possible =
             Arc::ptr_eq(&view.placement, &self.placement) && view.awaited(&self.name).next().is_none();
@@ -210,12 +211,14 @@ impl Departure {
         }
     }
 
-    /// Returns whether the host may drop the document, after [`poll`](Self::poll) has succeeded under the current setting.
+    /// Returns whether the host may drop the document, after [`poll`](Self::poll) has succeeded under the current
+    /// placement.
     fn is_dispensable(&self, engine: &Machine) -> bool {
         self.had_all_rights && engine.is_handed_over(&self.handover) && self.has_all_rights(engine)
     }
 
-    /// Another former holder can have an update that gives rights to this host.
+    /// Returns whether no more escrow rights can arrive. Until another former replica host has delivered its documents,
+    /// it can have an update that transfers rights to this host.
     fn has_all_rights(&self, engine: &Machine) -> bool {
         if !engine.lists_starts() {
             return true;
@@ -228,20 +231,22 @@ impl Departure {
 }
 
 impl ClusterView {
-    /// Returns the holders of a name that have no link or another setting. A handover needs all holders.
+    /// Returns the replica hosts of a document that are unreachable or use another placement. A handover needs all
+    /// replica hosts.
     pub(crate) fn awaited<'a>(&'a self, name: &str) -> impl Iterator<Item = &'a String> + use<'a> {
         let holders = self.placement.holders(name).unwrap_or_default();
         holders.iter().filter(|holder| !self.link_to(holder).is_some_and(|link| link.has_same_placement))
     }
 
-    /// Returns the other holders of a name, the linked ones first. Leaves out those whose own setting denies it.
+    /// Returns the other replica hosts of a document, the linked ones first. Omits hosts whose own placement excludes
+    /// the document.
     pub(crate) fn other_holders(&self, host: &impl HostContext, name: &str) -> Vec<String> {
         let mut holders = match self.placement.holders(name) {
             Some(holders) => holders.to_vec(),
             None => self.members.keys().cloned().collect(),
         };
         holders.retain(|holder| *holder != self.own);
-        // All hosts choose the same holder for a name, and the names spread over the holders.
+        // Rotate by the key, so that all hosts prefer the same replica host for a name and the load is spread.
         let first = usize::from(host.key_of(name)[0]).checked_rem(holders.len()).unwrap_or(0);
         holders.rotate_left(first);
         holders.retain(|holder| self.link_to(holder).is_none_or(|link| link.placement.holds(holder, name)));
@@ -254,7 +259,7 @@ impl ClusterView {
     }
 }
 
-/// Returns whether this host has gained a name, and may still lack its document.
+/// Returns whether a document was newly placed on this host, and may not have arrived yet.
 pub(crate) fn is_arriving(host: &mut impl HostContext, name: &str) -> bool {
     let former = host.completeness(|ours| {
         let is_gained = ours.holds(name) && !ours.has_always_held(name);

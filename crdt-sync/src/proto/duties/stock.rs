@@ -1,4 +1,5 @@
-//! Visits the documents with stock, also resting ones: after a start, at a stop, and to reclaim stranded units.
+//! Scans the documents with bounded counters, including evicted ones: at startup, at shutdown, and to reclaim stranded
+//! escrow rights.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,17 +13,20 @@ use crate::proto::machine::escrow::handover::Handover;
 use crate::proto::multidoc::mux::CloseReason;
 use crate::proto::placement::Placement;
 
-/// The number of documents that wait for peers at the same time.
+/// The maximum number of documents that a scan keeps loaded while they wait for peers.
 const AT_ONCE: usize = 512;
-/// The longest time for loading further ones in a poll. A poll causes commits, and a load waits for the running commit.
+/// The time that one poll may spend loading documents. A poll causes commits, and a load waits for the running commit.
 const LOADING: Duration = Duration::from_millis(250);
 
-/// Loads and offers each document with stock, so that the host gets its shares and counts stranded units. It does so after
-/// the start, at the end of a doubt, and for each host that is linked for the first time or has ended a move.
+/// Loads and offers each document with bounded counters, so that the host gets its shares and counts stranded rights.
+///
+/// A scan runs at startup, after a placement change, when the host's completeness is no longer in doubt, and when
+/// another host links for the first time or finishes a move.
 #[derive(Default)]
 pub(crate) struct StockReview {
     placement: Arc<Placement>,
     met: BTreeSet<String>,
+    /// The hosts that had finished moving their documents at the last check.
     cleared: BTreeSet<String>,
     was_in_doubt: bool,
     is_due: bool,
@@ -30,7 +34,7 @@ pub(crate) struct StockReview {
 }
 
 impl StockReview {
-    /// Returns whether no document waits for its visit.
+    /// Advances the scan. Returns `true` if no document is pending.
     pub(crate) async fn poll(&mut self, host: &mut impl HostEffects) -> bool {
         if self.names.is_empty()
             && self.check_due(host)
@@ -68,12 +72,13 @@ impl StockReview {
     }
 }
 
-/// Gives the units of all stocks to hosts that stay.
+/// Transfers all escrow rights to the remaining hosts during a graceful shutdown.
 pub(super) struct StockHandover<H: HostEffects> {
     visit: Visit<H>,
     silent: Vec<String>,
-    /// The units in each visited document, and the number of documents whose units no peer takes.
+    /// The rights that this host still has in each scanned document.
     units: BTreeMap<String, u64>,
+    /// The number of documents with rights that no peer accepts.
     kept: usize,
 }
 
@@ -82,7 +87,7 @@ impl<H: HostEffects> StockHandover<H> {
         Self { visit: Visit::new(names), silent: Vec::new(), units: BTreeMap::new(), kept: 0 }
     }
 
-    /// Leaves out the peers that do not answer within the limit.
+    /// Starts the handover in the loaded documents. Peers that do not respond within `limit` get no rights.
     pub(super) async fn begin(&mut self, host: &mut H, limit: Duration) {
         if !self.visit.names.is_empty() {
             self.silent = host.silent_peers(limit).await;
@@ -121,7 +126,7 @@ impl<H: HostEffects> StockHandover<H> {
         })
     }
 
-    /// Returns the documents in which the handover has failed, and the units that are known to stay here.
+    /// Returns the number of documents whose handover failed, and the number of rights known to remain here.
     pub(super) fn end(self) -> (usize, u64) {
         (self.visit.unfinished() + self.kept, self.units.into_values().fold(0, u64::saturating_add))
     }
@@ -184,7 +189,7 @@ impl<H: HostEffects> Reclaim<H> {
     }
 }
 
-/// A pass over documents, of which only some are in memory at a time.
+/// A scan over documents that keeps only a limited number of them loaded.
 struct Visit<H: HostEffects> {
     names: Vec<String>,
     open: Vec<(H::Document, Handover)>,
@@ -196,7 +201,8 @@ impl<H: HostEffects> Visit<H> {
         Self { names, open: Vec::new(), unreadable: 0 }
     }
 
-    /// Opens further documents. `fits` selects their types. A cancelled call loses no name.
+    /// Loads further documents whose types pass `filter`. Cancel safe: a name stays pending until its load has
+    /// finished.
     async fn load(&mut self, host: &mut H, fits: fn(&Machine) -> bool) {
         let until = host.now().mono + LOADING;
         while self.open.len() < AT_ONCE
@@ -248,7 +254,7 @@ pub(super) async fn with_rights<H: HostEffects>(host: &mut H) -> Result<Vec<Stri
     Ok(names.into_iter().collect())
 }
 
-/// Returns the linked hosts of this host's kind. A server and a device do not share stock evenly.
+/// Returns the linked hosts of the same kind, server or device. Servers and devices do not share escrow rights evenly.
 fn equal_peers(host: &mut impl HostEffects) -> Vec<String> {
     let mut names = Vec::new();
     host.each_link(|link| {

@@ -1,8 +1,9 @@
-//! A frame of updates that has overtaken other updates in the sender's log, and names them.
+//! The frame *after*: updates that overtook others in the sender's log, with those others as explicit causal
+//! dependencies.
 //!
 //! The fields are:
 //!
-//! - the number of names, from 1 to [`MAX_NAMES`]
+//! - the number of dependencies, from 1 to [`MAX_DEPENDENCIES`]
 //! - for each writer, in the order of their ids, its last overtaken update: twice the sequence number, plus 1 if a
 //!   [short id](super::short_ids) follows instead of the whole one
 //! - a frame *updates* or *stem*
@@ -18,7 +19,8 @@ use crate::proto::wire::{Reader, vector};
 /// A full mesh has at most about this many writers.
 pub(crate) const MAX_NAMES: usize = 128;
 
-/// Returns the bytes before the inner frame. `is_told` returns whether the short form of an id is unique for the reader.
+/// Encodes the header that precedes the inner frame. `can_shorten` returns whether a short id is unambiguous for the
+/// receiver.
 pub(crate) fn head(names: &[Dot], is_told: impl Fn(ReplicaId) -> bool) -> Vec<u8> {
     debug_assert!((1..=MAX_NAMES).contains(&names.len()));
     let mut to = start(Kind::After);
@@ -35,7 +37,7 @@ pub(crate) fn head(names: &[Dot], is_told: impl Fn(ReplicaId) -> bool) -> Vec<u8
     to.finish()
 }
 
-/// Reads the names. Returns `None` if a short id matches none of the known `ids`, or several.
+/// Reads the dependencies. Returns `None` if a short id matches none of the known `ids`, or several.
 pub(crate) fn names(from: &mut Reader<'_>, ids: &CausalContext) -> Result<Option<Vec<Dot>>, PeerError> {
     let count = vector::limited(from.number()?, "the number of overtaken writers", MAX_NAMES as u64)?;
     if count == 0 {
@@ -49,6 +51,7 @@ pub(crate) fn names(from: &mut Reader<'_>, ids: &CausalContext) -> Result<Option
             return Err(FrameError::Number.into());
         }
         let writer = if head & 1 == 1 { resolve(from.array()?, ids) } else { Some(from.id()?) };
+        // Keep reading after an unresolved id, so that the reader ends at the inner frame.
         let Some(writer) = writer else { continue };
         if names.last().is_some_and(|last| last.replica >= writer) {
             return Err(FrameError::Order.into());

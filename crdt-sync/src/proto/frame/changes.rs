@@ -1,28 +1,29 @@
-//! The frames *changes* and *answers* on the link of a checked guest. Each has one or more items, to the end of the frame.
+//! The frames *changes* and *answers* on the link of a validated client. Each has one or more items, to the end of the
+//! frame.
 //!
 //! A change: the number of keys, the keys (32 bytes each), the length and the bytes of the delta. A group of changes has an empty
 //! delta, then the number of its deltas, and each with its length.
 //!
-//! An answer begins with its kind:
+//! A response begins with its kind:
 //!
-//! | kind | answer | fields |
+//! | kind | response | fields |
 //! |---|---|---|
 //! | 0 | welcome | name of the user, time of the host in milliseconds |
 //! | 1 | taken | |
 //! | 2 | part | |
 //! | 3 | later | reason |
 //! | 4 | refused | reason |
-//! | 5 | agreed | number of changes, whether the guest has lost updates |
+//! | 5 | agreed | number of changes, whether the client has lost updates |
 
 use super::{Kind, start};
 use crate::proto::checked::{Answer, GroupRoom, GuestKey};
 use crate::proto::error::FrameError;
 use crate::proto::wire::{Reader, Writer};
 
-/// The largest reason in bytes.
+/// Longer rejection reasons are truncated.
 const MAX_REASON: usize = 1000;
 
-/// Adds a change or a group to a frame, which is empty at first.
+/// Appends a change or a group to `frame`. Writes the frame header first if `frame` is empty.
 pub(in crate::proto) fn put_offer(frame: &mut Vec<u8>, keys: &[GuestKey], deltas: &[&[u8]]) {
     let mut to = if frame.is_empty() { start(Kind::Changes) } else { Writer::from(std::mem::take(frame)) };
     to.count(keys.len());
@@ -39,6 +40,7 @@ pub(in crate::proto) fn put_offer(frame: &mut Vec<u8>, keys: &[GuestKey], deltas
     *frame = to.finish();
 }
 
+/// Reads one change or group. Returns its keys and its deltas.
 pub(in crate::proto) fn read_offer<'a>(
     from: &mut Reader<'a>,
 ) -> Result<(Vec<GuestKey>, Vec<&'a [u8]>), FrameError> {
@@ -59,7 +61,7 @@ pub(in crate::proto) fn read_offer<'a>(
     Ok((keys, deltas))
 }
 
-/// Returns `None` if there is no answer.
+/// Encodes the frame *answers*. Returns `None` if there are no responses.
 pub(in crate::proto) fn encode_answers(answers: impl Iterator<Item = Answer>) -> Option<Vec<u8>> {
     let mut to = start(Kind::Answers);
     let empty = to.len();
@@ -98,7 +100,7 @@ pub(in crate::proto) fn read_answer(from: &mut Reader<'_>) -> Result<Answer, Fra
     })
 }
 
-/// Returns as much of a reason as an answer carries.
+/// Truncates a reason to `MAX_REASON_BYTES`, at a character boundary.
 pub(in crate::proto) fn shortened(reason: &str) -> String {
     let end = (0..=reason.len().min(MAX_REASON)).rev().find(|end| reason.is_char_boundary(*end));
     reason[..end.unwrap_or(0)].to_owned()

@@ -1,4 +1,4 @@
-//! The frame *confirm*: a writer tells its peers which members have its updates.
+//! The frame *confirm*: a writer announces which members, the *reporters*, have acknowledged its updates.
 //!
 //! Fields: whether the updates are stored, the checksum of the reporters (8 bytes), count and ascending tags (8 bytes each) of
 //! the reporters that were added or removed since the last such frame, version vector of the updates.
@@ -10,7 +10,7 @@ use crdt_core::clock::CausalContext;
 use crate::proto::error::FrameError;
 use crate::proto::wire::{Reader, Writer, vector};
 
-/// Names one start of a member. A name would not do, because the next start can lack the updates.
+/// Identifies one incarnation of a member. A name is not enough, because the next incarnation can lack the updates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::proto) struct Tag(u64);
 
@@ -21,7 +21,7 @@ impl Tag {
     }
 }
 
-/// The members that have some updates.
+/// The members that have acknowledged a set of updates.
 pub(in crate::proto) type Reporters = BTreeSet<Tag>;
 
 /// Tags are random, so their sum identifies a set.
@@ -29,18 +29,20 @@ pub(in crate::proto) fn checksum(reporters: &Reporters) -> u64 {
     reporters.iter().fold(0, |sum, tag| sum.wrapping_add(tag.0))
 }
 
-/// How safely a member has an update.
+/// The durability that an ack guarantees.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::proto) enum Level {
     Applied,
-    /// It is in the store, or applied by a member without one.
+    /// The update is in the member's store, or applied if the member has no store.
     Stored,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::proto) struct Confirmation {
     pub(in crate::proto) level: Level,
+    /// The checksum of the full reporter set, so that the receiver detects a lost frame.
     pub(in crate::proto) checksum: u64,
+    /// The reporters that were added or removed since the previous confirmation.
     pub(in crate::proto) changes: Reporters,
     pub(in crate::proto) updates: CausalContext,
 }

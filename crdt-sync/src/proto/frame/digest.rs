@@ -1,4 +1,4 @@
-//! The datagram of the periodic exchange.
+//! The anti-entropy datagram.
 
 use super::{FrameError, Kind, open, start};
 use crate::proto::config::Config;
@@ -10,7 +10,7 @@ use crate::proto::error::PeerError;
 /// time of each digest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Digest {
-    /// Whether this is the answer to a digest. An answer gets no answer.
+    /// Whether this digest responds to another one. A response triggers no further response.
     pub(crate) answer: bool,
     /// Whether the state may include parts of updates that are not in the version vector.
     pub(crate) partial: bool,

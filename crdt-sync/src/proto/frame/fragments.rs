@@ -1,6 +1,6 @@
-//! Frames that exceed the peer's limit and are sent in parts.
+//! Fragmentation and reassembly of frames that exceed the peer's size limit.
 //!
-//! Version vectors grow with each start of a node that writes, and the number of starts has no limit.
+//! Version vectors grow with each incarnation that writes, so their size has no upper bound.
 
 use super::{Frame, FrameError};
 use crate::proto::error::PeerError;
@@ -17,7 +17,7 @@ pub(crate) struct Parts {
 
 /// The minimum size of a part. Without it, a small budget would make thousands of parts.
 const MIN_PART: usize = 16 << 10;
-/// Bytes of a part in addition to its content.
+/// The header of a part: version, kind and the `last` flag.
 const HEAD: usize = 3;
 
 impl Parts {
@@ -27,8 +27,8 @@ impl Parts {
         self.done = 0;
     }
 
-    /// Returns the next part, of about `budget` bytes and at most `room`. Returns `None` if there is no
-    /// outgoing frame.
+    /// Returns the next part, of about `budget` bytes and at most `max_len`. Returns `None` if there is no outgoing
+    /// frame.
     pub(crate) fn next(&mut self, budget: usize, room: usize) -> Option<Vec<u8>> {
         let left = self.out.get(self.done..).filter(|left| !left.is_empty())?;
         let len = budget.max(MIN_PART).min(room).saturating_sub(HEAD).max(1).min(left.len());
@@ -46,8 +46,8 @@ impl Parts {
         self.done < self.out.len()
     }
 
-    /// Adds a part of the incoming frame, which may have at most `most` bytes in total. Returns the frame
-    /// after the last part.
+    /// Adds a part of the incoming frame, which may have up to `max_len` bytes in total. Returns the frame after the
+    /// last part.
     pub(crate) fn add(
         &mut self,
         last: bool,

@@ -1,8 +1,7 @@
 //! A group of merged updates.
 //!
-//! The format is a version vector of the update ids, followed by the bytes of a delta up to the end. There
-//! are 1 to [`MAX_NUMBERS`] ids. Both together are no longer than the limit for one update. Store records use
-//! the same format.
+//! The format is a version vector of the update ids, followed by the bytes of a delta up to the end. There are 1 to
+//! [`MAX_UPDATES`] ids. Both together are no longer than the limit for one update. Store records use the same format.
 
 use crdt_core::clock::CausalContext;
 
@@ -27,7 +26,7 @@ pub(crate) fn write(numbers: &CausalContext, bytes: &[u8], to: &mut Writer) {
     to.raw(bytes);
 }
 
-/// Decodes the frame of a group. `from` starts after the kind.
+/// Decodes the frame of a group. `reader` starts after the kind.
 pub(crate) fn decode<'a>(from: Reader<'a>, config: &Config) -> Result<(CausalContext, &'a [u8]), PeerError> {
     vector::limited(from.len() as u64, "max_update_bytes", config.max_update_bytes as u64)?;
     read(from)

@@ -13,7 +13,7 @@ use crdt_core::clock::CausalContext;
 use crate::proto::error::FrameError;
 use crate::proto::wire::{Reader, Writer, vector};
 
-/// The most ids in one grant, and the most spare ids of one node (I16).
+/// The maximum number of ids in one grant, and of spare ids on one node (I16).
 pub(in crate::proto) const MAX_SPARE_IDS: usize = 1_024;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -48,7 +48,8 @@ pub(in crate::proto) struct SpareId {
 }
 
 impl SpareId {
-    /// Returns the magnitude of its use, or 0 for an unused id. A much used id probably has an entry in most counters already.
+    /// Returns the bit length of the id's highest sequence number, or 0 for an unused id. A heavily used id probably
+    /// has an entry in most counters already.
     pub(in crate::proto) fn rank(&self) -> u8 {
         (u64::BITS - self.last_dot.max(self.last_update).leading_zeros()) as u8
     }

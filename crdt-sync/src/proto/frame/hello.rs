@@ -1,11 +1,10 @@
-//! The first frame in both directions.
+//! The hello: the handshake frame that each side sends first.
 //!
-//! Fields: oldest supported version, kind 1, newest supported version, features, name of the cluster, nonce
-//! of the start (16 bytes), name of the node, the limits in the order of [`PeerLimits`], flags (1 volatile, 2
-//! incomplete), fingerprint (16 bytes), version vector. The first three bytes stay the same in all future
-//! versions.
+//! Fields: oldest supported version, kind 1, newest supported version, features, name of the cluster, incarnation nonce
+//! (16 bytes), name of the node, the limits in the order of [`PeerLimits`], flags (1 volatile, 2 incomplete),
+//! fingerprint (16 bytes), version vector. The first three bytes stay the same in all future versions.
 //!
-//! Features are abilities beyond the version, one bit each:
+//! Features are optional capabilities, one bit each:
 //!
 //! - 1: moves rights, with the frames *writer* and *want*
 //! - 2: accepts groups
@@ -14,14 +13,14 @@
 //! - 32: keeps to the limits of its peer, and accepts the frames *part*, *news*, *all* and *limits*
 //! - 64: the hello has a part of the version vector; the whole one follows in *rest*, or else in *applied*
 //! - 128: keeps a roster of members
-//! - 1024: the receiver may only read; this node refuses its updates
+//! - 1024: the receiver may only read; this node rejects its updates
 //! - 2048: has links to its neighbours only, and ends those that neither side needs
 //! - 4096: sends the frame *save* before it waits for the store of a peer, and accepts this frame
 //! - 8192: keeps the document without its type, and cannot change it
 //! - 16384: has no document, only the member list
 //! - 32768: accepts version 6 of the document format and the frame *stem*, if the bits 32 to 63 are equal on both sides.
 //!   They are a hash of the document's type. A node would keep an unknown field as one entry for each character.
-//! - 65536: is a guest that can send the frame *changes*, and accepts *answers*
+//! - 65536: is a client replica that can send the frame *changes*, and accepts *answers*
 //! - 131072: accepts the frame *changes* from the receiver
 //! - 262144: started from an empty or copied store, and may still lack data
 //! - 524288: accepts groups of changes from the receiver
@@ -61,7 +60,7 @@ pub(crate) const VECTOR_FOLLOWS: u64 = 64;
 pub(crate) const KEEPS_ROSTER: u64 = 128;
 /// The receiver of the hello may only read.
 pub(crate) const READ_ONLY: u64 = 1024;
-/// The node has few links.
+/// The node links only to its neighbours, instead of forming a full mesh.
 pub(crate) const FEW_LINKS: u64 = 2048;
 /// The node sends the frame *save* before it waits for the store of a peer, and accepts this frame.
 pub(crate) const ASKS_TO_SAVE: u64 = 4096;
@@ -69,22 +68,22 @@ pub(crate) const ASKS_TO_SAVE: u64 = 4096;
 pub(crate) const IS_UNTYPED: u64 = 8192;
 /// The node only keeps the member list.
 pub(crate) const HAS_NO_DOCUMENT: u64 = 16384;
-/// The node is a guest that can offer changes.
+/// The node is a client replica that can submit changes for validation.
 pub(crate) const OFFERS_CHANGES: u64 = 65536;
 /// The receiver of the hello may offer changes.
 pub(crate) const CHECKS_CHANGES: u64 = 131_072;
 /// The node may have lost data, or still joins its cluster.
 pub(crate) const IS_UNSURE: u64 = 262_144;
-/// The receiver of the hello may offer several changes for one verdict.
+/// The receiver of the hello may submit several changes to be validated together.
 pub(crate) const CHECKS_GROUPS: u64 = 524_288;
-/// The node has frozen this document. Up to version 0.1.5, a node says so only about named documents.
+/// The node has frozen this document. Up to version 0.1.5, a node announces this only for named documents.
 pub(crate) const IS_FROZEN: u64 = 1_048_576;
 
 /// The node can confirm its updates for a whole mesh, and accepts such confirmations.
 pub(crate) const CONFIRMS: u64 = 4_194_304;
-/// The node parks updates until it has those that their frame names.
+/// The node buffers updates until it has the dependencies that their frame lists.
 pub(crate) const PARKS: u64 = 8_388_608;
-/// The node sends its updates again on request.
+/// The node retransmits its updates on request.
 pub(crate) const REWINDS: u64 = 16_777_216;
 /// The node sends waiting updates on request.
 pub(crate) const PULLS: u64 = 33_554_432;
@@ -154,7 +153,7 @@ pub(crate) fn reads_format(ours: u64, theirs: u64) -> bool {
 pub(crate) struct Hello {
     /// The peer's features, without unknown ones.
     pub(crate) features: u64,
-    /// Random for each start.
+    /// Random for each incarnation.
     pub(crate) nonce: [u8; 16],
     /// The limits that the peer announces.
     pub(crate) accepts: PeerLimits,
@@ -192,8 +191,8 @@ impl Hello {
         to.finish()
     }
 
-    /// Decodes the hello of a peer. The link has authenticated it as `name`, and this node has announced the
-    /// limits `told` to it. Stops at the first incompatible field and does not read the rest.
+    /// Decodes the hello of a peer that the link has authenticated as `name`. `announced` has the limits that this node
+    /// sent to the peer. Stops at the first incompatible field.
     pub(crate) fn decode(
         bytes: &[u8],
         name: &str,

@@ -1,4 +1,4 @@
-//! The numbers and the names of the kinds of frames.
+//! Frame kinds: their wire tags, and their names in error messages.
 
 use super::{FrameError, UPDATES};
 

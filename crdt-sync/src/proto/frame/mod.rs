@@ -1,12 +1,12 @@
-//! The messages between two nodes, and their bytes.
+//! The messages between two nodes, and their wire format.
 //!
-//! A *frame* travels on the ordered stream of a link, which tells its length. A *datagram* can be lost. This file
-//! checks only the form of a message. The engine decides whether the peer may send it at that time.
+//! A *frame* travels on the ordered stream of a link, which delimits it. A *datagram* can be lost. This module checks
+//! only that a message is well formed. The engine decides whether the peer may send it at that time.
 //!
 //! - Each frame begins with the version and the kind. Only frames of updates do not: the top bit of their first byte
 //!   is set, and no version will use this bit.
-//! - Each value has exactly one encoding, so decoding and encoding gives the same bytes. The decoder refuses all
-//!   other bytes with an error, and never panics.
+//! - Each value has exactly one encoding, so decoding and encoding gives the same bytes. The decoder rejects all other
+//!   input with an error, and never panics.
 //! - Numbers are little-endian base 128 in the shortest form. Byte strings have a length prefix. Fixed-width fields are
 //!   little-endian.
 //! - Released nodes read these bytes, so the number of a kind and the order of its fields never change.
@@ -17,35 +17,35 @@
 //! |---|---|---|
 //! | 1 | hello | see [`hello`] |
 //! | | updates | one or more, see [`updates`] |
-//! | 3 | applied | version vector of the updates applied since the last report |
+//! | 3 | applied | version vector of the updates applied since the last ack |
 //! | 4 | ask | id |
-//! | 5 | vector | id of the question, version vector of all applied updates |
+//! | 5 | vector | request id, version vector of all applied updates |
 //! | 6 | offer | version vector of the updates that the receiver lacks and can get only by a state transfer |
 //! | 7 | request | id, causal context of the document |
 //! | 8 | begin | id, donor's version vector at the start, version vector of updates that the donor may have in part, dots of the requested context that the donor has not seen |
 //! | 9 | chunk | id, index, whether this is the end of the chunk, bytes to the end of the frame |
 //! | 10 | end | id, number of chunk and compare frames |
 //! | 11 | abort | id, reason |
-//! | 12 | durable | version vector of the updates that became durable since the last report |
+//! | 12 | durable | version vector of the updates that became durable since the last ack |
 //! | 13 | prune | count, ascending ids of writers whose updates the sender received twice |
 //! | 14 | compare | id, index, ranges (see [`spans`]) |
-//! | 15 | compared | id, index of the question, ranges |
-//! | 16 | digest (datagram) | flags (1 answer, 2 incomplete, 4 durable), hash of the version vector, fingerprint |
-//! | 17 | writer | replica id of this start, whether the node is leaving |
+//! | 15 | compared | id, index of the request, ranges |
+//! | 16 | digest (datagram) | flags (1 response, 2 incomplete, 4 durable), hash of the version vector, fingerprint |
+//! | 17 | writer | replica id of this incarnation, whether the node is leaving |
 //! | 18 | want | count, not 0, then for each counter: rights needed, rights wished, length, bytes of an entry with its path |
 //! | 19 | group | version vector of the merged updates, bytes of the merged delta to the end of the frame (see [`group`]) |
 //! | 20 | part | whether this is the last part, bytes of a frame that exceeds the limit |
-//! | 21 | news | id of the question, hash of the version vector of all updates, version vector of those not reported before |
-//! | 22 | all | id; like *ask*, but the answer is always *vector* |
+//! | 21 | news | request id, hash of the version vector of all updates, version vector of those not yet acknowledged |
+//! | 22 | all | id; like *ask*, but the response is always *vector* |
 //! | 23 | limits | the limits of the sender, in the order of the hello |
 //! | 24 | members | see [`members`](super::membership::list), to the end of the frame |
 //! | 25 | roster | see [`roster`](super::membership::roster), to the end of the frame |
 //! | 26 | save | version vector of updates that the receiver should store at once |
 //! | 27 | buckets | hashes of the sender's version vector, see [`Buckets`] |
-//! | 28 | rest | the sender's version vector as the answer to *buckets*, see [`Rest`] |
+//! | 28 | rest | the sender's version vector in response to *buckets*, see [`Rest`] |
 //! | 29 | stem | a frame of updates without the bytes that an earlier one had, see [`stems`] |
-//! | 30 | changes | changes of a checked guest, see [`changes`] |
-//! | 31 | answers | the verdicts of its host |
+//! | 30 | changes | changes of a validated client, see [`changes`] |
+//! | 31 | answers | the host's validation results |
 //! | 32 | shape | the [`Shape`] of the sender's type, to the end of the frame; only directly after the hello |
 //! | 33 | mesh | whether the sender is in a mesh, whether it needs all reporters of the last *confirm* |
 //! | 34 | confirm | updates, and the members that have them, see [`confirmation`] |
@@ -112,32 +112,30 @@ const OLDEST_VERSION: u8 = 1;
 /// The top bit of the first byte. It marks a frame of updates, and no version uses it.
 const UPDATES: u8 = 0x80;
 
-/// Any frame except the hello, the shape, and the frames with updates, changes or answers. Those have modules or
-/// functions of their own.
+/// Any frame except *hello*, *shape*, *changes*, *answers* and the frames with updates. Those have their own modules or
+/// functions.
 ///
-/// An answer repeats the `id` of its request, so that a late answer is not taken for that of a newer request.
+/// A response echoes the `id` of its request, so that a late response is not matched to a newer request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Frame<'a> {
-    // Reports and anti-entropy: which updates each side has.
+    // Acks and anti-entropy: which updates each side has.
     /// The sender has applied these updates.
     Applied(CausalContext),
     /// The sender has these updates in its store.
     Durable(CausalContext),
     /// A caller waits until the receiver has these updates in its store.
     Save(CausalContext),
-    /// A request for the updates that the receiver has applied. The answer includes all updates that were
-    /// sent before this frame.
+    /// A request for the receiver's version vector. The response covers all updates that were sent before this frame.
     Ask { id: u64 },
-    /// The answer to `Ask`: the updates that the sender had not reported before, and the hash of all its
-    /// updates.
+    /// The response to `Ask`: the updates that the sender had not yet acknowledged, and the hash of its version vector.
     News { id: u64, hash: u64, updates: CausalContext },
-    /// Like `Ask`, after an answer with an unexpected hash. The answer is `Vector`.
+    /// Like `Ask`, after a response with an unexpected hash. The response is `Vector`.
     All { id: u64 },
-    /// The answer to `Ask` or `All`: all updates that the sender has.
+    /// The response to `Ask` or `All`: the sender's full version vector.
     Vector { id: u64, updates: CausalContext },
     /// A request for the version vector that did not fit into the receiver's hello.
     Buckets(Buckets),
-    /// The answer to `Buckets`.
+    /// The response to `Buckets`.
     Rest(Rest),
 
     // Push: which updates the receiver should send.
@@ -145,13 +143,14 @@ pub(super) enum Frame<'a> {
     Prune(BTreeSet<ReplicaId>),
     /// Whether the sender has links to most members of a large cluster, and whether it could not read the last `Confirm`.
     Mesh { is_inside: bool, needs_reporters: bool },
-    /// A writer in such a mesh tells which members have its updates, so that these need not forward them.
+    /// A writer in such a mesh announces which members have its updates, so that no peer forwards the updates to them.
     Confirm(Confirmation),
-    /// The sender has only these updates, and drops further ones until the answer.
+    /// A retransmission request. The sender has only these updates, and drops further ones until the response.
     Rewind { id: u64, updates: CausalContext },
-    /// The answer to `Rewind`. Later frames build on nothing that was sent before, unless the receiver has reported it.
+    /// The response to `Rewind`. Later frames depend on earlier ones only if the receiver has acknowledged those.
     Rewound { id: u64 },
-    /// The sender has applied these updates, and wants the oldest missing ones at once: those of this much time in the log.
+    /// The sender has applied these updates, and requests the oldest missing ones at once, covering `span_ms` of the
+    /// log.
     Pull { span_ms: u64, updates: CausalContext },
     /// The response to `Pull`. It follows the requested updates.
     Pulled,
@@ -185,7 +184,7 @@ pub(super) enum Frame<'a> {
     Abort { id: u64, reason: AbortReason },
 
     // The rights to subtract from bounded counters.
-    /// The sender writes under this replica id. `leaving` says that it will stop.
+    /// The sender writes under this replica id. `leaving` announces its shutdown.
     Writer { id: ReplicaId, leaving: bool },
     /// The sender needs more rights for these counters. Each is named by the bytes of an entry with its path.
     Want(Vec<(Levels, &'a [u8])>),
@@ -203,11 +202,11 @@ pub(super) enum Frame<'a> {
     Handoff(Handoff),
 }
 
-/// The reason why a donor refuses or stops a state transfer. The discriminant is its byte in the frame.
+/// The reason why a donor rejects or aborts a state transfer. The discriminant is its byte in the frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub(super) enum AbortReason {
-    /// The donor has no place for the transfer, or the request came too soon after the last one.
+    /// The donor has no free transfer slot, or the request came too soon after the last one.
     Busy = 1,
     /// The transfer has exceeded a limit: too much has changed since its start, or a chunk is too large.
     Overflow = 2,
@@ -242,7 +241,7 @@ pub(super) fn open_joined(bytes: &[u8]) -> Result<(Kind, Reader<'_>), PeerError>
 
 /// Returns whether these bytes are a datagram and not a frame.
 pub(super) fn is_datagram(bytes: &[u8]) -> bool {
-    // In a frame of updates, the second byte is no kind, and can have any value.
+    // In a frame of updates, the second byte is data, and can have any value.
     matches!(bytes, [version, kind, ..] if version & UPDATES == 0 && *kind == Kind::Digest as u8)
 }
 
@@ -484,7 +483,7 @@ fn encode_writers(writers: &BTreeSet<ReplicaId>, to: &mut Writer) {
 }
 
 fn decode_writers(from: &mut Reader<'_>) -> Result<BTreeSet<ReplicaId>, PeerError> {
-    // The count needs no limit: nothing is reserved for it, and a false one fails at the end of the bytes.
+    // The count needs no limit: nothing is preallocated, and a false count fails at the end of the input.
     let count = from.number()?;
     let mut writers = BTreeSet::new();
     for _ in 0..count {

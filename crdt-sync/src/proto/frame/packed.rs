@@ -1,4 +1,4 @@
-//! The compact form of an update, without the first bytes that most updates share.
+//! The compact encoding of an update, which omits the prefix that most updates share.
 //!
 //! These bytes come from the format of a delta, version 1, in `crdt_core::codec`.
 
@@ -21,19 +21,19 @@ const ALONE: [u8; 2] = [0, 0];
 pub(crate) struct Packed<'a> {
     pub(super) origin: ReplicaId,
     pub(super) form: Form,
-    /// The bytes that the form does not imply.
+    /// The bytes after the omitted prefix.
     pub(super) rest: &'a [u8],
 }
 
-/// The first bytes of an update.
+/// The prefix that packing omits from an update.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Form {
     /// Any other update. All bytes are included.
     Whole,
     /// Version 1 and one id, that of the writer.
     Own,
-    /// Like `Own`, with one live dot and no removed dot. `before` is the sequence number of the dot minus
-    /// one. One entry should follow.
+    /// Like `SingleWriter`, with one live dot and no removed dot. `prev_seq` is the dot's sequence number minus one.
+    /// One entry should follow.
     Addition { before: u64 },
 }
 
@@ -67,7 +67,7 @@ impl<'a> Packed<'a> {
         lacking + self.rest.len()
     }
 
-    /// Replaces the content of `to` by the bytes of the update.
+    /// Replaces the content of `out` with the bytes of the update.
     pub(crate) fn unpack(&self, to: &mut Vec<u8>) {
         to.clear();
         let mut writer = Writer::from(std::mem::take(to));
@@ -90,7 +90,7 @@ fn own(bytes: &[u8], origin: ReplicaId) -> Option<&[u8]> {
     bytes.strip_prefix(&BEGIN)?.strip_prefix(origin.as_bytes())
 }
 
-/// Returns `before` and the remaining bytes if the update is an addition.
+/// Returns `prev_seq` and the remaining bytes if the update is an addition.
 fn addition(own: &[u8]) -> Option<(u64, &[u8])> {
     let mut from = Reader::new(own.strip_prefix(&LIVE)?);
     let before = from.number().ok()?;

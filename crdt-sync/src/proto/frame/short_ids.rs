@@ -1,8 +1,8 @@
 //! Short replica ids: the first two bytes.
 //!
-//! Ids are random, so two bytes are enough to distinguish most ids of a cluster. The sender of an update uses
-//! the short id of its writer under two conditions. The peer has reported updates of this writer, and neither
-//! node is known to have another id with the same two bytes.
+//! Ids are random, so two bytes are enough to distinguish most ids of a cluster. The sender of an update uses the short
+//! id of its writer under two conditions. The peer has acknowledged updates of this writer, and neither node is known
+//! to have another id with the same two bytes.
 //!
 //! The receiver looks for the short id among all its ids. The right id is always there. If it is the only
 //! match, the result is correct, even if frames were lost. If there is another match, unknown to the sender,
@@ -27,8 +27,8 @@ pub(super) fn resolve(short: Short, ids: &CausalContext) -> Option<ReplicaId> {
     is_unique.then_some(id)
 }
 
-/// Returns whether the short form of `id` is unique for a peer that has reported `theirs`, as far as a node
-/// with `ours` knows.
+/// Returns whether a peer can resolve the short form of `id`, judging by its acknowledged updates `theirs` and the
+/// local version vector `ours`.
 pub(crate) fn is_told_by_short(id: ReplicaId, theirs: &CausalContext, ours: &CausalContext) -> bool {
     theirs.get(id).is_some() && like(short(id), ours).chain(like(short(id), theirs)).all(|like| like == id)
 }

@@ -9,9 +9,10 @@ use crate::proto::wire::{Reader, Writer};
 /// The maximum size in bytes of one range: two numbers and the hash.
 const MAX_SPAN: usize = 10 + 10 + 8;
 
-/// Returns how many ranges a question may have before ranges are no longer divided. An answer has at most one
-/// more range for each range of the question, and it must fit into a frame.
+/// Returns how many ranges a request may have before ranges are no longer divided. A response has at most one more
+/// range for each range of the request, and it must fit into a frame.
 pub(crate) fn max_spans(config: &Config) -> usize {
+    // The version and the kind, then the id, the index and the count.
     let head = 2 + 3 * 10;
     config.max_frame.saturating_sub(head) / (2 * MAX_SPAN)
 }

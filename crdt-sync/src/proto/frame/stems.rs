@@ -1,14 +1,14 @@
-//! Frames that leave out the long path of an update, because an earlier frame of the connection had it.
+//! Path compression: a frame omits the long path of an update if an earlier frame of the connection had it.
 //!
-//! Updates at one deep place have nearly the same [stem](crdt_core::codec::stem_of). Both ends keep the last stems. The
-//! receiver restores the exact frame, so logs and stores see whole updates (I12). The fields are:
+//! Updates at the same deep path have nearly the same [stem](crdt_core::codec::stem_of). Both ends cache the recent
+//! stems. The receiver restores the exact frame, so logs and stores see whole updates (I12). The fields are:
 //!
-//! - the serial number of the new stem, from 1, times four, plus the slot that it takes
-//! - how many stems ago the sender sent the one that this stem resembles, or 0
+//! - the serial number of the new stem, from 1, times four, plus its cache slot
+//! - the distance in serial numbers to the *base*, the most similar cached stem, or 0 without one
 //! - the position of the stem in the frame
 //! - the length of the route, which counts as the end of the stem, and the number of bytes between the two in the frame
-//! - the numbers of bytes that it takes from the beginning and from the end of that stem, and the number between them
-//! - the frame of updates without the taken bytes
+//! - the lengths of the prefix and the suffix copied from the base, and the number of literal bytes between them
+//! - the frame of updates without the copied bytes
 //!
 //! If the earlier frame was lost, this one is lost too. The sender then rewinds, which repairs both.
 
@@ -20,13 +20,14 @@ use crate::proto::wire::Reader;
 const SLOTS: usize = 4;
 /// A longer stem is sent whole.
 const MAX_BYTES: usize = 256 << 10;
-/// A stem replaces the one that it resembles if at most this many of its bytes are new.
+/// A stem replaces its base in the cache if at most this many of its bytes are new. Otherwise it evicts the oldest
+/// stem.
 const NEAR: usize = 64;
 
-/// The last stems in one direction of a connection.
+/// The stem cache for one direction of a connection.
 #[derive(Debug, Default)]
 pub(crate) struct Stems {
-    /// Each with its serial number. The list is empty before the first one.
+    /// Each cached stem with its serial number. Allocated on first use.
     slots: Vec<(u64, Vec<u8>)>,
     sent: u64,
 }
@@ -39,6 +40,7 @@ impl Stems {
         if range.len() > MAX_BYTES {
             return frame;
         }
+        // Move the route next to the stem, so that both compress as one byte string.
         frame[stem.end..route.end].rotate_left(gap);
         self.slots.resize_with(SLOTS, Default::default);
         self.sent += 1;
@@ -85,7 +87,7 @@ impl Stems {
         self.slots.clear();
     }
 
-    /// Returns the frame of updates, or `None` if it needs a stem that did not arrive. `from` starts after the kind.
+    /// Returns the frame of updates, or `None` if its base stem did not arrive. `reader` starts after the kind.
     pub(crate) fn restore(&mut self, mut from: Reader<'_>) -> Result<Option<Vec<u8>>, FrameError> {
         let id = from.number()?;
         let ago = from.number()?;

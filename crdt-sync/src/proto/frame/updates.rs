@@ -1,33 +1,32 @@
 //! The most frequent frame: one or more updates.
 //!
-//! Each update begins with a number, its head. An even head means an addition with the expected values: it
-//! has the same writer as the previous update, the next sequence number and the next dot. The head divided by
-//! two is the length of the entry that follows. Most updates therefore take one byte in addition to their
-//! content.
+//! Each update begins with a varint header. An even header means an addition with the expected values: it has the same
+//! writer as the previous update, the next sequence number and the next dot. The header divided by two is the length of
+//! the entry that follows. Most updates therefore have one byte of overhead.
 //!
-//! An odd head has these fields, from its second-lowest bit:
+//! An odd header has these fields, from its second-lowest bit:
 //!
 //! - 1 bit: whether this update is the last of the frame
-//! - 2 bits: the form of its bytes, see [`packed`](super::packed): 0 whole, 1 own, 2 an addition with the
+//! - 2 bits: the omitted prefix, see [`packed`](super::packed): 0 none, 1 single writer, 2 an addition with the
 //!   expected dot, 3 another addition
-//! - the other bits: the writer. 0 is a new id in this frame, and its 16 bytes follow. 1 is a new id of which
-//!   the first two bytes follow, see [`names`](super::short_ids). 2 is the writer of the previous update. From 3
-//!   on, it is an index into the ids of the frame, in their order.
+//! - the other bits: the writer. 0 is a new id in this frame, and its 16 bytes follow. 1 is a new id of which the first
+//!   two bytes follow, see [`short_ids`](super::short_ids). 2 is the writer of the previous update. From 3 on, it is an
+//!   index into the ids of the frame, in their order.
 //!
-//! After an odd head and the id, these fields follow:
+//! After an odd header and the id, these fields follow:
 //!
 //! - the sequence number, as the difference from the expected one: 1 for the first update of a writer, and
 //!   then the next
-//! - for form 3, the dot's sequence number minus one, as the difference from the expected value
+//! - for prefix 3, the dot's sequence number minus one, as the difference from the expected value
 //! - the length of the bytes, except in the last update
 //! - the bytes
 //!
 //! Differences use the zigzag code. The expected dot follows the last addition of this writer in this frame.
 //! Before the first addition, its sequence number is that of the update.
 //!
-//! The head of the first update has the top bit set. No other frame begins with this bit, so neither a
-//! version nor a kind comes before it. The reader refuses a form if there is a shorter one. An update
-//! therefore has only one encoding, except that a new id can be short or full.
+//! The header of the first update has the top bit set. No other frame begins with this bit, so neither a version nor a
+//! kind precedes it. The reader rejects an encoding if a shorter one exists. An update therefore has only one encoding,
+//! except that a new id can be short or full.
 //!
 //! A frame does not depend on earlier frames.
 
@@ -49,28 +48,28 @@ const MAX_UPDATES: u64 = 256;
 /// The maximum number of ids in a frame. The reader searches them one by one.
 const MAX_ORIGINS: usize = 256;
 
-/// The bit of an odd head that marks the last update.
+/// The bit of an odd header that marks the last update.
 const LAST: u8 = 2;
 
-/// Values for the form in an odd head.
+/// Codes for the omitted prefix in an odd header.
 const WHOLE: u64 = 0;
 const OWN: u64 = 1;
 const EXPECTED: u64 = 2;
 const ADDITION: u64 = 3;
 
-/// Values for the writer in an odd head.
+/// Codes for the writer in an odd header.
 const NEW: u64 = 0;
 const SHORT: u64 = 1;
 const SAME: u64 = 2;
 const FIRST: u64 = 3;
 
-/// A replica id in the frame.
+/// A writer in the frame, with the values that both ends predict for its next update.
 #[derive(Clone, Copy)]
 struct Origin {
     id: ReplicaId,
     /// The expected sequence number of the next update.
     next: u64,
-    /// The expected `before` of the next addition, see [`Form::Addition`]. `None` before the first one.
+    /// The expected `prev_seq` of the next addition, see [`Prefix::Addition`]. `None` before the first one.
     before: Option<u64>,
 }
 
@@ -79,7 +78,7 @@ impl Origin {
         Self { id, next: 1, before: None }
     }
 
-    /// Returns the expected `before` of an addition in the update with this sequence number.
+    /// Returns the expected `prev_seq` of an addition in the update with this sequence number.
     fn expected(&self, seq: u64) -> u64 {
         self.before.unwrap_or(seq - 1)
     }
@@ -99,7 +98,7 @@ pub(crate) struct UpdatesWriter {
     origins: Vec<Origin>,
     /// The index of the last update's writer in `origins`.
     current: Option<usize>,
-    /// The position of the last update's head and the range of its length. `None` if the head is even.
+    /// The offset of the last update's header and the range of its length field. `None` if the header is even.
     last: Option<(usize, Range<usize>)>,
     count: u64,
 }
@@ -109,8 +108,8 @@ impl UpdatesWriter {
         Self { to: Writer::default(), origins: Vec::new(), current: None, last: None, count: 0 }
     }
 
-    /// Adds an update, unless the frame would exceed `budget`. Always accepts the first one. `is_told`
-    /// returns whether the short form of an id is unique for the reader.
+    /// Adds an update, unless the frame would exceed `budget`. Always accepts the first one. `can_shorten` returns
+    /// whether a short id is unambiguous for the receiver.
     pub(crate) fn push(
         &mut self,
         update: &Update<'_>,
@@ -142,7 +141,7 @@ impl UpdatesWriter {
         true
     }
 
-    /// Writes everything before the bytes of the update. Returns the range of the length if the head is odd.
+    /// Writes everything before the bytes of the update. Returns the range of the length field if the header is odd.
     fn head(
         &mut self,
         place: Option<usize>,
@@ -192,6 +191,7 @@ impl UpdatesWriter {
 
     pub(crate) fn finish(self) -> Vec<u8> {
         let mut bytes = self.to.finish();
+        // The last update extends to the end of the frame, so it needs no length.
         if let Some((head, length)) = self.last {
             bytes[head] |= LAST;
             bytes.drain(length);
@@ -225,7 +225,7 @@ pub(crate) struct Updates<'a> {
 }
 
 impl<'a> Updates<'a> {
-    /// `from` starts at the beginning of the frame.
+    /// Creates a decoder. `reader` must be at the beginning of the frame.
     pub(crate) fn new(from: Reader<'a>, config: &Config) -> Self {
         let max_update_bytes = config.max_update_bytes;
         Self { from, origins: Vec::new(), current: None, max_update_bytes, unresolved: false }
@@ -266,7 +266,7 @@ impl<'a> Updates<'a> {
         self.passed(place, seq, form, rest).map(Some)
     }
 
-    /// Reads the sequence number and the form of an update with an odd head.
+    /// Reads the sequence number and the prefix of an update with an odd header.
     fn number(&mut self, place: usize, name: u64, form: u64) -> Result<(u64, Form), PeerError> {
         let origin = self.origins[place];
         let step = self.from.number()?;
@@ -278,6 +278,7 @@ impl<'a> Updates<'a> {
         let form = match form {
             WHOLE => Form::Whole,
             OWN => Form::Own,
+            // Not canonical: the encoder uses an even header for this case.
             EXPECTED if (name, step) == (SAME, 0) => return Err(FrameError::Value.into()),
             EXPECTED => Form::Addition { before: expected },
             _ => match self.from.number()? {
@@ -288,7 +289,7 @@ impl<'a> Updates<'a> {
         Ok((seq, form))
     }
 
-    /// Checks and returns the update.
+    /// Validates an update, advances its writer's expected values, and returns the update.
     fn passed(
         &mut self,
         place: usize,

@@ -1,7 +1,7 @@
-//! The members that are away, and the waits that cannot end without them.
+//! Fails a wait early if it cannot succeed without unreachable members.
 //!
-//! A member is *away* if it has no link, is not relayed, and has sent nothing for ten seconds.
-//! No safety depends on these decisions: they only end a wait before its limit.
+//! A member is *unreachable* if it has no link, is not relayed, and has sent nothing for ten seconds. Safety does not
+//! depend on these decisions: they only end a wait before its timeout.
 
 use std::collections::BTreeSet;
 
@@ -13,47 +13,48 @@ use super::view::{ClusterView, Member, Silent};
 use crate::proto::multidoc::backlog::Freshness;
 use crate::proto::tombstones::MemberFlags;
 
-/// The thing that a request waits for.
+/// The condition that a request waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Need {
-    /// The changes of all keepers of the name.
+    /// The changes from all replica hosts of the document.
     All,
-    /// The same for all names with this beginning.
+    /// Like `All`, for all documents with this name prefix.
     AllBelow,
     /// The state of a session token.
     Session,
     /// The removal of an expired document.
     ExpiredName,
-    /// The data that makes a new or restored host sure of the name.
+    /// The data that a new or restored host needs before its copy of the document is known to be complete.
     Certainty,
-    /// The confirmation that no other host holds the name.
+    /// The confirmation that this host is the document's only replica host.
     SoleHolder,
-    /// The rights that the last edit of the document lacked. Check directly after each refused attempt.
+    /// The escrow rights that the document's last edit lacked. Check directly after each rejected attempt.
     Rights,
 }
 
-/// Accompanies one wait, and finds out whether it is hopeless.
+/// Detects that a wait is blocked by unreachable members. Use one check for each wait.
 #[derive(Debug)]
+#[doc(alias = "unreachable")]
 pub struct AbsenceCheck {
     name: String,
     need: Need,
-    /// Brings the data of the linked keepers. It is asked only while a keeper is away.
+    /// Fetches the data of the linked replica hosts. Polled only while another one is unreachable.
     barrier: SyncBarrier,
-    /// The number of refused edits of the document before the attempt.
+    /// The document's count of rejected edits before the attempt.
     refusals: Option<u64>,
 }
 
 /// The reason why a member blocks some calls.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Obstacle {
-    /// It has no link.
+    /// The member has no link.
     Unlinked,
-    /// It has no link, and has never announced its features. It can be an earlier name of a host.
+    /// The member has no link, and has never announced its features. It can be a former name of a host.
     Unknown,
-    /// It runs an older version.
+    /// The member runs an older version.
     Outdated,
-    /// It is a configured peer that has never answered.
+    /// A configured peer that has never responded.
     Unreached,
 }
 
@@ -64,7 +65,8 @@ impl AbsenceCheck {
         Self { name: name.to_owned(), need, barrier: SyncBarrier::about(name), refusals: None }
     }
 
-    /// Call it before each attempt of a sale. Other edits can come between the attempt and [`poll`](Self::poll).
+    /// Prepares an attempt to spend escrow rights. Call this before each attempt, because other edits can run between
+    /// the attempt and [`poll`](Self::poll).
     pub(crate) fn begin_attempt(&mut self, host: &mut impl HostContext) {
         if host.input(&self.name, |engine, _| engine.has_open_deliveries()) == Some(true) {
             shares::take(host, &self.name);
@@ -72,11 +74,11 @@ impl AbsenceCheck {
         self.refusals = host.input(&self.name, |engine, _| engine.refusals());
     }
 
-    /// Call it while the wait lasts.
+    /// Checks that the wait can still succeed. Call this repeatedly during the wait.
     ///
     /// # Errors
-    /// The members that are away, if the others have nothing more to give. Their last data can have just arrived, so test
-    /// the condition of the wait once more.
+    /// Returns the unreachable members if the reachable ones have no more data to send. Their last data may have just
+    /// arrived, so test the awaited condition once more.
     pub(crate) fn poll(&mut self, host: &mut impl HostContext) -> Result<(), Silent> {
         let view = ClusterView::of(host);
         let away = view.away(host);
@@ -93,7 +95,7 @@ impl AbsenceCheck {
             Need::All | Need::AllBelow | Need::SoleHolder => true,
             Need::Certainty => others.is_empty(),
             Need::Session => others.iter().all(has_link) && self.has_heard(host, has_link),
-            // A linked keeper can have a later deadline, or the deletion.
+            // A linked replica host can have a later deadline, or the deletion.
             Need::ExpiredName => self.has_heard(host, has_link),
             Need::Rights => self.has_heard(host, has_link) && self.lacks_supply(host, &others),
         };
@@ -132,26 +134,26 @@ impl AbsenceCheck {
         members.into_iter().map(|(member, _)| member).chain(&view.unreached).cloned().collect()
     }
 
-    /// Returns whether this host has the data of all linked keepers.
+    /// Returns whether this host has the data of all linked replica hosts.
     fn has_heard(&mut self, host: &mut impl HostContext, has_link: impl Fn(&String) -> bool) -> bool {
         !self.barrier.catch_up(host).is_err_and(|silent| silent.names.iter().any(has_link))
     }
 
-    /// Returns whether these members have too few rights for the refused sale.
+    /// Returns whether these members have too few rights for the rejected decrement.
     fn lacks_supply(&mut self, host: &mut impl HostContext, members: &[String]) -> bool {
         host.input(&self.name, |engine, now| engine.lacks_supply(members, self.refusals, now)) == Some(true)
     }
 }
 
-/// Returns whether all these members are away.
+/// Returns whether all these members are unreachable.
 pub(crate) fn are_away(host: &mut impl HostContext, silent: &Silent) -> bool {
     let view = ClusterView::of(host);
     let away = view.away(host);
     silent.names.iter().all(|name| away.contains(name))
 }
 
-/// Returns whether the other keepers of a name should serve its calls, because this host starts, is cut off from them or
-/// is behind them.
+/// Returns whether a document's other replica hosts should serve its requests, because this host is starting,
+/// partitioned from them or lagging.
 pub(crate) fn is_isolated(host: &mut impl HostContext, name: &str) -> bool {
     if is_settled(host) {
         return false;
@@ -160,10 +162,11 @@ pub(crate) fn is_isolated(host: &mut impl HostContext, name: &str) -> bool {
     host.completeness(|ours| ours.bootstrap.is_isolated(|other| keepers.contains(other)))
 }
 
-/// Checks that this many other members can store a change of a name.
+/// Checks that `count` other members can store a change to a document.
 ///
 /// # Errors
-/// The number that can, and the holders that are away. Wait for that many copies.
+/// Returns the achievable number of copies, and the unreachable replica hosts. The caller should wait for only that
+/// many copies.
 pub(crate) fn check_copies(
     host: &mut impl HostContext,
     name: &str,
@@ -196,7 +199,8 @@ pub(crate) fn is_catching_up(host: &mut impl HostContext) -> bool {
     is_behind
 }
 
-/// Returns whether the host may take a document that it lacks for missing. Until then a call waits, with [`Need::Certainty`].
+/// Returns whether the host may report a document that it lacks as not found. Until then a call waits, with
+/// [`Need::Certainty`].
 pub(crate) fn may_report_missing_of(host: &mut impl HostContext, name: &str) -> bool {
     let mut unknown = if is_settled(host) { None } else { Some(review_keepers(host, name)) };
     let key = host.key_of(name);
@@ -222,7 +226,7 @@ pub(super) fn is_settled(host: &mut impl HostContext) -> bool {
     host.completeness(|ours| ours.bootstrap.is_settled(now, !ours.placement().is_empty()))
 }
 
-/// Updates the state of the host, and returns the other hosts that can keep a name.
+/// Updates the host's bootstrap state, and returns the other replica hosts of a document.
 pub(super) fn review_keepers(host: &mut impl HostContext, name: &str) -> BTreeSet<String> {
     let view = review(host).view;
     view.keepers(host, name, Some(&[])).map(|(other, _)| other).chain(&view.unreached).cloned().collect()

@@ -1,8 +1,9 @@
-//! The question *heard*: have all keepers answered?
+//! The sync barrier: waits until all replica hosts have acknowledged a *sync*.
 //!
-//! The question to a peer is this host's standing, a probe if it is about a document, and a *sync*. The answer follows all
-//! tombstones of the peer, and shows that its store has those of this host and the [`Times`]. An answer counts only while
-//! its link lasts, and only if the peer has the same roster and the same placement.
+//! A request consists of this host's status message, a probe if the barrier is for one document, and a *sync*. The peer
+//! sends all its tombstones before the ack. The ack also proves that the peer has stored this host's tombstones and the
+//! [`Times`]. An ack is valid only while its link lasts, and only if the peer has the same roster and the same
+//! placement.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,31 +20,32 @@ use crate::proto::tombstones::Times;
 
 /// The interval in which a host calls [`SyncBarrier::poll`].
 pub(crate) const POLL: Duration = Duration::from_millis(5);
-/// If an answer does not count, the host asks again after this time.
+/// The delay before a request is repeated if its ack was not sufficient.
 const AGAIN: Duration = Duration::from_millis(250);
-/// The number of answers for a question about all documents. After a deletion, a peer opens the substream for the next
-/// document of the name only when this host has ended the last one. That can be after its first answer.
+/// The number of sync rounds in a barrier for all documents. After a deletion, a peer opens the substream of a
+/// re-created document only when this host has closed the old one. That can happen after the peer's first ack.
 const LOOKS: u8 = 2;
-/// A caller that can do without a peer waits this long for a link without progress.
+/// How long a best-effort caller waits for a link that makes no progress.
 const SILENCE: Duration = Duration::from_secs(1);
-/// It waits this long for the answer to a *sync*, which passes all documents. The store of the peer may have failed.
+/// How long a best-effort caller waits for the ack of a *sync*, which overtakes all document traffic. The peer's store
+/// may have failed.
 const SYNC: Duration = Duration::from_secs(5);
-/// If such a question waits for at most this many documents, it probes them. The peer then sends them before others.
+/// If a barrier waits for at most this many documents, it probes them. The peer then sends them first.
 const EXPEDITED: usize = 16;
 
-/// One question to all linked peers. It includes peers that link meanwhile.
+/// One sync request to all linked peers, including those that connect while it is pending.
 #[derive(Debug, Default)]
 pub(crate) struct SyncBarrier {
-    /// Set if the answers must bring the updates of this document.
+    /// Set if the barrier also waits for the updates of this document.
     document: Option<String>,
-    /// Whether they must bring the updates of all documents.
+    /// Whether the barrier waits for the updates of all documents under `prefix`.
     is_about_all: bool,
-    /// The beginning of the names of these documents.
+    /// The name prefix of those documents.
     prefix: String,
     times: Times,
-    /// By the id of the link.
+    /// The state of the request on each link, by link id.
     asked: BTreeMap<u64, Asked>,
-    /// The questions of the document's engine for version vectors.
+    /// The version vector requests that the documents' engines have sent.
     vectors: BTreeMap<PeerId, u64>,
 }
 
@@ -54,46 +56,49 @@ struct Asked {
     last: u64,
     begun: Duration,
     at: Duration,
+    /// Whether the peer's ack is valid, and its data has arrived.
     is_heard: bool,
-    /// The number of answers at which the host must still note the substreams, and the *sync* of the last such answer.
+    /// The number of further acks after which the host must scan the link's substreams.
     looks: u8,
+    /// The *sync* whose ack triggered the last scan.
     looked: u64,
-    /// The documents of these substreams that may lack updates of the peer.
+    /// The scanned documents that may still lack updates from the peer.
     exchanged: BTreeSet<Arc<str>>,
-    /// Those of them whose probes precede the last *sync*. `None` until [`SyncBarrier::skip_outbound`] has sent the probes.
+    /// The documents in `exchanged` whose probes precede the last *sync*. `None` until [`SyncBarrier::skip_outbound`]
+    /// has sent the probes.
     probed: Option<Vec<(Key, Arc<str>)>>,
 }
 
-/// A peer that has answered the first *sync*.
+/// A peer that has acknowledged the first *sync*.
 struct Answered {
     link_id: u64,
     peer: String,
-    /// Its answer to the probe, if that has arrived: the state hash of its document, if it has one.
+    /// The probe response, once it has arrived: the state hash of the peer's copy, if it has one.
     probed: Option<Option<u64>>,
 }
 
-/// The answers so far.
+/// The acks that a barrier has received so far.
 #[derive(Debug)]
 pub(crate) struct Acks {
     pub(crate) view: ClusterView,
     /// The peers that have stored the tombstones of this host.
     pub(crate) stored: Vec<String>,
-    /// The peers whose answer counts.
+    /// The peers whose ack is valid, and whose data has arrived.
     heard: BTreeSet<String>,
 }
 
 impl SyncBarrier {
-    /// Returns a question for all changes of a document, with its creation and its deletion.
+    /// Creates a barrier for all changes of one document, including its creation and deletion.
     pub(crate) fn about(name: &str) -> Self {
         Self { document: Some(name.to_owned()), ..Self::default() }
     }
 
-    /// Returns a question for all changes of all documents.
+    /// Creates a barrier for all changes of all documents.
     pub(crate) fn about_all() -> Self {
         Self::below("")
     }
 
-    /// Returns a question for all changes of the documents whose names have this beginning.
+    /// Creates a barrier for all changes of the documents with this name prefix.
     pub(crate) fn below(prefix: &str) -> Self {
         Self { is_about_all: true, prefix: prefix.to_owned(), ..Self::default() }
     }
@@ -102,7 +107,7 @@ impl SyncBarrier {
         Self { times, ..Self::default() }
     }
 
-    /// Checks that this host has all changes of the document that its keepers had at the first call.
+    /// Checks that this host has all changes of the document that its replica hosts had at the first call.
     pub(crate) fn catch_up(&mut self, host: &mut impl HostContext) -> Result<(), Silent> {
         let answers = self.poll(host);
         let keepers = answers.view.keepers(host, self.document.as_deref().unwrap_or_default(), None);
@@ -115,7 +120,7 @@ impl SyncBarrier {
         result
     }
 
-    /// Asks the peers that were not asked yet, and collects the answers.
+    /// Sends the requests that are due, and collects the acks.
     pub(crate) fn poll(&mut self, host: &mut impl HostContext) -> Acks {
         self.skip_outbound(host);
         let view = ClusterView::of(host);
@@ -220,7 +225,7 @@ impl SyncBarrier {
         }
     }
 
-    /// Decides which of the answers count.
+    /// Validates the received acks, and checks that each peer's data has arrived.
     fn collect_answers(
         &mut self,
         host: &mut impl HostContext,
@@ -244,8 +249,8 @@ impl SyncBarrier {
         answers
     }
 
-    /// Checks that no linked host is still sending its answer, or data before it. A link that has made no progress for
-    /// [`SILENCE`] and three round trips counts as lost. The question was asked at `since`.
+    /// Checks that no linked host is still sending its ack, or the data before it. A link that has made no progress for
+    /// [`STALL_TIMEOUT`] and three round trips counts as lost. The barrier started at `since`.
     pub(crate) fn check_links(
         &self,
         host: &mut impl HostContext,
@@ -287,10 +292,10 @@ impl SyncBarrier {
         Silent::check(busy.iter())
     }
 
-    /// Returns the links whose catch-up has ended, or brings only documents that the question is not about.
+    /// Returns the links whose catch-up has finished, or has only documents left that are outside this barrier.
     fn caught_up(&self, host: &mut impl HostContext) -> Vec<u64> {
         let prefix = self.document.as_deref().unwrap_or(&self.prefix);
-        // On a new host, callers also take an answer for the end of its join.
+        // A new host tolerates no missing document, because callers also treat an ack as the end of its join.
         let most =
             if prefix.is_empty() || !host.completeness(|ours| ours.is_sure()) { 0 } else { MAX_COMPARED };
         let mut links: Vec<(u64, Vec<Key>)> = Vec::new();
@@ -306,7 +311,7 @@ impl SyncBarrier {
                 unrelated.insert(id, names);
             }
         }
-        // If a document waits for room at the peer, a new one can wait there too.
+        // If one document waits for capacity at the peer, a new document can be waiting there too.
         host.each_link(|link| {
             if unrelated.get(&link.id).is_some_and(|names| !names.iter().all(|name| link.mux.is_open(name))) {
                 unrelated.remove(&link.id);
@@ -315,8 +320,8 @@ impl SyncBarrier {
         unrelated.into_keys().collect()
     }
 
-    /// Returns whether this host has the updates of all documents of a peer, if the question is about them. The peer has
-    /// opened a substream for each changed document before its [last answer](LOOKS).
+    /// Returns whether this host has the peer's updates for all documents, if the barrier covers them. The peer has
+    /// opened a substream for each changed document before its [last ack](SCAN_ROUNDS).
     fn has_all_of(&mut self, host: &mut impl HostContext, link_id: u64, peer: &str) -> bool {
         if !self.is_about_all {
             return true;
@@ -335,7 +340,7 @@ impl SyncBarrier {
         asked.looks == 0 && asked.exchanged.is_empty()
     }
 
-    /// Returns whether this host has the peer's document. `probed` is the peer's answer to the probe.
+    /// Returns whether this host has the peer's copy of the document. `probed` is the peer's probe response.
     fn has_document_of(
         &mut self,
         host: &mut impl HostContext,
@@ -349,9 +354,9 @@ impl SyncBarrier {
             Some(Some(state)) => state,
         };
         match host.state_of(name) {
-            // A peer names the inverted hash of a state that its store lacks.
+            // A peer sends the inverted hash if its state is not durable yet.
             Some(ours) if ours != 0 && (ours == theirs || !ours == theirs) => true,
-            // The answer has made the hosts open a substream, unless this one takes no new documents.
+            // The response has made the hosts open a substream, unless this host accepts no new documents.
             None if !host.completeness(|ours| ours.keeps_all && ours.holds(name)) => true,
             _ => host.input(name, |engine, _| engine.catch_up(Some(peer), &mut self.vectors)) == Some(true),
         }
@@ -359,27 +364,28 @@ impl SyncBarrier {
 }
 
 impl Acks {
-    /// Checks that each member has answered.
+    /// Checks that each member has sent an ack.
     pub(crate) fn check_members(&self) -> Result<(), Silent> {
         self.check(self.view.members.iter(), true)
     }
 
-    /// Checks that each member that keeps all documents has answered.
+    /// Checks that each member except devices has sent an ack.
     pub(crate) fn check_hosts(&self) -> Result<(), Silent> {
         self.check(self.view.members.iter().filter(|(_, member)| !member.is_device()), true)
     }
 
-    /// Checks that each such member has answered, unless it is no keeper of any name with this beginning.
+    /// Checks that each server that can store a document with this prefix has sent an ack.
     pub(crate) fn check_hosts_below(&self, prefix: &str) -> Result<(), Silent> {
         self.check(self.view.hosts_below(prefix), false)
     }
 
-    /// Returns those of them that have not answered, and that no other member relays.
+    /// Returns the servers for this prefix that have sent no ack, and that no other member relays.
     pub(crate) fn silent_below(&self, prefix: &str) -> Silent {
         self.check(self.view.hosts_below(prefix), true).err().unwrap_or_default()
     }
 
-    /// Checks that no keeper has a later deadline for a name than this host. `exchanged` is as for [`ClusterView::keepers`].
+    /// Checks that no replica host has a later deadline for a document than this host. `exchanged` is as for
+    /// [`ClusterView::replica_hosts`].
     pub(crate) fn check_deadline(
         &self,
         host: &impl HostContext,
@@ -389,18 +395,20 @@ impl Acks {
         self.check(self.view.keepers(host, name, exchanged), true)
     }
 
-    /// Returns whether a further answer can come on the present links.
+    /// Returns whether more acks can arrive on the current links.
     pub(crate) fn are_pending(&self) -> bool {
         self.view.links().any(|(name, link)| link.shares_deletions && !self.heard.contains(name))
     }
 
-    /// Returns the answers if each linked peer gave one.
+    /// Returns the result that a barrier would have if every linked peer sent an ack.
     pub(crate) fn at_best(view: ClusterView) -> Self {
         let heard =
             view.links().filter(|(_, link)| link.shares_deletions).map(|(name, _)| name.clone()).collect();
         Self { view, stored: Vec::new(), heard }
     }
 
+    /// Returns whether an ack from this peer counts: both have the same roster and, if both are servers, the same
+    /// placement.
     fn counts(&self, name: &str) -> bool {
         self.view.members.get(name).and_then(|member| member.link.as_ref()).is_some_and(|link| {
             let has_same_roster =
@@ -410,7 +418,8 @@ impl Acks {
         })
     }
 
-    /// With `takes_relayed`, a member without a direct link counts while no member misses it.
+    /// Checks that these members have sent an ack. With `allow_relayed`, a member without a direct link passes unless
+    /// another member reports it as unreachable.
     fn check<'a>(
         &'a self,
         members: impl Iterator<Item = (&'a String, &'a Member)>,
@@ -433,7 +442,7 @@ fn is_stuck(host: &mut impl HostContext, key: &Key) -> bool {
     host.input(&name, |engine, _| engine.is_stuck()) == Some(true)
 }
 
-/// Answers the *sync* of a peer. Call it when the store has all tombstones, and the head, from the time of the *sync*.
+/// Acknowledges a peer's *sync*. Call this once the store has all tombstones and the header record as of that *sync*.
 pub(crate) fn answer(host: &mut impl HostContext, link_id: u64, number: u64) {
     let view = ClusterView::of(host);
     let now = host.now();

@@ -1,4 +1,5 @@
-//! The state of a host: may it answer from its own data? [`Bootstrap::advance`] makes all transitions.
+//! The readiness state machine: decides whether a host may serve requests from its local data. [`Bootstrap::advance`]
+//! makes all transitions.
 //!
 //! ```text
 //!  not ready          │ ready
@@ -18,72 +19,77 @@
 //!
 //! | state | applies | ready | a call for a document that the host lacks |
 //! |---|---|---|---|
-//! | `Refused` | if a peer has found the store older than the tombstones; until the host ends | no | waits if the store is restored |
+//! | `Refused` | if a peer has found the store older than the tombstones; until the host stops | no | waits if the store is restored |
 //! | `Joining` | by the rules J1 to J8 | no | waits |
 //! | `CatchingUp` | by the rules C1 to C6 | yes | waits for a moment, until the host knows whether a peer has it |
-//! | `Isolated` | if no other host is in reach, and one is away | yes | gets "missing"; other hosts should serve first |
+//! | `Isolated` | if no other host is connected, and one is unreachable | yes | gets "missing"; other hosts should serve first |
 //! | `Complete` | otherwise | yes | gets "missing" |
 //!
-//! A peer is *away* after [`AWAY_AFTER`] without a packet, and from the start of the host until its first link. Otherwise a
-//! host that restarts during a cut would take itself for complete, and deny the documents of its peers.
+//! A peer is *unreachable* ("away") after [`UNREACHABLE_AFTER`] without a packet, and from this host's startup until
+//! their first link. Otherwise a host that restarts during a partition would consider itself complete, and report its
+//! peers' documents as missing.
 //!
-//! A question about one name applies the last three rows to the keepers of that name only. A device neither joins nor
-//! catches up.
+//! A request for one document applies the last three rows to that document's replica hosts only. A device neither joins
+//! nor catches up.
 //!
 //! # Joining
 //!
-//! Each start begins a join. The host is `Joining` while one of the rules J1 to J4 applies.
+//! Each incarnation begins with a join. The host is `Joining` while one of the rules J1 to J4 applies.
 //!
-//! | | the host waits | history that the rule prevents |
+//! | | the host waits | failure that the rule prevents |
 //! |---|---|---|
-//! | J1 | for the first attempt to dial: each peer if it started empty, otherwise until one links | the first peer to answer is empty too |
-//! | J2 | for the documents of each linked host | a restarted host denies the documents of its downtime |
-//! | J3 | while it is [unsure](Certainty), and has [evidence](Evidence) of a cluster | two new hosts lose their donor, and serve half of its data |
+//! | J1 | for the first attempt to dial: each peer if it started empty, otherwise until one links | the first peer to respond is empty too |
+//! | J2 | for the documents of each linked host | a restarted host reports documents created during its downtime as missing |
+//! | J3 | while it is [possibly incomplete](Certainty), and has [evidence](Evidence) of a cluster | two new hosts lose their donor, and serve half of its data |
 //! | J4 | for a document whose exchange has failed, if it started empty | a new host replaces the only one with that document |
 //!
-//! | | exception and end | history that the rule prevents |
+//! | | exception and end | failure that the rule prevents |
 //! |---|---|---|
 //! | J5 | a host that has served documents alone stays ready until a peer shows a new one | an empty host takes the first host out of service |
-//! | J6 | the join ends when the host waits for nothing and is not unsure; if it started empty, it also needs a link | a new host starts during a cut, and stays ready when it finds its cluster |
-//! | J7 | a new store records its join before the first document of a peer, and a restart continues that join | a host with a third of the documents restarts, and takes itself for the first one |
-//! | J8 | while an empty host waits by J1, only a sure peer can make it sure | two new hosts meet just before their donor answers, and take themselves for the whole cluster |
+//! | J6 | the join ends when the host waits for nothing and is at least `Joined`; if it started empty, it also needs a link | a new host starts during a partition, and stays ready when it finds its cluster |
+//! | J7 | a new store records its join before the first document of a peer, and a restart continues that join | a host with a third of the documents restarts, and assumes that it is the first host |
+//! | J8 | while an empty host waits by J1, only a complete peer can make it complete | two new hosts meet just before their donor responds, and assume that they are the whole cluster |
 //!
 //! After the end of its join, a host is never `Joining` again. Otherwise a network fault could stop a whole cluster. So
 //! an intact host that has lost its link during the join, and has served alone, only catches up on the next link.
 //!
 //! # Catching up
 //!
-//! No host knows which side of a cut has taken writes, so both sides apply these rules. A host is *outnumbered* if it and
-//! its [current](Contact::Current) peers are at most half of the hosts. While it is behind, such a host asks clients to prefer
-//! another one. Each of two hosts is outnumbered on each new link, so that fact must never delay a call.
+//! No host knows which side of a partition has accepted writes, so both sides apply these rules. A host is
+//! *outnumbered* if it and its [current](PeerState::Current) peers are at most half of the hosts. While it is behind,
+//! such a host advises clients to prefer another one. In a cluster of two, both hosts are outnumbered on each new link,
+//! so that fact must never delay a call.
 //!
-//! | | rule | history that the rule prevents |
+//! | | rule | failure that the rule prevents |
 //! |---|---|---|
-//! | C1 | a host is behind a new link until the documents of its comparison have arrived | after a cut, a host denies the logins of its absence |
+//! | C1 | a host is behind a new link until the documents of its comparison have arrived | after a partition, a host rejects logins that were created on the other side |
 //! | C2 | after a gap of [`PROCESS_PAUSE`] in its own timer, a host is behind all links, and only a later comparison counts | a resumed host takes old packets for live links, and a deletion finds nothing to delete |
-//! | C3 | if such a link ends, the peer is away; but a resumed host waits [`AWAY_AFTER`] for the next link | a resumed host denies documents between its dead links and the new ones |
-//! | C4 | a call waits for new links at most for [`GRACE`], except for the [lookup](super::lookup) of its own document | a link returns, and stops the hosts that have served during the cut |
-//! | C5 | a host is not behind a comparison without progress for [`PATIENCE`] | a hung peer, or a document that never rests, keeps a host behind forever |
+//! | C3 | if such a link ends, the peer is unreachable; but a resumed host waits [`UNREACHABLE_AFTER`] for the next link | a resumed host reports documents as missing until it reconnects |
+//! | C4 | a call waits for new links at most for [`GRACE`], except for the [lookup](super::lookup) of its own document | a restored link blocks the hosts that served during the partition |
+//! | C5 | a host is not behind a comparison without progress for [`STALL_TIMEOUT`] | a hung peer, or a constantly changing document, keeps a host behind forever |
 //! | C6 | a peer with an empty or restored store counts only while it has a document that the host lacks, or after a pause (C2) | a lone host waits for the join of its first peer |
 //!
-//! A shorter pause, and a cut that the links survive, are ordinary lag.
+//! A shorter pause, and a partition that the links survive, are ordinary replication lag.
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-/// A member without a link is *away* after this time without a packet. So a request outlasts a restart.
+/// A member without a link is *unreachable* after this time without a packet. The delay lets a request outlast a peer's
+/// restart.
 pub(super) const AWAY_AFTER: Duration = Duration::from_secs(10);
 /// With the default keep-alive and idle timeout, a peer can end its link after a pause of this length.
 const PROCESS_PAUSE: Duration = Duration::from_secs(5);
-/// It is below the time limits of requests, so such a wait ends with an answer.
+/// How long a new link may delay a call (C4). This is below the request timeouts, so the call still gets a response.
 pub(super) const GRACE: Duration = Duration::from_secs(3);
-/// A host that starts has its links to running peers within this time.
+/// The time that a starting host needs to link to its running peers.
 const FIRST_LINK: Duration = Duration::from_secs(1);
-/// It is above the default idle timeout, so a dead link ends first.
+/// How long a host waits for a comparison that makes no progress (C5). This is above the default idle timeout, so a
+/// dead link closes first.
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// Whether a host that keeps all documents may answer from its own data. It prints as its name in `snake_case`.
+/// Whether a host that keeps all documents may serve requests from its local data. Displays as the variant's name in
+/// `snake_case`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum HostState {
@@ -96,7 +102,7 @@ pub enum HostState {
     Isolated,
     /// The host gets the changes that it has missed, after a new link or a pause of its process.
     CatchingUp,
-    /// The store is older than the tombstones of the cluster, so peers refuse it. **Not ready.**
+    /// The store is older than the tombstones of the cluster, so peers reject it. **Not ready.**
     Refused,
 }
 
@@ -130,24 +136,25 @@ pub(crate) struct Bootstrap {
     doubts_peers: bool,
     /// The other hosts, by name.
     contacts: BTreeMap<String, Contact>,
-    /// The time of the last event, and the end of the last pause of the process.
+    /// The time of the last event.
     now: Duration,
+    /// The end of the last process pause (C2).
     resumed: Option<Duration>,
 }
 
-/// How far a host knows that it has lost no data. It only rises.
+/// How certain a host is that it has lost no data. The level never decreases.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Certainty {
     /// The store was empty or restored.
     #[default]
     Unsure,
-    /// For each line of the placement, the host has got the data of one holder that is sure of it, or of all hosts.
+    /// For each placement rule, the host has received the data of one complete replica host, or of all hosts.
     Joined,
-    /// It also has the data of all devices, directly or from a sure host. An intact store starts here.
+    /// The host also has the data of all devices, directly or from a complete host. An intact store starts here.
     Sure,
 }
 
-/// The signs that a host is not the first of its cluster. They only rise.
+/// The evidence that a host is not the first of its cluster. The level never decreases.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 enum Evidence {
     #[default]
@@ -161,11 +168,11 @@ enum Evidence {
 #[derive(Clone, Copy, Debug)]
 struct Join {
     started_empty: bool,
-    /// Whether the host was ready because no peer answered.
+    /// Whether the host became ready because no peer responded.
     was_alone: bool,
 }
 
-/// The relation of a host to another one.
+/// This host's sync state with another host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Contact {
     /// The host has caught up on this link. Later writes do not change that.
@@ -182,7 +189,7 @@ enum Contact {
     Unsure {
         link: u64,
     },
-    /// The peer is in reach, and the host expects no documents from it.
+    /// The peer is reachable, and the host expects no documents from it.
     Passive,
     Unlinked,
     Away,
@@ -193,23 +200,23 @@ impl Contact {
         matches!(self, Self::Current { .. })
     }
 
-    /// Returns whether the peer can have changes for this host, now or after its return.
+    /// Returns whether the peer can have changes for this host, now or after it rejoins.
     fn is_donor(&self) -> bool {
         !matches!(self, Self::Passive | Self::Unsure { .. })
     }
 }
 
-/// The store of a host at its start.
+/// The condition of a host's store at startup.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Origin {
     pub(crate) is_empty: bool,
-    /// Whether the store says that it is no copy, and has lost nothing.
+    /// Whether the store is marked as complete, and is not a restored copy.
     pub(crate) is_confirmed: bool,
     /// Whether the store, or its original, was ever confirmed.
     pub(crate) was_sure: bool,
     /// Whether the store has only a part of the documents of a join.
     pub(crate) is_joining: bool,
-    /// Whether the operator has said that a new store belongs to an existing cluster.
+    /// Whether the operator has declared that a new store belongs to an existing cluster.
     pub(crate) must_join: bool,
 }
 
@@ -224,7 +231,7 @@ impl Origin {
 pub(super) enum Event {
     /// The host has [reviewed](super::review::review) its links.
     Reviewed { now: Duration, links: LinkSummary, proof: Proof, hosts: Vec<(String, Reachability)> },
-    /// The timer of each second has run.
+    /// The one-second timer has fired.
     Tick { now: Duration },
     /// A peer has found the store older than the tombstones of the cluster.
     Refused,
@@ -236,11 +243,11 @@ pub(super) struct LinkSummary {
     /// The number of linked hosts, and of those whose comparison still runs.
     pub(super) hosts: usize,
     pub(super) comparing: usize,
-    /// The highest number of documents that one of them has more of.
+    /// The largest number of documents that are still to arrive from one linked host.
     pub(super) missing: usize,
-    /// Whether one of them had a document that this host did not have at all.
+    /// Whether a linked host had a document that this host lacked entirely.
     pub(super) found_new: bool,
-    /// Whether a document of one of them is missing because of a fault.
+    /// Whether the transfer of a document from a linked host has failed.
     pub(super) has_failed: bool,
     /// Whether known peers are neither linked nor found to be down.
     pub(super) awaits_peers: bool,
@@ -250,7 +257,7 @@ pub(super) struct LinkSummary {
     pub(super) is_empty: bool,
 }
 
-/// The way to another host at one moment.
+/// The connectivity to another host at one moment.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Reachability {
     Linked {
@@ -268,7 +275,7 @@ pub(super) enum Reachability {
 pub(super) struct Comparison {
     pub(super) link: u64,
     pub(super) begun: Option<Duration>,
-    /// The last time at which it found a difference, or a document or a chunk of a new one arrived.
+    /// When the comparison last found a difference, or a document or a chunk of a new one arrived.
     pub(super) progressed: Duration,
     pub(super) stage: Stage,
 }
@@ -362,17 +369,18 @@ impl Bootstrap {
         self.join.is_some_and(|join| join.started_empty)
     }
 
-    /// Returns whether the host takes itself for the first of a new cluster. It then waits only for names that have moved.
+    /// Returns whether the host assumes that it is the first of a new cluster. It then waits only for documents that
+    /// have moved.
     pub(super) fn is_first(&self) -> bool {
         self.state.is_ready() && self.certainty == Certainty::Unsure && self.evidence == Evidence::None
     }
 
-    /// Returns whether further members can answer soon, so that the data of all known ones proves nothing (J8).
+    /// Returns whether more members can respond soon, so that the data of all known members proves nothing (J8).
     pub(super) fn is_discovering(&self, links: LinkSummary) -> bool {
         self.started_empty() && links.awaits_peers
     }
 
-    /// Returns whether the documents of peers arrive, and are not all here. The store must record that (J7).
+    /// Returns whether the host has received only some of its peers' documents. The store must record that (J7).
     pub(super) fn is_half_joined(&self) -> bool {
         self.certainty == Certainty::Unsure && self.evidence == Evidence::Documents
     }
@@ -384,21 +392,22 @@ impl Bootstrap {
 
     /// Returns whether the host is complete for each name, so that a request needs no review.
     pub(super) fn is_settled(&self, now: Duration, has_placement: bool) -> bool {
-        // Without a placement, one peer is a keeper of all names.
+        // Without a placement, any one peer replicates all documents.
         let has_keeper = !has_placement && self.contacts.values().any(Contact::is_current);
         self.state == HostState::Complete
             && !self.was_paused(now)
             && (has_keeper || self.contacts.values().all(Contact::is_current))
     }
 
-    /// Returns whether the other keepers of a name should serve its calls.
+    /// Returns whether a document's other replica hosts should serve its requests.
     pub(super) fn is_isolated(&self, is_keeper: impl Fn(&str) -> bool) -> bool {
         let is_starting = !self.state.is_ready() && self.contacts.keys().any(|name| is_keeper(name));
         let side = self.side(is_keeper);
         is_starting || side.is_cut_off || side.is_outnumbered
     }
 
-    /// Returns whether a call about a name of these keepers need not wait for the list of their documents.
+    /// Returns whether a request for a document of these replica hosts may run without waiting for their document
+    /// lists.
     pub(super) fn knows_names(&self, is_keeper: impl Fn(&str) -> bool) -> bool {
         self.has_data() && self.side(is_keeper).awaited != Some(Stage::Comparing)
     }
@@ -409,7 +418,7 @@ impl Bootstrap {
         is_dialling || self.side(is_keeper).awaited.is_some()
     }
 
-    /// Returns whether a question about all documents should wait for a new link.
+    /// Returns whether a list or a query should wait for a new link.
     pub(super) fn awaits_documents(&self) -> bool {
         let side = self.side(|_| true);
         // If documents only differ, the larger side more likely has the changes.
@@ -423,7 +432,7 @@ impl Bootstrap {
             .any(|contact| matches!(contact, Contact::Behind { stage: Stage::Comparing, .. }))
     }
 
-    /// Returns whether the host may answer from its own data.
+    /// Returns whether the host may serve requests from its local data.
     pub(super) fn has_data(&self) -> bool {
         match self.state {
             HostState::Refused => self.certainty != Certainty::Unsure,
@@ -461,7 +470,7 @@ impl Bootstrap {
         now >= self.now + PROCESS_PAUSE
     }
 
-    /// Applies the rule C2.
+    /// Advances the clock. After a process pause, marks the host as behind on all links (C2).
     fn pass_time(&mut self, now: Duration) {
         if self.was_paused(now) {
             self.resumed = Some(now);
@@ -473,7 +482,7 @@ impl Bootstrap {
                 }
             }
         }
-        // The events of two threads can pass each other.
+        // Events from two threads can arrive out of order.
         self.now = self.now.max(now);
     }
 
@@ -488,7 +497,7 @@ impl Bootstrap {
     fn next_contact(&self, last: Option<Contact>, reachability: Reachability) -> Contact {
         let has_just_resumed = self.resumed.is_some_and(|at| self.now < at + AWAY_AFTER);
         match (last, reachability) {
-            // The peer can have become sure during the pause.
+            // The peer can have become complete during the pause.
             (_, Reachability::Linked { comparison, is_unsure }) => {
                 self.linked_contact(last, comparison, is_unsure && !has_just_resumed)
             }
@@ -525,8 +534,8 @@ impl Bootstrap {
         }
     }
 
-    /// Returns the time from which a new link may delay calls. It joins a running wait, because a call would otherwise wait
-    /// for one returning peer after the other (C4).
+    /// Returns the start of the grace period for a new link. The link shares a running period, because a call would
+    /// otherwise wait for one rejoining peer after the other (C4).
     fn start_of_grace(&self) -> Duration {
         let running = self.contacts.values().filter_map(|contact| match contact {
             Contact::Behind { since, .. } if self.is_in_grace(*since) => Some(*since),
@@ -557,7 +566,7 @@ impl Bootstrap {
     }
 }
 
-/// The position of a host among all other hosts, or among the keepers of a name.
+/// A host's sync state relative to all other hosts, or to the replica hosts of one document.
 struct Side {
     is_cut_off: bool,
     /// Whether the host is behind a link, and is outnumbered.

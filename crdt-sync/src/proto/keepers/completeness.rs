@@ -1,7 +1,8 @@
-//! Whether a host is *sure* that it has the documents that it holds, and whether documents can be on other members.
+//! Tracks whether a host has all documents that are placed on it, and whether documents can be on the wrong members.
 //!
-//! A host is unsure of a line of the placement after a start from an empty or restored store, and after it has gained the line.
-//! Without a placement, all names are in one line. [`review`](super::review::review) ends this state.
+//! A host is *possibly incomplete* for a placement rule after it starts from an empty or restored store, and after the
+//! rule is newly assigned to it. Without a placement, one rule covers all names. [`review`](super::review::review) ends
+//! this state.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,12 +13,12 @@ use crate::proto::digest::Key;
 use crate::proto::multidoc::mux::notes::{Notes, Trust, line_hash};
 use crate::proto::placement::Placement;
 
-/// The key of the history of the placement among the tombstones of a store.
+/// The key under which the store's tombstone table has the placement history.
 pub(crate) const HISTORY: Key = *b"placement record";
 /// A longer history is replaced with one in which the host held nothing.
 const MAX_HISTORY: usize = 16;
 
-/// The settings of a host, and its store at the start.
+/// A host's configuration and the state of its store at startup.
 #[derive(Debug, Default)]
 pub(crate) struct Start<'a> {
     pub(crate) name: &'a str,
@@ -26,34 +27,35 @@ pub(crate) struct Start<'a> {
     /// Whether the host dials its configured peers only.
     pub(crate) has_fixed_peers: bool,
     pub(crate) placement: Placement,
-    /// The row [`HISTORY`]. `None` if the store cannot keep it.
+    /// The row at [`HISTORY_KEY`]. `None` if the store cannot keep it.
     pub(crate) history: Option<&'a [u8]>,
     pub(crate) origin: Origin,
 }
 
-/// The placement of a host, and its certainty.
+/// A host's placement, and how complete its data is known to be.
 #[derive(Debug, Default)]
 pub(crate) struct Completeness {
     pub(crate) name: String,
     pub(crate) keeps_all: bool,
     pub(super) few_links: bool,
     pub(super) has_fixed_peers: bool,
-    /// Whether the host must not take itself for a part of a new cluster.
+    /// Whether the host must join an existing cluster, and may not form a new one.
     pub(super) must_join: bool,
     current: Arc<Placement>,
-    /// The other settings since all members last had the same one and nothing to hand over, from the oldest on.
+    /// The earlier placements, oldest first. Cleared when all members have the same placement and nothing to hand over.
     earlier: Vec<Placement>,
-    /// The prefixes of the lines that the host holds, and whose documents it may lack.
+    /// The prefixes of this host's placement rules whose documents it may lack.
     pub(super) unsure: BTreeSet<String>,
-    /// The members that had another setting on their last link. They can have written any name since.
+    /// The members that had another placement on their last link. They can have written any document since.
     pub(super) differing: BTreeSet<String>,
     pub(crate) bootstrap: Bootstrap,
     pub(super) admission: StockAdmission,
-    /// For each member and each unreached peer, the last review at which it had a link, or else the first one that knew it.
+    /// For each member and each unreached peer, the time of the last review at which it was linked, or else of the
+    /// first review that knew it.
     pub(super) contacts: BTreeMap<String, Duration>,
 }
 
-/// The right of a host to take [shares](super::shares) of deliveries.
+/// A host's permission to take [shares](super::shares) of new escrow rights.
 #[derive(Debug, Default)]
 pub(super) struct StockAdmission {
     pub(super) epoch: Option<u64>,
@@ -92,7 +94,7 @@ impl Completeness {
         this
     }
 
-    /// Replaces the setting. Returns whether it is another one. The host then closes its links.
+    /// Replaces the placement. Returns whether it has changed, in which case the host closes its links.
     pub(crate) fn place(&mut self, placement: Placement) -> bool {
         if *self.current == placement {
             return false;
@@ -108,12 +110,12 @@ impl Completeness {
         true
     }
 
-    /// Notes that a peer has found the store older than the tombstones of the cluster.
+    /// Records that a peer has found the store older than the tombstones of the cluster.
     pub(crate) fn refuse(&mut self) {
         self.bootstrap.advance(Event::Refused);
     }
 
-    /// Forgets the earlier settings, because each document is on its holders only.
+    /// Forgets the earlier placements. Call this once each document is only on its replica hosts.
     pub(super) fn settle(&mut self) {
         self.earlier.clear();
     }
@@ -130,11 +132,12 @@ impl Completeness {
         self.current.holds(&self.name, name)
     }
 
-    /// Returns whether the placement allows a substream with a peer. A former holder can open one for its handover.
+    /// Returns whether the placement allows a substream with a peer. A former replica host can open one for its
+    /// handover.
     pub(crate) fn exchanges(&self, peer: &str, notes: &Notes, name: &str, has_document: bool) -> bool {
         match self.current.holds(peer, name) {
             true => self.holds(name) || has_document,
-            // A peer with another setting may have created the document, and would get all of it.
+            // A peer with another placement may have created the document, and would get all of it.
             false => self.holds(name) && notes.share(&self.current),
         }
     }
@@ -149,7 +152,7 @@ impl Completeness {
         self.bootstrap.certainty() == Certainty::Sure
     }
 
-    /// Returns whether the host has had all data of a name that the cluster still has.
+    /// Returns whether the host has received all data of a document that the cluster still has.
     pub(crate) fn is_sure_of(&self, name: &str) -> bool {
         self.holds(name) && (self.unsure.is_empty() || !self.unsure.contains(self.current.line(name)))
     }
@@ -167,28 +170,29 @@ impl Completeness {
         self.bootstrap.state() == HostState::Refused
     }
 
-    /// Returns whether documents can be on members that do not hold them.
+    /// Returns whether documents can be on members other than their replica hosts.
     pub(crate) fn is_in_doubt(&self) -> bool {
         !self.earlier.is_empty() || !self.unsure.is_empty()
     }
 
-    /// Returns whether the host holds a name under all settings of the history.
+    /// Returns whether every placement in the history assigns a document to this host.
     pub(crate) fn has_always_held(&self, name: &str) -> bool {
         self.holds(name) && self.earlier.iter().all(|earlier| earlier.holds(&self.name, name))
     }
 
-    /// Returns whether the host has always held a name, and has lost no data.
+    /// Returns whether a document was always placed on this host, and the host has lost no data.
     fn has_always_had(&self, name: &str) -> bool {
         self.is_sure() && self.has_always_held(name)
     }
 
-    /// Returns whether no other host holds a name under any setting of the history.
+    /// Returns whether every placement in the history assigns a document to this host only.
     pub(super) fn has_always_held_alone(&self, name: &str) -> bool {
         let alone = Some(std::slice::from_ref(&self.name));
         self.earlier.iter().chain([&*self.current]).all(|setting| setting.holders(name) == alone)
     }
 
-    /// Returns the settings under which other hosts can have got documents. A new host knows only the current one.
+    /// Returns the placements under which other hosts can have received documents. A new host knows only the current
+    /// one.
     pub(crate) fn former(&self) -> Vec<Placement> {
         let settings = self
             .earlier
@@ -197,13 +201,14 @@ impl Completeness {
         settings.cloned().collect()
     }
 
-    /// Returns the row for the store: the texts of all settings, with a zero byte between them.
+    /// Encodes the history for the store: the texts of all placements, separated by zero bytes.
     pub(crate) fn history(&self) -> Vec<u8> {
         let texts: Vec<String> =
             self.earlier.iter().chain([&*self.current]).map(Placement::to_string).collect();
         texts.join("\0").into_bytes()
     }
 
+    /// Returns the completeness summary that this host announces to its peers.
     pub(super) fn trust(&self) -> Trust {
         Trust {
             is_sure: self.is_sure(),

@@ -1,4 +1,5 @@
-//! A whole host, as the decisions about all its links see it. The driver and the simulator implement it (I17).
+//! The interface through which host-wide decisions access a host and its links. The driver and the simulator implement
+//! it (I17).
 
 use std::time::Duration;
 
@@ -10,16 +11,18 @@ use crate::proto::multidoc::mux::Mux;
 use crate::proto::time::Now;
 use crate::proto::tombstones::{HostRecord, Tombstones};
 
-/// One host. No closure that is passed to these methods calls another one of them.
+/// Access to one host's state. Not reentrant: a closure passed to one of these methods must not call another.
 pub(crate) trait HostContext {
     /// The connection of an engine to a peer.
     type Peer: Clone;
 
     fn now(&self) -> Now;
     fn completeness<R>(&mut self, change: impl FnOnce(&mut Completeness) -> R) -> R;
-    /// Afterwards, the host lets its store write the head if [`Tombstones::take_head_change`] says so.
+    /// Accesses the tombstones. Afterwards, the host persists their header record if [`Tombstones::take_header_change`]
+    /// reports a change.
     fn tombstones<R>(&mut self, change: impl FnOnce(&mut Tombstones) -> R) -> R;
-    /// The record is in the head of the tombstones, so this call takes their lock and can also cause that write.
+    /// Accesses the host record. It is part of the tombstones' header, so this call takes their lock and can also cause
+    /// a write.
     fn record<R>(&mut self, change: impl FnOnce(&mut HostRecord) -> R) -> R {
         self.tombstones(|tombstones| change(tombstones.host_record_mut()))
     }
@@ -28,7 +31,7 @@ pub(crate) trait HostContext {
     fn root_input(&mut self, input: impl FnOnce(&mut Machine, Now));
     /// Passes an input to the engine of a document. Returns `None` if the document is not in memory.
     fn input<R>(&mut self, name: &str, input: impl FnOnce(&mut Machine, Now) -> R) -> Option<R>;
-    /// Afterwards, the host sends the frames that wait in each mux.
+    /// Visits each link. Afterwards, the host sends the frames queued in each mux.
     fn each_link(&mut self, each: impl FnMut(LinkParts<'_, Self::Peer>));
     /// Visits the backlog of each host whose link has ended, with the name of that host.
     fn each_lost_link(&mut self, each: impl FnMut(&str, &mut Backlog));
@@ -39,32 +42,33 @@ pub(crate) trait HostContext {
     fn silence(&self, _member: &str) -> Option<Duration> {
         None
     }
-    /// Returns whether the access rule lets a member write a document. The placement has no part in it.
+    /// Returns whether the access rule lets a member write a document. Ignores the placement.
     fn may_write(&self, member: &str, name: &str) -> bool;
     fn key_of(&self, name: &str) -> Key;
     /// Returns the name of a document that the host has. A draft does not count.
     fn name_of(&self, key: &Key) -> Option<String>;
+    /// Returns the state hash of a document.
     fn state_of(&self, name: &str) -> Option<u64>;
     fn document_count(&self) -> usize;
-    /// Returns whether the host has a document, in memory or at rest. A draft does not count.
+    /// Returns whether the host has a document, loaded or evicted. A draft does not count.
     fn has(&self, name: &str) -> bool;
 }
 
 /// One link of a host.
 pub(crate) struct LinkParts<'a, P> {
-    /// Differs for each link since the start of the host.
+    /// Unique within this incarnation of the host.
     pub(crate) id: u64,
     pub(crate) name: &'a str,
     pub(crate) mux: &'a mut Mux<P>,
     pub(crate) backlog: &'a mut Backlog,
 }
 
-/// The progress of a host with its configured peers.
+/// A host's progress in connecting to its configured peers.
 #[derive(Debug, Default)]
 pub(crate) struct Dialling {
-    /// The addresses that have had no link since the start.
+    /// The addresses that have had no link since startup.
     pub(crate) unreached: Vec<String>,
-    /// The names of the others that have no link now.
+    /// The names of the configured peers that had a link, but have none now.
     pub(crate) unlinked: Vec<String>,
     /// Whether known peers are neither linked nor found to be down.
     pub(crate) awaits_peers: bool,

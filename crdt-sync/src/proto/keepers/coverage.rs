@@ -1,4 +1,4 @@
-//! Whether a list or a query of a host can lack documents or changes from before a link.
+//! Whether a list or a query can miss documents or changes that a peer had before its link began.
 //!
 //! A document that a linked peer has just created is ordinary lag, and does not count.
 
@@ -12,15 +12,15 @@ use crate::proto::digest::Key;
 use crate::proto::machine::Machine;
 use crate::proto::tombstones::twin;
 
-/// How far a host has the documents of its peers.
+/// How completely a host has the documents of its peers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Coverage {
-    /// The host is not ready, and gives no answer about all documents.
+    /// The host is not ready, and serves no lists or queries.
     Starting,
-    /// A link has just begun. A question about all documents should wait for a moment.
+    /// A link has just begun. A list or a query should wait briefly.
     Arriving,
-    /// The host knows that it can lack documents or their changes. It answers, and says so.
+    /// The host may lack documents or changes. It responds, and marks the result as incomplete.
     Incomplete,
     /// The last missing documents have just arrived, so the store can still lack them.
     JustArrived,
@@ -29,21 +29,21 @@ pub enum Coverage {
 }
 
 impl Coverage {
-    /// Returns whether the host may take each document that it lacks for missing.
+    /// Returns whether the host may report each document that it lacks as not found.
     #[must_use]
     pub fn is_complete(self) -> bool {
         matches!(self, Self::JustArrived | Self::Complete)
     }
 
-    /// Returns whether a question about all documents needs no wait.
+    /// Returns whether a list or a query can run without waiting.
     #[must_use]
     pub fn is_answerable(self) -> bool {
         !matches!(self, Self::Starting | Self::Arriving)
     }
 }
 
-/// Returns the coverage of the names with this beginning. A comparison has only hashes of names, so a document that has not
-/// arrived counts for each prefix.
+/// Returns the coverage of the documents with this name prefix. A comparison has only hashes of names, so a document
+/// that has not arrived counts for every prefix.
 pub(crate) fn coverage(host: &mut impl HostContext, prefix: &str) -> Coverage {
     if !is_settled(host) {
         review(host);
@@ -59,7 +59,8 @@ pub(crate) fn coverage(host: &mut impl HostContext, prefix: &str) -> Coverage {
     let mut last_arrival = Duration::ZERO;
     host.each_link(|link| {
         if link.mux.peer_keeps_all() == Some(true) {
-            // Hashes do not tell which side has more of a document that differs, so both sides mark their answers.
+            // Hashes do not show which side of a differing document is behind, so both sides mark their results as
+            // incomplete.
             is_receiving |= link.backlog.is_receiving();
             failed.extend(link.backlog.failed_keys());
             last_arrival = last_arrival.max(link.backlog.progressed());
@@ -94,7 +95,7 @@ fn lacks_documents_of_lost_links(host: &mut impl HostContext) -> bool {
             if !has_arrived(host, &key) {
                 return true;
             }
-            // Each key is checked once, so later questions need no search.
+            // Remove the key, so that later calls need not check it again.
             host.each_lost_link(|_, backlog| backlog.new_arrived(&key));
         }
     }
@@ -103,7 +104,7 @@ fn lacks_documents_of_lost_links(host: &mut impl HostContext) -> bool {
 /// Returns whether the host has the document or the tombstone that a key of a comparison names.
 fn has_arrived(host: &mut impl HostContext, key: &Key) -> bool {
     let state = host.name_of(key).and_then(|name| host.state_of(&name));
-    // A first transfer that was cut leaves an empty document.
+    // An interrupted first transfer leaves an empty document.
     let has_document = state.is_some_and(|state| state != Machine::empty_state_hash());
     has_document
         || host.tombstones(|known| known.contains(&twin(*key)) || known.record(key).deletions_hash() != 0)

@@ -1,4 +1,4 @@
-//! The join of the document without a name: may a node that started empty answer from its own data?
+//! Readiness of the unnamed document: decides whether a node that started empty may serve requests from its local data.
 //!
 //! ```text
 //!  not ready        │ ready
@@ -7,21 +7,21 @@
 //!                   │   └────────────┴──▶ Ended
 //! ```
 //!
-//! A node without peers starts in `Ended`. So does a node with data, unless its store records an unfinished join. The rules
-//! follow those of a [host](super::bootstrap). They are a machine of their own, because version vectors prove here what a
-//! comparison of documents proves there.
+//! A node without peers starts in `Ended`. So does a node with data, unless its store records an unfinished join. The
+//! rules mirror those of a [host](super::bootstrap). The state machine is separate, because a node proves completeness
+//! with version vectors, and a host with a comparison of documents.
 //!
-//! | | the node waits | history that the rule prevents |
+//! | | the node waits | failure that the rule prevents |
 //! |---|---|---|
-//! | N1 | for the first attempt to dial each configured address, and for the hello on each link | the first peer to answer is new too |
+//! | N1 | for the first attempt to dial each configured address, and for the hello on each link | the first peer to respond is new too |
 //! | N2 | for the updates that each linked member had at first, also beyond the end of the link; later writes add nothing | a new peer has only its own first write |
-//! | N3 | for the time of one dial after its start, unless a peer is [sure](super::review) and does not wait itself | its only peer is new, and has yet to find the others |
+//! | N3 | for one dial timeout after startup, unless a peer is [complete](super::review) and does not wait itself | its only peer is new, and has yet to find the others |
 //! | N4 | while it has no data and no link, and a configured peer rejects it | a pod with a wrong certificate serves nothing |
 //!
-//! | | exception and end | history that the rule prevents |
+//! | | exception and end | failure that the rule prevents |
 //! |---|---|---|
-//! | N5 | N2 ends [`PATIENCE`] after a sure peer has delivered its data, and at once for a lost link; beside a link, N1 has the same limit | one hung member keeps all new nodes out of service |
-//! | N6 | the join ends only with a link and with data; until then, a peer with data resumes it | a node starts during a cut, and stays ready when it finds its cluster |
+//! | N5 | N2 ends [`STRAGGLER_TIMEOUT`] after a complete peer has delivered its data, and at once for a lost link; while a link exists, N1 has the same limit | one hung member keeps all new nodes out of service |
+//! | N6 | the join ends only with a link and with data; until then, a peer with data resumes it | a node starts during a partition, and stays ready when it finds its cluster |
 //! | N7 | N2 ends for a lost link when each member is linked, retired or departed | the only donor is gone, and the node is never ready |
 //! | N8 | the store keeps the updates of N2 until the join has ended, and a restart treats them as those of a lost link | a node restarts with a part of the data, and is ready |
 //!
@@ -35,7 +35,8 @@ use crdt_core::clock::CausalContext;
 use crate::proto::machine::{Machine, Source};
 use crate::proto::peer_id::PeerId;
 
-/// It is above the default idle timeout, so a dead link ends first.
+/// How long a join waits for the remaining members (N5). This is above the default idle timeout, so a dead link closes
+/// first.
 const PATIENCE: Duration = Duration::from_secs(20);
 
 /// The state of a join. [`Join::advance`] makes all transitions.
@@ -43,7 +44,7 @@ const PATIENCE: Duration = Duration::from_secs(20);
 pub(crate) enum Join {
     /// The node is not ready.
     Waiting(Wait),
-    /// No peer has answered.
+    /// No peer has responded.
     Alone,
     /// Neither this node nor these linked members had data.
     Empty(BTreeSet<PeerId>),
@@ -56,15 +57,15 @@ pub(crate) enum Join {
 pub(crate) struct Wait {
     /// For each linked member with data, its updates that this node lacked when it first saw them.
     awaited: BTreeMap<PeerId, CausalContext>,
-    /// The same for the members whose links have ended first.
+    /// The awaited updates of members whose links have closed.
     lost: CausalContext,
-    /// When a sure peer had delivered its data.
+    /// When the first complete peer had delivered its data.
     served: Option<Duration>,
     /// When the node last lacked data of a linked member.
     lacked: Duration,
 }
 
-/// The facts about the dials of a node.
+/// A node's progress in connecting to its configured peers.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Dials {
     pub(crate) untried: Untried,
@@ -121,7 +122,7 @@ impl Join {
         matches!(self, Self::Waiting(_))
     }
 
-    /// Makes the transition for the present facts. Returns whether the node must wait.
+    /// Makes the transition for the current state of the links. Returns whether the node must wait.
     pub(crate) fn advance(&mut self, engine: &Machine, dials: Dials, now: Duration) -> bool {
         let is_empty = engine.held().is_empty();
         let linked: BTreeSet<PeerId> = engine.sources().map(|source| source.id).collect();
@@ -155,7 +156,7 @@ impl Join {
 }
 
 impl Wait {
-    /// Applies the rules N2, N5 and N7.
+    /// Returns whether the node must still wait for updates (N2, N5, N7).
     fn lacks_data(&mut self, engine: &Machine, now: Duration) -> bool {
         let held = engine.held();
         let mut earlier = std::mem::take(&mut self.awaited);
@@ -187,7 +188,7 @@ impl Wait {
         lacks && has_patience || engine.awaits_state()
     }
 
-    /// Applies the rules N1 and N3.
+    /// Returns whether the node must still wait for links (N1, N3).
     fn lacks_peers(&self, engine: &Machine, dials: Dials, now: Duration) -> bool {
         let peers: Vec<Source<'_>> = engine.sources().collect();
         if peers.is_empty() {
@@ -198,7 +199,7 @@ impl Wait {
             // The link to the only donor can have ended.
             return is_connecting && self.served.is_none() && now < self.lacked + PATIENCE;
         }
-        // Two new nodes that have only met each other say that they are sure, so that does not end N1.
+        // Two new nodes that have met only each other both claim to be complete, so that claim does not end N1.
         let is_postponed = dials.untried == Untried::Postponed && !engine.config().few_links;
         is_connecting || is_postponed || !peers.iter().any(|peer| peer.is_sure)
     }

@@ -1,8 +1,8 @@
-//! The rule for a request about one name on a host that may be behind its peers.
+//! Decides whether a request for one document may run on a host that may be behind its peers.
 //!
-//! **A write that depends on the present document runs only after the host has all that each connected, responsive keeper
-//! had for that name when their link began** (I57). For example, Oslo has a credit of 1 and Tokyo one of 100 when they
-//! reconnect. If Oslo accepted "set 2 if the credit is 1" at once, that write would replace the 100.
+//! **A write that depends on the current document runs only after the host has all changes that each connected,
+//! responsive replica host had for it when their link began** (I57). For example, Oslo has a credit of 1 and Tokyo one
+//! of 100 when they reconnect. If Oslo accepted "set 2 if the credit is 1" at once, that write would replace the 100.
 //!
 //! The comparison of all documents would show the difference, but it can take minutes. So the host probes the one name, and
 //! fetches its document first. If the comparison has already cleared the name, a lookup sends nothing.
@@ -20,10 +20,11 @@ use crate::proto::multidoc::backlog::Freshness;
 
 /// A peer with which the host has caught up counts as partitioned after this time without a response.
 const SILENCE: Duration = Duration::from_secs(1);
-/// Limits the probes in flight for reads, which could otherwise fill a slow link, and the documents [beyond the memory](is_awaited).
+/// Limits the probes in flight for reads, which could otherwise saturate a slow link, and the documents [loaded beyond
+/// the memory limit](is_awaited).
 const FEW: usize = 64;
 
-/// How a request depends on the present document.
+/// How a request depends on the current state of its document.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Dependence {
@@ -33,12 +34,12 @@ pub enum Dependence {
     Read,
     /// A conditional write, a creation or a removal.
     Condition,
-    /// A request that acts on the absence of the document, such as its deletion. A peer can have just created it, so the host
-    /// also asks outside a catch-up.
+    /// A request that acts on the absence of the document, such as its deletion. A peer can have just created the
+    /// document, so the host probes even outside a catch-up.
     Absence,
 }
 
-/// The wait of one request for the changes of its document.
+/// Delays one request until the host has the peers' changes to its document.
 #[derive(Debug)]
 pub struct Lookup<'a> {
     name: &'a str,
@@ -47,7 +48,7 @@ pub struct Lookup<'a> {
     begun: Option<Duration>,
 }
 
-/// The knowledge that a lookup needs from each link.
+/// The freshness that a lookup requires from each link.
 struct Demand {
     key: Key,
     /// The end of the last pause of the process. It counts as the beginning of a link (C2).
@@ -63,7 +64,7 @@ impl<'a> Lookup<'a> {
         Self { name, dependence, begun: None }
     }
 
-    /// Checks that the request may run, and otherwise asks the peers for its document.
+    /// Checks that the request may run. Otherwise fetches its document from the peers.
     ///
     /// # Errors
     /// The peers that can have changes which this host lacks.
@@ -86,7 +87,7 @@ impl<'a> Lookup<'a> {
         }
 
         let keepers = review_keepers(host, name);
-        // Hashes do not tell which side is behind. One returning host must not slow down the reads of the majority.
+        // Hashes do not show which side is behind. One rejoining host must not slow down the reads of the majority.
         let is_outnumbered = host.completeness(|ours| ours.bootstrap.is_isolated(|it| keepers.contains(it)));
         if self.dependence.accepts_stale_data() && !is_outnumbered {
             return Ok(());
@@ -94,7 +95,7 @@ impl<'a> Lookup<'a> {
         Silent::check(&self.ask(host, &demand, keepers))
     }
 
-    /// Sends the probes that are due, and returns the keepers to wait for.
+    /// Sends the probes that are due, and returns the replica hosts to wait for.
     fn ask(&self, host: &mut impl HostContext, demand: &Demand, keepers: BTreeSet<String>) -> Vec<String> {
         let now = host.now().mono;
         let has_document = host.has(self.name);

@@ -1,17 +1,17 @@
-//! The members that must answer about a name, and the questions that a host asks them.
+//! Coordination between replica hosts: which members can store a document, and whether this host is in sync with them.
 //!
-//! - `bootstrap`: the state machine that says whether a host is ready, and whether it is behind
-//! - `join`: the same for the document without a name
-//! - `completeness`: the placement of a host, and the lines that it is not sure of
-//! - `context`: a whole host, as the following layers see it
-//! - `view`: the rule that says which members must answer about a name
-//! - `shares`: when a host may take its share of a delivery
+//! - `bootstrap`: the state machine for a host's readiness and staleness
+//! - `join`: the same for the unnamed document
+//! - `completeness`: a host's placement, and the placement rules for which its data may be incomplete
+//! - `context`: the interface through which these modules access a host
+//! - `view`: a snapshot of the cluster, and the replica hosts of each document
+//! - `shares`: when a host may take its share of new escrow rights
 //! - `review`: decides whether this host has all its data
-//! - `sole_holder`: whether a host alone decides about a name
-//! - `barrier`: decides whether all keepers have answered
-//! - `absence`: the members that are away, and the waits that cannot end without them
-//! - `lookup`: whether a request about one name must first get the changes of the peers
-//! - `coverage`: whether a list or a query can lack documents
+//! - `sole_holder`: whether this host is a document's only replica host
+//! - `barrier`: waits until all replica hosts have acknowledged a sync
+//! - `absence`: fails a wait early if it depends on unreachable members
+//! - `lookup`: whether a request for one document must first sync with the peers
+//! - `coverage`: whether a list or a query can miss documents
 
 pub(crate) mod absence;
 pub(crate) mod barrier;

@@ -1,4 +1,4 @@
-//! Decides whether this host has all its data, and draws the other conclusions from the state of its links.
+//! Reviews a host's links to decide its completeness, readiness and escrow admission.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -20,31 +20,31 @@ use crate::proto::tombstones::{Horizon, HostRecord, MemberFlags, Times};
 pub(crate) struct Review {
     pub(crate) view: ClusterView,
     pub(crate) state: HostState,
-    /// The highest number of documents that a linked host has more of.
+    /// The largest number of documents that are still to arrive from one linked host.
     pub(crate) missing: usize,
-    /// The prefixes of the lines that the host is not sure of. While it takes itself for the first host, these are only
-    /// the [moved ones](moved_lines).
+    /// The prefixes of the placement rules for which the host may be incomplete. While it assumes that it is the first
+    /// host, these are only the [moved ones](moved_prefixes).
     pub(crate) unsure: BTreeSet<String>,
-    /// The members whose data would end this.
+    /// The members whose data would make the host complete.
     pub(crate) silent: Silent,
 }
 
 impl Review {
-    /// Checks that the host may rely on its own data of a name, for example to recognise a repeated request.
+    /// Checks that the host may rely on its local copy of a document, for example to recognise a retried request.
     pub(crate) fn check_sure_of(&self, name: &str) -> Result<(), Silent> {
         let is_unsure =
             self.state == HostState::Refused || self.unsure.contains(self.view.placement.line(name));
         if is_unsure { Err(self.silent.clone()) } else { Ok(()) }
     }
 
-    /// Returns whether the host is sure of all its lines.
+    /// Returns whether the host is complete for all its placement rules.
     pub(crate) fn is_complete(&self) -> bool {
         self.state != HostState::Refused && self.unsure.is_empty()
     }
 }
 
-/// Ends the doubts that the links have resolved, and tells the peers. Call it before a new link reads its first frame, after
-/// a note, about once a second, and before each use of the result.
+/// Updates the host's completeness from its links, and announces the result to the peers. Call this before a new link
+/// reads its first frame, after a peer's status message, about once a second, and before each use of the result.
 pub(crate) fn review(host: &mut impl HostContext) -> Review {
     let view = ClusterView::of(host);
     let now = host.now();
@@ -80,7 +80,8 @@ pub(crate) fn review(host: &mut impl HostContext) -> Review {
     review
 }
 
-/// Shows the state machine that the process runs. Call it each second. Returns the end of the last pause of the process.
+/// Records a heartbeat, so that the state machine can detect a process pause. Call this every second. Returns the end
+/// of the last pause.
 pub(crate) fn tick(host: &mut impl HostContext) -> Option<Duration> {
     let now = host.now().mono;
     host.completeness(|ours| {
@@ -89,7 +90,7 @@ pub(crate) fn tick(host: &mut impl HostContext) -> Option<Duration> {
     })
 }
 
-/// Notes the flags and clocks of the linked members, and sends them the news of this host.
+/// Records the flags and clocks of the linked members, and sends them this host's status if it has changed.
 fn exchange_standings(host: &mut impl HostContext, view: &ClusterView, is_empty: bool, now: Now) {
     let ours = standing(host, view, Times::default());
     let has_deadlines = host.tombstones(|known| {
@@ -108,7 +109,8 @@ fn exchange_standings(host: &mut impl HostContext, view: &ClusterView, is_empty:
     let needs_clock = has_deadlines || view.keeps_all || !is_empty;
     let horizon = host.tombstones(|known| known.is_enabled().then(|| known.horizon()));
     host.each_link(|link| {
-        // A peer lists this host as a member at once. If the link ended before this frame, it would take it for an old one.
+        // A peer lists this host as a member at once. If the link closed before this frame, the peer would assume that
+        // this host runs an old version.
         if let Some(horizon) = horizon {
             link.mux.announce_deletions(horizon);
         }
@@ -119,10 +121,10 @@ fn exchange_standings(host: &mut impl HostContext, view: &ClusterView, is_empty:
     });
 }
 
-/// Checks the horizon of a peer against the present one of this host, and notes it.
+/// Checks a peer's purge horizon against this host's current one, and records it.
 ///
-/// An empty store takes the age of its sources. Its other peers then check it again, before any document of the source can
-/// reach them. Otherwise it would carry deleted documents from an old backup to them.
+/// An empty store inherits the age of its sources. Its other peers then check it again, before any document of the
+/// source can reach them. Otherwise it would carry deleted documents from an old backup to them.
 ///
 /// # Errors
 /// If one of the two stores has missed purged tombstones. The link must end.
@@ -137,7 +139,7 @@ pub(crate) fn note_horizon(
     Ok(())
 }
 
-/// Returns the note about this host.
+/// Returns the status message that this host sends to its peers.
 pub(crate) fn standing(host: &mut impl HostContext, view: &ClusterView, times: Times) -> Standing {
     let trust = host.completeness(|ours| ours.trust());
     Standing {
@@ -150,10 +152,10 @@ pub(crate) fn standing(host: &mut impl HostContext, view: &ClusterView, times: T
     }
 }
 
-/// Returns the unsure lines that this host lacks in a former placement, or in that of a linked host.
+/// Returns the incomplete prefixes that a former placement, or a linked host's placement, does not assign to this host.
 ///
-/// Other members withhold such documents, so they can exist although the comparison was empty. Agreements have
-/// also left out this host. They may have dropped the receipt of a request, and a repeat here would count twice.
+/// Other members withhold such documents, so they can exist although the comparison was empty. Stability rounds have
+/// also excluded this host. They may have dropped the receipt of a request, and a retry here would count twice.
 fn moved_lines(ours: &Completeness, view: &ClusterView) -> BTreeSet<String> {
     if !view.keeps_all || view.members.is_empty() {
         return BTreeSet::new();
@@ -179,7 +181,8 @@ fn note_contacts(ours: &mut Completeness, view: &ClusterView, at: Duration) {
     }
 }
 
-/// Ends the doubts about lines. Also returns the members that have not delivered their data.
+/// Marks the placement rules whose data has arrived as complete. Returns the resulting proof, and the members that have
+/// not delivered their data.
 fn resolve(
     ours: &mut Completeness,
     view: &ClusterView,
@@ -205,7 +208,7 @@ fn resolve(
     let awaited_hosts = hosts
         .filter(|&(name, member)| is_missed(name, member) || has_unclear_link(view, member))
         .map(|(name, _)| name);
-    // A host that has met no member takes itself for the first one only if it expects none.
+    // A host that has met no member assumes that it is the first one only if it expects no peers.
     let expects_peers =
         ours.must_join || ours.bootstrap.doubts_peers() && !view.dialling.unreached.is_empty();
     let is_outside =
@@ -234,7 +237,7 @@ fn resolve(
     (proof, silent.unwrap_or_default())
 }
 
-/// Takes over the certainty of a peer that has delivered its data, and that keeps all documents that this host does.
+/// Inherits the certainty of a peer that has delivered its data, and that keeps all documents that this host does.
 fn learn_from(
     ours: &mut Completeness,
     view: &ClusterView,
@@ -246,7 +249,7 @@ fn learn_from(
         let is_peer_sure = match &link.compared {
             _ if !view.placement.holds(name, prefix) => false,
             Some(theirs) => !theirs.unsure.contains(&line_hash(prefix)),
-            // Version 0.1.2 does not tell which lines it has gained.
+            // Version 0.1.2 does not announce its newly assigned rules.
             None => donor.is_sure && view.placement.is_empty(),
         };
         !is_peer_sure
@@ -260,7 +263,7 @@ fn learn_from(
     proof.knows_members |= knows_all && (has_same_roster || donor.has_same_roster);
 }
 
-/// Returns whether a member is linked, and has yet to show that it has the documents of its own lines only.
+/// Returns whether a member is linked, and has not yet shown that it stores only the documents placed on it.
 fn has_unclear_link(view: &ClusterView, member: &Member) -> bool {
     member.link.as_ref().is_some_and(|link| !view.is_clear(link))
 }
@@ -284,7 +287,7 @@ fn has_delivered(view: &ClusterView, link: &Linked) -> bool {
     !link.may_be_host || link.has_arrived() && !may_withhold
 }
 
-/// Returns the way to each other host, and to each configured peer that counts as one.
+/// Returns the connectivity to each other host, and to each configured peer that counts as one.
 fn reachabilities(view: &ClusterView, away: &BTreeSet<String>) -> Vec<(String, Reachability)> {
     let hosts = view.members.iter().filter(|(_, member)| !member.is_device()).map(|(name, _)| name);
     hosts.chain(&view.unreached).map(|name| (name.clone(), reachability(view, away, name))).collect()

@@ -1,10 +1,13 @@
-//! When a host may take its share of a delivery to a stock.
+//! Decides when a host may take its share of a *delivery*, an increment of a bounded counter whose escrow rights the
+//! replica hosts divide.
 //!
-//! Hosts can have different lists of keepers. The shares stay within the delivery as long as each taker lists all other takers.
-//! A list that only grows keeps this true. But a host can lack a share that was taken without it on the list, by a host that is
-//! no longer on its list, or by its own lost disk. So it must be *admitted* in each *epoch*, which ends with its store, its
-//! placement or the retirement of a host. It is admitted when it has compared its documents with each host in that epoch.
-//! It has then seen all such shares, and the others list it.
+//! Hosts can have different lists of replica hosts. The shares never exceed the delivery as long as each host that
+//! takes one lists all others that do. A list that only grows preserves this invariant.
+//!
+//! But a host can be unaware of a share: one taken by a host that did not list it, by a host that it no longer lists,
+//! or by itself before it lost its disk. So it must be *admitted* in each *epoch*. An epoch ends with a new store, a
+//! placement change or the retirement of a host. A host is admitted when it has compared its documents with each host
+//! in that epoch. It has then seen all such shares, and the others list it.
 
 use super::context::HostContext;
 use super::view::{ClusterView, Linked, Member};
@@ -12,20 +15,20 @@ use crate::proto::machine::{Donor, Machine};
 use crate::proto::membership::name_set::hash;
 use crate::proto::tombstones::MemberFlags;
 
-/// Ends or grants the admission, and notes the members that divide deliveries.
+/// Grants or revokes this host's admission, and records which members support shares.
 pub(super) fn review(host: &mut impl HostContext, view: &ClusterView, donors: &[Donor], is_complete: bool) {
     let (epoch, retired) = epoch(host, view);
     let hosts = || view.members.iter().filter(|(_, member)| !member.is_device());
     let former = host.root(Machine::retired);
     let (stored, knows_all) = host.record(|record| {
-        // A host that is cut off would miss the change of the rules, and a repeat would count twice.
+        // A partitioned host would miss the switch to the new rules, and a retried request would count twice.
         let may_switch = view.few_links || hosts().all(|(_, member)| member.takes_shares());
         for (name, link) in view.links().filter(|(_, link)| link.takes_shares()) {
             if may_switch || link.keeps_all == Some(false) {
                 record.add_member(name, MemberFlags::SHARES);
             }
         }
-        // A peer names its members before the comparison. Its roster can take longer.
+        // A peer sends its member names before the comparison. Its roster can take longer.
         let knows_all = record.member_names().all(|name| {
             *name == view.own
                 || view.members.contains_key(name)
@@ -58,13 +61,13 @@ pub(super) fn review(host: &mut impl HostContext, view: &ClusterView, donors: &[
     }
 }
 
-/// Lets the engine of a document answer its new deliveries.
+/// Lets a document's engine take its shares of new deliveries.
 pub(crate) fn take(host: &mut impl HostContext, name: &str) {
     // An older view can lack a host that is admitted already.
     let view = ClusterView::of(host);
     let (epoch, _) = epoch(host, &view);
     let is_admitted = host.completeness(|ours| ours.admission.epoch == Some(epoch) && !ours.is_refused());
-    // The access rule has no part in the list, because it can differ between hosts.
+    // The list ignores the access rule, because that can differ between hosts.
     let hosts = view.members.iter().filter(|(_, member)| !member.is_device()).map(|(other, _)| other);
     let mut keepers: Vec<String> = Vec::new();
     if is_admitted {
@@ -73,8 +76,8 @@ pub(crate) fn take(host: &mut impl HostContext, name: &str) {
     host.input(name, |engine, now| engine.take_shares(name, view.keeps_all.then_some(&keepers), now));
 }
 
-/// Returns whether all documents of a comparison have arrived, in which the peer had the same placement and the same hash
-/// of retired hosts.
+/// Returns whether a comparison has completed in which the peer had the same placement and the same hash of retired
+/// hosts.
 fn has_delivered_in_epoch(link: &Linked, retired: u32) -> bool {
     let is_in_epoch =
         link.has_same_placement && link.compared.as_ref().is_some_and(|trust| trust.retired == retired);

@@ -1,17 +1,17 @@
-//! The one rule that says which members must answer about a name.
+//! A snapshot of the cluster, and the rule that determines the replica hosts of a document.
 //!
-//! The *keepers* of a name are the members that may write it and that hold it by the placement. A member that does not hold
-//! it is a keeper too, until it has shown that it has handed over everything. Without a link it cannot show that, so it
-//! counts while this host or a linked one is [in doubt](super::completeness::Completeness::is_in_doubt), or if it had another
-//! placement on its last link.
+//! The *replica hosts* of a document are the members that may write it and that the placement assigns it to. Any other
+//! member counts too, until it has shown that it has handed over all misplaced documents. Without a link it cannot show
+//! that, so it counts while this host or a linked one is [in doubt](super::completeness::Completeness::is_in_doubt), or
+//! if it had another placement on its last link.
 //!
-//! A *device* is a member that keeps only the documents that it opens. It is a keeper if it has exchanged the document, or if
-//! the caller does not know that.
+//! A *device* is a member that keeps only the documents that it opens. It counts as a replica host if it has exchanged
+//! the document, or if the caller cannot rule that out.
 //!
-//! | question | holds when | module |
+//! | condition | holds when | checked by |
 //! |---|---|---|
-//! | *heard* | all keepers have answered | [`question`](super::barrier), and each agreement of an engine |
-//! | *sure* | one sure holder has delivered its data, or all members have | [`review`](super::review) |
+//! | *synced* | all replica hosts have sent an ack | [`barrier`](super::barrier), and each stability round of an engine |
+//! | *complete* | one complete replica host has delivered its data, or all members have | [`review`](super::review) |
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -28,14 +28,15 @@ use crate::proto::peer_id::PeerId;
 use crate::proto::placement::{Placement, Progress};
 use crate::proto::tombstones::MemberFlags;
 
-/// The largest number of names in the text of [`Silent`].
+/// The maximum number of names in the message of [`Silent`].
 const SHOWN: usize = 8;
 /// Above this many departed members, a view lists only those with known flags. They have no data, and a fleet leaves thousands.
 pub(super) const MANY_FORMER: usize = 128;
 
-/// The members whose answer is missing.
+/// The members that have not responded.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
+#[doc(alias = "unresponsive members")]
 pub struct Silent {
     /// Their names, sorted. The address of a configured peer stands for a member that this host has never reached.
     pub names: Vec<String>,
@@ -52,7 +53,7 @@ pub(crate) struct ClusterView {
     pub(crate) members: BTreeMap<String, Member>,
     /// The configured peers that count as members.
     pub(crate) unreached: Vec<String>,
-    /// The members without a store that have stopped in order. Agreements need no answer from them.
+    /// The members without a store that have shut down gracefully. Stability rounds do not wait for them.
     pub(crate) departed: Arc<NameSet>,
     pub(super) dialling: Dialling,
     /// A hash of the names on the roster.
@@ -60,17 +61,17 @@ pub(crate) struct ClusterView {
     /// Whether this host does not link to all members.
     pub(crate) is_sparse: bool,
     is_in_doubt: bool,
-    /// The members that had another setting at the last review.
+    /// The members that had another placement at the last review.
     differed: BTreeSet<String>,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct Member {
     pub(crate) flags: MemberFlags,
-    /// Whether this host has no link to it by design, and no other member misses it.
+    /// Whether this host has no link to the member by design, and no other member reports it as unreachable.
     pub(super) is_relayed: bool,
-    /// Whether its flags have not arrived, in a cluster of version 0.1.4. If a host used older rules meanwhile, a repeat would
-    /// count twice.
+    /// Whether the member's flags have not arrived yet, in a cluster of version 0.1.4. If a host fell back to older
+    /// rules meanwhile, a retried request would count twice.
     is_newcomer: bool,
     pub(crate) link: Option<Linked>,
 }
@@ -82,7 +83,7 @@ pub(crate) struct Linked {
     pub(crate) keeps_all: Option<bool>,
     pub(crate) shares_deletions: bool,
     pub(crate) is_compared: bool,
-    /// The number of documents of which the peer had more at the start of the comparison.
+    /// The number of documents from the comparison that are still to arrive from the peer.
     pub(super) missing: usize,
     pub(super) comparison: Comparison,
     pub(super) found_new: bool,
@@ -90,9 +91,9 @@ pub(crate) struct Linked {
     pub(crate) has_same_placement: bool,
     pub(crate) placement: Arc<Placement>,
     pub(super) progress: Progress,
-    /// The peer's last standing, and the offset of its clock.
+    /// The peer's last status message, and the offset of its clock.
     pub(crate) standing: Option<(Standing, i64)>,
-    /// The peer's trust at the start of the comparison.
+    /// The completeness that the peer had announced at the start of the comparison.
     pub(super) compared: Option<Trust>,
 }
 
@@ -168,7 +169,8 @@ impl ClusterView {
         view
     }
 
-    /// Returns the other keepers of a name. `exchanged` has the members on the roster of the document, if that is known.
+    /// Returns the other replica hosts of a document. `exchanged` has the members on the document's roster, if that is
+    /// known.
     pub(crate) fn keepers<'a>(
         &'a self,
         host: &'a impl HostContext,
@@ -181,7 +183,8 @@ impl ClusterView {
         })
     }
 
-    /// Returns a value that changes if [`instruct`](Self::instruct) can come to other results with the same rule of access.
+    /// Returns a cache key that changes whenever [`configure_stability`](Self::configure_stability) can give other
+    /// results under the same access rule.
     pub(crate) fn basis(&self) -> impl PartialEq + Send + use<> {
         let mut members = Vec::with_capacity(self.members.len());
         for (name, member) in &self.members {
@@ -197,7 +200,7 @@ impl ClusterView {
         )
     }
 
-    /// Returns the other members that are no devices, and can be keepers of a name with this beginning.
+    /// Returns the other members, except devices, that can be replica hosts of a document with this name prefix.
     pub(super) fn hosts_below<'a>(
         &'a self,
         prefix: &'a str,
@@ -208,14 +211,14 @@ impl ClusterView {
         })
     }
 
-    /// Tells the engine of a document whom its agreements need, and whom on its roster they may leave out.
+    /// Sets which members a document's stability rounds must include, and which members on its roster they may skip.
     pub(crate) fn instruct(&self, host: &mut impl HostContext, name: &str, needs: Needs) {
         let mut away: Vec<String> = Vec::new();
         if !self.placement.is_empty() {
             let excused = self.members.iter().filter(|(other, member)| self.is_excused(other, member, name));
             away.extend(excused.map(|(other, _)| other.clone()));
         }
-        // The hosts of a backup that never joined this cluster cannot answer. Their units are stranded.
+        // Hosts from a restored backup that never joined this cluster cannot respond. Their escrow rights are stranded.
         let knows_all = !self.is_in_doubt && self.unreached.is_empty();
         if knows_all {
             away.extend(needs.restored.into_iter().filter(|other| !self.members.contains_key(other)));
@@ -231,7 +234,7 @@ impl ClusterView {
         if !needs.keepers {
             return;
         }
-        // A device can admit guests to a document that it has not exchanged yet.
+        // A device can accept client replicas for a document that it has not exchanged yet.
         let with_devices = host.input(name, |engine, _| engine.has_guest_receipts()) == Some(true);
         let keepers = self
             .keepers(host, name, (!with_devices).then_some(&[]))
@@ -244,9 +247,10 @@ impl ClusterView {
         host.input(name, |engine, now| engine.set_keepers(keepers, now));
     }
 
-    /// Returns whether each member has announced the rules of version 0.1.3, and can be linked for an agreement.
+    /// Returns whether each member supports the guarantees of version 0.1.3, and can be linked for a stability round.
     pub(crate) fn all_keep_promises(&self) -> bool {
-        // A peer that never starts must not switch the rules off. On version 0.1.3 it does, and all must use the same.
+        // A configured peer that never starts must not disable the guarantees. On version 0.1.3 it does, and all hosts
+        // must decide alike.
         let knows_enough = self.unreached.is_empty() || self.members.values().all(Member::takes_shares);
         (self.few_links || !self.is_sparse)
             && knows_enough
@@ -258,13 +262,13 @@ impl ClusterView {
         self.all_keep_promises() && self.members.values().all(Member::takes_shares)
     }
 
-    /// Returns the linked hosts with the same setting and at least this progress.
+    /// Returns the linked hosts that have the same placement, and whose handover has reached `min`.
     pub(crate) fn placed(&self, least: Progress) -> Vec<String> {
         let placed = self.links().filter(|(_, link)| link.has_same_placement && link.progress >= least);
         placed.map(|(name, _)| name.clone()).collect()
     }
 
-    /// Returns the linked hosts that keep all documents and have another setting.
+    /// Returns the linked hosts that keep all documents and have another placement.
     pub(crate) fn differing(&self) -> Vec<String> {
         let differing = self
             .links()
@@ -272,7 +276,7 @@ impl ClusterView {
         differing.map(|(name, _)| name.clone()).collect()
     }
 
-    /// Returns these hosts, and those that had another setting on their last link.
+    /// Returns the hosts that have another placement now, or had one on their last link.
     pub(super) fn last_differing(&self) -> BTreeSet<String> {
         let unheard = self
             .differed
@@ -281,8 +285,8 @@ impl ClusterView {
         unheard.cloned().chain(self.differing()).collect()
     }
 
-    /// Checks that each member that does not hold a name has handed it over. Only then can a host count the units of stock that
-    /// such a member has lost.
+    /// Checks that each member outside a document's placement has handed it over. Only then can a host count the escrow
+    /// rights that such a member has lost.
     pub(crate) fn check_handed_over(&self, name: &str) -> Result<(), Silent> {
         let pending = self.members.iter().filter(|(other, member)| {
             !member.is_device()
@@ -292,7 +296,7 @@ impl ClusterView {
         Silent::check(pending.map(|(other, _)| other))
     }
 
-    /// Returns the members and the configured peers that are away.
+    /// Returns the members and the configured peers that are unreachable.
     pub(super) fn away(&self, host: &mut impl HostContext) -> BTreeSet<String> {
         let now = host.now().mono;
         let mut away = BTreeSet::new();
@@ -307,7 +311,7 @@ impl ClusterView {
             if host.silence(name).unwrap_or(now.saturating_sub(contact)) >= AWAY_AFTER {
                 away.insert(name.clone());
             } else if self.is_sparse && self.links().next().is_none() {
-                // This member may return, and relay the others.
+                // This member may reconnect, and relay the others.
                 return BTreeSet::new();
             }
         }
@@ -318,13 +322,14 @@ impl ClusterView {
         self.members.iter().filter_map(|(name, member)| Some((name, member.link.as_ref()?)))
     }
 
-    /// Returns whether a peer has shown that it has the documents of its own lines only.
+    /// Returns whether a peer has shown that it stores only the documents placed on it.
     pub(super) fn is_clear(&self, link: &Linked) -> bool {
         let has_handed_over = self.placement.is_empty() || link.progress == Progress::Clear;
         // The comparison brings the deadlines of the documents that the peer has dropped.
         link.has_same_placement && has_handed_over && link.has_arrived()
     }
 
+    /// Returns whether a member cannot have the document, so that no wait needs it.
     fn is_excused(&self, other: &str, member: &Member, name: &str) -> bool {
         !self.placement.holds(other, name) && self.has_only_own_lines(other, member)
     }
@@ -334,7 +339,7 @@ impl ClusterView {
         member.link.as_ref().map_or(is_trusted, |link| self.is_clear(link))
     }
 
-    /// Returns the members that are keepers only of the names that a placement gives them.
+    /// Returns the members that are known to store only the documents placed on them.
     pub(crate) fn cleared(&self) -> BTreeSet<String> {
         if self.placement.is_empty() {
             return BTreeSet::new();
@@ -348,7 +353,7 @@ impl ClusterView {
 }
 
 impl Member {
-    /// Returns the flags that decide on the rules for requests.
+    /// Returns the flags that determine which version of the request rules the member uses.
     fn version(&self) -> MemberFlags {
         let latest = self.is_newcomer.then(|| MemberFlags::PROMISES.with(MemberFlags::SHARES));
         self.link.as_ref().and_then(Linked::flags).or(latest).unwrap_or(self.flags)
@@ -423,10 +428,10 @@ impl Linked {
         self.comparison.stage == Stage::Arrived
     }
 
-    /// Returns the flags that the link shows, as soon as it has shown all of them.
+    /// Returns the peer's capability flags, or `None` until all of them are known.
     pub(crate) fn flags(&self) -> Option<MemberFlags> {
         let keeps_promises = self.shares_deletions && self.standing.is_some();
-        // A new link looks like one of version 0.1.2 until the peer's standing arrives.
+        // A new peer looks like version 0.1.2 until its status message arrives.
         if self.may_be_host && !self.is_compared && !keeps_promises {
             return None;
         }

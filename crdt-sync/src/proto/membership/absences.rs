@@ -32,7 +32,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The pause between two checks.
+/// The interval between checks.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A check that is later by this much shows that the process was paused.
@@ -152,7 +152,8 @@ impl Absences {
         Some(name)
     }
 
-    /// Returns the retirements that the check at `now` allows. `has_returned` is that fact of an [`Observation`] for this node.
+    /// Returns the retirements that the check at `now` allows. `has_returned` describes this node, as in an
+    /// [`Observation`].
     pub(in crate::proto) fn judge(&mut self, limit: Duration, has_returned: bool, now: Duration) -> Verdict {
         let has_majority = self.is_majority(Record::is_present);
         let due = self.next.replace(now.saturating_add(CHECK_INTERVAL));

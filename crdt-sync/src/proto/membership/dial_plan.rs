@@ -1,11 +1,12 @@
-//! Decides when a node dials members, and when it ends spare links. The driver and the simulator carry this out.
+//! Decides when a node dials members, and when it closes spare links. The driver and the simulator execute the plan.
 //!
 //! Of two nodes that were never linked, the one with the lower name dials first. After a lost link, the side that had
 //! dialled dials again. The other side waits for half of [`Config::missed_after`] before it dials too. A node with few
 //! links does this with its neighbours only.
 //!
-//! A failed call costs about 6 kB, and a fleet has many former members. So the members that are missed, or have not answered
-//! for long, share one budget. Members that have stopped in order come last in it, because they dial by themselves at a start.
+//! A failed dial costs about 6 kB, and a fleet has many former members. So the members that are unreachable, or have
+//! not responded for a long time, share one rate limit. Members that shut down gracefully have the lowest priority,
+//! because they dial the cluster themselves when they restart.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -17,19 +18,21 @@ use crate::proto::token_bucket::TokenBucket;
 
 /// The head start of the node with the lower name.
 const HEAD_START: Duration = Duration::from_secs(1);
-/// The number of members that a node may dial at once without ever having had a link to them.
+/// The burst size for dials to members that were never linked.
 const STRANGERS: u32 = 128;
-/// After these, it dials one such member in this time. Peers name the addresses, and could name those of anybody.
+/// The interval between such dials after the burst. Peers supply the addresses, and could otherwise direct a flood at a
+/// third party.
 const NEXT_STRANGER: Duration = Duration::from_secs(1);
-/// The calls to all absent members together, within the longest back-off. By default, that is one in ten seconds.
+/// The number of dials to all absent members together within the longest backoff. By default, that is one in ten
+/// seconds.
 const ABSENT_CALLS: u32 = 3;
-/// One of this many calls prefers a member that has stopped in order, because its next start may know no address.
+/// One in this many dials prefers a member that shut down gracefully, because its next incarnation may know no address.
 const STOPPED_TURN: u32 = 9;
 
 /// How long a spare link stays if the node has many links. New members have the member list by then.
 const CROWDED: Duration = Duration::from_millis(250);
 
-/// Returns a random time from half of a pause to the whole pause.
+/// Returns a random duration between half of its argument and the whole.
 type Jitter<'a> = &'a mut dyn FnMut(Duration) -> Duration;
 
 /// The times at which to dial the members.
@@ -40,7 +43,7 @@ pub(crate) struct Calls {
     backoff: Backoff,
     /// How long the other side of a lost link may take to dial again.
     patience: Duration,
-    /// The number of links from which on the node dials no more.
+    /// The link count at which the node stops dialling.
     most_dialled: usize,
     /// A node with few links wants only members that it needs. It dials one at a time up to this number of links.
     reserve: usize,
@@ -48,16 +51,16 @@ pub(crate) struct Calls {
     strangers: Allowance,
     /// The budget for absent members.
     absent: TokenBucket,
-    /// The number of calls in that budget.
+    /// The number of dials charged to that budget.
     turns: u32,
 }
 
-/// Limits the rate of calls to members that were never linked.
+/// Limits the rate of dials to members that were never linked.
 #[derive(Debug, Default)]
 struct Allowance(TokenBucket);
 
 impl Allowance {
-    /// Counts a call, if it is allowed.
+    /// Takes a token for one dial. Returns `false` if none is left.
     fn take(&mut self, now: Duration) -> bool {
         let is_allowed = self.0.debt(now) + NEXT_STRANGER <= STRANGERS * NEXT_STRANGER;
         if is_allowed {
@@ -66,7 +69,7 @@ impl Allowance {
         is_allowed
     }
 
-    /// A call that found its member costs nothing.
+    /// Returns the token of a successful dial.
     fn give_back(&mut self) {
         self.0.refund(NEXT_STRANGER);
     }
@@ -82,11 +85,11 @@ struct Call {
     backoff: Backoff,
     due: Duration,
     is_missed: bool,
-    /// The time of the last link, or of the last news that the member runs.
+    /// The time of the last link, or of the last gossip that showed the member running.
     seen: Duration,
-    /// The time of the last attempt or link. It is `None` after good news, which earn one call outside the budget.
+    /// The time of the last attempt or link. `None` after a sign of life, which allows one dial outside the budget.
     tried: Option<Duration>,
-    /// The cost of the last attempt in the budget. An attempt that finds its member gets it back.
+    /// The cost of the last attempt in the budget. It is refunded if the attempt succeeds.
     charged: Duration,
 }
 
@@ -98,7 +101,7 @@ impl Call {
         self.tried = None;
     }
 
-    /// Takes over the line of the member.
+    /// Applies the member's current row. Retries soon if the member has new addresses or is reachable again.
     fn update(&mut self, member: &Member, now: Duration, jitter: Jitter<'_>) {
         let was_missed = std::mem::replace(&mut self.is_missed, member.state == MemberState::Missed);
         if self.addresses != member.addresses || was_missed && !self.is_missed {
@@ -108,8 +111,8 @@ impl Call {
         }
     }
 
-    /// Returns the rank of an absent member in the budget, or `None` for any other one. The rank is the part of its absence
-    /// since the last call. So calls become rarer with the absence, and never end.
+    /// Returns the dial priority of an absent member, or `None` for any other member. The priority is the fraction of
+    /// its absence that has passed since the last dial. So dials become rarer over time, but never stop.
     fn rank(&self, now: Duration, patience: Duration) -> Option<(u128, Duration)> {
         let absence = now.saturating_sub(self.seen);
         let tried = self.tried?;
@@ -127,7 +130,7 @@ fn shortest(mut backoff: Backoff) -> Duration {
     backoff.failed()
 }
 
-/// Which members to dial now, and when to look again.
+/// The members to dial now, and the time of the next plan.
 #[derive(Debug, Default)]
 pub(crate) struct Plan {
     pub(crate) now: Vec<Member>,
@@ -186,17 +189,18 @@ impl Calls {
         });
     }
 
-    /// Returns the absent member that gets the next call of the budget, if the budget allows one.
+    /// Returns the absent member to dial next, if the budget allows a dial.
     fn choose_absent(&self, due: &[Member], pause: Duration, now: Duration) -> Option<String> {
         let is_turn_of_stopped = self.turns % STOPPED_TURN == STOPPED_TURN - 1;
         let ranks = due.iter().filter_map(|member| {
             let (share, seen) = self.members.get(&member.name)?.rank(now, self.patience)?;
-            // Every second call goes to the latest loss, however many older ones wait.
+            // Every second dial goes to the most recently lost member, however many older ones wait.
             let share = if self.turns.is_multiple_of(2) { 0 } else { share };
             Some((member.has_stopped == is_turn_of_stopped, share, seen, &member.name, member.has_stopped))
         });
         let (.., name, has_stopped) = ranks.max()?;
-        // A stopped member leaves room for one call, so that a member behind a cut does not wait for it.
+        // A dial to a stopped member must leave budget for one more, so that it does not delay reconnecting after a
+        // partition.
         let allowed = if has_stopped && !is_turn_of_stopped { Duration::ZERO } else { pause };
         (self.absent.debt(now) <= allowed).then(|| name.clone())
     }
@@ -295,10 +299,10 @@ impl Calls {
     }
 }
 
-/// Returns when a node with this many links ends one that is spare since the given time.
+/// Returns when to close a link that has been spare since `since`, or `None` if the peer closes it.
 ///
-/// The side that dialled ends a link. It waits, so that a member that was missed for a moment keeps its links. If a node
-/// has many links, it ends those of others too. So it always has room for new members that know only this node.
+/// The side that dialled closes a link. It waits first, so that a briefly unreachable member keeps its links. A node
+/// with many links also closes incoming ones, so it always has capacity for new members that know only this node.
 pub(crate) fn spare_link_ends(
     since: Duration,
     has_dialled: bool,

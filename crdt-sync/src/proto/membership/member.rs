@@ -4,13 +4,13 @@
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Member {
-    /// Its name.
+    /// The member's unique name in the cluster.
     pub name: String,
     /// Its addresses as `host:port`. There are at most four, and none if no node knows any.
     pub addresses: Vec<String>,
     /// Whether other members can reach it.
     pub state: MemberState,
-    /// Whether it is missed because of an orderly stop.
+    /// Whether the member is unreachable because of a graceful shutdown.
     pub(crate) has_stopped: bool,
 }
 
@@ -18,11 +18,11 @@ pub struct Member {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum MemberState {
-    /// No member misses it.
+    /// Reachable: no member reports it as unreachable.
     Here,
-    /// It has stopped, or a member has lost its last link to it. It has not answered since, and
-    /// may be back at any time.
+    /// Unreachable: the member has shut down, or another member has lost its last link to it. It has not responded
+    /// since, and may rejoin at any time.
     Missed,
-    /// It was retired, see [`Engine::retire`](crate::proto::Engine::retire). All members refuse it for good.
+    /// Removed permanently, see [`Engine::retire`](crate::proto::Engine::retire). All members reject its connections.
     Retired,
 }

@@ -1,4 +1,4 @@
-//! The members of a cluster. Nothing here reads a document.
+//! Cluster membership. These modules do not depend on the content of documents.
 //!
 //! - `table_sync`: when a peer needs a whole table
 //! - `name_set`: a shared set of names

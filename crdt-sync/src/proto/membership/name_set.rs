@@ -1,4 +1,4 @@
-//! A set of member names that knows its hash.
+//! A set of member names with an incrementally maintained hash.
 
 use std::collections::BTreeSet;
 use std::hash::Hasher;

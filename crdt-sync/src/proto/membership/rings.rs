@@ -35,10 +35,11 @@ impl Rings {
         }
     }
 
-    /// Returns the neighbours of this node, including at least `least` members that answer, if there are as many.
+    /// Returns the neighbours of this node, including at least `min_reachable` reachable members, if that many exist.
     ///
-    /// If a neighbour does not answer, the next one in the same direction is a neighbour too, until one answers. The
-    /// first one stays a neighbour, so the true graph returns with it. If nobody answers, all members are neighbours.
+    /// If a neighbour is unreachable, the next members in the same direction are neighbours too, up to a reachable one.
+    /// The first stays a neighbour, so the original graph is restored when it rejoins. If no member is reachable, all
+    /// are neighbours.
     pub(in crate::proto) fn neighbours(
         &self,
         least: usize,

@@ -1,4 +1,4 @@
-//! When to send a peer a whole table, after a comparison of hashes.
+//! Decides from a comparison of hashes when to send a peer a whole table.
 
 /// The comparisons of one table on one link.
 ///

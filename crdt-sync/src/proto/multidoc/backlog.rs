@@ -1,10 +1,10 @@
 //! The named documents in which this host and one peer may differ.
 //!
-//! The comparison at the start of a link has no last frame, because equal ranges get no answer. A host therefore sends a
-//! *fence* behind its ranges: a range with a wrong hash, which every peer answers. The stream keeps the order. So the
-//! comparison is complete when all fences are answered. Hosts of version 0.1.1 answer them too.
+//! The comparison at the start of a link has no last frame, because equal ranges get no response. A host therefore
+//! sends a *fence* after its ranges: a range with a wrong hash, to which every peer responds, even on version 0.1.1.
+//! The stream is ordered, so the comparison is complete when each fence has a response.
 //!
-//! A tombstone stays in the backlog until the peer has answered a *sync* that followed it, and so has stored it.
+//! A tombstone stays in the backlog until the peer has acknowledged a later *sync*, and so has stored the tombstone.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,9 +15,9 @@ use crate::proto::digest::{Digest, FENCE, Key, Range};
 use crate::proto::status::PeerStatus;
 use crate::proto::tombstones::twin;
 
-/// The largest number of ranges that one comparison asks for. A million documents need a sixteenth of it.
+/// The maximum number of ranges that one comparison requests. A million documents need a sixteenth of it.
 const MAX_ASKED: usize = 1 << 20;
-/// The largest number of deferred documents that a host remembers. It takes no more documents than that from its peers.
+/// The maximum number of deferred documents that a host tracks. It accepts no more documents than that from its peers.
 const MAX_DEFERRED: usize = 1 << 20;
 /// If no missing document arrives for this long, the hosts compare again. The peer may have forgotten the document.
 pub(super) const STALLED: Duration = Duration::from_secs(30);
@@ -25,11 +25,11 @@ pub(super) const STALLED: Duration = Duration::from_secs(30);
 /// The documents that one peer lacks, and those that this host lacks. It outlives a link.
 #[derive(Debug, Default)]
 pub(crate) struct Backlog {
-    /// Documents with data that the peer has not confirmed.
+    /// Documents with data that the peer has not acknowledged.
     unconfirmed: BTreeMap<Key, Lag>,
-    /// The same from before the running comparison.
+    /// The entries of `unacked` from before the running comparison.
     earlier: BTreeMap<Key, Lag>,
-    /// The lag from before the start of this host, until the first comparison. Its documents are not known.
+    /// The lag that the previous incarnation stored, without document names. It counts until the first comparison.
     recalled: TotalLag,
     /// Documents of which the peer's store lacked data when their engines were last connected.
     unstored: BTreeSet<Key>,
@@ -37,38 +37,38 @@ pub(crate) struct Backlog {
     missing: BTreeSet<Key>,
     /// Documents of the peer that this host did not have at all during the comparison, until they arrive.
     new: BTreeSet<Key>,
-    /// The same from before the running comparison.
+    /// The entries of `new` from before the running comparison.
     earlier_new: BTreeSet<Key>,
     /// The number of missing documents that have arrived.
     arrived: usize,
     /// Documents whose exchange waits for memory. Until the next attempt, no substream shows that the peer may have more.
     deferred: BTreeMap<Key, Arc<str>>,
-    /// Documents whose exchange ended with a fault, and whether they were missing then.
+    /// Documents whose exchange ended with an error, and whether they were missing then.
     failed: BTreeMap<Key, bool>,
     tombstones: TombstoneLag,
     /// Whether the comparison found a document that this host did not have at all.
     found_new: bool,
     /// The time at which `missing` last changed, or a chunk of a new document arrived.
     progressed: Duration,
-    /// The ranges whose digests this host has or has asked for.
+    /// The ranges whose digests this host has received or requested.
     asked: BTreeSet<(u8, u32)>,
-    /// The number of fences without an answer. `None` until the first one.
+    /// The number of fences without a response. `None` until the first fence is sent.
     fences: Option<usize>,
     /// The time of the first fence.
     begun: Option<Duration>,
     /// The end of the last pause of the process during this comparison.
     resumed: Option<Duration>,
-    /// By the prefix of a probed range.
+    /// Recent probe results, by the prefix of the probed range.
     probed: BTreeMap<u32, Probed>,
     /// Missing documents whose substream the peer has closed as absent. Only a further probe shows whether it still has them.
     interrupted: BTreeSet<Key>,
     /// Whether the access rule has changed since the start of the comparison.
     pub(super) has_new_access: bool,
-    /// Whether later changes do not count, because the host stops.
+    /// Whether later changes are ignored, because the host is shutting down.
     is_final: bool,
 }
 
-/// Whether this host has all that one peer had of a name: its document and its tombstone.
+/// Whether this host is up to date with one peer's copy of a document and its tombstone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Freshness {
     Current,
@@ -87,34 +87,37 @@ struct Probed {
     lacked: Vec<Key>,
 }
 
-/// The data of one document that a peer has not confirmed.
+/// The data of one document that a peer has not acknowledged.
 #[derive(Clone, Copy, Debug)]
 struct Lag {
     since: Duration,
-    /// At least one, while the number is not known.
+    /// The number of unacknowledged updates, or at least one while that number is unknown.
     updates: u64,
-    /// Whether the peer does not take the document, so that waiting does not help.
+    /// Whether the peer rejects the document, so that waiting does not help.
     is_refused: bool,
-    /// Whether the comparison at the start of the link has found it.
+    /// Whether the comparison at the start of the link found this lag.
     is_old: bool,
 }
 
-/// The tombstones that the store of a peer may lack. The numbers are those of [`Mux::next_flush`](super::mux::Mux::next_flush).
+/// The tombstones that a peer's store may lack. Flush numbers come from
+/// [`Mux::next_flush`](super::mux::Mux::next_flush).
 #[derive(Debug, Default)]
 struct TombstoneLag {
-    /// By the key of the document: since when, and the number from which on it is stored. `None` until this link sends it.
+    /// By document key: when the lag began, and the flush number that makes the tombstone durable. The number is `None`
+    /// until this link sends it.
     unstored: BTreeMap<Key, (Duration, Option<u64>)>,
-    /// The number from which on the peer has all others. `None` before the comparison, and if it keeps only some documents.
+    /// The flush number from which the peer has all other tombstones. `None` before the comparison, and if the peer
+    /// keeps only some documents.
     others: Option<u64>,
     /// Whether the peer does not get a tombstone, although it may keep all documents.
     is_withheld: bool,
     /// The tombstones that the peer has stored, if it does not get all.
     stored: BTreeSet<Key>,
-    /// The number that the peer has reached.
+    /// The highest flush number that the peer has acknowledged.
     flushed: u64,
 }
 
-/// The sum of the data that a peer has not confirmed.
+/// The total of the data that a peer has not acknowledged.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct TotalLag {
     pub(crate) documents: usize,
@@ -140,7 +143,7 @@ impl Backlog {
         self.compare_again();
     }
 
-    /// Forgets the last comparison. The ages of unconfirmed changes stay.
+    /// Forgets the last comparison. The ages of unacknowledged changes stay.
     pub(super) fn compare_again(&mut self) {
         let mut earlier = std::mem::take(&mut self.earlier);
         earlier.append(&mut self.unconfirmed);
@@ -160,7 +163,7 @@ impl Backlog {
         };
     }
 
-    /// Returns whether to ask for the peer's digests of a range. The answer is `true` at most once.
+    /// Returns whether to request the peer's digests of a range. Returns `true` at most once for each range.
     pub(super) fn ask(&mut self, range: Range) -> bool {
         let has_room = self.asked.len() < MAX_ASKED;
         !self.is_compared() && range != FENCE && has_room && self.asked.insert((range.depth, range.prefix))
@@ -181,7 +184,7 @@ impl Backlog {
         }
     }
 
-    /// Notes that the peer may lack data of a document.
+    /// Records that the peer may lack data of a document.
     pub(super) fn peer_lacks(&mut self, key: Key, now: Duration) {
         let is_comparing = !self.is_compared();
         let lag = self.lag_of(key, now);
@@ -194,7 +197,7 @@ impl Backlog {
         !self.is_compared() || self.unconfirmed.get(key).is_some_and(|lag| lag.is_old)
     }
 
-    /// Notes that this host may lack data of a document, or all of it.
+    /// Records that this host may lack some or all data of a document.
     pub(super) fn host_lacks(&mut self, key: Key, now: Duration) {
         if !self.is_compared() {
             self.missing.insert(key);
@@ -202,7 +205,8 @@ impl Backlog {
         }
     }
 
-    /// Notes documents that this host does not have at all. Returns whether they are the first such ones of the peer.
+    /// Records documents that this host lacks entirely. Returns whether they are the first such documents from this
+    /// peer.
     pub(super) fn note_new(&mut self, keys: &[Key]) -> bool {
         if self.is_compared() || keys.is_empty() {
             return false;
@@ -213,7 +217,7 @@ impl Backlog {
         !std::mem::replace(&mut self.found_new, true)
     }
 
-    /// Notes the result of a probe that was sent at this time.
+    /// Records the result of a probe.
     pub(super) fn probe_answered(&mut self, range: Range, sent: Duration, lacked: Vec<Key>, now: Duration) {
         self.interrupted.retain(|key| !range.contains(key) || lacked.contains(key));
         self.probed.insert(range.prefix, Probed { sent, answered: now, lacked });
@@ -223,8 +227,9 @@ impl Backlog {
         self.probed.retain(|_, probe| now < probe.answered + PROBE_LIFE);
     }
 
-    /// Notes that the peer has closed a substream as absent. It also does that for a copy that survives a deletion. The second
-    /// time counts as final, so that a copy which the peer cannot load does not block the name forever.
+    /// Records that the peer has closed a substream as absent. A peer also does that for a copy that survives a
+    /// deletion, so the first close is inconclusive. The second is final, so that a copy which the peer cannot load
+    /// does not block the name forever.
     pub(super) fn closed_as_absent(&mut self, key: Key) {
         if !self.interrupted.remove(&key) && self.freshness(&key, None, None) == Freshness::Stale {
             self.interrupted.insert(key);
@@ -232,7 +237,7 @@ impl Backlog {
         }
     }
 
-    /// Notes the end of a pause of the process.
+    /// Records the end of a process pause, which invalidates all probe results.
     pub(super) fn note_pause(&mut self, resumed: Option<Duration>) {
         self.resumed = resumed;
         self.probed.clear();
@@ -272,7 +277,7 @@ impl Backlog {
         self.progressed = self.progressed.max(at);
     }
 
-    /// Notes that one of the hosts had no memory for a document.
+    /// Records that one of the hosts had no memory for a document.
     pub(super) fn defer(&mut self, key: Key, name: Arc<str>) {
         if self.deferred.len() < MAX_DEFERRED {
             self.deferred.insert(key, name);
@@ -292,7 +297,7 @@ impl Backlog {
         &self.deferred
     }
 
-    /// Notes new updates of a document that has no engine connected to the peer.
+    /// Records new updates of a document whose engine is not connected to the peer.
     pub(crate) fn changed(&mut self, key: Key, updates: u64, now: Duration) {
         if !self.is_final {
             let known = self.unconfirmed.get(&key).or(self.earlier.get(&key)).map_or(0, |lag| lag.updates);
@@ -300,7 +305,7 @@ impl Backlog {
         }
     }
 
-    /// Takes the lag of a document from its engine.
+    /// Updates the lag of a document from its engine's status of the peer.
     pub(super) fn measured(&mut self, key: Key, peer: &PeerStatus, has_all: bool, now: Duration) {
         if has_all {
             self.interrupted.remove(&key);
@@ -321,7 +326,7 @@ impl Backlog {
         }
     }
 
-    /// Notes whether the store of the peer has a document. A peer receives data before it stores them.
+    /// Records whether the peer's store has a document. A peer receives data before it stores it.
     pub(crate) fn stored(&mut self, key: Key, is_stored: bool) {
         if is_stored {
             self.unstored.remove(&key);
@@ -330,19 +335,20 @@ impl Backlog {
         }
     }
 
-    /// Notes that both hosts have the same document.
+    /// Records that both hosts have the same state of a document.
     pub(crate) fn equal(&mut self, key: &Key, now: Duration) {
         self.delivered(key);
         self.received(key, now);
     }
 
-    /// Notes that one of the hosts no longer has a document.
+    /// Records that one of the hosts no longer has a document.
     pub(crate) fn forget(&mut self, key: &Key, now: Duration) {
         self.equal(key, now);
         self.unstored.remove(key);
     }
 
-    /// Notes that both hosts have deleted a document. It stays deferred, because the next one of its name can wait in its place.
+    /// Records that both hosts have deleted a document. The key stays deferred, because a re-created document of that
+    /// name can be waiting.
     pub(super) fn deleted(&mut self, key: &Key, now: Duration) {
         self.interrupted.remove(key);
         let deferred = self.deferred.remove_entry(key);
@@ -350,13 +356,13 @@ impl Backlog {
         self.deferred.extend(deferred);
     }
 
-    /// Notes that this host has dropped its copy of a document. The peer can have the next one of the name.
+    /// Records that this host has dropped its copy of a document. The peer can have a re-created document of that name.
     pub(super) fn dropped(&mut self, key: &Key) {
         self.delivered(key);
         self.unstored.remove(key);
     }
 
-    /// Notes that the hosts do not exchange a document, or only in one direction.
+    /// Records that the hosts do not exchange a document, or only in one direction.
     pub(super) fn refused(&mut self, key: &Key, now: Duration) {
         self.received(key, now);
         if self.unstored.remove(key) {
@@ -367,14 +373,14 @@ impl Backlog {
         }
     }
 
-    /// Notes that the exchange of a document has ended with a fault. The hosts try it again later.
+    /// Records that the exchange of a document has failed. The hosts retry later.
     pub(super) fn failed(&mut self, key: &Key, now: Duration) {
         let is_missing = self.missing.contains(key) || self.failed.get(key) == Some(&true);
         self.refused(key, now);
         self.failed.insert(*key, is_missing);
     }
 
-    /// Notes a change of a tombstone. `flush` is `None` if no link has sent it.
+    /// Records a change to a tombstone. `flush` is `None` if no link has sent it.
     pub(crate) fn tombstone_changed(&mut self, key: Key, flush: Option<u64>, now: Duration) {
         if !self.is_final {
             self.tombstones.stored.remove(&key);
@@ -382,7 +388,7 @@ impl Backlog {
         }
     }
 
-    /// Notes a change of a tombstone that the peer does not get.
+    /// Records a change to a tombstone that is not sent to this peer.
     pub(super) fn tombstone_withheld(&mut self, key: &Key) {
         if !self.is_final {
             self.tombstones.stored.remove(key);
@@ -390,14 +396,14 @@ impl Backlog {
         }
     }
 
-    /// Notes that the peer has an unchanged tombstone in memory, or is about to get it.
+    /// Records that the peer has an unchanged tombstone in memory, or is about to receive it.
     pub(super) fn tombstone_sent(&mut self, key: Key, flush: u64, now: Duration) {
         if !self.has_tombstone(&key) {
             self.tombstones.unstored.entry(key).or_insert((now, None)).1.get_or_insert(flush);
         }
     }
 
-    /// Notes that the peer has all tombstones outside of the backlog from this number on.
+    /// Records that the peer has all tombstones outside the backlog once it reaches this flush number.
     pub(super) fn tombstones_compared(&mut self, flush: u64) {
         self.tombstones.others.get_or_insert(flush);
     }
@@ -408,12 +414,12 @@ impl Backlog {
         unsent.map(|(key, _)| *key).collect()
     }
 
-    /// Notes that the peer keeps no tombstones.
+    /// Records that the peer keeps no tombstones.
     pub(super) fn tombstones_refused(&mut self) {
         self.tombstones = TombstoneLag::default();
     }
 
-    /// Notes that the peer has stored the tombstones up to this number.
+    /// Records that the peer has stored the tombstones up to this flush number.
     pub(super) fn flushed(&mut self, number: u64) {
         let lag = &mut self.tombstones;
         if number > lag.flushed {
@@ -429,12 +435,12 @@ impl Backlog {
         }
     }
 
-    /// Returns the tombstones that are known one by one to be in the store of the peer.
+    /// Returns the tombstones that are individually known to be in the peer's store.
     pub(super) fn stored_tombstones(&mut self) -> &mut BTreeSet<Key> {
         &mut self.tombstones.stored
     }
 
-    /// Ignores later changes. A host that stops hands over its present data only.
+    /// Ignores all later changes. A host that shuts down hands over only its current data.
     pub(crate) fn finish(&mut self) {
         self.is_final = true;
     }
@@ -462,12 +468,12 @@ impl Backlog {
         !self.is_compared() || !self.missing.is_empty() || self.unconfirmed.values().any(|lag| lag.is_old)
     }
 
-    /// Returns the number of documents of which the peer had more at the start of the link.
+    /// Returns the number of documents that the comparison found, and that have not arrived yet.
     pub(crate) fn missing(&self) -> usize {
         self.missing.len()
     }
 
-    /// Returns whether this host does not have one of them at all.
+    /// Returns whether this host entirely lacks one of the missing documents.
     pub(crate) fn lacks_new(&self) -> bool {
         !self.new.is_disjoint(&self.missing)
     }
@@ -477,12 +483,12 @@ impl Backlog {
         !self.missing.is_empty() || !self.earlier_new.is_empty()
     }
 
-    /// Returns a document of the peer that this host did not have at all, and that this peer has not brought.
+    /// Returns a document of the peer that this host lacked entirely, and that the peer has not delivered yet.
     pub(crate) fn first_new(&self) -> Option<Key> {
         self.new.first().or(self.earlier_new.first()).copied()
     }
 
-    /// Notes that a new document is here. If another peer has brought it, this one can still have more of it.
+    /// Records that a new document has arrived. If another peer delivered it, this peer can still have more of it.
     pub(crate) fn new_arrived(&mut self, key: &Key) {
         self.new.remove(key);
         self.earlier_new.remove(key);
@@ -504,7 +510,7 @@ impl Backlog {
         self.missing.iter().copied()
     }
 
-    /// Returns that number with the documents that have arrived since.
+    /// Returns the number of missing documents plus the number that have arrived.
     pub(crate) fn expected(&self) -> usize {
         self.missing.len() + self.arrived
     }
@@ -529,7 +535,7 @@ impl Backlog {
         self.failed.get(key) == Some(&true)
     }
 
-    /// Returns whether a document is missing because of a fault.
+    /// Returns whether a document is missing because its exchange failed.
     pub(crate) fn has_failed(&self) -> bool {
         self.failed_keys().next().is_some()
     }
@@ -543,12 +549,12 @@ impl Backlog {
         self.found_new
     }
 
-    /// Returns whether the peer has all documents that it takes, and has stored the tombstones.
+    /// Returns whether the peer has all documents that it accepts, and has stored the tombstones.
     pub(crate) fn is_delivered(&self) -> bool {
         self.is_compared() && self.awaited().next().is_none() && !self.needs_flush()
     }
 
-    /// Returns the documents that the peer lacks and takes.
+    /// Returns the documents that the peer lacks and accepts.
     pub(super) fn awaited(&self) -> impl Iterator<Item = Key> {
         self.unconfirmed.iter().filter(|(_, lag)| !lag.is_refused).map(|(key, _)| *key)
     }
@@ -559,7 +565,7 @@ impl Backlog {
         !lag.unstored.is_empty() || lag.others.is_some_and(|others| others > lag.flushed)
     }
 
-    /// Returns whether the peer has stored a document, provided that it takes the document.
+    /// Returns whether the peer has stored a document, provided that it accepts the document.
     pub(crate) fn has_document(&self, key: &Key) -> bool {
         self.is_compared() && !self.lacks(key) && !self.unstored.contains(key)
     }
@@ -583,7 +589,7 @@ impl Backlog {
 
     pub(crate) fn total(&self, now: Duration) -> TotalLag {
         let lags = || self.unconfirmed.values().chain(self.earlier.values());
-        // A recalled document may have changed again, so the number of documents is a lower bound.
+        // A document in the stored lag may have changed again, so the number of documents is a lower bound.
         let recalled_age = self.recalled.age.map(|age| age.saturating_add(now));
         let tombstones = &self.tombstones.unstored;
         let documents = lags().count() + tombstones.keys().filter(|key| !self.lacks(key)).count();
@@ -603,7 +609,7 @@ impl Backlog {
         self.unconfirmed.entry(key).or_insert(new)
     }
 
-    /// Notes that this host has nothing of a document for the peer.
+    /// Records that the peer has all local data of a document.
     pub(super) fn delivered(&mut self, key: &Key) {
         self.unconfirmed.remove(key);
         self.earlier.remove(key);

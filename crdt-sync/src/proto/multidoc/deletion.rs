@@ -1,23 +1,25 @@
-//! The decisions of a host about the tombstones on one link.
+//! The exchange of document tombstones on one link.
 //!
-//! A substream begins only if both sides name the same deletions of its document. A new deletion ends all substreams of
-//! the name. So no data passes between two hosts of which one has a deleted copy.
+//! A substream begins only if both sides know the same deletions of its document. A new deletion closes all substreams
+//! of the document. So no data passes between two hosts of which one has a deleted copy.
 //!
-//! A host sends a changed tombstone to all its peers. Hosts find the others in their comparison, like documents.
+//! A host pushes a changed tombstone to all its peers. The comparison finds any missed tombstones, as it does for
+//! documents.
 
 use super::mux::{CloseReason, Report, Terms};
 use super::policy::{self, LinkContext, tombstone_report};
 use crate::proto::digest::Key;
 use crate::proto::tombstones::twin;
 
-/// Returns whether a substream may begin on the terms of the peer.
+/// Returns whether the peer's terms name the same deletions as this host, so that a substream may begin.
 pub(crate) fn agrees(link: &mut impl LinkContext, name: &str, theirs: Terms) -> bool {
     let key = link.key_of(name);
     !link.mux(|mux| mux.shares_deletions())
         || link.tombstones(|tombstones| tombstones.record(&key).deletions_hash()) == theirs.deletions
 }
 
-/// Declines a substream until both sides know the same deletions. The peer answers the tombstone if it knows more.
+/// Declines a substream until both sides know the same deletions. The peer responds with its tombstone if it knows
+/// more.
 pub(crate) fn decline(link: &mut impl LinkContext, name: &str) {
     let key = link.key_of(name);
     let report = tombstone_report(link, key, Some(name));
@@ -54,7 +56,7 @@ pub(crate) fn spread(link: &mut impl LinkContext, key: Key, name: Option<&str>, 
     let report = tombstone_report(link, key, name);
     let now = link.now();
     if has_deletion && !report.has_document {
-        // Such a peer reports the end of its own copy.
+        // A peer that keeps all documents and tombstones announces when it has dropped its own copy.
         let reports =
             link.mux(|mux| mux.shares_deletions() && mux.keeps_all() && mux.peer_keeps_all() == Some(true));
         link.backlog(|backlog| if reports { backlog.dropped(&key) } else { backlog.forget(&key, now) });
@@ -83,7 +85,8 @@ pub(crate) fn spread(link: &mut impl LinkContext, key: Key, name: Option<&str>, 
     }
 }
 
-/// Ends the handling of a peer's tombstone. `is_merged` tells whether the peer had the right to send it.
+/// Updates the backlog and responds after a peer's tombstone was processed. `is_merged` is whether the peer was
+/// permitted to send it.
 pub(crate) fn received(link: &mut impl LinkContext, theirs: &Report, is_merged: bool) {
     let key = theirs.key;
     let now = link.now();
@@ -102,7 +105,8 @@ pub(crate) fn received(link: &mut impl LinkContext, theirs: &Report, is_merged: 
         link.mux(|mux| mux.report(ours));
     }
     policy::tombstone_sent(link, key);
-    // The peer ends a substream without a look at its terms. It can have ended one for the next document of the name.
+    // The peer closes a substream without checking its terms, so it may have closed the substream of a re-created
+    // document.
     if !theirs.has_document
         && let Some(name) = name
     {

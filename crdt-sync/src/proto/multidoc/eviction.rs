@@ -1,4 +1,4 @@
-//! The decisions of a host about one named document: when it is loaded, offered to peers and evicted.
+//! The memory policy for named documents: when a host loads one, offers it to peers and evicts it.
 //!
 //! The driver and the simulator both call these functions (I17).
 
@@ -12,15 +12,15 @@ use crate::proto::machine::Machine;
 pub(crate) const SWEEP: Duration = Duration::from_millis(200);
 /// A substream of a document that no program uses ends after this time without changes.
 const COMPARED_IDLE: Duration = Duration::from_secs(1);
-/// If the memory is full, a document without a handle leaves it after this time without a use. So does one that the program
-/// needed only once.
+/// The idle timeout of a document without a handle while the memory is full. It also applies to a document that was
+/// opened for a single use.
 pub(crate) const FULL_IDLE: Duration = Duration::from_secs(1);
-/// A substream stays open for this long until both stores have the document. Its end then confirms a stored copy.
+/// How long an idle substream waits until both stores have the document, so that its close confirms a durable copy.
 const STORE_PATIENCE: Duration = Duration::from_secs(10);
-/// The time for the hello of a substream. It can wait behind the data of thousands of other documents, and the link
-/// notices a dead peer by itself.
+/// The timeout for the hello of a substream. It is long because the hello can queue behind thousands of other
+/// documents, and the link detects a dead peer by itself.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(3600);
-/// The number of documents from which on peers cannot add more.
+/// The document count at which a host stops accepting new documents from peers.
 const MAX_DOCUMENTS: usize = 1_000_000;
 
 /// Bytes of recent updates in memory for each named document.
@@ -29,25 +29,25 @@ const LOG_BYTES: usize = 1 << 20;
 /// Bytes of one named document in a batch. Other documents wait while these are encoded.
 const STORE_BATCH_BYTES: usize = 256 << 10;
 
-/// Bytes of records in the store for each named document. A start replays them. The file can need four times as much.
-/// Pages can be half empty, and a transaction copies each changed page.
+/// Bytes of log records in the store for each named document, which a load replays. The file can need four times as
+/// much, because pages can be half empty, and a transaction copies each changed page.
 const STORE_LOG_BYTES: usize = 8 << 10;
 
-/// The documents that a host takes from its peers.
+/// The inputs that decide whether a host accepts a document from a peer.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Capacity {
     pub(crate) keeps_all: bool,
     pub(crate) documents: usize,
-    /// Whether the memory has no room for a further one.
+    /// Whether the memory limit is reached.
     pub(crate) is_full: bool,
 }
 
-/// The use of a loaded document.
+/// The state of a loaded document, as far as it decides on eviction.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Usage {
     /// The time without an access, an update or a new peer.
     pub(crate) idle: Duration,
-    /// The idle time after which a document that a program has used leaves memory.
+    /// The idle time after which a document that the application has used is evicted.
     pub(crate) rest_after: Duration,
     /// Whether a program has read or written it since it was loaded.
     pub(crate) was_visited: bool,
@@ -59,11 +59,11 @@ pub(crate) struct Usage {
     pub(crate) is_settled: bool,
     /// Whether the stores of this host and of these peers have all updates.
     pub(crate) is_stored: bool,
-    /// Whether this process has the only copy of an update, because there is no lasting store.
+    /// Whether this process has the only copy of an update, because there is no persistent store.
     pub(crate) is_only_copy: bool,
     /// Whether chunks of a state transfer wait for the rest.
     pub(crate) has_pending_chunks: bool,
-    /// Whether the loaded documents take all memory that they may.
+    /// Whether the loaded documents have reached the memory limit.
     pub(crate) is_full: bool,
 }
 
@@ -85,25 +85,26 @@ impl Usage {
         self.is_settled && is_idle && (self.is_stored || self.idle >= STORE_PATIENCE)
     }
 
-    /// Returns whether the document leaves memory, as soon as the store has all of it.
+    /// Returns whether to evict the document, as soon as the store has all of it.
     pub(crate) fn evicts(&self) -> bool {
         // A document that no program has used was only compared.
         let is_recent = self.was_visited && self.idle < self.patience();
         !self.has_handles && !self.has_peers && !is_recent && !self.is_only_copy && !self.awaits_donor()
     }
 
-    /// Returns whether the substreams of the document only wait for the end of its [patience](Self::patience).
+    /// Returns whether the document's substreams only wait for its [idle timeout](Self::idle_timeout).
     #[cfg(feature = "quic")]
     pub(crate) fn has_silent_peers(&self) -> bool {
         self.is_settled && self.is_stored && self.idle < self.patience()
     }
 
-    /// Returns whether the document stays for its pending chunks. Otherwise it would never pass a link that breaks often.
+    /// Returns whether the document stays loaded for its buffered chunks. Otherwise a state transfer would never
+    /// complete over a flaky link.
     pub(crate) fn awaits_donor(&self) -> bool {
         self.has_pending_chunks && !self.is_full
     }
 
-    /// Returns the idle time for which the document waits for its next use.
+    /// Returns how long the document may be idle before it is evicted.
     pub(crate) fn patience(&self) -> Duration {
         let leaves_early = (self.is_full || self.was_used_once) && !self.has_handles;
         if leaves_early { self.rest_after.min(FULL_IDLE) } else { self.rest_after }
@@ -120,14 +121,15 @@ pub(crate) struct Overflow {
 
 #[cfg(feature = "quic")]
 impl Overflow {
-    /// An attempt reads the list of all loaded documents, and can fail. So the next one needs a further eighth of the limit.
+    /// Returns whether to attempt an eviction. An attempt scans all loaded documents and can fail, so the next one
+    /// waits until usage has grown by an eighth of the limit.
     pub(crate) fn is_due(&mut self, bytes: usize, limit: usize) -> bool {
         self.left = self.left.min(bytes);
         bytes > limit && bytes - self.left > limit / 8
     }
 
-    /// Returns the least recently used documents without which an eighth of the limit is free. Each candidate has its idle
-    /// time and its bytes.
+    /// Selects the least recently used documents to evict, until an eighth of the limit is free. Each candidate has its
+    /// idle time and its size in bytes.
     pub(crate) fn victims<K: Ord>(
         candidates: Vec<(Duration, K, usize)>,
         mut bytes: usize,
@@ -146,8 +148,11 @@ impl Overflow {
 }
 
 impl Reach {
-    /// `is_news` is a change that a peer without a substream lacks. `seeks_members` tells that the engine waits for
-    /// linked members. `lacks_peers` tells that a write lacked rights, which silent hosts give in a new substream.
+    /// Chooses the scope from the engine's state:
+    ///
+    /// - `has_changes`: a peer without a substream lacks a change.
+    /// - `seeks_members`: the engine waits for linked members.
+    /// - `lacks_peers`: a write lacked escrow rights, which idle hosts grant on a new substream.
     pub(crate) fn of(is_news: bool, seeks_members: bool, lacks_peers: bool) -> Self {
         match (lacks_peers, is_news || seeks_members) {
             (true, _) => Self::Everybody,
@@ -157,8 +162,8 @@ impl Reach {
     }
 }
 
-/// Returns whether a document needs substreams with all peers as soon as a program opens it. An empty or unfinished one needs
-/// their data, and stock needs their units before the first sale.
+/// Returns whether a document needs substreams with all peers as soon as the application opens it. An empty or partial
+/// document needs their data, and a bounded counter needs their rights before the first decrement.
 pub(crate) fn needs_peers_at_once(engine: &Machine) -> bool {
     engine.vector().is_empty()
         || engine.has_rights()
@@ -166,8 +171,8 @@ pub(crate) fn needs_peers_at_once(engine: &Machine) -> bool {
         || engine.has_pending_chunks()
 }
 
-/// Returns whether a peer must wait for memory. The program can keep it full for good, so the documents that only peers use
-/// always get an eighth of the limit.
+/// Returns whether a peer must wait for memory. The application can keep the memory full indefinitely, so the documents
+/// that only peers use always get an eighth of the limit.
 #[cfg(feature = "quic")]
 pub(crate) fn is_full_for_peers(used: usize, limit: usize, only_for_peers: impl FnOnce() -> usize) -> bool {
     used > limit && only_for_peers() > limit / 8
@@ -176,7 +181,7 @@ pub(crate) fn is_full_for_peers(used: usize, limit: usize, only_for_peers: impl 
 /// Decides whether to load a document for a peer. `is_known` tells whether the store has it.
 ///
 /// # Errors
-/// The answer for the peer.
+/// Returns the close reason to send to the peer.
 pub(crate) fn admit(is_known: bool, room: Capacity) -> Result<(), CloseReason<'static>> {
     if !is_known && !room.keeps_all {
         return Err(CloseReason::Absent);

@@ -6,11 +6,11 @@ use super::policy::{LinkContext, tombstone_report};
 /// The size of a frame if the engine can choose it: about 500 small updates. A receiver applies them in a
 /// millisecond under its lock.
 pub(crate) const FRAME: usize = 16 << 10;
-/// The bytes of frames that a document may send in its turn before the last one.
+/// The bytes that a document may send in one turn, not counting the turn's last frame.
 const SMALL_FRAMES: usize = 1 << 10;
 
-/// Passes the frames of one turn to `send`. Returns `false` if nothing waits. Call it only while the stream has room, because
-/// a frame in a buffer can no longer be overtaken. `budget` is the preferred size of a frame.
+/// Passes the frames of one turn to `send`. Returns `false` if nothing is pending. Call this only while the stream has
+/// capacity, because a buffered frame can no longer be overtaken. `budget` is the preferred size of a frame.
 pub(crate) fn take_turn(link: &mut impl LinkContext, budget: usize, mut send: impl FnMut(Vec<u8>)) -> bool {
     let Some(next) = link.mux(|mux| mux.next(budget)) else { return false };
     match next {
@@ -30,7 +30,8 @@ pub(crate) fn take_turn(link: &mut impl LinkContext, budget: usize, mut send: im
                 let was_asking = engine.is_asking(id);
                 loop {
                     let frame = engine.poll_transmit(id, budget, now)?;
-                    // The data behind a request for the vector needs a turn of its own rank.
+                    // The data after a version vector request must not inherit that request's priority, so it needs its
+                    // own turn.
                     if bytes + frame.len() > SMALL_FRAMES || was_asking && !engine.is_asking(id) {
                         return Some(frame);
                     }

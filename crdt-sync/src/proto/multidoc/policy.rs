@@ -1,4 +1,4 @@
-//! The decisions of a host about one link: when it opens, answers and closes substreams.
+//! A host's policy for one link: when it opens, accepts and closes substreams.
 //!
 //! The driver and the simulator both call these functions (I17). They hold no lock while they read a document.
 
@@ -21,9 +21,9 @@ use crate::proto::status::PeerStatus;
 use crate::proto::time::Now;
 use crate::proto::tombstones::{Horizon, Times, Tombstones};
 
-/// After a fault, the hosts wait this long before they try the document again.
+/// The backoff before the hosts retry a document after an error.
 pub(crate) const RETRY_AFTER: Duration = Duration::from_secs(60);
-/// The same if one of them had no memory for the document, and no other substream has ended.
+/// The backoff if one of the hosts had no memory for the document, and no other substream has ended.
 pub(crate) const RESUME_AFTER: Duration = Duration::from_secs(1);
 
 /// If no document arrives for this long, a host looks for the chunks of a large one.
@@ -54,7 +54,7 @@ pub(crate) trait LinkContext {
     fn state_of(&self, name: &str) -> Option<u64>;
     /// Returns the names of the documents in memory.
     fn loaded(&self) -> Vec<String>;
-    /// Lets the next change of a loaded document call [`changed`] for each link.
+    /// Makes the next change of a loaded document call [`on_change`] for each link.
     fn watch(&mut self, name: &str);
     /// Takes an output from the engine of a substream.
     fn output<R>(
@@ -64,7 +64,7 @@ pub(crate) trait LinkContext {
     ) -> Option<R>;
     /// Disconnects an engine. Returns whether one side could only read.
     fn detach(&mut self, peer: Self::Peer) -> bool;
-    /// Calls [`Backlog::equal`] if the document still has this state hash.
+    /// Calls [`Backlog::mark_equal`] if the document still has this state hash.
     fn confirm(&mut self, name: &str, state: u64);
     /// Lets the host review all its links now.
     fn review_host(&mut self);
@@ -80,11 +80,11 @@ pub(crate) enum Action<'a, P> {
     Deliver(P, Payload<'a>),
     /// Call [`Mux::resume`] after [`RESUME_AFTER`].
     Resume,
-    /// Report the fault of the peer, and call [`open`] after [`RETRY_AFTER`].
+    /// Report the peer's error, and call [`open`] after [`RETRY_AFTER`].
     Retry(Arc<str>, &'a str),
-    /// Call [`learn`](crate::proto::duties::links::learn) before the next frame.
+    /// Call [`apply_metadata`](crate::proto::duties::links::apply_metadata) before the next frame.
     Learn(News),
-    /// Call [`answer_sync`](crate::proto::duties::expiry::answer_sync).
+    /// Call [`ack_sync`](crate::proto::duties::expiry::ack_sync).
     Sync(u64),
 }
 
@@ -126,7 +126,7 @@ impl Payload<'_> {
 /// Processes a frame of the peer.
 ///
 /// # Errors
-/// If the peer breaks a rule of the link.
+/// If the peer violates the protocol of the link.
 pub(crate) fn handle<'a, H: LinkContext>(
     link: &mut H,
     frame: &'a [u8],
@@ -164,7 +164,7 @@ pub(crate) fn handle<'a, H: LinkContext>(
         }
         MuxEvent::Sync(number) => return Ok(Action::Sync(number)),
         MuxEvent::Asked(name, theirs) => {
-            // A document that is in use comes before its digest.
+            // The substream of a document in use can arrive before its digest.
             let key = link.key_of(&name);
             if link.name_of(&key).is_none() && are_both_keepers(link) {
                 note_new(link, &[key]);
@@ -191,7 +191,7 @@ pub(crate) fn open(link: &mut impl LinkContext, name: &str) {
     }
 }
 
-/// Opens a substream for a document that a program begins to use, unless the peer brings each change by itself.
+/// Opens a substream for a document that the application begins to use, unless the peer pushes each change anyway.
 ///
 /// Two hosts that keep all documents compare them at the start of their link, and open a substream with each later change. A
 /// substream for a read would only load the document on the peer.
@@ -287,9 +287,9 @@ pub(crate) fn connect<'a, H: LinkContext>(
     }
 }
 
-/// Closes a substream in which both sides are silent. The next change opens another one. Returns whether it was open.
+/// Closes an idle substream. The next change opens another one. Returns whether it was open.
 pub(crate) fn close_idle(link: &mut impl LinkContext, name: &str, state: u64) -> bool {
-    // A peer that has not answered yet is slow, and may lack the whole document.
+    // A peer that has not accepted the substream yet is slow, and may lack the whole document.
     let was_open = link.mux(|mux| mux.engine(name).is_some() && mux.close(name, CloseReason::Idle(state)));
     if was_open {
         watch_from(link, name, state);
@@ -314,9 +314,10 @@ pub(crate) fn track(
     }
 }
 
-/// Gives each entry of the backlog a way out: a substream for a document, and a *sync* for the tombstones.
+/// Starts the work that clears the backlog: a substream for each document, and a *sync* for the tombstones.
 ///
-/// A host counts a change some time after it. By then, a comparison can have found the documents equal without naming them.
+/// This also clears stale entries. A host records a change with some delay, and by then a comparison can have found the
+/// documents equal without naming them.
 pub(crate) fn pursue(link: &mut impl LinkContext) {
     if !link.backlog(|backlog| backlog.is_compared()) {
         return;
@@ -343,7 +344,7 @@ fn flush_tombstones(link: &mut impl LinkContext) {
                 link.backlog(|backlog| backlog.tombstone_sent(key, flush, now));
             }
         }
-        // A peer whose store has failed answers only a later one.
+        // Send a new *sync* each time, because a peer whose store has failed acknowledges only a later one.
         link.mux(Mux::sync);
     }
 }
@@ -355,7 +356,7 @@ pub(super) fn tombstone_report(link: &impl LinkContext, key: Key, name: Option<&
     Report { key, name: name.map(str::to_owned), has_document, record }
 }
 
-/// Notes that the peer has a tombstone in memory, or is about to get it.
+/// Records that the peer has a tombstone in memory, or is about to receive it.
 pub(super) fn tombstone_sent(link: &mut impl LinkContext, key: Key) {
     let now = link.now();
     let exists = link.tombstones(|tombstones| tombstones.contains(&key));
@@ -364,7 +365,7 @@ pub(super) fn tombstone_sent(link: &mut impl LinkContext, key: Key) {
     }
 }
 
-/// Works off the backlog, and compares the documents again if missing ones do not arrive. Call it about once a second.
+/// Drains the backlog, and compares the documents again if missing ones do not arrive. Call this about once a second.
 pub(crate) fn tick(link: &mut impl LinkContext) {
     pursue(link);
     forget_purged(link);
@@ -405,15 +406,15 @@ fn follow_transfers(link: &mut impl LinkContext) {
     }
 }
 
-/// Returns whether one of the overdue documents has a substream. It is then long, or waits behind other data.
+/// Returns whether an overdue document has a substream. That document is then large, or queued behind other data.
 fn is_receiving(link: &mut impl LinkContext, now: Duration) -> bool {
     let overdue: Vec<Key> =
         link.backlog(|backlog| backlog.overdue(now).into_iter().flatten().copied().collect());
     overdue.iter().any(|key| link.name_of(key).is_some_and(|name| link.mux(|mux| mux.is_open(&name))))
 }
 
-/// Compares the documents again if this host is not sure and the peer has become sure, or if this host has `resumed` or has
-/// changed its access rule since the last comparison. Call it about once a second.
+/// Compares the documents again if the peer has become complete while this host is not, or if this host has `resumed`
+/// or changed its access rule since the last comparison. Call this about once a second.
 pub(crate) fn renew_comparison(link: &mut impl LinkContext, resumed: Option<Duration>) {
     if link.backlog(|backlog| backlog.predates(resumed)) {
         restart_substreams(link);
@@ -442,7 +443,8 @@ fn restart_substreams(link: &mut impl LinkContext) {
     }
 }
 
-/// Keeps a backlog from growing with deferred documents that are deleted. The answer shows whether a name has a new one.
+/// Probes deferred documents that were deleted, so that they do not accumulate in the backlog. The response shows
+/// whether a document was re-created.
 fn probe_deleted(link: &mut impl LinkContext) {
     let mut keys: Vec<Key> =
         link.backlog(|backlog| backlog.deferred().keys().take(MAX_COMPARED).copied().collect());
@@ -451,7 +453,7 @@ fn probe_deleted(link: &mut impl LinkContext) {
     link.mux(|mux| mux.probe(&keys, now));
 }
 
-/// Keeps a backlog from growing with tombstones that are gone.
+/// Removes purged tombstones from the backlog, so that they do not accumulate.
 fn forget_purged(link: &mut impl LinkContext) {
     let most = 2 * link.tombstones(Tombstones::len);
     let stored = link.backlog(|backlog| {
@@ -495,8 +497,8 @@ fn greet(link: &mut impl LinkContext) {
     }
 }
 
-/// Tells a peer that keeps tombstones about the members that do. A host that keeps only some documents adds its tombstones
-/// to the digests that it has sent.
+/// Sends the member list to a peer that has announced tombstone support. A host that keeps only some documents also
+/// sends the digests of its tombstones.
 fn greet_deleter(link: &mut impl LinkContext) {
     let members = link.tombstones(|tombstones| tombstones.host_record().members());
     link.mux(|mux| mux.tell_members(members));
@@ -506,7 +508,7 @@ fn greet_deleter(link: &mut impl LinkContext) {
     }
 }
 
-/// Notes documents of the peer that this host does not have at all.
+/// Records documents of the peer that this host lacks entirely.
 fn note_new(link: &mut impl LinkContext, keys: &[Key]) {
     if link.backlog(|backlog| backlog.note_new(keys)) {
         // The store must record a join before it gets the first document.
@@ -514,7 +516,8 @@ fn note_new(link: &mut impl LinkContext, keys: &[Key]) {
     }
 }
 
-/// A host that keeps only some documents gets no digests. It learns of a difference when the peer opens a substream.
+/// Records a difference when the peer opens a substream. A host that keeps only some documents gets no digests, so this
+/// is its only signal.
 fn note_request(link: &mut impl LinkContext, name: &str) {
     if link.mux(|mux| mux.keeps_all())
         || link.backlog(|backlog| backlog.is_compared())
@@ -561,7 +564,7 @@ fn handle_close<'a, H: LinkContext>(
         let is_wanted =
             link.backlog(|backlog| backlog.is_missing(&key) || keeps_all && backlog.is_found(&key));
         if matches!(reason, CloseReason::Idle(_)) && is_wanted {
-            // Version 0.1.2 closes a substream that a slow host has not answered yet.
+            // Version 0.1.2 closes a substream that a slow host has not accepted yet.
             link.mux(|mux| mux.want(&[key]));
         } else {
             link.backlog(|backlog| backlog.forget(&key, now));
@@ -586,7 +589,7 @@ fn handle_close<'a, H: LinkContext>(
         }
         CloseReason::Fault(text) => {
             link.backlog(|backlog| backlog.failed(&key, now));
-            // The refused side tries again.
+            // Only the rejected side retries.
             return if text.is_empty() { Action::Nothing } else { Action::Retry(name, text) };
         }
     }

@@ -1,13 +1,13 @@
-//! The clocks of the other members, so that no deadline depends on one machine.
+//! Estimates the cluster time as the median of the members' clocks, so that no expiry depends on one machine.
 
 use std::collections::BTreeMap;
 
 use crate::proto::time::Now;
 
-/// A clock this close to the own one counts as equal to it. The delay of a frame then moves no deadline.
+/// A clock this close to the local one counts as equal to it, so that network latency shifts no deadline.
 pub(crate) const TOLERANCE_MS: u64 = 2_000;
 
-/// The last known clock of each member. A clock is kept as its [`offset`], so it runs on without a link.
+/// The last known clock of each member. A clock is kept as its [`offset`], so it keeps advancing without a link.
 #[derive(Debug, Default)]
 pub(crate) struct Clocks {
     by_name: BTreeMap<String, i64>,
@@ -53,10 +53,12 @@ impl Clocks {
         self.ranked(self.sorted.len(), now)
     }
 
-    /// Returns the time of the clock that has this many clocks before it. The own clock is one of them.
+    /// Returns the time at index `rank` among all clocks in ascending order, including the local one.
     fn ranked(&self, rank: usize, now: Now) -> u64 {
         let own = offset(now.wall_ms, now);
         let least = rank.checked_sub(1).map_or(i64::MIN, |before| self.sorted[before]);
+        // `sorted` lacks the local clock. Clamping it between its two possible neighbours has the effect of inserting
+        // it.
         let ahead = own.clamp(least, self.sorted.get(rank).copied().unwrap_or(i64::MAX)).saturating_sub(own);
         if ahead.unsigned_abs() < TOLERANCE_MS {
             now.wall_ms
@@ -77,7 +79,7 @@ mod tests {
 
     use super::*;
 
-    /// Returns both medians a minute after the peers have told their clocks. Times are in seconds.
+    /// Returns both medians a minute after the peers have announced their clocks. Times are in seconds.
     fn medians(own: u64, others: &[u64]) -> (u64, u64) {
         let mut clocks = Clocks::default();
         for (at, time) in others.iter().enumerate() {

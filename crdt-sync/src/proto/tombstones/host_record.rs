@@ -1,4 +1,4 @@
-//! The versions of the members, the progress of a join, and the admission to stock, as a host stores them.
+//! A host's persistent metadata: the members' capabilities, the progress of a join, and the escrow admission.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,8 +8,8 @@ use crate::proto::wire::{Reader, Writer};
 /// The largest number of members that a host lists.
 pub(super) const MAX_MEMBERS: usize = 4_096;
 
-/// The list of members also has entries that begin with one of these marks. Version 0.1.2 takes them for names. Only the
-/// first kind leaves the store.
+/// The member list also has entries that begin with one of these tags. Version 0.1.2 treats them as names. Only `FLAGS`
+/// entries are sent to peers.
 pub(super) const FLAGS: &str = "\0m";
 pub(super) const AGREED: &str = "\0t";
 const ADMITTED: &str = "\0s";
@@ -18,24 +18,24 @@ const JOINING: &str = "\0j";
 
 /// The facts about a host and its cluster that must outlast a restart, and that belong to no document.
 ///
-/// The store keeps them as a list of strings in the head of the tombstones.
+/// The store keeps them as a list of strings in the header record of the tombstones.
 #[derive(Debug, Default)]
 pub(crate) struct HostRecord {
     members: BTreeMap<String, MemberFlags>,
-    /// Whether the peers lack news of `members`.
+    /// Whether `members` has changes that were not sent to the peers yet.
     has_new_members: bool,
-    /// Whether the host was ever sure with this store, or with its original.
+    /// Whether the host was ever complete with this store, or with the store that it was copied from.
     was_sure: bool,
-    /// Whether the store was never sure, and has only a part of the documents of a join.
+    /// Whether the store was never complete, and has only some of the documents of a join.
     is_joining: bool,
-    /// The epoch in which the data of the store lets its host take shares of deliveries.
+    /// The epoch in which the stored data permits the host to take escrow shares.
     admitted: Option<u64>,
     /// Whether the store lacks a change of this record.
     is_changed: bool,
 }
 
 impl HostRecord {
-    /// Continues from the [entries in a store](Self::stored_entries). It skips marks that it does not know.
+    /// Restores the record from its [stored entries](Self::stored_entries). Skips unknown tags.
     pub(super) fn restore(&mut self, entries: Vec<String>) {
         self.was_sure = !entries.iter().any(|entry| entry == NEVER_SURE);
         self.is_joining = entries.iter().any(|entry| entry == JOINING);
@@ -48,7 +48,7 @@ impl HostRecord {
     pub(crate) fn add_members(&mut self, entries: impl IntoIterator<Item = String>) {
         for entry in entries {
             match entry.strip_prefix(FLAGS).and_then(|rest| rest.split_at_checked(1)) {
-                // In the next list, such a name would be a mark.
+                // Such a name would be read as a tag in the next list, so a peer could forge entries.
                 Some((_, name)) if name.starts_with('\0') => {}
                 Some((flags, name)) => self.add_member(name, MemberFlags(flags.as_bytes()[0] & 63)),
                 None if entry.starts_with('\0') => {}
@@ -65,13 +65,13 @@ impl HostRecord {
         }
     }
 
-    /// Returns the list of members if the peers lack news of it. The store then gets it too.
+    /// Returns the member list if it has unsent changes, and schedules it for the store.
     pub(crate) fn take_new_members(&mut self) -> Option<Vec<String>> {
         self.is_changed |= self.has_new_members;
         if std::mem::take(&mut self.has_new_members) { Some(self.members()) } else { None }
     }
 
-    /// Notes that the store has all data that made the host sure.
+    /// Records that all data that made the host complete is durable.
     pub(crate) fn note_sure(&mut self) {
         self.is_changed |= !std::mem::replace(&mut self.was_sure, true);
     }
@@ -90,7 +90,7 @@ impl HostRecord {
         self.is_changed |= std::mem::replace(&mut self.admitted, epoch) != epoch;
     }
 
-    /// Notes that the next batch for the store has this record.
+    /// Records that the next batch for the store includes this record.
     pub(super) fn note_saved(&mut self) {
         self.is_changed = false;
     }
@@ -146,7 +146,7 @@ impl HostRecord {
         self.members.iter().filter(|(_, flags)| flags.is_device()).map(|(name, _)| name)
     }
 
-    /// Returns the entries for the store. The members come last, because a list that is too long loses its end.
+    /// Returns the entries for the store. The members come last, because an overlong list is truncated.
     pub(super) fn stored_entries(&self) -> Vec<String> {
         let mut entries = Vec::new();
         if !self.was_sure {
@@ -163,21 +163,22 @@ impl HostRecord {
     }
 }
 
-/// The facts about a member that count while it is away. They only add up.
+/// The capabilities of a member, remembered for the time that it is unreachable. Flags are never cleared.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct MemberFlags(u8);
 
 impl MemberFlags {
-    /// It keeps tombstones.
+    /// The member keeps tombstones.
     pub(crate) const DELETES: Self = Self(1);
-    /// It has version 0.1.3 or later.
+    /// The member supports the guarantees of version 0.1.3 and later.
     pub(crate) const PROMISES: Self = Self(2);
-    /// It has kept only the documents that it opened, or all of them.
+    /// The member has run as a device, which keeps only the documents that it opens.
     pub(crate) const DEVICE: Self = Self(4);
+    /// The member has run as a server, which keeps all documents. This overrides `DEVICE`.
     pub(crate) const KEEPS_ALL: Self = Self(8);
-    /// It has dialled its configured peers only.
+    /// The member has dialled its configured peers only.
     pub(crate) const FIXED_PEERS: Self = Self(16);
-    /// It has version 0.1.4 or later.
+    /// The member supports the escrow shares of version 0.1.4 and later.
     pub(crate) const SHARES: Self = Self(32);
 
     pub(crate) fn is_device(self) -> bool {

@@ -1,4 +1,4 @@
-//! The deletions and deadlines of named documents.
+//! The deletions and expiry times (TTL) of named documents.
 //!
 //! - `clocks`: the clocks of the other members
 //! - `tombstone`: the deletions and the expiry of one name

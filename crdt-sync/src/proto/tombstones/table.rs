@@ -1,15 +1,17 @@
-//! All tombstones of a host, and the times that allow their purge.
+//! All tombstones of a host, and the watermarks that allow purging them.
 //!
-//! Three times only rise. Each question of a host passes them on, and the answer shows that the peer has stored them.
+//! There are three increasing watermarks. Each sync request of a host carries them, and the ack proves that the peer
+//! has stored them.
 //!
-//! | time | meaning | rises |
+//! | time | meaning | advances |
 //! |---|---|---|
-//! | *agreed* | It has passed by two clocks. The host extends no earlier deadline, and stamps deletions later. | before a question |
+//! | *agreed* | At least two clocks have passed it. The host extends no earlier deadline, and gives deletions later timestamps. | before a sync request |
 //! | *covered* | The store has all deletions up to it. | to the agreed time that all members have stored |
 //! | *purged* | Tombstones up to it can be gone. | to a covered time that all members have stored |
 //!
-//! A tombstone goes when all members have stored a purged time from its stamp on. So the covered time of an intact store is
-//! never before the purged time of another one, and each member can refuse a store that has missed a purged tombstone.
+//! A tombstone is purged when all members have stored a purged time at or after its timestamp. So the covered time of
+//! an intact store is never before the purged time of another one, and each member can reject a store that has missed a
+//! purged tombstone.
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,14 +29,14 @@ use crate::proto::machine::Lineage;
 use crate::proto::time::Now;
 use crate::proto::wire::{Reader, Writer};
 
-/// The key under which a store keeps the facts that belong to no document.
+/// The key of the header record, which has the watermarks and the host record.
 pub(crate) const HEAD: Key = [0; 16];
 /// The number of tombstones that one step of a purge reads.
 const PURGE_STEP: usize = 4_096;
-/// An agreed time this far beyond all clocks came from two wrong ones, and goes back.
+/// An agreed time this far ahead of all clocks must have come from two wrong ones, and is reset.
 const IMPLAUSIBLE_MS: u64 = 3_600_000;
 
-/// Returns the key of a document's tombstone in a comparison, or the reverse.
+/// Maps a document's key to the key of its tombstone in a comparison, and back. Both keys fall into the same range.
 pub(crate) fn twin(mut key: Key) -> Key {
     key[15] ^= 1;
     key
@@ -42,12 +44,12 @@ pub(crate) fn twin(mut key: Key) -> Key {
 
 /// Names the deletions of one document name that a host knew at some time.
 ///
-/// Put it beside a [`Token`](crate::proto::Token): the updates of a deleted document never arrive.
+/// Pass it together with a [`Token`](crate::proto::Token), because the updates of a deleted document never arrive.
 /// `Host::deletion_mark` returns one, and `Host::compare_deletions` reads it on any host.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DeletionMark {
     latest: u64,
-    /// 0 if it is not known.
+    /// The time at which the host issued the mark, or 0 if unknown.
     issued_ms: u64,
 }
 
@@ -80,9 +82,9 @@ impl DeletionMark {
 pub(crate) struct Tombstones {
     /// Whether the store of the host keeps tombstones. Otherwise the host acts like one of version 0.1.1.
     is_enabled: bool,
-    /// The least lifetime of a tombstone.
+    /// The minimum lifetime of a tombstone.
     keep_ms: u64,
-    /// Encoded, by the [`twin`] of the document's key.
+    /// The encoded tombstones, by the [`paired_key`] of their documents.
     records: BTreeMap<Key, Box<[u8]>>,
     /// The deadlines, each with the key of its document.
     deadlines: BTreeSet<(u64, Key)>,
@@ -91,27 +93,27 @@ pub(crate) struct Tombstones {
     unreported: BTreeSet<Key>,
 
     clocks: Clocks,
-    /// Whether the clocks of others can outvote the own one for a new deadline. After a sleep of the machine, the known
-    /// clocks are behind.
+    /// Whether the peers' clocks can outvote the local one for a new deadline. After the machine was suspended, the
+    /// recorded clocks are behind.
     trusts_clocks: bool,
     times: Times,
-    /// Whether the store had no covered time at the start. It then takes the earliest one of its sources.
+    /// Whether the store had no covered time at startup. It then inherits the earliest one of its sources.
     inherits: bool,
-    /// It shares the row [`HEAD`] with `times`, so one lock guards both.
+    /// Shares the row at [`HEADER_KEY`] with `times`, so one lock guards both.
     host_record: HostRecord,
-    /// Whether the store has a head.
+    /// Whether the store has a header record.
     has_head: bool,
-    /// Whether the stored head lacks a change of `times`.
+    /// Whether the stored header lacks a change of `times`.
     are_times_changed: bool,
 }
 
-/// The times that a host passes on with a question. The documentation of this module explains them.
+/// The watermarks that a host sends with a sync request. The module documentation explains them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Times {
     pub(crate) agreed_ms: u64,
     /// 0 if the store has had no link, or is from version 0.1.1.
     pub(crate) covered_ms: u64,
-    /// A peer that still has such a tombstone must not bury a newer document with it.
+    /// A peer that still has a tombstone up to this time must not bury a newer document with it.
     pub(crate) purged_ms: u64,
 }
 
@@ -119,7 +121,7 @@ pub(crate) struct Times {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Horizon {
     pub(crate) purged: u64,
-    /// Version 0.1.2 tells 0 unless its last link is longer ago than the lifetime of a tombstone.
+    /// Version 0.1.2 sends 0, unless its last link is older than the lifetime of a tombstone.
     pub(crate) covered_ms: u64,
 }
 
@@ -136,7 +138,7 @@ impl Horizon {
     }
 }
 
-/// The right to purge, after all members have answered.
+/// The permission to purge, obtained when all members have acknowledged a sync.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Purge {
     /// The times that all members have stored.
@@ -150,7 +152,7 @@ pub(crate) struct Change {
     pub(crate) record: Tombstone,
     /// Whether the deletions have changed, and not only the expiry.
     pub(crate) has_deletion: bool,
-    /// The latest stamp before the change.
+    /// The latest deletion timestamp before the change.
     known: u64,
 }
 
@@ -162,7 +164,7 @@ impl Change {
 }
 
 impl Tombstones {
-    /// Continues from the rows of a store.
+    /// Rebuilds the table from the rows of a store.
     pub(crate) fn recover(rows: Vec<(Key, Vec<u8>)>, keep: Duration) -> Result<Self, FrameError> {
         let keep_ms = u64::try_from(keep.as_millis()).unwrap_or(u64::MAX);
         let mut tombstones = Self { is_enabled: true, keep_ms, ..Self::default() };
@@ -192,7 +194,8 @@ impl Tombstones {
         Some(Change { record, has_deletion, known })
     }
 
-    /// Returns whether the store must write the [head](HEAD). A host that has never had named documents leaves its store alone.
+    /// Returns whether the store must write the [header](HEADER_KEY). A host that has never had named documents writes
+    /// none.
     pub(crate) fn take_head_change(&mut self, has_documents: bool) -> bool {
         let is_changed = self.are_times_changed || self.host_record.is_changed();
         let is_due = self.is_enabled && is_changed && (self.has_head || self.len() > 0 || has_documents);
@@ -208,7 +211,8 @@ impl Tombstones {
         &mut self.host_record
     }
 
-    /// Checks and notes the horizon of a peer. Returns that of this host if its store has taken the age of the peer's.
+    /// Checks and records a peer's horizon. Returns this host's new horizon if its store has inherited the age of the
+    /// peer's.
     pub(crate) fn note_horizon(&mut self, peer: &str, theirs: Horizon) -> Result<Option<Horizon>, PeerError> {
         self.horizon().check(theirs)?;
         self.host_record.add_member(peer, MemberFlags::DELETES);
@@ -226,7 +230,7 @@ impl Tombstones {
         Ok(has_aged.then(|| self.horizon()))
     }
 
-    /// Takes over the times that a peer passes on with a question. The peer has sent all its tombstones before.
+    /// Adopts the watermarks of a peer's sync request. The peer has sent all its tombstones before the request.
     pub(crate) fn adopt(&mut self, theirs: Times) {
         let Times { agreed_ms, covered_ms, purged_ms } = self.times;
         self.set_times(Times {
@@ -236,12 +240,12 @@ impl Tombstones {
         });
     }
 
-    /// Takes the store for one that has all deletions so far.
+    /// Advances the covered time to now, assuming that the store has all deletions so far.
     pub(crate) fn note_contact(&mut self, now: Now) {
         self.adopt(Times { covered_ms: self.early(now), ..Times::default() });
     }
 
-    /// Notes the present clocks of linked members. `is_member` tells which of the others still count.
+    /// Records the current clocks of linked members, and drops the clocks of names that fail `is_member`.
     pub(crate) fn note_clocks<'a>(
         &mut self,
         linked: impl Iterator<Item = (&'a String, i64)>,
@@ -261,36 +265,37 @@ impl Tombstones {
         }
     }
 
-    /// Gives a store its first covered time before a backup. A copy without one would pass for a new store at any age.
+    /// Gives a store its first covered time before a backup. A copy without one would be mistaken for a new store,
+    /// however old it is.
     pub(crate) fn cover_backup(&mut self, now: Now) {
         if self.times.covered_ms == 0 {
-            // The members have not answered, so a deletion of the last moments can be missing.
+            // The members have not sent acks, so a recent deletion can be missing.
             let covered_ms =
                 self.early(now).saturating_sub(self.keep_ms / 2).max(self.times.purged_ms).max(1);
             self.adopt(Times { covered_ms, ..Times::default() });
         }
     }
 
-    /// Gives a store its first covered time, when its host is sure. Each backup then has one.
+    /// Gives a store its first covered time once its host is complete, so that each backup has one.
     pub(crate) fn begin_to_cover(&mut self, now: Now) {
         self.cover_backup(now);
         self.inherits = false;
     }
 
-    /// Raises the agreed time by these clocks. Returns the times for a question, and the time to compare deadlines with.
-    /// Without another clock, that is the own one, and no peer gets it.
+    /// Advances the agreed time by the linked clocks. Returns the watermarks for a sync request, and the time to
+    /// compare deadlines with. Without another clock, that is the local time, and it is not sent to peers.
     pub(crate) fn agree(&mut self, linked: &Clocks, is_sure: bool, now: Now) -> (Times, u64) {
         let time_ms = linked.early(now).max(self.times.agreed_ms);
         if !linked.is_empty() {
             self.adopt(Times { agreed_ms: time_ms, ..Times::default() });
         }
-        // An unsure host can lack the deletions that its sources have covered.
+        // A possibly incomplete host can lack the deletions that its sources have covered.
         let times =
             if is_sure { self.times } else { Times { agreed_ms: self.times.agreed_ms, ..Times::default() } };
         (times, time_ms)
     }
 
-    /// Continues after all members have stored these times.
+    /// Advances the covered time and permits a purge. Call this after all members have stored these times.
     pub(crate) fn begin_purge(&mut self, stored: Times, time_ms: u64, is_alone: bool) -> Purge {
         if !is_alone || self.times.covered_ms > 0 {
             self.adopt(Times { covered_ms: time_ms, ..Times::default() });
@@ -299,8 +304,9 @@ impl Tombstones {
         Purge { stored: if is_alone { all } else { stored }, time_ms }
     }
 
-    /// Removes an [old](Self::old) tombstone, or prepares that for the next purge. Returns whether it is gone. Call it only if
-    /// this host has no document of the name, not even in its store.
+    /// Removes a [purge candidate](Self::purge_candidates), or advances the purged time so that the next purge can.
+    /// Returns whether the tombstone is gone. Call this only if the host has no document of the name, not even in its
+    /// store.
     pub(crate) fn purge(&mut self, key: Key, purge: Purge) -> bool {
         let old = self.record(&key);
         if old.latest() <= purge.stored.covered_ms {
@@ -313,15 +319,17 @@ impl Tombstones {
         is_known
     }
 
-    /// Reads some tombstones from this position on. Returns the documents of the old ones, and the next position.
+    /// Scans one batch of tombstones. Returns the document keys of those past their retention, and the start of the
+    /// next batch.
     pub(crate) fn old(&self, from: Bound<Key>, purge: Purge) -> (Vec<Key>, Option<Bound<Key>>) {
         let step = || self.records.range((from, Bound::Unbounded)).take(PURGE_STEP).map(|(key, _)| *key);
         let old = step().map(twin).filter(|key| self.is_old(self.record(key).changed_ms(), purge.time_ms));
         (old.collect(), step().last().map(Bound::Excluded))
     }
 
-    /// Sets the deadline of a document, or none. Returns `None` if this host has agreed that the old one has passed, because
-    /// another host can delete the document then. Also returns `None` for a time while the [clock is behind](Self::is_behind).
+    /// Sets or clears the deadline of a document. Returns `None` if this host has agreed that the old one has passed,
+    /// because another host can then delete the document. Also rejects a new deadline while the [clock is
+    /// behind](Self::is_behind).
     pub(crate) fn expire(&mut self, key: Key, after: Option<Duration>, now: Now) -> Option<Change> {
         if self.is_due(&key, self.times.agreed_ms) || after.is_some() && self.is_behind(now) {
             return None;
@@ -332,7 +340,8 @@ impl Tombstones {
         self.update(key, |record| record.expire(deadline, now_ms))
     }
 
-    /// Returns whether the only known clock is before a time that members have agreed on. A deadline by it could have passed.
+    /// Returns whether the only known clock is before the agreed time. A deadline computed from that clock could
+    /// already have passed.
     pub(crate) fn is_behind(&self, now: Now) -> bool {
         self.clocks.is_empty() && now.wall_ms.saturating_add(TOLERANCE_MS) < self.times.agreed_ms
     }
@@ -343,7 +352,7 @@ impl Tombstones {
         self.clocks.late(now).max(own).max(self.times.agreed_ms.saturating_add(1))
     }
 
-    /// Returns the time from which this host hides expired documents. It is not in the future.
+    /// Returns a lower bound of the cluster time. The host hides documents that have expired by then.
     pub(crate) fn early(&self, now: Now) -> u64 {
         self.clocks.early(now).max(self.times.agreed_ms)
     }
@@ -388,7 +397,7 @@ impl Tombstones {
         bytes.map(|bytes| Tombstone::decode(bytes).expect("this host has encoded it")).unwrap_or_default()
     }
 
-    /// Returns the row of a document, or of [`HEAD`], for the store.
+    /// Returns the row of a document, or of [`HEADER_KEY`], for the store.
     pub(crate) fn row(&self, key: &Key) -> Option<Vec<u8>> {
         if *key != HEAD {
             return self.records.get(&twin(*key)).map(|bytes| bytes.to_vec());
@@ -436,7 +445,8 @@ impl Tombstones {
         DeletionMark { latest: self.record(key).latest(), issued_ms: now_ms }
     }
 
-    /// Returns whether this host knows fewer deletions than a mark, the same, or one of the mark's document.
+    /// Compares this host's deletions with a mark. `Less` means that the host lacks a deletion, and `Greater` that the
+    /// mark's document was deleted or the mark is stale.
     pub(crate) fn compare(&self, key: &Key, mark: DeletionMark, now_ms: u64) -> Ordering {
         if self.is_stale(mark, now_ms) {
             return Ordering::Greater;

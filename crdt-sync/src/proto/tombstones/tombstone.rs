@@ -3,9 +3,9 @@
 //! A deletion *buries* the writers of the document's version vector. A copy with an update of a buried writer is dropped
 //! whole. The next document of the name has new writers, because the right to write ends with its copy (I7).
 //!
-//! A deletion has a *stamp*, and names the latest stamp that its host knew. So hosts can tell a later deletion from a
-//! concurrent one. The size of a record is limited. If it cannot list all buried writers, its *floor* rises instead: a
-//! copy is then dropped if its host knew no stamp from the floor on.
+//! A deletion has a timestamp, and references the latest deletion timestamp that its host knew. So hosts can
+//! distinguish a later deletion from a concurrent one. The size of a record is limited. If it cannot list all buried
+//! writers, its *floor* rises instead: a copy is then dropped unless its host knew a deletion at or after the floor.
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,32 +22,33 @@ const MAX_DELETIONS: usize = 16;
 const MAX_WRITERS: usize = 256;
 /// The greatest time, in milliseconds since 1970. As a deadline, it means never.
 pub(crate) const NEVER: u64 = (1 << 48) - 1;
-/// No deadline is filed after this time, except for [`NEVER`].
+/// Deadlines from this time on, such as [`NEVER`], are keyed by this offset plus the time of their write.
 const FAR: u64 = 1 << 47;
 
 /// The deletions and the expiry of one name. Two records merge in any order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Tombstone {
     floor: u64,
-    /// By stamp: the time in milliseconds since 1970, above all stamps that the host knew.
+    /// By timestamp, in Unix milliseconds. Each is greater than all timestamps that the deleting host knew.
     deletions: BTreeMap<u64, Deletion>,
     expiry: Option<Expiry>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Deletion {
-    /// The latest stamp that the deleting host knew, or 0.
+    /// The latest deletion timestamp that the deleting host knew, or 0.
     after: u64,
     writers: BTreeSet<u64>,
 }
 
-/// The deadline of the document that follows the deletion with the stamp `after`.
+/// The deadline of the document that was created after the deletion with the timestamp `after`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Expiry {
     after: u64,
-    /// Deadlines that are filed until this time are replaced.
+    /// Deadlines with keys up to this value have been overwritten.
     seen: u64,
-    /// By the time under which they are filed: their own, or just after `seen`. The latest deadline counts.
+    /// The concurrent deadlines, of which the latest wins. Each is keyed by its own time, but at least just after
+    /// `overwritten`.
     deadlines: BTreeMap<u64, u64>,
 }
 
@@ -68,8 +69,8 @@ impl Tombstone {
         self.delete(&Lineage { is_partial: true, ..Lineage::default() }, now_ms);
     }
 
-    /// Replaces all known deadlines. Of those that this host has missed, it replaces only earlier ones, because the record
-    /// cannot list them.
+    /// Overwrites all known deadlines. Of the deadlines that this host has not seen, it overwrites only earlier ones,
+    /// because the record cannot list them.
     pub(crate) fn expire(&mut self, deadline_ms: u64, now_ms: u64) {
         let seen = self.last_expiry();
         let filed = if deadline_ms < FAR { deadline_ms } else { FAR + now_ms % FAR };
@@ -99,6 +100,8 @@ impl Tombstone {
         }
     }
 
+    /// Orders this record's later deletions and its deadline after a deletion that `other` still has, and that this
+    /// side has purged.
     fn follow_purged(&mut self, other: &Self, purged_ms: u64) {
         let purged = other.latest_until(purged_ms);
         if purged == 0 || self.deletions.contains_key(&purged) {
@@ -113,7 +116,7 @@ impl Tombstone {
         }
     }
 
-    /// The merge of version 0.1.2. Its hosts accept each result of [`absorb`](Self::absorb).
+    /// The merge of version 0.1.2. Its hosts accept each result of [`merge_remote`](Self::merge_remote).
     fn merge(&mut self, other: &Self) {
         self.floor = self.floor.max(other.floor);
         for (stamp, theirs) in &other.deletions {
@@ -127,7 +130,7 @@ impl Tombstone {
         self.trim();
     }
 
-    /// Returns whether a copy is deleted. `known` is the latest stamp that its host knew before.
+    /// Returns whether a copy is deleted. `known` is the latest deletion timestamp that its host knew before.
     pub(crate) fn buries(&self, copy: &Lineage, known: u64) -> bool {
         let may_hide_writers = known < self.floor || copy.is_partial && self.is_beyond(known);
         self.lists_a_writer(copy) || !copy.is_empty() && may_hide_writers
@@ -137,12 +140,12 @@ impl Tombstone {
         self.deletions.values().any(|deletion| !deletion.writers.is_disjoint(&copy.writers))
     }
 
-    /// Returns the latest stamp, or 0 if the name was never deleted.
+    /// Returns the latest deletion timestamp, or 0 if the name was never deleted.
     pub(crate) fn latest(&self) -> u64 {
         self.latest_until(NEVER)
     }
 
-    /// Returns the latest stamp up to this time, or 0.
+    /// Returns the latest deletion timestamp up to this time, or 0.
     pub(super) fn latest_until(&self, time_ms: u64) -> u64 {
         self.deletions.range(..=time_ms).next_back().map_or(0, |(stamp, _)| *stamp)
     }
@@ -152,7 +155,8 @@ impl Tombstone {
         self.deletions.keys().copied()
     }
 
-    /// Compares this record with one whose latest stamp is `known`. It is greater if the document of that one is deleted.
+    /// Compares this record with one whose latest timestamp is `known`. Returns `Greater` if the other record's
+    /// document has been deleted since.
     pub(crate) fn compare(&self, known: u64) -> Ordering {
         if self.is_beyond(known) {
             Ordering::Greater
@@ -237,7 +241,7 @@ impl Tombstone {
         }
     }
 
-    /// Returns whether a host that knew this stamp has deleted the name again.
+    /// Returns whether a host that knew this timestamp has deleted the name again.
     fn is_beyond(&self, known: u64) -> bool {
         known < self.floor || self.deletions.values().any(|deletion| deletion.after >= known)
     }
@@ -246,7 +250,7 @@ impl Tombstone {
         self.expiry.as_ref().and_then(|expiry| expiry.deadlines.keys().copied().max()).unwrap_or(0)
     }
 
-    /// Keeps the limits, and drops the expiry of a deleted document.
+    /// Enforces the size limits, and drops the expiry of a deleted document.
     fn trim(&mut self) {
         while self.deletions.len() > MAX_DELETIONS
             && let Some((_, oldest)) = self.deletions.pop_first()

@@ -20,8 +20,8 @@ impl Writer {
         self.u8(u8::from(flag));
     }
 
-    /// Writes a number with seven bits per byte, least significant first. All bytes except the last one have
-    /// their top bit set.
+    /// Writes an unsigned LEB128 varint: seven bits per byte, least significant first. All bytes except the last one
+    /// have their top bit set.
     pub(super) fn number(&mut self, mut number: u64) {
         while number >= 0x80 {
             self.u8(number as u8 | 0x80);
@@ -107,7 +107,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Reads a number. Only its shortest encoding is valid.
+    /// Reads a varint. Only its shortest encoding is valid.
     pub(super) fn number(&mut self) -> Result<u64, FrameError> {
         let mut number = 0;
         for shift in (0..64).step_by(7) {

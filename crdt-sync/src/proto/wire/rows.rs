@@ -1,4 +1,4 @@
-//! The lines of a table in a frame. They are sorted by name, so each one begins like the one before it.
+//! Prefix compression for the rows of a table in a frame. Rows are sorted by name, so neighbours share a prefix.
 //!
 //! ```text
 //! count     the number of lines, then for each:
@@ -12,7 +12,7 @@ use crate::proto::error::FrameError;
 /// Limits the work that two bytes of a frame can cause.
 const MAX_SHARED: usize = 63;
 
-/// Collects lines for a frame.
+/// Collects rows for a frame.
 #[derive(Default)]
 pub(in crate::proto) struct Rows {
     count: usize,
@@ -29,7 +29,7 @@ impl Rows {
         self.last = row;
     }
 
-    /// Returns the size of the lines in bytes.
+    /// Returns the encoded size of the rows in bytes.
     pub(in crate::proto) fn len(&self) -> usize {
         self.bytes.len()
     }
@@ -40,7 +40,7 @@ impl Rows {
     }
 }
 
-/// Calls `each` for every line, until a call fails.
+/// Calls `visit` for every row, until a call fails.
 pub(in crate::proto) fn read(
     from: &mut Reader<'_>,
     mut each: impl FnMut(&[u8]) -> Result<(), FrameError>,

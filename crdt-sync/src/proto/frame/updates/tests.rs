@@ -130,8 +130,7 @@ fn a_short_name_of_no_id_or_of_several_ends_a_frame() {
     let (all, unresolved) = read(&[3, MOST, ONE]).expect("a frame of ours");
     assert_eq!((all.len(), unresolved), (3, false));
     assert_eq!(all[1], (Dot::new(id(ONE), 9), b"meant".to_vec()));
-    // The short form is used only for an id that the peer has reported, and only if no other known id has the
-    // same first bytes.
+    // A short id is used only if the peer has acknowledged that writer, and no other known id has the same first bytes.
     let told = |theirs: &[u128], ours: &[u128]| is_told_by_short(id(ONE), &ids(theirs), &ids(ours));
     assert!(told(&[3, ONE, MOST], &[ONE, 4]));
     assert!(!told(&[3], &[ONE]) && !told(&[ONE, LIKE], &[ONE]) && !told(&[ONE], &[LEAST, ONE]));
@@ -323,7 +322,7 @@ fn malformed_updates_are_refused() {
     for (what, bytes, reason) in cases {
         assert_eq!(read(&bytes), Err(reason.into()), "{what}: {bytes:x?}");
     }
-    // These frames are valid, so each refusal above has only the intended cause.
+    // These frames are valid, so each rejection above has only the intended cause.
     assert!(read(&frame(&[begun, &[&[0x23, 0]]])).is_ok());
     assert!(read(&frame(&[adding, &[&[2, b'b']]])).is_ok());
     assert!(read(&frame(&[adding, &[&[0x2b, 2, b'b']]])).is_ok());

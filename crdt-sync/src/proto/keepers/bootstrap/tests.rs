@@ -25,7 +25,7 @@ fn is_ready_after(bootstrap: &mut Bootstrap, links: LinkSummary, certainty: Cert
     bootstrap.state().is_ready()
 }
 
-/// The linked hosts are sure.
+/// Returns the host's readiness after each review, assuming that all linked hosts are complete.
 fn ready(started_empty: bool, reviews: &[LinkSummary]) -> Vec<bool> {
     let mut bootstrap =
         Bootstrap::new(Origin { is_empty: started_empty, is_confirmed: true, ..Origin::default() }, true);

@@ -84,7 +84,7 @@ fn a_node_with_data_or_without_peers_waits_for_nothing() {
     assert!(Join::new(node(1, 0, true).any(), false).has_ended());
 }
 
-/// The new peer can have registered itself, and can take itself for sure.
+/// The new peer can have registered itself, and can consider itself complete.
 #[test]
 fn a_new_peer_that_answers_first_does_not_end_the_join() {
     for (writes, is_sure) in [(0, false), (1, false), (0, true), (1, true)] {

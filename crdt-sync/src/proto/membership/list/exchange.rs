@@ -1,7 +1,7 @@
-//! The exchange of tables between peers.
+//! Gossip of the member list between peers, and its wire format.
 //!
-//! The first frame on a link has the hash of the table. If the hashes of the two peers differ, they
-//! send each other all lines. Later, a node sends each line that changes.
+//! The first frame on a link has the hash of the table. If the hashes of the two peers differ, they send each other all
+//! rows. Later, a node sends each row that changes.
 //!
 //! ```text
 //! address   at which the sender sees the receiver, a string, or nothing
@@ -10,8 +10,8 @@
 //!           count of addresses, addresses, and after an orderly stop its kind (1 stopped, 2 departed),
 //!           and a further 1 if a stopped member is replaced
 //! ```
-//! Version 0.1.5 and earlier ones ignore the kind of a stop, and 0.1.6 ignores the replacement. Later versions may add further
-//! bytes, or lines with another mark. This version ignores them.
+//! Version 0.1.5 and earlier ones ignore the kind of a shutdown, and 0.1.6 ignores the replacement. Later versions may
+//! add further bytes, or rows with another mark. This version ignores them.
 
 use std::hash::Hasher;
 use std::time::Duration;
@@ -32,7 +32,7 @@ impl Members {
         self.is_kept() && self.links.get(&peer).is_some_and(Link::waits)
     }
 
-    /// Adds the peers for which a frame [waits](Self::waits).
+    /// Appends the peers that have a [pending](Self::has_pending) frame.
     pub(in crate::proto) fn list_waiting(&mut self, peers: &mut Vec<PeerId>) {
         if self.is_kept() {
             self.links.settle(|_, link| !link.waits());
@@ -65,7 +65,7 @@ impl Members {
         Some(body.finish())
     }
 
-    /// Reads a frame body from a peer. Returns whether it had a hash or a newer line.
+    /// Reads a frame body from a peer. Returns whether it had a hash or a newer row.
     pub(in crate::proto) fn handle(
         &mut self,
         peer: PeerId,
@@ -97,7 +97,8 @@ impl Members {
 }
 
 impl Row {
-    /// Returns the part of this line in the hash of a table. Missed members have none, because nodes forget them.
+    /// Returns this row's contribution to the hash of a table. Unreachable members contribute nothing, because nodes
+    /// forget them at different times.
     pub(super) fn hash(&self, name: &str) -> u64 {
         if self.is_missed() {
             return 0;
@@ -126,7 +127,7 @@ impl Row {
         to.finish()
     }
 
-    /// Reads a line. Returns `None` if this version cannot use it.
+    /// Decodes a row. Returns `None` if this version cannot use it.
     fn decode(bytes: &[u8]) -> Result<Option<(String, Self)>, FrameError> {
         let mut from = Reader::new(bytes);
         let name = from.str()?;
@@ -171,7 +172,7 @@ mod tests {
         }
     }
 
-    /// A member invents others, and lets each one be missed at once to make room for the next.
+    /// A malicious member invents others, and marks each one as unreachable at once to make space for the next.
     #[test]
     fn a_peer_that_reads_nothing_collects_no_forgotten_members() {
         let (silent, liar, now) = (PeerId(1), PeerId(2), Duration::ZERO);

@@ -43,22 +43,20 @@ use crate::proto::peer_id::{ByPeer, PeerId};
 const MAX_ADDRESSES: usize = 4;
 /// Greater versions are ignored. A member could not correct a row with the greatest possible version.
 const MAX_VERSION: u64 = 1 << 48;
-/// A missed member is forgotten after this time, unless it is one of the last [`KEPT_UNREACHABLE`].
+/// An unreachable member is forgotten after this time, unless it is one of the last [`KEPT_UNREACHABLE`].
 const FORGET_AFTER: Duration = Duration::from_secs(3600);
-/// This many missed members stay in the table however long they are unreachable. Parts of a small cluster can be
-/// disconnected for weeks.
+/// This many unreachable members stay in the table indefinitely, because a small cluster can be partitioned for weeks.
 const KEPT_UNREACHABLE: usize = 64;
 /// Multiplies the failure timeout for a member that was never connected, or if this node suspects its own
 /// network.
 const GRACE_FACTOR: u32 = 6;
-/// A node that had at least this many links assumes a fault of its own if it loses most of them at once.
+/// A node that had at least this many links suspects its own network if it loses most of them at once.
 const MANY_LINKS: usize = 4;
 
 /// The entry of one name. The greater row wins. Its fields are compared in their order here.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Row {
-    /// Only the member itself raises its version: at a restart, when its addresses change, and when it reads that
-    /// it is missed.
+    /// Only the member itself raises its version: at a restart, when its addresses change, and to refute a mark.
     version: u64,
     mark: Mark,
     /// A random value from each incarnation of the member. It is zero in a row that a peer wrote for a node
@@ -85,20 +83,20 @@ enum Mark {
 #[derive(Debug)]
 struct Known {
     row: Row,
-    /// The part of the row in the hash of the table.
+    /// The row's contribution to the hash of the table.
     hash: u64,
     /// The number of links to the member.
     links: usize,
-    /// Whether there ever was one.
+    /// Whether this node has ever had a link to the member.
     was_linked: bool,
     /// The time since when this node has no link to the member, although it wants one.
     lost: Option<Duration>,
-    /// Whether this node has marked the member as missed since their last link. If another node corrects that,
+    /// Whether this node has marked the member as unreachable since their last link. If the member refutes the mark,
     /// this node does not repeat it.
     is_reported: bool,
     /// Whether a neighbour has had no link for so long that the next member replaces it.
     is_silent: bool,
-    /// The time when this node learned that the member is missed.
+    /// When this node learned that the member is unreachable.
     unreachable: Option<Duration>,
     /// Whether the row is [from the store](recalled).
     is_recalled: bool,
@@ -145,20 +143,19 @@ pub(in crate::proto) struct Members {
     /// Retired members. They have no row.
     retired: BTreeSet<String>,
     links: ByPeer<Link>,
-    /// Members to which this node needs a link for another reason, and the time until when.
+    /// Members to which this node temporarily needs a link, each with the time at which that need expires.
     sought: BTreeMap<String, Duration>,
-    /// The last peer that got the hash of the table in turn.
+    /// The last peer that got the hash of the table, in round-robin order.
     compared: PeerId,
     /// The greatest version that other nodes have sent for this node.
     claimed: u64,
     /// The earliest time at which this node may raise its version again.
     next_version: Duration,
-    /// The time at which silent members from the store count as missed.
+    /// The time at which members from the store count as unreachable, unless a peer has confirmed them.
     recall_deadline: Option<Duration>,
     /// The time of the next call of [`check`](Self::check).
     due: Option<Duration>,
-    /// Members that are new, missed, reachable again or at another address. The engine has not reported them
-    /// yet.
+    /// Members that are new, unreachable, reachable again or at another address. The engine has not reported them yet.
     news: Vec<Member>,
     /// The dial schedule, if a driver dials members.
     #[cfg(any(feature = "quic", feature = "sim"))]
@@ -166,7 +163,7 @@ pub(in crate::proto) struct Members {
 }
 
 impl Members {
-    /// Creates the table of a node. `start` is the random value of this incarnation.
+    /// Creates the table of a node. `incarnation` is random for each run of the process.
     pub(in crate::proto) fn new(config: &Config, start: [u8; 4]) -> Self {
         let mut rows = BTreeMap::new();
         if CAN_BE_MEMBER && !config.name.is_empty() {
@@ -223,7 +220,7 @@ impl Members {
         self.rows.get(name).map(|known| known.row.start)
     }
 
-    /// Returns the same, if the member itself has written its row.
+    /// Like `incarnation`, but returns `None` if a peer wrote the row on the member's behalf.
     pub(in crate::proto) fn known_incarnation(&self, name: &str) -> Option<[u8; 4]> {
         self.incarnation(name).filter(|start| *start != [0; 4])
     }
@@ -242,7 +239,7 @@ impl Members {
         others.map(|(name, known)| known.member(name)).collect()
     }
 
-    /// Returns whether this node is linked to all members that are not missed.
+    /// Returns whether this node is linked to all members that are not marked as unreachable.
     pub(in crate::proto) fn are_all_linked(&self) -> bool {
         let is_linked =
             |(name, known): (&String, &Known)| *name == self.own || known.links > 0 || known.row.is_missed();
@@ -294,7 +291,7 @@ impl Members {
         self.write_for(peer, now, config);
     }
 
-    /// Notes the address at which this node sees a peer. Other nodes may reach the peer there, too.
+    /// Records the address at which this node sees a peer. Other nodes may reach the peer there, too.
     pub(in crate::proto) fn saw(&mut self, peer: PeerId, address: String, now: Duration, config: &Config) {
         if self.is_kept() && is_address(&address) {
             let link = self.links.get_or_default(peer);
@@ -332,7 +329,7 @@ impl Members {
         }
     }
 
-    /// Marks a peer as missed at once, because it has closed its link with a graceful shutdown.
+    /// Marks a peer as stopped or departed at once, because it has closed its link with a graceful shutdown.
     #[cfg(any(feature = "quic", feature = "sim"))]
     pub(in crate::proto) fn stopped(
         &mut self,
@@ -464,7 +461,7 @@ impl Members {
             }
             known.row = row;
         } else {
-            // Ignore an unknown missed member. Otherwise peers would keep restoring rows that the others have
+            // Ignore an unknown unreachable member. Otherwise peers would keep restoring rows that the others have
             // dropped.
             if row.is_missed() && !row.awaits_retirement(config) || !self.has_room(config) {
                 return false;
@@ -507,8 +504,7 @@ impl Members {
         self.spread(name, from, now);
     }
 
-    /// Returns whether one more member fits. If the table is full, the member that has been missed for
-    /// longest is removed.
+    /// Returns whether one more member fits. If the table is full, evicts the member that has been unreachable longest.
     fn has_room(&mut self, config: &Config) -> bool {
         if self.rows.len() < config.max_members {
             return true;
@@ -528,7 +524,7 @@ impl Members {
         self.due
     }
 
-    /// Marks unreachable members as missed, and forgets members that have been missed for long.
+    /// Runs the failure detector, and forgets members that have been unreachable for a long time.
     pub(in crate::proto) fn check(&mut self, now: Duration, config: &Config) {
         if self.due.is_none_or(|due| due > now) {
             return;
@@ -543,7 +539,7 @@ impl Members {
         self.forget_unreachable(now, config);
     }
 
-    /// The failure detector: marks a member as missed if its link stays down beyond the timeout.
+    /// The failure detector: marks a member as unreachable if its link stays down beyond the timeout.
     fn mark_unreachable(&mut self, now: Duration, config: &Config) {
         let unreported = self.rows.values().filter(|known| !known.is_reported);
         let lost = unreported.filter(|known| known.lost.is_some_and(|lost| lost <= now)).count();

@@ -11,12 +11,12 @@ use super::{Known, Link, Member, Members};
 use crate::proto::config::Config;
 use crate::proto::peer_id::PeerId;
 
-/// How long a link stays that was [sought](Members::seek).
+/// How long an [on-demand link](Members::request_link) stays open.
 const SEEK_TTL: Duration = Duration::from_secs(30);
 
 impl Members {
     /// Returns the members to which this node should have links. With few links, these are its neighbours, further
-    /// members until `least` of them can be reached, and those that it seeks.
+    /// members until `min_reachable` of them are reachable, and the on-demand ones.
     pub(in crate::proto) fn wanted(&self, least: usize, config: &Config) -> Vec<Member> {
         if !config.few_links {
             return self.others();
@@ -47,7 +47,7 @@ impl Members {
         spare
     }
 
-    /// Notes that a peer has few links, too.
+    /// Records that a peer has few links, too.
     pub(in crate::proto) fn has_few(&mut self, peer: PeerId) {
         if let Some(link) = self.links.get_mut(&peer) {
             link.has_few = true;
@@ -63,7 +63,7 @@ impl Members {
         self.sought.contains_key(name)
     }
 
-    /// Ends the need for a link that was sought.
+    /// Cancels the request for an on-demand link.
     pub(in crate::proto) fn release(&mut self, name: &str) {
         self.sought.remove(name);
     }

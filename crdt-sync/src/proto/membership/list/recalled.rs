@@ -1,7 +1,7 @@
 //! Members that this node knows from its store only.
 //!
-//! The node lists and dials them. Their lines may be outdated, so they are neither sent nor hashed, and any line
-//! from a peer replaces them.
+//! The node lists and dials them. Their rows may be stale, so they are neither sent nor hashed, and any row from a peer
+//! replaces them.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use super::{Known, MAX_ADDRESSES, Mark, Members, Row};
 use crate::proto::config::Config;
 
 impl Members {
-    /// Adds a member of an earlier start, unless it is retired.
+    /// Adds a member that an earlier incarnation has stored, unless it is retired.
     pub(in crate::proto) fn recall(&mut self, name: &str, addresses: &[String], config: &Config) {
         if !self.is_kept() || self.has(name) || self.retired.contains(name) || !self.has_room(config) {
             return;
@@ -25,7 +25,7 @@ impl Members {
         self.call_at(Duration::ZERO);
     }
 
-    /// Marks recalled members as missed if neither they nor a peer have confirmed them in time.
+    /// Marks members from the store as unreachable if neither they nor a peer have confirmed them in time.
     pub(super) fn miss_recalled(&mut self, now: Duration, config: &Config) {
         let is_silent = |known: &Known| known.is_recalled && known.links == 0 && !known.row.is_missed();
         if !self.rows.values().any(is_silent) {

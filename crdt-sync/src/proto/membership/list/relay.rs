@@ -1,10 +1,11 @@
-//! Limits the rate at which a node in a large mesh passes on the lines of others.
+//! Limits the rate at which a node in a large mesh forwards the rows of other members.
 //!
-//! If each node sent each line to all peers at once, one lost link would cost 2 N² frames: for the mark, and for its
+//! If each node sent each row to all peers at once, one lost link would cost 2 N² frames: for the mark, and for its
 //! refutation. On busy machines, these frames make further links time out, and the overload never ends.
 //!
-//! So only the author of a line sends it at once. Each other node serves one random peer at a time, with all the lines that
-//! this peer lacks. Each line still crosses each link. A peer in a mesh has many such sources, so the first one comes soon.
+//! So only the author of a row sends it at once. Each other node serves one random peer at a time, with all the rows
+//! that this peer lacks. Each row still crosses each link. A peer in a mesh has many such sources, so the first copy
+//! arrives soon.
 
 use std::time::Duration;
 
@@ -13,9 +14,9 @@ use rand::{Rng, RngExt};
 use super::Members;
 use crate::proto::peer_id::PeerId;
 
-/// With at most this many links, a node passes on each line at once.
+/// With at most this many links, a node forwards each row at once.
 pub(super) const MANY_PEERS: usize = 16;
-/// The time between two turns.
+/// The time between serving two peers.
 pub(super) const PAUSE: Duration = Duration::from_millis(100);
 
 impl Members {
@@ -23,19 +24,19 @@ impl Members {
         let Some(link) = self.links.get_mut(&peer) else { return };
         link.is_in_mesh = is_in_mesh;
         if !is_in_mesh {
-            // This node may now be its only source.
+            // This node may now be the peer's only source.
             link.rows.append(&mut link.deferred);
         }
     }
 
-    /// Releases the deferred lines of this peer. Returns whether all lines were sent to it.
+    /// Releases the deferred rows of this peer. Returns whether all rows were sent to it.
     pub(in crate::proto) fn flush(&mut self, peer: PeerId) -> bool {
         let Some(link) = self.links.get_mut(&peer) else { return true };
         link.rows.append(&mut link.deferred);
         link.rows.is_empty()
     }
 
-    /// Releases the deferred lines of one peer. Call it after each [check](Self::check) that was due.
+    /// Releases the deferred rows of one random peer. Call this after each [check](Self::check) that was due.
     pub(in crate::proto) fn relay(&mut self, now: Duration, rng: &mut impl Rng) {
         let mut waiting: Vec<_> = self.links.values_mut().filter(|link| !link.deferred.is_empty()).collect();
         if waiting.is_empty() {

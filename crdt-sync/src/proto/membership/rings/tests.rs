@@ -48,7 +48,7 @@ fn reached(graph: &Graph, from: &str) -> usize {
     seen.len()
 }
 
-/// Tables of any size, in which any share of the members has stopped.
+/// Runs `check` on tables of various sizes, in which various fractions of the members have stopped.
 fn cases(mut check: impl FnMut(&BTreeSet<String>, &BTreeSet<String>, &mut ChaCha12Rng)) {
     let mut rng = ChaCha12Rng::seed_from_u64(22);
     for count in (1..16).chain([60]) {
@@ -114,7 +114,8 @@ fn a_member_that_joins_changes_only_the_links_next_to_it() {
     });
 }
 
-/// The first neighbour on each way stays one, although it does not answer. So a healed partition is noticed.
+/// The first neighbour in each direction stays one even while it is unreachable. So a node notices when a partition
+/// heals.
 #[test]
 fn a_member_that_stops_stays_a_neighbour_and_gets_a_substitute() {
     cases(|names, gone, rng| {

@@ -1,4 +1,4 @@
-//! The last known addresses of the members, for the next start.
+//! The last known addresses of the members, persisted so that a node can dial them after a restart.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -23,7 +23,7 @@ impl Roster {
         self.addresses.by_name.iter()
     }
 
-    /// Notes the addresses of a member. If it has none now, the earlier ones stay.
+    /// Records the addresses of a member. An empty list keeps the earlier ones.
     pub(in crate::proto) fn note_addresses(&mut self, name: &str, addresses: &[String]) {
         if addresses.is_empty() {
             return;

@@ -1,15 +1,15 @@
-//! Other starts that continued from copies of this node's store.
+//! Other incarnations that started from copies of this node's store. They could spend the same escrow rights.
 
 use std::collections::BTreeSet;
 
 use crdt_core::ReplicaId;
 
-/// The replica ids of these starts.
+/// The replica ids of the cloned incarnations.
 #[derive(Debug, Default)]
 pub(in crate::proto) struct Clones {
-    /// Those that may still run.
+    /// The clones that may still be running.
     pub(in crate::proto) running: BTreeSet<ReplicaId>,
-    /// Those that never run again, as an operator has said.
+    /// The clones that an operator has declared permanently stopped.
     pub(in crate::proto) ended: BTreeSet<ReplicaId>,
 }
 
@@ -18,7 +18,7 @@ impl Clones {
         self.running.is_empty() && self.ended.is_empty()
     }
 
-    /// Notes that none of them runs again. Returns whether that is news.
+    /// Marks all clones as permanently stopped. Returns whether anything changed.
     pub(in crate::proto) fn end(&mut self) -> bool {
         let is_news = !self.running.is_empty();
         self.ended.append(&mut self.running);

@@ -1,26 +1,27 @@
-//! Members without a store that have stopped in order. They can bring no data back, so agreements leave them out.
+//! Departed members: those without a store that have shut down gracefully. They cannot bring data back, so stability
+//! rounds skip them.
 //!
-//! One bit in the version of a line marks the departure, and a return raises the version past it. So nodes of 0.1.3 store and
-//! forward the mark, and compute the same hash.
+//! One bit in the version of a row marks the departure, and a rejoin raises the version past it. So nodes of 0.1.3
+//! store and forward the mark, and compute the same hash.
 
 use super::{MAX_VERSION, Roster, Row};
 use crate::proto::config::Config;
 
-/// The version of a line rises by this much when its member departs, and again when it returns.
+/// The version of a row increases by this much when its member departs, and again when it rejoins.
 pub(super) const DEPARTED: u64 = 1 << 32;
 
 impl Roster {
-    /// Notes that a member has departed, or has returned.
+    /// Records that a member has departed, or has rejoined.
     pub(in crate::proto) fn set_departed(&mut self, name: &str, has_departed: bool, config: &Config) {
         let Some(row) = self.rows.get(name).filter(|row| row.has_departed() != has_departed) else { return };
         let version = row.version + DEPARTED;
-        // A departure must leave room for the return.
+        // A departure must leave enough versions for the rejoin.
         if !has_departed || version + DEPARTED < MAX_VERSION {
             self.join(name, Row { version, ..row.clone() }, None, config);
         }
     }
 
-    /// Returns whether a member has ever returned from a departure.
+    /// Returns whether a member has ever rejoined after a departure.
     pub(in crate::proto) fn has_returned(&self, name: &str) -> bool {
         self.rows.get(name).is_some_and(|row| row.version >= 2 * DEPARTED)
     }
@@ -31,7 +32,7 @@ impl Row {
         self.version & DEPARTED != 0
     }
 
-    /// Returns the version without departures and returns.
+    /// Returns the version without the increments for departures and rejoins.
     pub(super) fn ids_version(&self) -> u64 {
         self.version % DEPARTED
     }

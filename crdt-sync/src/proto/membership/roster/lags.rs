@@ -1,4 +1,4 @@
-//! The lag of members in named documents, for the next start.
+//! The replication lag of each member in named documents, persisted across restarts.
 
 use std::collections::BTreeMap;
 
@@ -6,11 +6,12 @@ use super::Roster;
 use crate::proto::error::FrameError;
 use crate::proto::wire::{Reader, Writer};
 
-/// The named documents that a member lacks. It is stored with the roster, and is not sent to peers.
+/// How many named documents a member lacks, and since when. The lag is stored with the roster, and is not sent to
+/// peers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct StoredLag {
     pub(crate) documents: u64,
-    /// The time of the oldest change that it lacks, in milliseconds since 1970.
+    /// The time of the oldest change that the member lacks, in Unix milliseconds.
     pub(crate) since_ms: u64,
 }
 
@@ -31,7 +32,7 @@ impl Roster {
         &self.lags
     }
 
-    /// Notes the lag of a member. Only another number of documents causes a write.
+    /// Records the lag of a member. Only a change in the number of documents causes a write.
     pub(in crate::proto) fn note_lag(&mut self, name: &str, lag: StoredLag) {
         if self.has(name) {
             let old = self.lags.insert(name.to_owned(), lag);

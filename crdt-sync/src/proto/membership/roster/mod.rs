@@ -9,8 +9,8 @@
 //! a versioned set of the replica ids under which the member holds escrow rights. Peers send each other
 //! changed rows, and compare a hash for anti-entropy.
 //!
-//! For example, `a` and `b` concurrently retire `c`. Each names itself as the successor (`heir`), which takes
-//! over the rights of `c`:
+//! For example, `a` and `b` concurrently retire `c`. Each names itself as the successor, which takes over the rights of
+//! `c`:
 //!
 //! | row of `c` | version | ids | successor |
 //! |---|---|---|---|
@@ -60,29 +60,29 @@ const MAX_VERSION: u64 = 1 << 48;
 /// The version of a row rises by this much when its ids move to another name. So no older row brings them back.
 const MOVED: u64 = 1 << 20;
 
-/// A row with this name says that the roster came from a backup without its cluster, or from a single host with
-/// another name. No member can have the name.
+/// A row with this name marks a roster that came from a backup without its cluster, or from a single host with another
+/// name. No member can have the name.
 const RESTORED: &str = "(restored-as-new)";
 
 /// The sender wants the hash of the receiver.
 const ASKS: u8 = 1;
-/// A store of the cluster is older than its roster.
+/// A store in the cluster has data from before rosters existed, so members of that time may be missing.
 const IS_OLD: u8 = 2;
 /// An operator has retired all members that are not on the roster.
 const IS_COMPLETE: u8 = 4;
 /// The hash of the sender's roster follows.
 const HASH: u8 = 8;
-/// Guests may have written, see [`connected_guest`](crate::proto::Engine::connected_guest).
+/// Client replicas may have written, see [`connected_guest`](crate::proto::Engine::connected_guest).
 const HAS_GUESTS: u8 = 16;
 /// The sender pulls the rows of former members. Version 0.1.6 and earlier ones ignore this flag.
 const PULLS_ARCHIVE: u8 = 32;
-/// A part about these rows ends the frame.
+/// The frame ends with a section about the archive of former members.
 const ARCHIVE_PART: u8 = 64;
 
 /// One member.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Row {
-    /// It rises when the ids change. While the member has the document, no other one changes them.
+    /// Increases when the ids change. While the member has the document, only the member itself changes them.
     version: u64,
     /// The replica ids under which the member has rights of bounded counters.
     ids: BTreeSet<ReplicaId>,
@@ -126,7 +126,7 @@ pub(in crate::proto) struct Roster {
     rows: BTreeMap<String, Row>,
     /// Set from the first former member on.
     archive: Option<Box<Archive>>,
-    /// Facts about the whole cluster: [`IS_OLD`], [`IS_COMPLETE`] and [`HAS_GUESTS`]. They stay forever.
+    /// Cluster-wide flags: [`HAS_LEGACY_STORE`], [`IS_COMPLETE`] and [`HAS_CLIENTS`]. They are never cleared.
     facts: u8,
     /// Other names under which this node's store ran, until a peer has accepted them.
     former: BTreeSet<String>,
@@ -256,19 +256,19 @@ impl Roster {
         }
     }
 
-    /// Notes that no member is missing on the roster.
+    /// Records that no member is missing from the roster.
     pub(in crate::proto) fn complete(&mut self) {
         self.learn(IS_COMPLETE);
     }
 
-    /// Notes that a guest may write.
+    /// Records that a client replica may write.
     pub(in crate::proto) fn admit_guests(&mut self) {
         if self.is_kept() {
             self.learn(HAS_GUESTS);
         }
     }
 
-    /// Returns whether a guest could ever write.
+    /// Returns whether a client replica has ever had write access.
     pub(in crate::proto) fn has_guests(&self) -> bool {
         self.facts & HAS_GUESTS != 0
     }
@@ -293,7 +293,8 @@ impl Roster {
         self.join(&own, new, None, config);
     }
 
-    /// Adds one id to those of this node, or of a member without the document. Returns `false` if there is no room.
+    /// Adds one id to the row of this node, or of a member without the document. Returns `false` if the row is full or
+    /// missing.
     pub(in crate::proto) fn list_one(&mut self, name: &str, id: ReplicaId, config: &Config) -> bool {
         let Some(mut row) = self.rows.get(name).filter(|row| row.ids.len() < MAX_IDS).cloned() else {
             return false;
@@ -312,7 +313,7 @@ impl Roster {
         }
     }
 
-    /// Notes that no other copy of the store runs.
+    /// Records that no other copy of the store is running.
     pub(in crate::proto) fn end_clones(&mut self) {
         self.is_unsaved |= self.clones.end();
     }
@@ -363,7 +364,7 @@ impl Roster {
         });
     }
 
-    /// Notes that the rights of a retired member were moved.
+    /// Records that the rights of a retired member were moved.
     pub(in crate::proto) fn settle(&mut self, name: &str, config: &Config) {
         self.change_retired_rights(name, config, |retired_rights| retired_rights.is_settled = true);
     }
@@ -532,7 +533,7 @@ impl Roster {
         self.links.get(&peer).is_none_or(|link| link.agrees)
     }
 
-    /// Returns whether the peer has the same roster. If not, asks it.
+    /// Returns whether the peer has the same roster. If not, requests its hash.
     pub(in crate::proto) fn agrees(&mut self, peer: PeerId) -> bool {
         let Some(link) = self.links.get_mut(&peer) else { return false };
         link.asks |= !link.agrees;
@@ -544,7 +545,7 @@ impl Roster {
         self.is_kept() && self.links.get(&peer).is_some_and(Link::waits)
     }
 
-    /// Adds the peers for which a frame [waits](Self::waits).
+    /// Appends the peers that have a [pending](Self::has_pending) frame.
     pub(in crate::proto) fn list_waiting(&mut self, peers: &mut Vec<PeerId>) {
         if self.is_kept() {
             self.links.settle(|_, link| !link.waits());

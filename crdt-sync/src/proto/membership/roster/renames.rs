@@ -1,4 +1,4 @@
-//! A store that starts under a new name, and that no present member has known under the old one.
+//! Renames: a store restarts under a new node name, and no current member has known the old one.
 
 use super::{RESTORED, Roster, Row};
 use crate::proto::config::Config;
@@ -11,7 +11,7 @@ impl Roster {
         })
     }
 
-    /// Removes the lines of former names that never had rights. Agreements would wait for them forever.
+    /// Removes the rows of former names that never had rights. Stability rounds would wait for them forever.
     pub(super) fn drop_former_rows(&mut self) {
         for name in self.former.iter().filter(|name| **name != self.own) {
             if self.rows.get(name) == Some(&Row::default()) {
@@ -25,9 +25,9 @@ impl Roster {
         }
     }
 
-    /// Lets the agreements of a named document leave out the former names, if no other host has had the document.
+    /// Lets the stability rounds of a named document skip the former names, if no other host has had the document.
     ///
-    /// A line with rights stays, because a copy of the store can have it too. It counts like a line from a backup.
+    /// A row with rights stays, because a copy of the store can have it too. It is treated like a row from a backup.
     pub(in crate::proto) fn excuse_former(&mut self, config: &Config) {
         if self.former.is_empty() || !self.is_unshared() {
             return;

@@ -1,4 +1,4 @@
-//! Sets of replica ids and of names, as bytes.
+//! The encoding of sets of replica ids and of names: a count, followed by the items.
 
 use std::collections::BTreeSet;
 

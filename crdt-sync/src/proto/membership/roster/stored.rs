@@ -1,10 +1,10 @@
-//! The roster in the store.
+//! Persistence of the roster.
 //!
-//! A stored line has the form of a line in a frame, followed by the addresses of the member and its lag, if known.
-//! Version 0.1.1 ignores these bytes.
+//! A stored row has the same format as in a frame, followed by the member's addresses and its lag, if known. Version
+//! 0.1.1 ignores these extra bytes.
 //!
-//! During a join, one more line has an empty name, and ends with the awaited updates. Version 0.1.6 and earlier ones skip it.
-//! They also skip the line that marks a long roster as uncut.
+//! During a join, one more row has an empty name, and ends with the awaited updates. Version 0.1.6 and earlier ones
+//! skip it. They also skip the row that marks a long roster as not truncated.
 
 use crdt_core::clock::CausalContext;
 
@@ -18,11 +18,11 @@ use crate::proto::wire::{Reader, Writer, vector};
 
 /// The format of the stored roster. Version 1 has no shape.
 const VERSION: u8 = 2;
-/// A roster with more lines has the [mark](uncut_mark).
+/// A roster with more rows is stored with the [marker](untruncated_marker).
 const LONG: usize = 256;
 
-/// Returns a stored roster without its owner, for the store of a new host. It keeps only the lines that say whose rights a
-/// replica id has. Otherwise nobody could take them over.
+/// Returns a stored roster without its owner, for the store of a new host. Keeps only the rows that map replica ids to
+/// members, because no member could take over their rights otherwise.
 #[cfg(any(all(feature = "quic", feature = "redb"), feature = "sim"))]
 pub(crate) fn disown_roster(bytes: &[u8]) -> Result<Vec<u8>, RecoverError> {
     let config = Config { max_members: usize::MAX, ..Config::new("") };
@@ -99,7 +99,7 @@ impl Roster {
         Some(to.finish())
     }
 
-    /// Handles the end of a write.
+    /// Handles the completion of a write. After a failure, the roster counts as unsaved again.
     pub(in crate::proto) fn saved(&mut self, is_written: bool) {
         self.is_unsaved |= self.is_saving && !is_written;
         self.is_saving = false;
@@ -127,12 +127,12 @@ impl Roster {
         self.unfinished_join = awaited.map(Box::new);
     }
 
-    /// Notes that the store has data and no roster. Members of that time may be missing here.
+    /// Records that the store has data from before its roster, so members of that time may be missing.
     pub(in crate::proto) fn assume_old(&mut self) {
         self.learn(IS_OLD);
     }
 
-    /// Continues from a stored roster.
+    /// Loads a stored roster.
     pub(in crate::proto) fn recall(&mut self, bytes: &[u8], config: &Config) -> Result<(), RecoverError> {
         let read = self.read(bytes, config);
         read.map_err(|error| RecoverError::Corrupt { reason: format!("the list of members: {error}") })
@@ -189,19 +189,19 @@ impl Roster {
                 self.drop_former_rows();
             }
         }
-        // The machine asks whether a member is retired.
+        // Stored retirements are not new events. The engine queries them when it needs them.
         self.retired.clear();
         Ok(())
     }
 }
 
-/// Returns the first bytes of the line for an unfinished join.
+/// Returns the first bytes of the row for an unfinished join.
 fn join_prefix() -> Vec<u8> {
     Row::default().encode("")
 }
 
-/// Returns the line that shows that no name was ignored at `max_members`. Version 0.1.6 and earlier ones did that, so their full
-/// roster can lack a member that is away with older writes.
+/// Returns the marker row that shows that no name was dropped at `max_members`. Version 0.1.6 and earlier ones dropped
+/// such names, so their full roster can lack an unreachable member that has older writes.
 fn uncut_mark() -> Vec<u8> {
     Row { version: 1, ..Row::default() }.encode("")
 }
@@ -221,7 +221,7 @@ mod tests {
         let mut full = Roster::named("pod-0", &config);
         (0..300).for_each(|pod| full.join(&format!("pod-{pod}"), Row::default(), None, &config));
         let new = full.save().expect("a change");
-        // The count of the lines takes two bytes, and the mark follows it.
+        // The row count takes two bytes, and the marker follows it.
         let old = [&new[..10], &[new[10] - 1, new[11]], &new[13 + uncut_mark().len()..]].concat();
         for (bytes, is_open) in [(new, false), (old, true)] {
             let mut roster = Roster::named("pod-0", &config);

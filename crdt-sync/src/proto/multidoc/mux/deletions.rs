@@ -1,4 +1,4 @@
-//! The frames about deletions. Only a peer that has announced them gets them.
+//! The frames that replicate document deletions. They are sent only to peers that have announced support.
 
 use std::collections::BTreeSet;
 
@@ -10,24 +10,24 @@ use crate::proto::error::PeerError;
 use crate::proto::tombstones::Horizon;
 use crate::proto::tombstones::tombstone::Tombstone;
 
-/// A *want* with this key announces the frames. A second key has the two times of a [`Horizon`]. Version 0.1.1 has no such
-/// documents, and ignores them.
+/// A *want* with this key announces support for tombstones. A second key has the two times of a [`Horizon`]. Version
+/// 0.1.1 takes both for unknown documents, and ignores them.
 const ANNOUNCEMENT: Key = *b"takes tombstones";
 
-/// The state of these frames on one link.
+/// The state of tombstone replication on one link.
 #[derive(Debug, Default)]
 pub(super) struct Deletions {
-    /// Set if this side has announced them.
+    /// The horizon that this side has announced, if any.
     ours: Option<Horizon>,
     theirs: bool,
-    /// The documents whose tombstones wait for room on the stream.
+    /// The documents whose tombstones are queued until the stream has capacity.
     pub(super) owed: BTreeSet<Key>,
-    /// The number of a *sync* whose answer follows these tombstones.
+    /// The number of a *sync* whose ack must follow the queued tombstones.
     pub(super) late_answer: Option<u64>,
-    /// The numbers of the last *sync* of this side, and of the last one that the peer has answered.
+    /// The numbers of the last *sync* that this side has sent, and of the last one that the peer has acknowledged.
     asked: u64,
     answered: u64,
-    /// The same for those that followed all owed tombstones. One of them is under way at a time.
+    /// The same for a *flush*, a *sync* that followed all queued tombstones. Only one flush is in flight at a time.
     flushing: u64,
     flushed: u64,
 }
@@ -50,7 +50,7 @@ impl Report {
 }
 
 impl<P: Clone> Mux<P> {
-    /// Announces once that this host keeps tombstones. Call it before all answers to the hello.
+    /// Announces once that this host keeps tombstones. Call this before any response to the hello.
     pub(crate) fn announce_deletions(&mut self, ours: Horizon) {
         if self.deletions.ours.is_none() {
             self.tell_horizon(ours);
@@ -63,7 +63,7 @@ impl<P: Clone> Mux<P> {
         self.say_first(&Frame::Want(vec![ANNOUNCEMENT, times.to_be_bytes()]));
     }
 
-    /// Tells another horizon to a peer that has got one. Version 0.1.2 ignores it.
+    /// Sends a changed horizon, if one was announced before. Version 0.1.2 ignores it.
     pub(crate) fn announce_again(&mut self, ours: Horizon) {
         if self.deletions.ours.is_some() {
             self.tell_horizon(ours);
@@ -76,33 +76,33 @@ impl<P: Clone> Mux<P> {
         }
     }
 
-    /// Sends the tombstone of a document when no other frame waits. A new peer can lack millions.
+    /// Queues a tombstone, to be sent when no other frame waits. A new peer can lack millions.
     pub(crate) fn owe(&mut self, key: Key) {
         if self.shares_deletions() {
             self.deletions.owed.insert(key);
         }
     }
 
-    /// Returns the keys of the owed tombstones in a range.
+    /// Returns the keys of the queued tombstones in a range.
     pub(crate) fn owed_in(&self, range: Range) -> Vec<Key> {
         self.deletions.owed.range(range.keys()).copied().collect()
     }
 
-    /// Sends an owed tombstone ahead of the others.
+    /// Sends a queued tombstone ahead of the others.
     pub(crate) fn report_first(&mut self, report: Report) {
         self.deletions.owed.remove(&report.key);
         self.say_first(&Frame::Tombstone(report));
     }
 
-    /// Names the members that can delete.
+    /// Sends the names of the members that can delete.
     pub(crate) fn tell_members(&mut self, names: Vec<String>) {
         if self.shares_deletions() {
             self.say(&Frame::Members(names));
         }
     }
 
-    /// Asks the peer to store all tombstones that it has received. Returns the number for [`is_synced`](Self::is_synced).
-    /// The answer follows all tombstones that the peer had sent by then.
+    /// Requests that the peer store all tombstones that it has received. Returns the number for
+    /// [`is_synced`](Self::is_synced). The ack follows all tombstones that the peer had sent by then.
     pub(crate) fn sync(&mut self) -> Option<u64> {
         if !self.shares_deletions() {
             return None;
@@ -115,7 +115,8 @@ impl<P: Clone> Mux<P> {
         Some(self.deletions.asked)
     }
 
-    /// Returns the number that [`flushed`](Self::flushed) reaches when the peer has stored the tombstones sent or owed so far.
+    /// Returns the number that [`flushed`](Self::flushed) reaches when the peer has stored the tombstones sent or
+    /// queued so far.
     pub(crate) fn next_flush(&self) -> Option<u64> {
         self.shares_deletions().then_some(self.deletions.asked + 1)
     }

@@ -1,11 +1,12 @@
-//! The frame *early*, which follows *open* before the peer has accepted. Only a peer that has announced it gets it.
+//! Early data: updates that follow *open* before the peer has accepted the substream. Only peers that have announced
+//! support get them.
 
 use super::frame::Frame;
 use super::substream::Half;
 use super::{Mux, MuxEvent};
 use crate::proto::error::PeerError;
 
-/// The bytes of early data that a link holds until their documents are loaded and checked. It drops further ones.
+/// The bytes of early data that a link buffers until their documents are loaded and checked. It drops any excess.
 const MAX_HELD: usize = 1 << 20;
 /// Early data does not follow the schedule. So none is added while this many bytes of other frames wait.
 const MAX_QUEUED: usize = 16 << 10;
@@ -22,8 +23,8 @@ impl<P: Clone> Mux<P> {
         (is_unanswered && has_room && is_taken).then_some(substream.number)
     }
 
-    /// Sends early data, unless the [`unanswered`](Self::unanswered) substream has ended since, or its *open* has named other
-    /// deletions than the present ones.
+    /// Sends early data, unless the substream from [`pending_open`](Self::pending_open) has ended since, or its *open*
+    /// named other deletions than the current ones.
     pub(crate) fn send_early(&mut self, name: &str, (number, deletions): (u64, u64), bytes: &[u8]) {
         if self.unanswered(name) == Some(number)
             && let Some(substream) = self.substreams.get_mut(name)

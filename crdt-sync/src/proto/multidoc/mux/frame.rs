@@ -10,9 +10,10 @@ use crate::proto::wire::{Reader, Writer};
 
 /// The version of this stream.
 const VERSION: u8 = 1;
-/// Replaces the depth of a range.
+/// The depth that encodes digests without a range.
 const NO_RANGE: u8 = 255;
-/// The largest number of ranges, lines or keys in a frame. A range in the last step can have more than [`MOST`] lines.
+/// The maximum number of ranges, digests or keys in a frame. A range at the deepest level can have more than [`MOST`]
+/// digests.
 const MAX_ITEMS: usize = 4 * MOST;
 
 /// A frame on the stream of the named documents.
@@ -35,10 +36,10 @@ pub(super) enum Frame<'a> {
     Early { number: u64, bytes: &'a [u8] },
 }
 
-/// The terms on which one side takes part in a substream.
+/// The parameters that one side announces when it opens or accepts a substream.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Terms {
-    /// A program uses the document there.
+    /// An application uses the document on the sending side.
     pub(crate) is_used: bool,
     /// The type of the document is a struct, so that other hosts can keep it without the type.
     pub(crate) is_struct: bool,
@@ -73,13 +74,13 @@ impl Terms {
 /// Why one side ends a substream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CloseReason<'a> {
-    /// Its document has this state hash, and there is nothing to say.
+    /// The sender has nothing more to send, and its document has this state hash.
     Idle(u64),
-    /// It does not have the document, or does not share it with the peer.
+    /// The sender lacks the document, or does not share it with the peer.
     Absent,
-    /// It has no room for the document.
+    /// The sender cannot take the document now, for example for lack of memory.
     Later,
-    /// Its engine refuses the peer, for this reason.
+    /// The sender's engine rejects the peer, for this reason.
     Fault(&'a str),
 }
 

@@ -1,15 +1,14 @@
 //! The substreams for named documents on one link.
 //!
-//! Two hosts use a second stream of their link for all documents that have a name. A *substream*, in the guides a
-//! conversation, connects
-//! their engines of one document. Each frame on this stream begins with its kind:
+//! Two hosts use a second stream of their link for all named documents. A *substream* connects their engines of one
+//! document. Each frame on this stream begins with its kind:
 //!
 //! | kind | frame | fields |
 //! |---|---|---|
 //! | 1 | hello | version, flags (1 keeps all documents) |
 //! | 2 | open | number, flags (1 in use, 2 struct, 4 read-only, 8 deleted before), with flag 8 a hash of the deletions, name |
 //! | 3 | accept | number, flags, with flag 8 the hash |
-//! | 4 | close | number, reason (1 at rest, 2 not here, 3 later, 4 fault), then the state hash or a text |
+//! | 4 | close | number, reason (1 idle, 2 absent, 3 later, 4 error), then the state hash or a text |
 //! | 5 | frame | number, a frame of the document's engine |
 //! | 6 | datagram | number, a datagram of the document's engine |
 //! | 7 | ranges | depth, prefix and hash of each (see [`digest`](crate::proto::digest)) |
@@ -27,8 +26,8 @@
 //! it did not accept. Only then can a new substream for the document begin. So no frame can be taken for
 //! one of another substream.
 //!
-//! A substream for a document that a program uses lasts until both sides are silent. Other ones only compare two
-//! documents, and end as soon as these are equal.
+//! A substream for a document that the application uses lasts until both sides are idle. Other substreams only compare
+//! two copies, and close as soon as these are equal.
 
 mod deletions;
 mod early;
@@ -68,7 +67,7 @@ const MAX_SUBSTREAMS: usize = 65_536;
 pub(crate) const MAX_COMPARED: usize = 4_096;
 /// How many documents send long frames in parts at the same time. The other side keeps the parts until the last one.
 const MAX_PARTED: usize = 4;
-/// Bytes of answers that may wait for a peer that does not read them.
+/// Limits the queued responses for a peer that does not read them.
 const MAX_WAITING: usize = 64 << 20;
 /// The number of ranges in one frame, about 3 KiB. Nothing can overtake a frame that has begun.
 const FRAME_RANGES: usize = 256;
@@ -88,8 +87,10 @@ pub(crate) struct Mux<P> {
     shared: BTreeSet<Arc<str>>,
     /// Documents to compare when other comparisons have ended.
     later: BTreeMap<Arc<str>, Terms>,
-    /// The number of substreams that only compare documents, and how many there may be.
+    /// The number of substreams that only compare documents.
     compared: usize,
+    /// The adaptive limit for `comparing`. It drops to half of that count when a side lacks memory, and grows by one
+    /// with each completed substream.
     room: usize,
     /// All frames except those of engines.
     outbox: Outbox,
@@ -100,7 +101,7 @@ pub(crate) struct Mux<P> {
     silent_since: Option<Duration>,
     /// The documents whose engines may have something new to send.
     ready: VecDeque<Arc<str>>,
-    /// How many of them still get their place before the next turn.
+    /// How many of the ready documents are still to be scheduled before the next turn.
     unmeasured: Option<usize>,
     schedule: Schedule,
     /// The documents that are sending a frame in parts.
@@ -114,7 +115,7 @@ pub(crate) struct Mux<P> {
     pub(crate) activity: Arc<Activity>,
 }
 
-/// The reaction of the driver to a frame of the peer.
+/// The action that the driver must take for a received frame.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum MuxEvent<'a, P> {
     Nothing,
@@ -129,12 +130,12 @@ pub(crate) enum MuxEvent<'a, P> {
     Note(Note),
     /// The peer keeps tombstones.
     Deletes(Horizon),
-    /// The store of the peer has taken the age of another one.
+    /// The peer's horizon has changed, because its store has inherited the age of another one.
     Horizon(Horizon),
     /// These members keep tombstones.
     Members(Vec<String>),
     Tombstone(Report),
-    /// The driver stores all tombstones, and calls [`Mux::answer_sync`].
+    /// The driver stores all tombstones, and calls [`Mux::ack_sync`].
     Sync(u64),
     /// The peer takes part in a substream. If this side does too, the driver calls [`Mux::begin`] and connects
     /// the engine. Otherwise it calls [`Mux::close`].
@@ -147,7 +148,7 @@ pub(crate) enum MuxEvent<'a, P> {
     Early(P, Vec<u8>),
     /// Pass the datagram to the engine.
     Datagram(P, &'a [u8]),
-    /// The substream is over. Disconnect the engine, if it was connected. A fault without a text is one
+    /// The substream has closed. Disconnect the engine, if it was connected. A `Fault` with an empty text is an error
     /// that this side has reported.
     Ended(Arc<str>, Option<P>, CloseReason<'a>),
 }
@@ -183,15 +184,15 @@ impl<P: Clone> Mux<P> {
         mux
     }
 
-    /// Opens a substream for a document, unless there is one or the peer is no host. If one is about to
-    /// end, another one follows.
+    /// Opens a substream for a document, unless one exists or the peer is not a host. If the existing one is closing,
+    /// another one follows.
     pub(crate) fn open(&mut self, name: &str, terms: Terms) {
         if self.greeted.is_none() {
             return;
         }
         if let Some(substream) = self.substreams.get_mut(name) {
             substream.is_used |= terms.is_used;
-            // A side that has not answered yet may be about to decline.
+            // A side that has not responded yet may be about to decline.
             if substream.ours != Half::Open || substream.theirs == Half::Closed {
                 substream.again = Some(terms);
             }
@@ -215,21 +216,21 @@ impl<P: Clone> Mux<P> {
         }
     }
 
-    /// Notes that the peer has this document.
+    /// Records that the peer has this document.
     pub(crate) fn shares(&mut self, name: &str) {
         if self.greeted == Some(false) && !self.shared.contains(name) {
             self.shared.insert(name.into());
         }
     }
 
-    /// Sends the lines of all documents that this host exchanges with the peer.
+    /// Sends the digests of all documents that this host exchanges with the peer.
     pub(crate) fn tell(&mut self, digests: &[Digest]) {
         for digests in digests.chunks(MOST) {
             self.say(&Frame::Digests { range: None, digests: digests.to_vec() });
         }
     }
 
-    /// Sends the answers to ranges of the peer.
+    /// Sends the responses to the peer's range comparison.
     pub(crate) fn answer(&mut self, answers: Vec<Answer>) {
         for answer in answers {
             match answer {
@@ -318,7 +319,7 @@ impl<P: Clone> Mux<P> {
         self.substreams.get_mut(name)?.peer.take()
     }
 
-    /// Ends all substreams without a word, because the link is gone. Returns those with an engine.
+    /// Drops all substreams without sending a frame, because the link has closed. Returns those with an engine.
     pub(crate) fn unlinked(&mut self) -> Vec<P> {
         let fresh = Self::new(self.has_dialled(), self.keeps_all, self.parts.1 / MAX_PARTED);
         let ended = std::mem::replace(self, fresh);
@@ -328,7 +329,7 @@ impl<P: Clone> Mux<P> {
     /// Processes a frame of the peer.
     ///
     /// # Errors
-    /// If the peer breaks a rule of the link. An error of one document is no such error.
+    /// If the peer violates the protocol of the link. An error in one document does not fail the link.
     pub(crate) fn handle<'a>(&mut self, bytes: &'a [u8]) -> Result<MuxEvent<'a, P>, PeerError> {
         let frame = Frame::decode(bytes)?;
         let is_unannounced = frame.is_about_deletions() && !self.shares_deletions();
@@ -448,7 +449,7 @@ impl<P: Clone> Mux<P> {
         substream.theirs = Half::Closed;
         let peer = substream.peer.take();
         let is_over = substream.ours == Half::Closed;
-        // If this side had no room for the document, or has refused it, it must not try again at once.
+        // If this side had no capacity for the document, or has rejected it, it must not retry at once.
         let reason = match reason {
             _ if substream.is_declined => CloseReason::Later,
             CloseReason::Idle(_) if substream.has_failed => CloseReason::Fault(""),
@@ -462,11 +463,11 @@ impl<P: Clone> Mux<P> {
         if is_over && reason != CloseReason::Later {
             self.end(&name);
         }
-        // Otherwise the driver answers with the state hash, when it has disconnected the engine.
+        // Otherwise the driver responds with the state hash, once it has disconnected the engine.
         Ok(MuxEvent::Ended(name, peer, reason))
     }
 
-    /// Answers the `close` of the peer, if this side has not sent its own. The substream is then over.
+    /// Responds to the peer's `close`, unless this side has sent its own, and removes the substream.
     pub(crate) fn ended(&mut self, name: &str, reason: CloseReason<'_>) {
         if self.substreams.get(name).is_some_and(|substream| substream.theirs == Half::Closed) {
             self.close(name, reason);
@@ -484,7 +485,8 @@ impl<P: Clone> Mux<P> {
             self.numbers.remove(&alias);
         }
         if substream.is_declined {
-            // The next document would find no room either. A timer or the end of another substream resumes.
+            // The next document would find no capacity either, so leave the retry to a timer or the end of another
+            // substream.
             if let Some(terms) = substream.again {
                 self.later.insert(name.into(), terms);
             }
@@ -497,31 +499,32 @@ impl<P: Clone> Mux<P> {
         self.resume();
     }
 
-    /// Opens a substream again when another one has ended, because one side has no room for the document now.
+    /// Defers a document because one side has no capacity for it, and shrinks the window. It is reopened when another
+    /// substream has ended.
     pub(crate) fn defer(&mut self, name: &str, terms: Terms) {
         self.room = (self.compared / 2).max(1);
         self.later.insert(name.into(), terms);
     }
 
-    /// Opens substreams that wait for others to end, if there is room for them.
+    /// Opens deferred substreams, as far as the window allows.
     pub(crate) fn resume(&mut self) {
         while self.compared < self.room
             && let Some((next, terms)) = self.later.pop_first()
         {
             self.open(&next, terms);
             if terms.is_used {
-                // It does not count.
+                // A substream in use does not count against the window, so the loop would open all of them.
                 break;
             }
         }
     }
 
-    /// Returns whether documents wait for room.
+    /// Returns whether documents wait for capacity.
     pub(crate) fn has_deferred(&self) -> bool {
         !self.later.is_empty()
     }
 
-    /// Returns whether the peer keeps all documents. `None` if the link is down or the peer is no host.
+    /// Returns whether the peer keeps all documents. `None` if the link is down or the peer is not a host.
     pub(crate) fn peer_keeps_all(&self) -> Option<bool> {
         self.greeted
     }
@@ -598,7 +601,7 @@ impl<P: Clone> Mux<P> {
     }
 }
 
-/// Returns a frame or a datagram of an engine as a frame of the substream with this number.
+/// Wraps an engine's frame or datagram for the substream with this number.
 pub(crate) fn in_frame(number: u64, bytes: &[u8], is_datagram: bool) -> Vec<u8> {
     match is_datagram {
         true => Frame::Datagram { number, bytes }.encode(),

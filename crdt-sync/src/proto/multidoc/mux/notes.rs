@@ -1,6 +1,8 @@
-//! The facts that two hosts tell each other about themselves, for as long as their link lasts.
+//! *Notes*: the placement, handover progress and status that two hosts announce to each other. They are valid while the
+//! link lasts.
 //!
-//! A note is a *want* that begins with a fixed key. Older versions have no such documents, and ignore it.
+//! A note is encoded as a *want* that begins with a magic key. Older versions take the keys for unknown documents, and
+//! ignore them.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,10 +21,10 @@ const SETTING: Key = *b"places documents";
 const PROGRESS: Key = *b"hands them over ";
 const STANDING: Key = *b"keeps documents ";
 
-/// A host tells its clock again after a step of this size.
+/// A host announces its clock again after a jump of this size.
 const STEP_MS: u64 = 1_000;
 
-/// The news of a peer. A link has at most one setting, before all comparisons.
+/// An announcement from a peer. A peer sends its placement at most once on a link, before all comparisons.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Note {
     Setting(Placement),
@@ -30,62 +32,63 @@ pub(crate) enum Note {
     Standing(Standing),
 }
 
-/// The knowledge of a host about time, and about the completeness of its data.
+/// A host's status message: its clock, its capabilities and the completeness of its data.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Standing {
     pub(crate) wall_ms: u64,
-    /// The times that the receiver takes over. They are 0 in all notes except the one before a *sync*.
+    /// The times that the receiver adopts. They are 0 in all notes except the one before a *sync*.
     pub(crate) times: Times,
-    /// A hash of the names on its roster.
+    /// A hash of the names on the sender's roster.
     pub(crate) roster: u64,
     pub(crate) trust: Trust,
-    /// Whether it accepts the frame *early*. Version 0.1.3 does not, and ignores this flag.
+    /// Whether the sender accepts the frame *early*. Version 0.1.3 does not, and ignores this flag.
     pub(crate) takes_early_data: bool,
-    /// Whether it has the rules of version 0.1.4 for keys and deliveries.
+    /// Whether the sender has the rules of version 0.1.4 for request keys and escrow shares.
     pub(crate) takes_shares: bool,
 }
 
 /// How far other hosts can rely on the data of a host.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Trust {
-    /// Whether it knows that it has lost no data.
+    /// Whether the host knows that it has lost no data.
     pub(crate) is_sure: bool,
-    /// Whether documents can be on members that do not hold them, as far as it knows.
+    /// Whether, as far as the host knows, documents can be on members other than their replica hosts.
     pub(crate) is_in_doubt: bool,
     /// Whether there can be members that are not on its roster.
     pub(crate) doubts_peers: bool,
-    /// Whether it dials its configured peers only.
+    /// Whether the host dials its configured peers only.
     pub(crate) has_fixed_peers: bool,
-    /// A hash of the retired hosts, from which it takes no more data. Version 0.1.3 tells 0.
+    /// A hash of the retired hosts, from which it accepts no more data. Version 0.1.3 sends 0.
     pub(crate) retired: u32,
-    /// The [hashes](line_hash) of its lines of the placement whose documents it may lack.
+    /// The [hashes](prefix_hash) of the host's placement rules whose documents it may lack.
     pub(crate) unsure: BTreeSet<u32>,
 }
 
 /// The notes of one link.
 #[derive(Debug, Default)]
 pub(crate) struct Notes {
-    /// The setting that this side has named. `None` until its first notes.
+    /// The placement that this side has announced. `None` until its first notes.
     pub(crate) ours: Option<Arc<Placement>>,
     pub(crate) theirs: Arc<Placement>,
-    /// The progress of the peer's handover, and the one that this side has told it.
+    /// The progress of the peer's handover.
     pub(crate) progress: Progress,
     told_progress: Progress,
-    /// The last standing of the peer, and the offset of its clock. Version 0.1.2 tells none.
+    /// The peer's last status, and the offset of its clock. Version 0.1.2 sends none.
     pub(crate) standing: Option<(Standing, i64)>,
-    /// The trust of the peer at the start of the last comparison. The result of the comparison shows no later data.
+    /// The peer's completeness at the start of the last comparison. The comparison proves nothing about data that the
+    /// peer received later.
     pub(crate) compared: Option<Trust>,
-    /// The last trust of this side, and the offset of its clock.
+    /// The completeness and the clock offset that this side has last announced.
     told: Option<(Trust, i64)>,
 }
 
-/// Returns the hash that stands for a line of the placement. It is never 0.
+/// Returns the hash that identifies a placement rule. It is never 0, because 0 is the padding of a note.
 pub(crate) fn line_hash(prefix: &str) -> u32 {
     (SipHasher24::new().hash(prefix.as_bytes()) as u32).max(1)
 }
 
 impl<P: Clone> Mux<P> {
-    /// Names the setting of this side, unless it has named one.
+    /// Announces this side's placement, once for each link.
     pub(crate) fn tell_setting(&mut self, ours: &Arc<Placement>) {
         if self.notes.ours.is_none() {
             self.notes.ours = Some(ours.clone());
@@ -95,7 +98,7 @@ impl<P: Clone> Mux<P> {
         }
     }
 
-    /// Tells the progress of the handover, if the peer knows this setting.
+    /// Announces the progress of the handover, if the peer knows this placement.
     pub(crate) fn tell_progress(&mut self, placement: &Arc<Placement>, progress: Progress) {
         let is_known = self.notes.ours.as_ref().is_some_and(|ours| Arc::ptr_eq(ours, placement));
         if is_known && self.notes.told_progress < progress {
@@ -127,8 +130,8 @@ impl Notes {
         }
     }
 
-    /// Returns whether another comparison can end a doubt of this side, because the peer has become sure since the last one,
-    /// or has retired a host. The caller then starts it.
+    /// Returns whether the caller must start another comparison: the peer has become complete since the last one while
+    /// this side is not, or the peer has retired a host.
     pub(crate) fn take_new_trust(&mut self) -> bool {
         let is_unsure = self.told.as_ref().is_some_and(|(ours, _)| !ours.is_sure || !ours.unsure.is_empty());
         let Some((theirs, _)) = &self.standing else { return false };
@@ -141,21 +144,22 @@ impl Notes {
         is_due
     }
 
-    /// Returns whether the peer lacks this trust, or a step of the clock if `with_clock` is set.
+    /// Returns whether the status must be sent again: the completeness has changed or, with `with_clock`, the clock has
+    /// jumped.
     pub(crate) fn lacks(&self, ours: &Standing, with_clock: bool, now: Now) -> bool {
         self.told.as_ref().is_none_or(|(trust, clock)| {
             *trust != ours.trust || with_clock && clock.abs_diff(offset(ours.wall_ms, now)) >= STEP_MS
         })
     }
 
-    /// Returns whether both sides have named this setting.
+    /// Returns whether both sides have announced this placement.
     pub(crate) fn share(&self, placement: &Arc<Placement>) -> bool {
         self.ours.as_ref() == Some(placement) && self.theirs == *placement
     }
 }
 
 impl Note {
-    /// Returns `None` for an ordinary *want*.
+    /// Decodes a note. Returns `None` for an ordinary *want*.
     pub(crate) fn from_keys(keys: &[Key]) -> Option<Self> {
         match keys {
             [SETTING, text @ ..] if text.as_flattened().len() > MAX_BYTES => {
@@ -180,8 +184,8 @@ impl Note {
     }
 }
 
-/// Six numbers of eight bytes: the clock, the three times, the roster, and the flags with the retired hosts in their upper
-/// half. The hashes of lines follow.
+/// The encoding is six numbers of eight bytes: the clock, the three times, the roster, and the flags with the retired
+/// hosts in their upper half. The prefix hashes follow.
 impl Standing {
     fn to_bytes(&self) -> Vec<u8> {
         let Trust { is_sure, is_in_doubt, doubts_peers, has_fixed_peers, retired, unsure } = &self.trust;

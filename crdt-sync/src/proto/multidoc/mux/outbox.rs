@@ -24,7 +24,7 @@ pub(super) struct Outbox {
     /// The size of both queues.
     bytes: usize,
     expedited: BTreeMap<Arc<str>, Expedited>,
-    /// Those of them whose engines may have something to send.
+    /// The expedited documents whose engines may have something to send.
     ready: VecDeque<Arc<str>>,
     /// The number of their turns since the last ordinary frame.
     streak: usize,
@@ -71,7 +71,7 @@ impl Outbox {
         self.ready.retain(|name| self.expedited.contains_key(name));
     }
 
-    /// Notes that the engine of a document may have something to send.
+    /// Records that the engine of a document may have something to send.
     pub(super) fn wake(&mut self, name: &str) {
         if let Some((name, _)) = self.expedited.get_key_value(name)
             && !self.ready.contains(name)
@@ -80,7 +80,7 @@ impl Outbox {
         }
     }
 
-    /// Counts bytes of the engine of a document.
+    /// Charges sent bytes against an expedited document's head start.
     pub(super) fn charge(&mut self, name: &str, bytes: usize) {
         if let Some(document) = self.expedited.get_mut(name) {
             document.sent_bytes = document.sent_bytes.saturating_add(bytes);
@@ -93,8 +93,8 @@ impl Outbox {
         Some(frame)
     }
 
-    /// Returns an expedited document whose engine may send now. Ordinary frames and owed tombstones would hold up the
-    /// whole schedule, so it overtakes those with any amount.
+    /// Returns an expedited document whose engine may send now. Its head start is unlimited while ordinary frames or
+    /// tombstones are queued, because those would block the whole schedule.
     pub(super) fn pop_ready(&mut self, owes_tombstones: bool) -> Option<Arc<str>> {
         if self.streak == MAX_STREAK {
             return None;

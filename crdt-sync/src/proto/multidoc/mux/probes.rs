@@ -13,9 +13,11 @@ use crate::proto::tombstones::twin;
 
 /// The time for which the response to a probe is kept.
 pub(crate) const PROBE_LIFE: Duration = Duration::from_secs(30);
-/// While callers wait for a document, the request is repeated after this time. Either side can have declined its substream.
+/// While callers wait for a document, the request is retried after this time. Either side can have declined its
+/// substream.
 const REPEAT_AFTER: Duration = Duration::from_millis(500);
-/// The interval while the substream is open. The repeats for a large batch would otherwise leave no room for its documents.
+/// The retry interval while the substream is open. The retries for a large batch would otherwise crowd out its
+/// documents.
 const RENEW_AFTER: Duration = Duration::from_secs(4);
 
 /// The recent probes of this side, by the prefix of their range.
@@ -31,7 +33,8 @@ pub(super) struct Probe {
 }
 
 impl<P: Clone> Mux<P> {
-    /// Probes some keys. The responses arrive before that to the next *sync*. The peer expedites the document of a single key.
+    /// Probes some keys. The responses arrive before the ack of the next *sync*. For a single key, the peer expedites
+    /// the document.
     pub(crate) fn probe<'a>(&mut self, keys: impl IntoIterator<Item = &'a Key>, now: Duration) {
         let mut ranges: Vec<Range> = keys.into_iter().map(Range::around).collect();
         // Version 0.1.6 ignores ranges that are out of order.
@@ -103,7 +106,7 @@ impl<P: Clone> Mux<P> {
         Some(digests.iter().find(|(theirs, _)| theirs == key).map(|(_, state)| *state))
     }
 
-    /// Returns the time since which the peer owes the response to a probe, and has sent no data. All callers share it, so only
+    /// Returns since when a probe has been pending without any data from the peer. All callers share this time, so only
     /// the first ones wait for a dead link.
     pub(crate) fn silent_since(&mut self, key: &Key, now: Duration) -> Option<Duration> {
         if self.probes.get(&Range::around(key).prefix).is_some_and(|probe| !probe.pending.is_empty()) {

@@ -1,8 +1,9 @@
 //! The order in which documents use a busy link.
 //!
-//! Three quarters of the bytes go to the document with the best [`Rank`], so that small writes pass bulk. The rest goes to the
-//! one that has waited longest, so that none starves. A document keeps both places while it sends. Bulk therefore finishes
-//! document by document, and the handshake of the next one begins only when the link has room.
+//! Three quarters of the bytes go to the document with the best [`Rank`], so that small writes overtake bulk transfers.
+//! The rest goes to the one that has waited longest, so that none starves. A document keeps its position in both orders
+//! while it sends. Bulk transfers therefore finish one by one, and the handshake of the next begins only when the link
+//! has capacity.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,12 +14,12 @@ use crate::proto::machine::substreams::Pending;
 
 /// A document with more pending bytes is bulk.
 const SMALL: usize = 4 << 10;
-/// All amounts below this have one rank.
+/// All sizes below this have the same rank.
 const TINY: usize = 512;
 /// The oldest document gets one byte for this many of the others.
 const SHARE: isize = 3;
 
-/// The place of a document. The lowest one goes first.
+/// The priority of a document. The lowest rank sends first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Rank {
     is_bulk: bool,
@@ -46,7 +47,7 @@ impl Rank {
 }
 
 impl Schedule {
-    /// Adds a document, or changes its place.
+    /// Adds a document, or updates its rank.
     pub(super) fn insert(&mut self, name: &Arc<str>, pending: Pending) {
         self.remove(name);
         let rank = Rank {

@@ -14,28 +14,28 @@ pub(super) struct Substream<P> {
     pub(super) is_ready: bool,
     /// Whether a caller on either side waits for the pending data.
     pub(super) is_awaited: bool,
-    /// Whether one side had no room for the document.
+    /// Whether one side had no capacity for the document.
     pub(super) is_declined: bool,
-    /// Whether this side has refused the peer.
+    /// Whether this side has rejected the peer.
     pub(super) has_failed: bool,
-    /// The rest of a long frame, and how many bytes of it have been sent.
+    /// A long frame that is being sent in parts, and how many of its bytes have been sent.
     pub(super) rest: Option<(Vec<u8>, usize)>,
     /// The first parts of a long frame from the peer.
     pub(super) parts: Vec<u8>,
     /// The early data of the peer, until the engine is connected.
     pub(super) early: Option<Vec<u8>>,
     pub(super) has_sent_early: bool,
-    /// As in the terms of its *open*.
+    /// The hash of deletions in the substream's *open* frame.
     pub(super) deletions: u64,
     /// Whether a program uses the document, here or at the peer.
     pub(super) is_used: bool,
     /// Whether the substream counts as a comparison.
     pub(super) is_compared: bool,
-    /// Set if another substream follows this one.
+    /// The terms with which to reopen the substream after it has closed.
     pub(super) again: Option<Terms>,
 }
 
-/// The last message of one side in a substream.
+/// The state of one direction of a substream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Half {
     Nothing,

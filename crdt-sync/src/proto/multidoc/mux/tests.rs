@@ -240,7 +240,7 @@ fn a_document_that_is_opened_while_it_is_declined_gets_another_conversation() {
     settle(&mut sides, &mut next_peer, |_| true);
     sides[0].mux.open("late", USED);
     sides[0].send();
-    // A program opens the document after the second side has looked for it, and before its answer.
+    // A program opens the document after the second side has looked for it, and before that side responds.
     let frame = sides[0].sent.pop_front().expect("a frame that opens the conversation");
     assert!(matches!(sides[1].mux.handle(&frame), Ok(MuxEvent::Asked(..))));
     sides[1].mux.open("late", USED);

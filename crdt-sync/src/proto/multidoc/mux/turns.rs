@@ -16,14 +16,15 @@ pub(crate) enum Next<P> {
     Frame(Vec<u8>),
     /// Ask this engine for its pending data, and call [`Mux::enqueue`].
     Measure(Arc<str>, P),
-    /// Poll this engine, put its frames behind [`in_frame`](super::in_frame) with this number, and call [`Mux::end_turn`].
+    /// Poll this engine, wrap its frames with [`wrap_frame`](super::wrap_frame) and this number, and call
+    /// [`Mux::end_turn`].
     Engine(Arc<str>, u64, P),
     /// Send the tombstone of this document.
     Tombstone(Key),
 }
 
 impl<P: Clone> Mux<P> {
-    /// Notes that the engine may have something to send to the peer.
+    /// Records that the engine may have something to send to the peer.
     pub(crate) fn wake(&mut self, name: &str) {
         self.outbox.wake(name);
         let mut from_name = self.substreams.range_mut::<str, _>((Bound::Included(name), Bound::Unbounded));
@@ -35,7 +36,7 @@ impl<P: Clone> Mux<P> {
         }
     }
 
-    /// Lets a document pass others until it has sent its data, because a caller on either side waits for it.
+    /// Lets a document overtake others until it has sent its data, because a caller on either side waits for it.
     pub(crate) fn hurry(&mut self, name: &str) {
         if let Some(terms) = self.later.get(name).copied().filter(|terms| !terms.is_used) {
             self.later.remove(name);
@@ -47,7 +48,7 @@ impl<P: Clone> Mux<P> {
         }
     }
 
-    /// Gives a document its place in the schedule.
+    /// Schedules a document according to its pending data.
     pub(crate) fn enqueue(&mut self, name: &Arc<str>, mut pending: Pending) {
         let Some(substream) = self.substreams.get_mut(name) else { return };
         if pending.is_guess && (substream.is_used || substream.is_awaited) {
@@ -98,7 +99,8 @@ impl<P: Clone> Mux<P> {
             return Some(Next::Measure(name, peer));
         }
         while let Some((first, is_bulk)) = self.schedule.first() {
-            // A further long frame could not go in parts.
+            // At the limit of fragmented frames, finish one first. Another long frame would be sent whole, and block
+            // the link.
             let must_wait = is_bulk && self.parted.len() >= MAX_PARTED && !self.parted.contains(first);
             let name = if must_wait { &self.parted[0] } else { first }.clone();
             self.schedule.remove(&name);
@@ -109,8 +111,8 @@ impl<P: Clone> Mux<P> {
         if self.ready.is_empty() { None } else { self.next(budget) }
     }
 
-    /// Ends a turn in which an engine has sent this many bytes. `last` is its further frame, if it has more. A long one goes
-    /// in parts, so that other documents can pass it. Returns the frame if it goes whole.
+    /// Ends a turn in which an engine has sent `bytes`. `last` is its next frame, if it has more. A long frame is
+    /// fragmented, so that other documents can overtake it. Returns the frame if the caller should send it whole.
     pub(crate) fn end_turn(
         &mut self,
         name: &Arc<str>,

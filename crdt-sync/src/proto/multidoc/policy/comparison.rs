@@ -32,8 +32,8 @@ pub(super) fn fence(link: &mut impl LinkContext) {
     link.mux(|mux| mux.answer(vec![Answer::Ranges(vec![(FENCE, 0)])]));
 }
 
-/// Answers the ranges that differ. Digests alone would tell only the peer of the differences. So this host also asks
-/// for those of the peer.
+/// Responds to the ranges that differ. Sending digests reveals the differences only to the peer, so this host also
+/// requests the peer's digests.
 pub(super) fn handle_ranges(link: &mut impl LinkContext, ranges: &[(Range, u64)]) {
     let first = ranges.iter().map(|(range, _)| *range.keys().start()).min();
     let last = ranges.iter().map(|(range, _)| *range.keys().end()).max();
@@ -81,7 +81,7 @@ fn answer_probe(link: &mut impl LinkContext, range: Range, is_awaited: bool) {
     let names: Vec<String> = own.iter().filter_map(|(key, _)| link.name_of(key)).collect();
     let owed = link.mux(|mux| mux.owed_in(range));
     let reports: Vec<_> = owed.into_iter().map(|key| tombstone_report(link, key, None)).collect();
-    // One step, because the data of a document must not overtake its deadline.
+    // Queue everything under one lock, because the data of a document must not overtake its deadline.
     link.mux(|mux| {
         if is_awaited {
             for name in &names {
@@ -95,7 +95,8 @@ fn answer_probe(link: &mut impl LinkContext, range: Range, is_awaited: bool) {
     });
 }
 
-/// At the end of a comparison, notes that a peer which keeps all documents has got all tombstones.
+/// Handles the response to a fence. At the end of a comparison, records that a peer which keeps all documents has
+/// received all tombstones.
 fn handle_fence(link: &mut impl LinkContext) {
     let was_compared = link.backlog(|backlog| backlog.is_compared());
     link.backlog(Backlog::fence_answered);
@@ -157,7 +158,7 @@ pub(super) fn handle_digests(link: &mut impl LinkContext, range: Option<Range>, 
             }
         });
         note_new(link, &plan.missing);
-        // A first transfer that was cut leaves an empty document.
+        // An interrupted first transfer leaves an empty document.
         let empty = Machine::empty_state_hash();
         let unfilled: Vec<Key> = own
             .iter()
@@ -173,7 +174,7 @@ pub(super) fn handle_digests(link: &mut impl LinkContext, range: Option<Range>, 
     link.mux(|mux| mux.want(&wanted));
 }
 
-/// Notes the documents and tombstones of which the peer may have more.
+/// Records the documents and tombstones for which the peer may have newer data.
 fn note_differences(link: &mut impl LinkContext, range: Option<Range>, theirs: &[Digest], plan: &Plan) {
     let now = link.now();
     let open: BTreeSet<&Key> = plan.open.iter().collect();
@@ -189,7 +190,7 @@ fn note_differences(link: &mut impl LinkContext, range: Option<Range>, theirs: &
     }
     link.backlog(|backlog| {
         if let Some(range) = range {
-            // This host needs not ask for these digests any more.
+            // Mark the range as requested, because its digests are already here.
             backlog.ask(range);
             backlog.prune_deferred(range, theirs);
         }

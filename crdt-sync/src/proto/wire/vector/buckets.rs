@@ -1,8 +1,8 @@
 //! A long version vector as its difference from the vector of the peer.
 //!
-//! Each start of a writing node adds a replica id, and two nodes agree on nearly all of them. The receiver divides its
-//! own vector into *buckets* by the first bits of the ids, and sends one hash for each. The peer answers with the
-//! buckets that differ.
+//! Each incarnation of a writing node adds a replica id, and two nodes agree on nearly all of them. The receiver
+//! divides its own vector into *buckets* by the first bits of the ids, and sends one hash for each. The peer responds
+//! with the buckets that differ.
 //!
 //! ```text
 //! buckets   number of bits, then 8 bytes for each of the 2^bits buckets
@@ -29,7 +29,7 @@ pub(in crate::proto) struct Buckets {
     hashes: Vec<u64>,
 }
 
-/// The answer to [`Buckets`].
+/// The response to [`Buckets`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::proto) struct Rest {
     /// One bit for each bucket. It is set if both vectors have the same bucket.
@@ -58,7 +58,7 @@ impl Buckets {
         Self { bits, hashes: hashers.iter().map(Hasher::finish).collect() }
     }
 
-    /// Returns the answer of a node with these updates.
+    /// Returns the response of a node whose version vector is `vector`.
     pub(in crate::proto) fn answer(&self, held: &CausalContext, durable: Option<&CausalContext>) -> Rest {
         let own = Self::with_bits(held, self.bits);
         let mut equal = vec![0; self.hashes.len().div_ceil(8)];
@@ -87,7 +87,7 @@ impl Buckets {
 }
 
 impl Rest {
-    /// Returns the whole vector of the sender. `hashed` is the vector whose buckets it has answered.
+    /// Reconstructs the sender's whole vector. `hashed` is the vector whose buckets were in the request.
     pub(in crate::proto) fn vector(&self, hashed: &CausalContext) -> CausalContext {
         let bits = bits_for(hashed);
         let mut vector = select(hashed, |id| is_set(&self.equal, bucket(id, bits)));

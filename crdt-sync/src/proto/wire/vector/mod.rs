@@ -35,8 +35,8 @@ pub(in crate::proto) fn encode(vector: &CausalContext, to: &mut Writer) {
     }
 }
 
-/// Reads a vector. It allocates no more than the given bytes can fill, so their length is the only limit. A
-/// limit on replica ids would be wrong, because each start of a writing node adds one.
+/// Reads a vector. It allocates no more than the given bytes can fill, so their length is the only limit. A limit on
+/// replica ids would be wrong, because each incarnation of a writing node adds one.
 pub(in crate::proto) fn read(from: &mut Reader<'_>) -> Result<CausalContext, FrameError> {
     let mut vector = CausalContext::default();
     let mut last_id = None;
@@ -122,6 +122,7 @@ pub(in crate::proto) fn of_writers(
     writers.filter_map(|id| Some((id, vector.get(id)?.clone()))).collect()
 }
 
+/// Returns `found`, or an error that names the limit if it exceeds `allowed`.
 pub(in crate::proto) fn limited(found: u64, limit: &'static str, allowed: u64) -> Result<u64, PeerError> {
     if found <= allowed { Ok(found) } else { Err(PeerError::LimitExceeded { limit, found, allowed }) }
 }

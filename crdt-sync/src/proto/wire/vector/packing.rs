@@ -1,8 +1,8 @@
-//! The times at which a node packs its version vector.
+//! Decides when a node packs the inactive replicas of its version vector, so that copies can share them.
 //!
-//! Every start of a writing node adds a replica id, and most of these replicas never write again. The node packs their
-//! updates. Tokens, the record of the store and the vectors of all peers then share them, and cost memory and time only
-//! for the replicas that still write.
+//! Every incarnation of a writing node adds a replica id, and most of these replicas never write again. The node packs
+//! their updates. Tokens, the record of the store and the vectors of all peers then share them, and cost memory and
+//! time only for the replicas that still write.
 
 use crdt_core::clock::CausalContext;
 
@@ -12,18 +12,19 @@ const MANY: usize = 256;
 /// Decides when a vector is packed, and which of its replicas.
 #[derive(Debug, Default)]
 pub(in crate::proto) struct Packing {
-    /// The vector after the last turn.
+    /// The vector after the last packing.
     before: CausalContext,
 }
 
 impl Packing {
-    /// Returns whether enough replicas are new since the last turn. A turn takes time for all replicas.
+    /// Returns whether enough replicas are new since the last packing, whose cost grows with the number of all
+    /// replicas.
     pub(in crate::proto) fn is_due(&self, vector: &CausalContext) -> bool {
         let new = vector.replicas().saturating_sub(self.before.replicas());
         new >= MANY && new >= self.step()
     }
 
-    /// Packs the replicas that wrote nothing since the last turn. Peers probably have all their updates.
+    /// Packs the replicas that wrote nothing since the last packing. Peers probably have all their updates.
     pub(in crate::proto) fn turn(&mut self, vector: &mut CausalContext) {
         // Many new ids at once come from a store or a state transfer, so their writers have probably ended.
         let are_old = vector.replicas() > self.before.replicas() + 2 * self.step();
@@ -41,9 +42,11 @@ impl Packing {
     }
 }
 
-/// Forgets updates if a peer's vector has more than `most` runs that it does not share. Those that are not in `own` go
-/// first. This way, no peer can make this node store much more than its own vector. The peer may get forgotten updates
-/// again. Returns the previous number of replicas if something was forgotten, and 0 otherwise.
+/// Bounds the memory of a peer's vector. If it has more than `max_runs` unshared runs, forgets updates, first those
+/// that are not in `local`. So no peer can make this node store much more than its own vector. The peer may receive
+/// forgotten updates again.
+///
+/// Returns the previous number of replicas if something was forgotten, and 0 otherwise.
 pub(in crate::proto) fn limit(theirs: &mut CausalContext, own: &CausalContext, most: usize) -> usize {
     if theirs.loose_runs() <= most {
         return 0;
@@ -75,7 +78,7 @@ mod tests {
         Dot::new(ReplicaId::from_u128(u128::from(start.wrapping_mul(0x9e37_79b9_7f4a_7c15)) << 64), seq)
     }
 
-    /// Adds an update to the vector of a node, and lets the vector of a peer share the result of a turn.
+    /// Adds an update to a node's vector. After a packing, lets the peer's vector share the result.
     fn grow(own: &mut CausalContext, update: Dot, packing: &mut Packing, theirs: &mut CausalContext) -> bool {
         own.insert(update);
         let is_due = packing.is_due(own);
@@ -92,7 +95,7 @@ mod tests {
         let (mut own, mut packing) = (CausalContext::default(), Packing::default());
         let (mut theirs, mut behind, mut turns) = (CausalContext::default(), VecDeque::new(), 0);
         for start in 0..5_000 {
-            // One replica writes all the time, and each start adds another one.
+            // One replica writes all the time, and each restart adds another one.
             for update in [dot(u64::MAX, start + 1), dot(start, 1)] {
                 turns += usize::from(grow(&mut own, update, &mut packing, &mut theirs));
                 behind.push_back(update);
