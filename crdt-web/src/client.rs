@@ -1,4 +1,4 @@
-//! One document in a browser: its engine, its link to a node, and its store.
+//! A browser client's replica of one document: its engine, its link to a node, and its local store.
 
 mod chain;
 mod checked;
@@ -28,55 +28,59 @@ use self::rebuild::Rebuilding;
 pub use self::rebuild::{Rebuild, Refused};
 use crate::key_value::{Change, DamagedStore, Entry, Layout};
 
-/// The size of a message if the engine can choose it.
+/// The preferred size of a message, where the engine can choose it.
 const MESSAGE: usize = 16 << 10;
-/// The virtual time in which two stores must become equal.
+/// The limit, in virtual time, for merging another tab's store.
 const MERGE_LIMIT: Duration = Duration::from_secs(600);
 
-/// A replica of one document in a browser, without I/O.
+/// A sans-I/O replica of one document in a browser.
 ///
-/// The JavaScript of the page provides the WebSocket, the clocks, random numbers and the store. After each call with
-/// `now`, it sends all messages of [`next_message`](Client::next_message), writes the changes of
-/// [`next_changes`](Client::next_changes), and sets its timer to [`due_in`](Client::due_in). If the node checks changes, it
-/// also asks [`wants_rebuild`](Client::wants_rebuild) and [`take_rebuilt`](Client::take_rebuilt).
+/// The JavaScript caller provides the WebSocket, the clocks, random numbers and the store. After each call with `now`,
+/// it sends all messages of [`next_message`](Client::next_message), writes the changes of
+/// [`next_changes`](Client::next_changes), and sets its timer to [`due_in`](Client::due_in). If the node validates
+/// changes, the caller also polls [`wants_rebuild`](Client::wants_rebuild) and [`take_rebuilt`](Client::take_rebuilt).
 pub struct Client<T: Wire> {
     engine: Engine<T>,
     layout: Layout,
     link: Option<PeerId>,
-    /// The number of links so far. No id of a link is used twice.
+    /// The number of links opened so far, which gives each link a unique id.
     links: u64,
-    /// The time by which the clock of the engine is ahead, because [`merge`](Client::merge) let time pass.
+    /// How far the engine's monotonic clock is ahead of the browser's, because [`merge`](Client::merge) advances
+    /// virtual time.
     ahead: Duration,
     now: Duration,
     clock: Clock,
-    /// Covers all changes of this page.
+    /// A session token that covers all local writes.
     written: Token,
-    /// The value of `written` at the last [`checkpoint`](Client::checkpoint).
+    /// The value of `write_token` at the last [`checkpoint`](Client::checkpoint).
     checkpoint: Token,
     /// The end of the outbox at that time.
     checkpoint_name: Name,
-    /// Whether to ask the node to store the changes so far at once. It gathers all others for its next commit.
+    /// Whether to request an immediate commit from the node. Otherwise the node batches the changes into its next
+    /// commit.
     is_urgent: bool,
     outbox: Outbox,
     offers: Offers,
-    /// The item with the key of this start's updates, and the change of the last write.
+    /// The outbox item that stores the key of this incarnation's updates.
     marker: Option<(Name, GuestKey)>,
+    /// The change that the last write created, if any.
     last_change: Option<Name>,
-    /// The newest change that this start has offered on any link.
+    /// The newest change that this incarnation has offered on any link.
     last_offered: Name,
-    /// The end of the outbox before the running write, if that write converts strings.
+    /// The end of the outbox before the current write, if that write converts strings.
     before_conversions: Option<Name>,
-    /// Whether the host of this link has named the user.
+    /// Whether the host has sent its `Welcome`, which identifies the user, on this link.
     is_welcome: bool,
-    /// Whether the document has data that no host will get.
+    /// Whether the document has data that no host will receive, and so needs a rebuild.
     is_spoiled: bool,
     rebuilding: Option<Box<Rebuilding<T>>>,
+    /// The rejections from completed rebuilds, until the application takes them.
     rebuilt: Option<Vec<Refused>>,
-    /// The end of the outbox at the last rebuild that has kept refused changes for another verdict.
+    /// The end of the outbox at the last rebuild that kept rejected changes for a second validation.
     reprieved: Name,
     /// The changes that replace the stored document after a rebuild, until the store has them.
     replacement: Vec<Change>,
-    /// The content of the running transaction: a batch of the engine, and this many changes of the replacement.
+    /// The store transaction in flight: whether it has a batch from the engine, and how many changes of `replacement`.
     saving: Option<(bool, usize)>,
 }
 
@@ -86,24 +90,27 @@ impl<T: Wire> fmt::Debug for Client<T> {
     }
 }
 
-/// Returns the settings of a replica in a browser. It names itself to no node, so it never becomes a member.
+/// Returns the engine settings for a browser. The replica does not announce itself, so it never becomes a cluster
+/// member.
 fn config(cluster: &str) -> Config {
     const MIB: usize = 1 << 20;
     let mut config = Config::new(cluster);
-    // A closed tab would take the rights with it.
+    // Escrow rights would be lost when the tab closes.
     config.move_rights = false;
-    // A browser has one peer, so no update arrives there from elsewhere.
+    // A browser has only one peer, so no duplicate can arrive while a relay waits.
     config.relay_delay = Duration::ZERO;
     config.log_bytes = 8 * MIB;
     config.pinned_bytes = 8 * MIB;
     config.held_bytes = 8 * MIB;
-    // A page replays its records at each load.
+    // Keep the stored log short, because each page load replays it.
     config.store_log_bytes = MIB / 16;
     config.store_batch_bytes = MIB;
-    // No caller waits for the reports of a page, and its socket loses no message. Each message costs the node a system call.
+    // Acks can be rare: no caller waits for a browser's acks, and its socket loses no messages. Each message costs the
+    // node a system call.
     config.ack_delay = Duration::from_secs(1);
     config.exchange_every = Duration::from_secs(10);
-    // A frame can wait behind those of other documents on a slow socket. The page notices a dead socket by itself.
+    // On a slow socket, a frame can queue behind those of other documents. The JavaScript side detects a dead socket
+    // itself.
     config.hello_timeout = Duration::from_secs(300);
     config.walk_timeout = Duration::from_secs(300);
     config
@@ -112,7 +119,7 @@ fn config(cluster: &str) -> Config {
 impl<T: Wire> Client<T> {
     /// Opens a document with the content of its local store, which is empty at first.
     ///
-    /// `seed` is random for each start. Two replicas with one seed lose writes.
+    /// `seed` must be freshly random for each call. Two replicas with the same seed lose writes.
     ///
     /// # Errors
     /// If the store is damaged, or has a document of another type or cluster. Nothing was changed.
@@ -157,12 +164,12 @@ impl<T: Wire> Client<T> {
         })
     }
 
-    /// Adds the content of another local store of the same document, which a closed tab has left.
+    /// Merges another local store of the same document, which a closed tab left behind.
     ///
     /// The other store can be deleted when [`is_stored`](Client::is_stored) returns true.
     ///
     /// # Errors
-    /// As [`open`](Client::open). The document may then have a part of the other store, which must stay.
+    /// As [`open`](Client::open). The merge may then be partial, so the other store must not be deleted.
     pub fn merge(&mut self, seed: [u8; 32], now: Now, mut store: Vec<Entry>) -> Result<(), OpenError> {
         let outbox = Outbox::load::<T>(&mut store, 0)?;
         if self.outbox.terms().user.is_empty() && self.doc().is_new() {
@@ -179,7 +186,7 @@ impl<T: Wire> Client<T> {
         let link = self.new_link();
         self.engine.set_ahead(true);
         self.engine.connected(link, "store", now);
-        // As a reader, this replica sends nothing to the other one, which is dropped afterwards.
+        // Connect read-only, so that this replica sends no data to the temporary engine.
         other.connected_guest(link, "document", false, now);
         let merged = exchange(&mut self.engine, &mut other, link, &mut now);
         self.engine.disconnected(link, now);
@@ -265,7 +272,7 @@ impl<T: Wire> Client<T> {
     /// Applies a message of the node. Returns whether the document may have changed.
     ///
     /// # Errors
-    /// If the message is refused. Close the link then.
+    /// If the message is rejected. The caller must then close the link.
     pub fn receive(&mut self, message: &[u8], now: Now) -> Result<bool, PeerError> {
         let now = self.time(now);
         let Some(link) = self.link else { return Ok(false) };
@@ -290,7 +297,7 @@ impl<T: Wire> Client<T> {
     /// Runs the timers that are due. Returns an error if the link must be closed.
     ///
     /// # Errors
-    /// If the node does not answer.
+    /// If the node does not respond in time.
     pub fn timeout(&mut self, now: Now) -> Result<(), PeerError> {
         let now = self.time(now);
         self.linked_mut().handle_timeout(now);
@@ -310,7 +317,7 @@ impl<T: Wire> Client<T> {
         Some(due?.saturating_sub(now.mono + self.ahead))
     }
 
-    /// Returns the next changes for the local store. They belong to one transaction. Report its end with
+    /// Returns the next changes for the local store. Write them in one transaction, and report the result with
     /// [`stored`](Client::stored).
     pub fn next_changes(&mut self) -> Option<Vec<Change>> {
         if self.saving.is_some() {
@@ -329,7 +336,7 @@ impl<T: Wire> Client<T> {
         Some(changes)
     }
 
-    /// Reports whether the last changes are in the store. The changes of a failed transaction are repeated.
+    /// Reports whether the last transaction committed. The changes of a failed transaction are retried.
     pub fn stored(&mut self, is_stored: bool, now: Now) {
         let now = self.time(now);
         let Some((has_batch, replaced)) = self.saving.take() else { return };
@@ -342,8 +349,9 @@ impl<T: Wire> Client<T> {
         }
     }
 
-    /// Lets the next transaction replace the stored document by that of a new engine.
+    /// Makes the next transaction replace the stored document with that of the rebuilt engine.
     fn replace_store(&mut self, now: Now) {
+        // A transaction in flight belongs to the old engine, so its result must not reach the new one.
         self.saving = self.saving.map(|_| (false, 0));
         self.replacement = self.layout.clear();
         while let Some(batch) = self.engine.poll_persist() {
@@ -375,7 +383,8 @@ impl<T: Wire> Client<T> {
         Some(changes + if self.are_updates_saved(&self.written) { 0 } else { lag.max(1) })
     }
 
-    /// Returns whether the node has received all changes of this replica. The report of its store can come much later.
+    /// Returns whether the node has received all changes of this replica. The acknowledgement that they are durable can
+    /// come much later.
     #[must_use]
     pub fn has_arrived(&self) -> bool {
         self.offers.len() == 0 && self.link.and_then(|link| self.lag(link)) == Some(0)
@@ -390,7 +399,7 @@ impl<T: Wire> Client<T> {
         self.outbox.terms().is_checked || self.engine.replicas_covering(written) > 0
     }
 
-    /// Returns the engine of the link.
+    /// Returns the engine that uses the link: the new one during a rebuild, and otherwise the main one.
     fn linked(&self) -> &Engine<T> {
         self.rebuilding.as_ref().map_or(&self.engine, |rebuilding| &rebuilding.engine)
     }
@@ -399,8 +408,8 @@ impl<T: Wire> Client<T> {
         self.rebuilding.as_mut().map_or(&mut self.engine, |rebuilding| &mut rebuilding.engine)
     }
 
-    /// Marks the changes so far, for [`is_checkpoint_saved`](Client::is_checkpoint_saved). The next message asks the node to
-    /// store them at once. Without this call, they wait for its next commit.
+    /// Marks the changes so far, for [`is_checkpoint_saved`](Client::is_checkpoint_saved). The next message requests
+    /// that the node store them immediately. Without this call, they wait for its next commit.
     pub fn checkpoint(&mut self) {
         self.is_urgent = true;
         self.checkpoint = self.written.clone();
@@ -429,13 +438,13 @@ impl<T: Wire> Client<T> {
         PeerId(self.links)
     }
 
-    /// Returns the time for the engine. It never goes back, even if the clock of the browser does.
+    /// Converts browser time to engine time. The monotonic part never decreases, even if the browser's clock does.
     fn time(&mut self, now: Now) -> Now {
         self.now = self.now.max(now.mono + self.ahead);
         Now { mono: self.now, wall_ms: self.clock.read(now) }
     }
 
-    /// Drops the events. Returns whether one of them reported a change of the document.
+    /// Drains the engine's events, and records any divergence. Returns whether the document has changed.
     fn take_events(&mut self) -> bool {
         let mut changed = false;
         while let Some(event) = self.linked_mut().poll_event() {
@@ -446,7 +455,7 @@ impl<T: Wire> Client<T> {
     }
 }
 
-/// Lets two engines exchange all data, in virtual time.
+/// Runs the protocol between two engines in virtual time, until `local` has all data of `other`.
 fn exchange<T: Wire>(
     one: &mut Engine<T>,
     other: &mut Engine<T>,
@@ -470,6 +479,7 @@ fn exchange<T: Wire>(
         if one.covers(&other.token()) {
             return Ok(());
         }
+        // Both engines are idle, so skip ahead to the next timer.
         let due = one.poll_timeout().into_iter().chain(other.poll_timeout()).min();
         let wait = due.unwrap_or(until).saturating_sub(now.mono).max(Duration::from_millis(1));
         *now = Now { mono: now.mono + wait, ..*now };
@@ -489,7 +499,7 @@ pub enum OpenError {
     Recover(RecoverError),
     /// The content of another store cannot be added.
     Merge(PeerError),
-    /// The exchange with another store did not end.
+    /// The merge of another store timed out.
     Standstill,
 }
 

@@ -1,6 +1,6 @@
-//! Grows the memory of the module in large steps.
+//! Grows the WebAssembly memory in large steps.
 //!
-//! The allocator asks for 64 KiB at a time, and each request can start a garbage collection of the whole page.
+//! The allocator requests 64 KiB at a time, and each request can trigger a full JavaScript garbage collection.
 
 use std::arch::wasm32::memory_size;
 use std::hint::black_box;
@@ -8,13 +8,14 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 const PAGE_BYTES: usize = 64 << 10;
 
-/// The size of the memory after the last call, in pages.
+/// The size of the memory after the last call, in WebAssembly pages.
 static PAGES: AtomicUsize = AtomicUsize::new(0);
 
-/// Adds a sixteenth to the memory if it has grown since the last call. Call it often while data arrives.
+/// Grows the memory by a sixteenth if it has grown since the last call. Call this often while data arrives.
 pub fn keep_headroom() {
     if memory_size::<0>() > PAGES.load(Ordering::Relaxed) {
-        // The allocator keeps the freed block. Without room for it, the memory grows in small steps.
+        // Allocate and free one block, which the allocator then keeps. If that fails, the memory just grows in small
+        // steps.
         let mut block = Vec::<u8>::new();
         let _ = block.try_reserve_exact(memory_size::<0>() / 16 * PAGE_BYTES);
         drop(black_box(block));

@@ -1,4 +1,4 @@
-//! The store of an engine as keys and values, the form that browsers can store.
+//! Maps an engine's snapshots and log records to a key-value store, such as IndexedDB.
 
 use std::collections::BinaryHeap;
 use std::fmt;
@@ -18,31 +18,31 @@ pub enum Change {
     Put(String, Vec<u8>),
 }
 
-/// The key of the current state's number.
+/// The key that stores the generation of the current snapshot.
 const STATE: &str = "state";
 
 /// Translates the batches of one engine into changes of a key-value store.
 ///
 /// | key | value |
 /// |---|---|
-/// | `state` | the number of the complete state |
-/// | `piece/NUMBER/INDEX` | a piece of the state with this number |
+/// | `state` | the generation number of the complete snapshot |
+/// | `piece/NUMBER/INDEX` | a chunk of the snapshot with this generation number |
 /// | `record/INDEX` | the id and the bytes of an update |
 ///
-/// Numbers have a fixed width, so that keys have the order of their numbers. A new state gets a higher number than
-/// all before it. An interrupted write can therefore never mix two states.
+/// Numbers are zero-padded, so that keys sort numerically. Each new snapshot gets a higher generation than all earlier
+/// ones. An interrupted write can therefore never mix two snapshots.
 #[derive(Debug, Default)]
 pub(crate) struct Layout {
-    /// The number of the newest state, complete or not.
+    /// The generation of the newest snapshot, complete or not.
     number: u64,
-    /// The number of its pieces so far.
+    /// The number of chunks written for that snapshot so far.
     pieces: u64,
 }
 
 impl Layout {
     /// Reads the entries of a store, in any order.
     pub(crate) fn load(entries: Vec<Entry>) -> Result<(Self, Stored), DamagedStore> {
-        // A heap sorts with less code than a slice does.
+        // Heap sort compiles to less WebAssembly code than `slice::sort`.
         let entries = BinaryHeap::from(entries).into_sorted_vec();
         let state = entries.iter().find(|(key, _)| key == STATE);
         let state = state
@@ -55,6 +55,7 @@ impl Layout {
             match (parts.next(), parts.next(), parts.next()) {
                 (Some("piece"), Some(of), Some(_)) => {
                     let of = number(&key, of)?;
+                    // Count incomplete snapshots too, so that their generation is never reused.
                     layout.number = layout.number.max(of);
                     if Some(of) == state {
                         stored.state.push(value);
@@ -89,7 +90,7 @@ impl Layout {
         changes
     }
 
-    /// Returns the changes that remove the state and the records.
+    /// Returns the changes that remove all snapshots and records.
     pub(crate) fn clear(&mut self) -> Vec<Change> {
         *self = Self::default();
         let all = |prefix: &str| Change::Remove(prefix.to_owned(), after(prefix));
@@ -106,6 +107,7 @@ impl Layout {
             self.pieces += 1;
         }
         if let Some(keep_from) = snapshot.keep_from {
+            // The snapshot is complete. Make it current, and drop older snapshots and the records before `keep_from`.
             changes.push(Change::Put(STATE.to_owned(), self.number.to_string().into_bytes()));
             changes.push(Change::Remove("piece/".to_owned(), piece_keys(self.number)));
             changes.push(Change::Remove("record/".to_owned(), record_key(keep_from)));
@@ -123,7 +125,7 @@ fn record_key(index: u64) -> String {
 
 /// Returns the first key after all keys with this prefix, which ends with a slash.
 fn after(prefix: &str) -> String {
-    // `0` follows the slash.
+    // `0` is the next ASCII character after the slash.
     format!("{}0", prefix.trim_end_matches('/'))
 }
 
@@ -145,7 +147,7 @@ fn record(index: u64, value: &[u8]) -> Option<Record> {
     Some(Record { index, number, bytes: bytes.into() })
 }
 
-/// The store of a browser has an entry that this program cannot have written. Nothing was changed.
+/// The local store is corrupt: it has an entry that this crate cannot have written. Nothing was changed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DamagedStore {
     /// The key of the entry.

@@ -1,4 +1,4 @@
-//! A client with the types of JavaScript.
+//! JavaScript bindings for a browser client.
 
 use std::time::Duration;
 
@@ -23,7 +23,9 @@ pub fn now() -> Now {
     Now { mono, wall_ms: js_sys::Date::now() as u64 }
 }
 
-/// A [`Client`] with the types and errors of JavaScript. The macro [`replica!`](crate::replica) exports its methods.
+/// A browser client: a [`Client`] with JavaScript types and errors. The macro [`replica!`](crate::replica) exports its
+/// methods.
+#[doc(alias = "browser client")]
 pub struct Page<T: Wire>(pub Client<T>);
 
 impl<T: Wire> Page<T> {
@@ -54,7 +56,7 @@ impl<T: Wire> Page<T> {
         Some(pairs.collect())
     }
 
-    /// Returns the refused changes if a rebuild has ended, each as `[reason, note]`.
+    /// Returns the rejected changes if a rebuild has completed, each as `[reason, note]`.
     pub fn take_rebuilt(&mut self) -> Option<Array> {
         let refused = self.0.take_rebuilt()?.into_iter();
         Some(refused.map(|refused| Array::of2(&refused.reason.into(), &refused.note.into())).collect())
@@ -192,7 +194,7 @@ macro_rules! replica {
                 self.page.0.drop_waiting()
             }
 
-            /// The value says whether the rebuild is a conversion.
+            /// Returns `undefined` if no rebuild is needed, and otherwise whether the rebuild is a conversion.
             #[wasm_bindgen(js_name = wantsRebuild)]
             pub fn wants_rebuild(&self) -> Option<bool> {
                 self.page.0.wants_rebuild().map(|reason| reason == $crate::Rebuild::Conversion)

@@ -1,16 +1,18 @@
-//! The server's side: a WebSocket route for an `axum` application that runs a node.
+//! The server side: a WebSocket route for an `axum` application that runs a node.
 //!
-//! The page sends one text message `{"token": "…"}`. The server answers with `{"cluster": "…", "node": "…"}`, and
-//! for a reader with `"access": "read"` too. After that, each binary message is one message of the [protocol](crdt_sync::proto). A refusal closes the socket with a
-//! code from 4400 to 4499 and a text for people. With any other code, the page connects again.
+//! The handshake begins with one text message from the browser client, the *greeting* `{"token": "…"}`. The server
+//! responds with the *welcome* `{"cluster": "…", "node": "…"}`, which also has `"access": "read"` for a read-only
+//! client. After that, each binary message is one message of the [protocol](crdt_sync::proto). To reject a client, the
+//! server closes the socket with a code from 4400 to 4499 and a human-readable reason. After any other code, the client
+//! reconnects.
 //!
-//! The code 4410 says that the page's copy belongs to a deleted document. If the first message has the field `deletions`,
-//! the answer has it too: a [`DeletionMark`] in hexadecimal digits. The page sends the last one that it got, or `""`.
+//! The code 4410 means that the client's copy belongs to a deleted document. If the greeting has the field `deletions`,
+//! so does the welcome: a [`DeletionMark`] in hexadecimal. The client sends the last mark that it received, or `""`.
 //!
-//! For a [named](Admitted::named) guest, the answer has the field `user`.
+//! For a [named](Admitted::named) client, the welcome has the field `user`.
 //!
-//! If the first message has `"channels": true`, the answer has it too, and the socket continues with
-//! channels. They carry presence, messages in pieces, and with [`serve_many`] further documents.
+//! If the greeting has `"channels": true`, so does the welcome, and the socket is then multiplexed. Channels carry
+//! presence, fragmented messages and, with [`serve_many`], additional documents.
 
 mod channels;
 mod document;
@@ -33,37 +35,38 @@ use futures_util::{SinkExt, StreamExt};
 use serde::Deserialize;
 use tokio::time::{interval, timeout};
 
-/// The time for the first message of a page.
+/// The timeout for a client's first message.
 const GREETING: Duration = Duration::from_secs(10);
-/// The time for a page to confirm the end of its socket.
+/// The timeout for a client to acknowledge a close frame.
 const FAREWELL: Duration = Duration::from_secs(2);
 /// The largest first message in bytes.
 const MAX_GREETING: usize = 16 << 10;
-/// The interval between two pings. Browsers answer them also for pages in the background.
+/// The interval between pings. Browsers respond to them even in background tabs.
 const PING: Duration = Duration::from_secs(20);
-/// A page that sends nothing for this time is gone.
+/// A client that sends nothing for this long is disconnected.
 const SILENCE: Duration = Duration::from_secs(60);
-/// The largest message of a page in bytes. The engine of a page splits larger ones.
+/// The maximum size of a client's message in bytes. The client's engine splits larger ones.
 const MAX_MESSAGE: usize = 4 << 20;
-/// The bytes that a socket reads at once. Each socket has a buffer of this size, also before its token.
+/// The size of each socket's read buffer. It is small, because unauthenticated sockets have one too.
 const READ_BUFFER: usize = 1 << 10;
-/// The space for the text of a close frame, in bytes.
+/// The maximum length of a close frame's reason, in bytes.
 const MAX_REASON: usize = 123;
 
-/// A page that may open a document.
+/// A browser client that is authorised to open a document.
+#[doc(alias = "client")]
 pub struct Guest<T: Replicated> {
     /// The node of the document.
     pub node: Node<T>,
-    /// The name of the user, for status and logs. Other pages of the document see it beside the presence of this page.
+    /// The user's name, for status and logs. Other clients of the document see it with this client's presence.
     pub name: String,
     /// Whether the user may change the document.
     pub may_write: bool,
-    /// Ends the link when the application wants that, for example because the user has other rights. It is dropped
-    /// with the link, so it can own a permit of the application's limit for connections.
+    /// A future that closes the link when it completes, for example because the user's permissions have changed. It is
+    /// dropped with the link, so it can own a permit of the application's connection limit.
     pub until: Option<Until>,
 }
 
-/// A guest, and the checks of its changes if there are any.
+/// An authorised client, and the validation checks for its changes, if any.
 #[derive(Debug)]
 pub struct Admitted<T: Replicated> {
     guest: Guest<T>,
@@ -72,8 +75,9 @@ pub struct Admitted<T: Replicated> {
 }
 
 impl<T: Replicated> Admitted<T> {
-    /// Tells the page the [name](Guest::name) of its user, so that the browser keeps a local copy for each name. A user must
-    /// then have the same name on every link. Without this call, a page knows its user only from the claim `sub` of a JWT.
+    /// Sends the user's [name](Guest::name) to the client, so that the browser keeps a separate local copy per user. A
+    /// user must then have the same name on every link. Without this call, a client identifies its user only by the
+    /// `sub` claim of a JWT.
     #[must_use]
     pub fn named(self) -> Self {
         Self { is_named: true, ..self }
@@ -81,9 +85,11 @@ impl<T: Replicated> Admitted<T> {
 }
 
 impl<T: Replicated> Guest<T> {
-    /// Lets the node [check each change](Node::attach_checked) of this guest, for [`serve_checked`] and [`serve_many`]. Without
-    /// that, a modified page with the right to write can damage the document on all nodes.
+    /// Makes the node [validate each change](Node::attach_checked) of this client, for [`serve_checked`] and
+    /// [`serve_many`]. Without validation, a modified client with write permission can corrupt the document on all
+    /// nodes.
     #[must_use]
+    #[doc(alias = "validated")]
     pub fn checked(self, checks: Checks<T>) -> Admitted<T> {
         Admitted { guest: self, checks: Some(checks), is_named: false }
     }
@@ -95,7 +101,8 @@ impl<T: Replicated> From<Guest<T>> for Admitted<T> {
     }
 }
 
-/// Ends a link with this refusal. With the code 1012, the page connects again, and its presence stays for three seconds.
+/// A future whose result closes a link. With the code 1012, the client reconnects, and its presence is kept for three
+/// seconds.
 pub type Until = Pin<Box<dyn Future<Output = Refusal> + Send>>;
 
 impl<T: Replicated> fmt::Debug for Guest<T> {
@@ -105,36 +112,40 @@ impl<T: Replicated> fmt::Debug for Guest<T> {
     }
 }
 
-/// The reason why a page may not open a document. The page shows the text.
+/// A rejection: the reason why a client may not open a document. The client displays the text.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[doc(alias = "rejection")]
 pub struct Refusal {
-    /// The close code, from 4400 to 4499. The codes follow those of HTTP: 4401 for a wrong token, 4403 for a missing
-    /// right, 4404 for an unknown document.
+    /// The close code, from 4400 to 4499. The codes mirror HTTP: 4401 for an invalid token, 4403 for a missing
+    /// permission, 4404 for an unknown document.
     pub code: u16,
     /// The text for the user.
     pub reason: String,
 }
 
 impl Refusal {
-    /// Returns the refusal with this code and text.
+    /// Creates a rejection with this close code and reason.
     pub fn new(code: u16, reason: impl Into<String>) -> Self {
         Self { code, reason: reason.into() }
     }
 
-    /// Sends a page to the server with this URL, such as `https://paris.example.org`. The npm package opens `/replicas/NAME`
-    /// below it, with the same token. A page of version 0.1.1 shows the URL. It may have 90 bytes.
+    /// Redirects a client to the server at `url`, such as `https://paris.example.org`. The npm package opens
+    /// `/replicas/NAME` there, with the same token. A client of version 0.1.1 only displays the URL. The URL may have
+    /// at most 90 bytes.
     #[must_use]
+    #[doc(alias = "redirect")]
     pub fn moved(url: &str) -> Self {
         Self::new(4421, format!("open this document at {url}"))
     }
 }
 
-/// Answers a request for a WebSocket, and serves the document to the page.
+/// Accepts a WebSocket upgrade, and serves the document to the browser client.
 ///
-/// `admit` receives the token of the page, or an empty string. It decides whether the page may open the document. The
+/// `admit` receives the client's token, or an empty string, and decides whether the client may open the document. The
 /// token is a secret, so use HTTPS.
 ///
-/// A socket has ten seconds for its first message, and can buffer 4 MiB of it. Limit the number of connections.
+/// An unauthenticated socket has ten seconds for its first message, and can buffer 4 MiB of it, so limit the number of
+/// connections.
 ///
 /// ```no_run
 /// use axum::{Router, extract::WebSocketUpgrade, routing::get};
@@ -161,7 +172,7 @@ where
     serve_checked(upgrade, async move |token| admit(token).await.map(Admitted::from))
 }
 
-/// Like [`serve`], for users that nobody trusts. `admit` returns a [checked](Guest::checked) guest.
+/// Like [`serve`], for untrusted users. `admit` returns a [validated](Guest::checked) client.
 ///
 /// ```no_run
 /// use axum::{Router, extract::WebSocketUpgrade, routing::get};
@@ -195,16 +206,16 @@ where
     })
 }
 
-/// A page's request for a document, for [`serve_many`].
+/// A client's request to open a document, for [`serve_many`].
 #[non_exhaustive]
 pub struct Admission {
     /// The name of the document.
     pub document: String,
-    /// The token of the page for this document, or an empty string.
+    /// The client's token for this document, or an empty string.
     pub token: String,
-    /// The option `after` of the page. For the first document, it is in the query of the address.
+    /// The client's `after` option. For the first document, the option is in the URL's query string instead.
     pub after: Option<String>,
-    /// Whether this is the document in the address of the socket.
+    /// Whether this is the document in the socket's URL.
     pub is_first: bool,
 }
 
@@ -214,10 +225,11 @@ impl fmt::Debug for Admission {
     }
 }
 
-/// Like [`serve_checked`], but the page can open further documents on the same socket. For a guest without checks, call `into`.
+/// Like [`serve_checked`], but the client can open more documents on the same socket. To skip validation, convert a
+/// `Guest` with `into`.
 ///
-/// Pages share a socket if the address of each document ends with `/replicas/` and its name. `document` is the name in the
-/// address of this request. `admit` runs for each document, with the token for that document. Checks of a proxy or of a
+/// Documents share a socket if each URL ends with `/replicas/` and the document's name. `document` is the name in the
+/// URL of this request. `admit` runs for each document, with the token for that document. Checks in a proxy or
 /// middleware apply to the first document only. A socket has at most 16,384 documents.
 pub fn serve_many<T, A, F>(upgrade: WebSocketUpgrade, document: String, admit: A) -> Response
 where
@@ -243,7 +255,9 @@ where
     })
 }
 
-/// Accepts a WebSocket only to close it with a refusal. A page cannot read the status or the text of an HTTP error.
+/// Accepts a WebSocket only to close it with a rejection, because a browser cannot read the status or body of a failed
+/// upgrade.
+#[doc(alias = "reject")]
 pub fn refuse(upgrade: WebSocketUpgrade, refusal: Refusal) -> Response {
     let upgrade =
         upgrade.read_buffer_size(READ_BUFFER).max_message_size(MAX_GREETING).max_frame_size(MAX_GREETING);
@@ -254,16 +268,16 @@ fn limited(upgrade: WebSocketUpgrade) -> WebSocketUpgrade {
     upgrade.read_buffer_size(READ_BUFFER).max_message_size(MAX_MESSAGE).max_frame_size(MAX_MESSAGE)
 }
 
-/// The first message for a document.
+/// The client's handshake message for a document.
 #[derive(Deserialize)]
 struct Greeting {
     #[serde(default)]
     token: String,
     deletions: Option<String>,
-    /// Whether the page can use channels.
+    /// Whether the client supports channels.
     #[serde(default)]
     channels: bool,
-    /// Whether the page can inflate messages, on all channels of the socket.
+    /// Whether the client can decompress messages, on all channels of the socket.
     #[serde(default)]
     deflate: bool,
     #[serde(default)]
@@ -271,26 +285,26 @@ struct Greeting {
     after: Option<String>,
 }
 
-/// The link of a page to one document.
+/// A client's connection to one document.
 struct Link {
     pipe: Pipe,
     presence: Presence,
-    /// The answer to the greeting.
+    /// The response to the greeting.
     welcome: serde_json::Value,
     until: Until,
 }
 
-/// A link that waits for its admission.
+/// A link that is being authorised.
 type Opening = Pin<Box<dyn Future<Output = Result<Link, Refusal>> + Send>>;
 
-/// The admission of further documents on a socket.
+/// Authorises and opens additional documents on a socket.
 struct Further {
     /// The name of the first document.
     first: String,
     admit: Box<dyn Fn(Greeting) -> Opening + Send + Sync>,
 }
 
-/// Serves a socket from its first message to its end.
+/// Serves a socket from the handshake until it closes.
 async fn attend<T, F>(mut socket: WebSocket, admit: impl FnOnce(Greeting) -> F, further: Option<Further>)
 where
     T: Replicated,
@@ -300,7 +314,7 @@ where
         let greeting = greeting(&mut socket).await?;
         let has_channels = greeting.channels;
         let deflates = greeting.deflate;
-        // The task would otherwise keep the room for the admission as long as the socket lasts.
+        // Box the future. Otherwise the task would keep its memory for the lifetime of the socket.
         let link = Box::pin(admitted(greeting, admit)).await?;
         let ended = match has_channels {
             true => channels::exchange(link, further, deflates, &mut socket).await,
@@ -317,17 +331,17 @@ async fn close(mut socket: WebSocket, Refusal { code, reason }: Refusal) {
     let frame = CloseFrame { code, reason: shortened(&reason) };
     let closed = async {
         socket.send(Message::Close(Some(frame))).await.ok()?;
-        // Unread data would reset the connection, and the page could lose the reason.
+        // Drain the socket. Unread data would reset the connection, and the client could lose the close reason.
         while socket.recv().await?.is_ok() {}
         Some(())
     };
-    // The page may be gone.
+    // Ignore failures, because the client may have disconnected already.
     let _ = timeout(FAREWELL, closed).await;
 }
 
 async fn greeting(socket: &mut WebSocket) -> Result<Greeting, Refusal> {
     let first = timeout(GREETING, socket.recv()).await;
-    // A slow network is no reason to give up, so the page connects again. `npm/socket.js` matches this text.
+    // Use a retryable code, because the network may just be slow. `npm/socket.js` matches this text.
     let first =
         first.map_err(|_| Refusal::new(close_code::AGAIN, "the first message did not arrive in time"))?;
     match &first {
@@ -341,7 +355,7 @@ fn read_greeting(json: &[u8]) -> Result<Greeting, Refusal> {
     greeting.ok_or_else(|| Refusal::new(4400, "the first message must be a JSON object with a token"))
 }
 
-/// Asks the application, and attaches the page to the node.
+/// Authorises the client through `admit`, and attaches it to the node.
 async fn admitted<T, F>(greeting: Greeting, admit: impl FnOnce(Greeting) -> F) -> Result<Link, Refusal>
 where
     T: Replicated,
@@ -387,7 +401,8 @@ fn write_mark(mark: DeletionMark) -> String {
     format!("{number:024x}")
 }
 
-/// Moves the messages of a page without channels until one side ends the link. Returns the reason, unless the page is gone.
+/// Relays messages for a client without channels until either side closes the link. Returns the close reason, or `None`
+/// if the client has disconnected.
 async fn exchange(Link { pipe, welcome, until, .. }: Link, socket: &mut WebSocket) -> Option<Refusal> {
     let (mut sender, mut receiver) = socket.split();
     let send = async {
@@ -419,7 +434,7 @@ async fn exchange(Link { pipe, welcome, until, .. }: Link, socket: &mut WebSocke
     result.err().flatten()
 }
 
-/// Returns the close code and text for the end of a pipe.
+/// Maps a pipe error to a close code and reason.
 fn ended(error: PipeError) -> Option<Refusal> {
     let code = match &error {
         PipeError::Refused(error) if error.fault() != Fault::Circumstance => 4409,
@@ -430,7 +445,7 @@ fn ended(error: PipeError) -> Option<Refusal> {
     Some(Refusal::new(code, error.to_string()))
 }
 
-/// Returns the text, or as much of it as fits into a close frame.
+/// Truncates `reason` at a character boundary, so that it fits into a close frame.
 fn shortened(reason: &str) -> Utf8Bytes {
     let fits = |end: &usize| reason.is_char_boundary(*end);
     let end = (0..=reason.len().min(MAX_REASON)).rev().find(fits).unwrap_or(0);

@@ -1,4 +1,4 @@
-//! The live dots of one replica, by block.
+//! The live dots of one replica and their slots, stored in fixed-size blocks of sequence numbers.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
@@ -8,7 +8,7 @@ use core::ops::RangeInclusive;
 
 use crate::clock::{BLOCK, Bits};
 
-/// The callback of [`Blocks::give_out`], for dots of the type `D`.
+/// The callback of [`Blocks::reassign_slots`], for dots of the type `D`.
 pub(super) type NewSlots<'a, D, S> = dyn FnMut(D, u64, S, &mut dyn FnMut(u64, S)) + 'a;
 
 /// Blocks by number. Empty blocks are removed.
@@ -25,12 +25,14 @@ pub(super) struct Blocks<S> {
 
 /// The live dots of one block, with their slots packed in order.
 ///
-/// The characters of a text have few different slots. So neighbours with equal slots share one.
+/// Consecutive characters of a text usually have the same slot, so slots are run-length encoded.
 #[derive(Clone, Debug)]
 pub(super) struct Block<S> {
+    /// The live dots.
     pub(super) bits: Bits,
-    /// One slot for each dot in `starts`. It is also the slot of the dots up to the next one there.
+    /// One slot per run. A run extends from a dot in `run_starts` up to the next one.
     slots: Vec<S>,
+    /// The first dot of each run.
     starts: Bits,
     /// The dots without a slot, because this build cannot read their entries. Usually `None`.
     unread: Option<Box<Bits>>,
@@ -100,8 +102,8 @@ impl<S: Copy> Blocks<S> {
         }
     }
 
-    /// Replaces the slots. Calls `slots` for each run of dots with one slot, with the first dot and their number. It passes
-    /// the new slots to its last argument, in order, each with its number of dots.
+    /// Replaces all slots. Calls `map_run` with the first dot, length and old slot of each run. `map_run` passes the
+    /// new slots to its last argument, in order, each with its number of dots.
     pub(super) fn give_out(&mut self, slots: &mut NewSlots<'_, u64, S>, is_same: impl Fn(S, S) -> bool) {
         let earlier = self.earlier.iter_mut().map(|(number, block)| (*number, block));
         let last = self.last.iter_mut().map(|(number, block)| (*number, block));
@@ -162,6 +164,7 @@ impl<S: Copy> Block<S> {
         self.bits.set(bit);
     }
 
+    /// The slow path of `add`, for a dot that precedes an existing one.
     #[inline(never)]
     fn add_within(&mut self, bit: u64, slot: S, is_same: &dyn Fn(S, S) -> bool) {
         let place = self.starts.rank(bit);
@@ -171,7 +174,7 @@ impl<S: Copy> Block<S> {
         if let Some(next) =
             next.filter(|next| self.starts.contains(*next) && is_same(slot, self.slots[place]))
         {
-            // The dot begins the next run. It may also join it to the one before.
+            // The dot becomes the start of the next run, and may join that run to the previous one.
             self.starts.clear(next);
             if joins_before {
                 self.slots.remove(place);
@@ -186,7 +189,7 @@ impl<S: Copy> Block<S> {
         if let Some((next, before)) = next.zip(before)
             && !self.starts.contains(next)
         {
-            // The dot divides a run.
+            // The dot splits a run.
             self.starts.set(next);
             self.slots.insert(place, before);
         }
@@ -216,7 +219,7 @@ impl<S: Copy> Block<S> {
         self.unread.as_ref().map_or(self.bits, |unread| self.bits & !**unread)
     }
 
-    /// Returns the position of the slot of a dot that has one.
+    /// Returns the index in `slots` for a readable dot.
     #[inline]
     fn place(&self, bit: u64) -> usize {
         self.starts.rank(bit) + usize::from(self.starts.contains(bit)) - 1
@@ -262,8 +265,9 @@ impl<S: Copy> Block<S> {
         self.unread.as_ref().is_some_and(|unread| unread.contains(bit))
     }
 
-    /// Returns those of `dots` that have slots, ascending, with the slots.
+    /// Returns the readable dots among `dots` with their slots, ascending.
     pub(super) fn slots(&self, dots: Bits) -> impl Iterator<Item = (u64, S)> + '_ {
+        // Fast path: the whole block is requested and each dot has its own slot, so no rank lookup is needed.
         let all = dots == self.bits && self.starts == dots;
         dots.iter().enumerate().filter_map(move |(place, bit)| {
             let slot = if all { self.slots.get(place).copied() } else { self.get(bit) };
@@ -271,8 +275,7 @@ impl<S: Copy> Block<S> {
         })
     }
 
-    /// Returns those of `dots` that have slots as runs of consecutive dots with one slot, ascending: the first dot,
-    /// their number, and the slot.
+    /// Returns the readable dots among `dots` as ascending runs of `(first dot, length, slot)`.
     pub(super) fn runs(&self, dots: Bits) -> impl Iterator<Item = (u64, u64, S)> + '_ {
         let mut left = dots & self.read();
         from_fn(move || {
@@ -293,7 +296,7 @@ impl<S: Copy> Block<S> {
         if self.starts.contains(bit) {
             self.starts.clear(bit);
             match self.read().first_from(bit) {
-                // The next dot of the run begins it.
+                // The run now starts at its next dot.
                 Some(next) if !self.starts.contains(next) => self.starts.set(next),
                 _ => self.remove_slot(place),
             }
@@ -308,7 +311,7 @@ impl<S: Copy> Block<S> {
         }
     }
 
-    /// Removes those of `dots` that have slots.
+    /// Removes the readable dots among `dots`.
     pub(super) fn remove_all(&mut self, dots: Bits) {
         let left = self.read() & !dots;
         let mut starts = Bits::default();

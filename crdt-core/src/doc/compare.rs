@@ -1,4 +1,4 @@
-//! Finds the blocks in which two states differ, by hashes of smaller and smaller ranges.
+//! Range-based set reconciliation: finds the blocks in which two states differ by hashing ever smaller ranges.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -10,16 +10,16 @@ use crate::clock::{BLOCK, Bits, CausalContext, Intervals};
 use crate::dot::ReplicaId;
 use crate::view::Crdt;
 
-/// The dots that two replicas have both seen. Their blocks are in an order that both replicas know.
+/// The common history of two replicas: the dots that both have seen, in a block order that both know.
 ///
-/// Two states that have seen the same dots can differ only in which dots are live. A bitmap of `n` dots has
-/// `n / 8` bytes. To find `d` differences by hashes of ranges takes about `150 * d` bytes. The number of
-/// messages grows with the logarithm of `n / d`. (Meyer 2022, range-based set reconciliation. Here, the
-/// answering side divides a differing range, at its own live blocks.)
+/// Two states that have seen the same dots can differ only in which dots are live. A bitmap of `n` dots has `n / 8`
+/// bytes, whereas finding `d` differences by range hashes takes about `150 * d` bytes. The number of messages grows
+/// with the logarithm of `n / d`. (Meyer 2022, range-based set reconciliation. Here, the responder splits a differing
+/// range at its own live blocks.)
 ///
-/// The donor of a [`Walk`](super::Walk) begins with [`compare`](super::Walk::compare). Then the receiver
-/// calls [`answer`](Past::answer) and the donor calls [`narrow`](super::Walk::narrow), until there are no
-/// more questions.
+/// The donor of a state transfer ([`Walk`](super::Walk)) begins with [`compare`](super::Walk::compare). Then the
+/// receiver calls [`answer`](Past::answer) and the donor calls [`narrow`](super::Walk::narrow), until no requests
+/// remain.
 ///
 /// ```
 /// use crdt_core::{Doc, OrSet, Past, Replica, ReplicaId};
@@ -47,19 +47,21 @@ use crate::view::Crdt;
 #[derive(Clone, Debug)]
 pub struct Past {
     dots: CausalContext,
+    /// The segments of consecutive blocks, in dot order.
     rows: Vec<Row>,
     /// The number of blocks in `rows`.
     len: u64,
-    /// Rows that would bring the number of blocks above `u64::MAX`. No real replica has seen this many dots.
-    /// They are not compared and count as different.
+    /// Segments that would raise the number of blocks above `u64::MAX`. No real replica has seen this many dots. These
+    /// segments are not compared and count as different.
     beyond: Vec<Row>,
+    /// The hash key, derived from the salt.
     key: [u8; 16],
 }
 
 /// A range of blocks of the [`Past`] in which two states may differ.
 ///
-/// Spans come from another machine. A span is cut to the existing blocks, and to the part after the spans
-/// before it in the list. So a list costs at most one look at each block.
+/// Spans are untrusted input from a peer. Each span is clamped to the existing blocks, and to the part after the
+/// preceding spans in its list. Processing a list therefore visits each block at most once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Span {
     /// The first block, counted from 0.
@@ -86,6 +88,7 @@ type Hashed = (u64, u64);
 
 /// A source of live dots.
 pub(super) trait Live {
+    /// Calls `visit` with the number and the live dots of each non-empty block of `id` in the range, ascending.
     fn live(&self, id: ReplicaId, blocks: RangeInclusive<u64>, each: &mut dyn FnMut(u64, Bits));
 }
 
@@ -107,7 +110,7 @@ impl<T: Crdt> Live for Doc<T> {
     }
 }
 
-/// The dots that are live in one of two sources.
+/// The dots that are live in either of two sources.
 pub(super) struct Union<'a>(pub(super) [&'a dyn Live; 2]);
 
 impl Live for Union<'_> {
@@ -151,16 +154,16 @@ impl Past {
         Self { dots, rows, len, beyond, key }
     }
 
-    /// Returns the receiver's answer to the donor's questions: the ranges that differ, divided into smaller
-    /// ones.
+    /// Returns the receiver's response to the donor's requests: the ranges that differ, split into smaller ones.
     ///
-    /// Each range is divided into at most `pieces`, at live blocks of this state. A range without live blocks
-    /// here is left out, because nothing can be missing in it. Above `most` ranges in total, they are no
-    /// longer divided. The answer therefore has at most `most` more ranges than there were questions.
+    /// Each range is split into at most `pieces`, at live blocks of this state. A range without local live blocks is
+    /// omitted, because no removal can be missing in it. Beyond `most` ranges in total, ranges are no longer split. The
+    /// response therefore has at most `most` more ranges than `questions`.
     pub fn answer<T: Crdt>(&self, doc: &Doc<T>, questions: &[Span], pieces: usize, most: usize) -> Vec<Span> {
         self.answer_of(doc, questions, pieces, most)
     }
 
+    /// Implements `answer` for any source of live dots.
     pub(super) fn answer_of(
         &self,
         live: &dyn Live,
@@ -179,7 +182,7 @@ impl Past {
         answers
     }
 
-    /// Returns the blocks of a range that have a live dot.
+    /// Returns the hash of each block in `span` that has a live dot.
     fn hashed(&self, of: &dyn Live, span: &Span) -> Vec<Hashed> {
         let first = span.first;
         let end = span.first.saturating_add(span.blocks).min(self.len);
@@ -198,7 +201,7 @@ impl Past {
         hashed
     }
 
-    /// Returns the rows that have a block in `first..end`.
+    /// Returns the segments that have a block in `first..end`.
     fn rows_in(&self, first: u64, end: u64) -> impl Iterator<Item = &Row> {
         let from = self.rows.partition_point(|row| row.at <= first).saturating_sub(1);
         self.rows[from..].iter().take_while(move |row| row.at < end).filter(move |_| first < end)
@@ -223,7 +226,7 @@ impl Past {
 }
 
 impl Row {
-    /// Returns the numbers of its blocks at positions in `first..end`. There must be at least one.
+    /// Returns the numbers of the segment's blocks at positions in `first..end`. There must be at least one.
     fn blocks_in(&self, first: u64, end: u64) -> RangeInclusive<u64> {
         let from = self.first + first.saturating_sub(self.at);
         let to = self.first.saturating_add(end - 1 - self.at);
@@ -237,7 +240,7 @@ impl Row {
     }
 }
 
-/// Returns the blocks of these dots, each once. Runs of one replica may share a block.
+/// Groups the blocks of these dots into segments. Each block occurs once, even if several runs share it.
 fn rows_of(dots: &CausalContext) -> Vec<Row> {
     let mut rows = Vec::<Row>::new();
     for (id, seen) in dots.iter() {
@@ -251,7 +254,7 @@ fn rows_of(dots: &CausalContext) -> Vec<Row> {
     rows
 }
 
-/// Returns these ranges, each without the part before the end of an earlier one.
+/// Makes the spans disjoint by trimming each one to start after the previous span.
 fn apart(spans: &[Span]) -> impl Iterator<Item = Span> + '_ {
     spans.iter().scan(0, |end, span| {
         let first = span.first.max(*end);
@@ -279,7 +282,7 @@ pub(super) struct Comparison {
 }
 
 impl Comparison {
-    /// Begins the comparison with the state that `start` describes, and returns the first questions.
+    /// Begins the comparison with the state that `start` describes, and returns the first requests.
     pub(super) fn begin(dots: CausalContext, salt: u64, start: &Digest, pieces: usize) -> (Self, Vec<Span>) {
         let mut comparison = Self { past: Past::new(dots, salt), different: Vec::new() };
         let whole = comparison.past.whole();
@@ -288,7 +291,7 @@ impl Comparison {
         (comparison, questions)
     }
 
-    /// Returns the next questions, after these answers.
+    /// Processes the receiver's responses and returns the next requests.
     pub(super) fn narrow(
         &mut self,
         start: &Digest,
@@ -312,8 +315,8 @@ impl Comparison {
         self.past.dots_of(&self.different)
     }
 
-    /// Divides a differing range completely, including the gaps between the blocks that are live here. The
-    /// other replica may have live dots in the gaps. A range that cannot be divided counts as different.
+    /// Splits a differing range into spans that cover it completely, including the gaps between the locally live
+    /// blocks. The peer may have live dots in those gaps. A range that cannot be split is recorded as different.
     fn divide(&mut self, span: Span, live: &[Hashed], pieces: usize) -> Vec<Span> {
         if live.len() <= 1 || pieces <= 1 {
             self.different.push(span);

@@ -1,4 +1,4 @@
-//! The state that an index needs only with many replicas, for example after many conversions of strings.
+//! Caches for an index with many replicas, for example after many string conversions.
 //!
 //! Few of these replicas change between two reads. So the fingerprint and the context are cached, and a read visits only the
 //! replicas that have changed since. Both caches are filled on demand, because many documents need neither.
@@ -9,22 +9,24 @@ use once_cell::race::OnceBox;
 
 use crate::clock::CausalContext;
 
+/// The cached fingerprint and causal context, and the replicas for which they are stale.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Crowd {
     /// The length of the id table at which the replicas without entries are counted again.
     pub(super) count_at: usize,
     /// The positions in the id table for which the caches can be outdated, ascending.
     changed: Vec<u32>,
-    /// The sum of the hashes of the replicas that were not in `changed` at its computation.
+    /// The sum of the hashes of the replicas that were not in `changed` when the sum was computed.
     sum: OnceBox<u128>,
     /// The part of `sum` from the replicas that have changed since.
     outdated_sum: u128,
-    /// It is packed, so its copies share their memory.
+    /// The cached causal context. It is packed, so clones share its memory.
     context: OnceBox<CausalContext>,
 }
 
 impl Crowd {
-    /// Call it before a replica changes or enters a table of this length. `hash` returns its present hash.
+    /// Marks a replica as changed. Must be called before the replica changes or enters the id table, because `hash` has
+    /// to return its old hash.
     pub(super) fn note_change(&mut self, place: u32, len: usize, hash: &dyn Fn(u32) -> u128) {
         if self.sum.get().is_none() && self.context.get().is_none() {
             return;
@@ -51,7 +53,7 @@ impl Crowd {
         sum.wrapping_sub(self.outdated_sum).wrapping_add(changed)
     }
 
-    /// Returns an earlier result of `compute`, and the positions of the replicas that can have more dots now.
+    /// Returns the cached result of `compute`, and the positions of the replicas that may have gained dots since.
     pub(super) fn context(&self, compute: &dyn Fn() -> CausalContext) -> (CausalContext, &[u32]) {
         let context = self.context.get_or_init(|| {
             let mut context = compute();

@@ -7,10 +7,9 @@
 //! - No dot is both live and dead. If two deltas disagree about a dot, it is dead, because a removal is
 //!   final.
 //!
-//! One entry can stand for a *run* of characters with consecutive dots, and is then listed under its first
-//! dot (I43). So an operation on dots may have to cut an entry. A delta from a build with other types can
-//! also have *kept bytes*: whole entries that this build cannot read, and the originals of entries that it
-//! has read in part (I10).
+//! One entry can represent a *run* of characters with consecutive dots, and is then listed under its first dot (I43).
+//! So an operation on dots may have to split an entry. A delta from a build with other types can also have *kept
+//! bytes*: whole entries that this build cannot read, and the originals of entries that it has read in part (I10).
 
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
@@ -26,7 +25,7 @@ use crate::few::{ColdBox, Few};
 use crate::sort;
 use crate::view::{Crdt, runs};
 
-/// A part of a state: entries in the order of their dots, and the dots that are gone.
+/// A partial state: entries in the order of their dots, and the dots of removed entries.
 ///
 /// A delta belongs to the same lattice as a document. Deltas may be duplicated, reordered and merged into
 /// one, with the same result. A delta may be lost if a later exchange repairs the loss. The context of a
@@ -47,13 +46,13 @@ use crate::view::{Crdt, runs};
 /// ```
 #[must_use = "a delta that reaches nobody leaves the other replicas behind"]
 pub struct Delta<T: Crdt> {
-    /// The readable entries, ascending by dot and without duplicates. If the delta has kept bytes, the list
-    /// holds them too, in its *carrier*. So other deltas need no room for them.
+    /// The readable entries, ascending by dot and without duplicates. Any kept bytes are stored in the list's
+    /// *carrier*, so deltas without them need no extra field.
     pub(crate) entries: Few<(Dot, T::Entry), ColdBox<Mixed<T>>>,
     /// Dots that were seen and are not live. It contains no dot of an entry.
     pub(crate) dead: CausalContext,
-    /// The cache of [`entries`](Self::entries): the same entries, with each run cut into single characters.
-    /// The list is empty if there is no run.
+    /// The cache of [`entries`](Self::entries): the same entries, with each run split into single characters. The list
+    /// is empty if there is no run.
     singles: OnceBox<Vec<(Dot, T::Entry)>>,
 }
 
@@ -99,7 +98,7 @@ impl<T: Crdt> Delta<T> {
         &self.dead
     }
 
-    /// Returns every dot of the delta, live or gone.
+    /// Returns every dot of the delta, live or dead.
     #[must_use]
     pub fn context(&self) -> CausalContext {
         let mut context = self.live();
@@ -129,7 +128,7 @@ impl<T: Crdt> Delta<T> {
     #[doc(hidden)]
     #[must_use]
     pub fn has_counts(&self) -> bool {
-        // An unreadable key can lead to a counter. Only a stamp rules that out, because counts have none.
+        // An unreadable key can lead to a counter. Only a timestamp rules that out, because counter entries have none.
         if self.unread().iter().any(|(_, kept)| kept.stamp.is_none()) {
             return true;
         }
@@ -137,10 +136,9 @@ impl<T: Crdt> Delta<T> {
         standings.any(|standing| standing.is_count || standing.is_unknown)
     }
 
-    /// Returns the stamps of the entries.
+    /// Returns the timestamps of the entries.
     pub fn stamps(&self) -> impl Iterator<Item = Stamp> + '_ {
-        // Unreadable entries count too, because their stamps decide conflicts on the builds that can read
-        // them.
+        // Include unreadable entries, because their timestamps resolve conflicts on the builds that can read them.
         let unread_stamps = self.unread().iter().filter_map(|(_, kept)| kept.stamp);
         self.entries.iter().filter_map(|(_, entry)| T::stamp(entry)).chain(unread_stamps)
     }
@@ -194,7 +192,7 @@ impl<T: Crdt> Delta<T> {
     /// Returns this delta as if it had never seen these dots.
     #[doc(hidden)]
     pub fn without(mut self, dots: &CausalContext) -> Self {
-        // A merged removal cuts the entries of these dots out, also from runs and kept bytes.
+        // Merging a removal drops the entries of these dots, also from runs and kept bytes.
         self.merge(Self::new(Few::default(), dots.clone()));
         // The dots must not stay dead, or the result would remove their entries at a receiver.
         self.dead = self.dead.difference(dots);
@@ -311,8 +309,8 @@ impl<T: Crdt> Extend<Self> for Delta<T> {
 /// [Merges](Delta::merge) deltas into one.
 impl<T: Crdt> FromIterator<Self> for Delta<T> {
     fn from_iter<I: IntoIterator<Item = Self>>(deltas: I) -> Self {
-        // Merge in pairs, and put each result at the back, so that the deltas grow evenly. If one delta took
-        // in all others, many writers would cause quadratic time, because each merge would rebuild its tail.
+        // Merge in pairs and queue each result at the back, so that the deltas grow evenly. Folding all deltas into one
+        // would take quadratic time with many writers, because each merge would rebuild the tail.
         let mut queue: VecDeque<Self> = deltas.into_iter().collect();
         loop {
             let mut first = queue.pop_front().unwrap_or_default();

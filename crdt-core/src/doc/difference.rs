@@ -29,7 +29,7 @@ impl<T: Crdt> Doc<T> {
         Delta::new(entries, self.news_among(&delta.dead, &seen)).with_kept(kept)
     }
 
-    /// Returns those dead dots that can change this document. `seen` is its context.
+    /// Returns the dots of `dead` that can change this document. `seen` is the document's context.
     pub(crate) fn news_among(&self, dead: &CausalContext, seen: &CausalContext) -> CausalContext {
         if !self.unread.is_empty() {
             return dead.clone();
@@ -49,8 +49,8 @@ impl<T: Crdt> Doc<T> {
         self.delta_since(&Digest::default())
     }
 
-    /// Returns the dots and entries that another document lacks. If both know the same about a replica, this
-    /// costs a comparison of two sums, without a look at the dots.
+    /// Returns the dots and entries that another document lacks. A replica on which both documents agree costs only a
+    /// comparison of two hashes, and its dots are not visited.
     pub(super) fn news_since(&self, other: &Self) -> News {
         let is_comparable = self.index.key() == other.index.key();
         self.news_for(
@@ -60,8 +60,9 @@ impl<T: Crdt> Doc<T> {
         )
     }
 
-    /// Returns the dots and entries that another state lacks. `known` returns that state's knowledge of a
-    /// replica. If it has none, `ended` can have dots of that replica. Replicas for which `is_all` returns true are skipped.
+    /// Returns the dots and entries that another state lacks. `known` returns that state's dots for a replica, and
+    /// `ended` is the fallback for replicas outside its id table. Skips the replicas for which `is_up_to_date` returns
+    /// true.
     fn news_for<'a, K: Knows + 'a>(
         &self,
         known: impl Fn(ReplicaId) -> Option<&'a K>,
@@ -105,8 +106,8 @@ impl<T: Crdt> Doc<T> {
     }
 }
 
-/// Adds the dots of one replica that another state lacks. `known` is that state's knowledge of the replica. If
-/// it has none, `ended` can still have dots of the replica.
+/// Adds to `diff` the dots of one replica that another state lacks. `known` has that state's dots for the replica, and
+/// `ended` is the fallback.
 fn gather<S: Copy>(
     news: &mut News,
     place: u32,

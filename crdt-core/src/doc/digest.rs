@@ -63,7 +63,7 @@ impl Digest {
         self.get(dot.replica).is_some_and(|known| known.is_live(dot.seq))
     }
 
-    /// Returns the live dots, and the dots that were seen and are gone.
+    /// Returns the live dots and the dead dots.
     #[cfg(feature = "codec")]
     pub(crate) fn dots(&self) -> (CausalContext, CausalContext) {
         let live: CausalContext = self.replicas.iter().map(|(id, known)| (*id, known.live_runs())).collect();

@@ -1,4 +1,4 @@
-//! Local edits: a closure writes to a scratch, and the scratch becomes a delta.
+//! Local edits: a closure writes to a scratch buffer, which becomes a delta.
 //!
 //! Each edit takes the same steps, in [`Doc::stage_if`]:
 //!
@@ -19,11 +19,11 @@ use crate::replica::Replica;
 use crate::sort;
 use crate::view::{Crdt, Tx, TxStart};
 
-/// The most entries for which a delta gets room in advance. The number of new dots is only an upper bound,
-/// because an edit can supersede its own entries.
+/// The maximum number of entries that a delta preallocates. The number of new dots is only an upper bound, because an
+/// edit can supersede its own entries.
 const MAX_RESERVED_ENTRIES: u64 = 64;
-/// A delta with runs gets room for all further entries when it has this many. Growing step by step would take
-/// its memory three times.
+/// A delta with runs reserves capacity for all remaining entries once it has this many. Incremental growth would need
+/// three times its memory.
 const LARGE_DELTA_ENTRIES: usize = 4096;
 
 /// # Writing
@@ -36,7 +36,8 @@ impl<T: Crdt> Doc<T> {
     /// cannot warn about this, because a closure may return any type. Use [`try_update`](Doc::try_update) to get that
     /// value, and to discard the changes on an error. If the closure panics, the document is unchanged.
     ///
-    /// It takes any value, even one that serde cannot read back. `codec::checked_update` refuses such a value at once.
+    /// This method accepts any value, even one that serde cannot read back. `codec::checked_update` rejects such a
+    /// value immediately.
     ///
     /// ```
     /// use crdt_core::{Doc, OrSet, Replica, ReplicaId};
@@ -106,7 +107,7 @@ impl<T: Crdt> Doc<T> {
         self.live_len() == 0 && self.context().is_empty()
     }
 
-    /// Records all that the document shows now. A later edit can be limited to removing these entries.
+    /// Records which entries the document has seen. A later edit can be limited to removing these entries.
     ///
     /// See [`update_observed`](Doc::update_observed).
     #[must_use]
@@ -114,8 +115,8 @@ impl<T: Crdt> Doc<T> {
         Observed { context: self.context() }
     }
 
-    /// Works like [`observe`](Doc::observe), but leaves out the replicas without a live entry. An edit has the same result
-    /// with it, and its size does not grow with past writers.
+    /// Works like [`observe`](Doc::observe), but omits the replicas without a live entry. The result has the same
+    /// effect on an edit, and does not grow with the number of past writers.
     #[must_use]
     pub fn observe_live(&self) -> Observed {
         let mut context = CausalContext::default();
@@ -202,9 +203,8 @@ impl<T: Crdt> Doc<T> {
         self.stage_watched(me, observed, edit, &mut |_, _| {})
     }
 
-    /// Works like [`stage_with`](Doc::stage_with), for engines that move rights. Calls `drawn` for every path
-    /// where the edit took rights or tried to, as [`Crdt::rights_drawn`] does. It does so even if the edit
-    /// fails.
+    /// Works like [`stage_with`](Doc::stage_with), for engines that transfer escrow rights. Calls `drawn` for every
+    /// path where the edit spent rights or tried to, as [`Crdt::rights_drawn`] does, even if the edit fails.
     ///
     /// # Errors
     /// If the closure returns an error. The replica's sequence numbers are then unchanged.
@@ -244,8 +244,8 @@ impl<T: Crdt> Doc<T> {
         self.stage_if(me, observed, delta, drawn, edit, &mut |_| true);
     }
 
-    /// Works like [`stage_by`](Doc::stage_by), and empties `delta` again unless `accepts` returns true for
-    /// it. A refused edit uses up no sequence numbers, so it leaves no gap in the causal context.
+    /// Works like [`stage_by`](Doc::stage_by), but clears `delta` unless `accepts` returns true for it. A rejected edit
+    /// consumes no sequence numbers, so it leaves no gap in the causal context.
     #[doc(hidden)]
     pub fn stage_if(
         &self,
@@ -261,8 +261,8 @@ impl<T: Crdt> Doc<T> {
         let mut tx = Tx::new::<T>(start, me);
 
         let has_succeeded = edit(T::edit(Some(&self.root), &scratch, &tx));
-        // Rights are the units of a bounded counter that a replica may use. Report them for a failed edit
-        // too: it may have failed for lack of rights, and the engine then asks its peers for more.
+        // Escrow rights are the units of a bounded counter that a replica may spend. Report them for a failed edit too:
+        // it may have failed for lack of rights, and the engine then requests more from its peers.
         if T::HAS_RIGHTS || T::GAINS_RIGHTS {
             T::rights_drawn(&scratch, drawn);
         }
@@ -315,7 +315,7 @@ impl<T: Crdt> Doc<T> {
         Ok((result, delta))
     }
 
-    /// Returns the facts about this document with which an edit of `me` starts.
+    /// Returns the initial transaction state for an edit by `me`.
     #[inline]
     fn prepare_edit<'a>(&'a self, me: &mut Replica, observed: Option<&'a Observed>) -> TxStart<'a> {
         let id = me.id();
@@ -335,8 +335,8 @@ impl<T: Crdt> Doc<T> {
             me.run_lengths.get_or_insert_default();
         }
 
-        // The document keeps the shape of loaded data if its records lack a field that this build requires.
-        // Such records are hidden like the rest of a removed value, and an edit must not drop them as such.
+        // The document keeps the shape of loaded data if its records lack a field that this build requires. Such
+        // records are hidden like the leftovers of a removed value, but an edit must not drop them.
         let keeps_leftovers = self.source().is_some_and(|source| source.shape.is_some());
         TxStart {
             ids: &self.ids,

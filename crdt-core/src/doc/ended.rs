@@ -8,9 +8,9 @@ use super::index::hash_runs;
 use crate::clock::{CausalContext, Intervals};
 use crate::dot::ReplicaId;
 
-/// The dots of replicas that left the id table. All of these dots are gone.
+/// The dots of replicas that left the id table. All of these dots are dead.
 ///
-/// A replica returns to the table with its next dot. Its old dots stay here too, which does no harm.
+/// A replica re-enters the table with its next dot. Its old dots also stay here, which is harmless.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Ended(Option<Box<Replicas>>);
 
@@ -20,11 +20,13 @@ struct Replicas {
     /// The hash of the first replicas that left. It is computed on demand, because a document that is only loaded,
     /// edited and saved needs no fingerprint. It is set before `dots` changes.
     first_sum: OnceBox<u128>,
-    /// The rest of the fingerprint for the replicas that have not returned.
+    /// The correction to `initial_sum`: later departures add their hash, and replicas that re-enter the table subtract
+    /// theirs.
     sum: u128,
 }
 
-/// Sets are packed when more than one in this many is loose. Packing takes time for all of them.
+/// The context is repacked when more than one replica in this many is unpacked. Packing visits every replica, so it is
+/// batched.
 const LOOSE: usize = 32;
 
 impl Ended {
@@ -45,6 +47,7 @@ impl Ended {
             return;
         }
         if let Some(all) = &mut self.0 {
+            // `initial_sum` must cover only the first batch, so compute it before `dots` grows.
             all.first_sum.get_or_init(|| hash_all(key, &all.dots).into());
             all.sum = all.sum.wrapping_add(hash_all(key, left));
         }

@@ -14,7 +14,7 @@ use crate::sort;
 use crate::view::Look;
 use crate::view::{Crdt, LocalDot};
 
-/// Takes a replica with its position in the id table, the number of a block, and dots in that block.
+/// A callback that receives a replica with its position in the id table, a block number, and dots in that block.
 type EachBlock<'a, S> = dyn FnMut((u32, &ReplicaIndex<S>), u64, Bits) + 'a;
 
 impl<T: Crdt> Doc<T> {
@@ -26,7 +26,8 @@ impl<T: Crdt> Doc<T> {
         Some(self.root.entry_at(self.look(), LocalDot::new(place, dot.seq), slot))
     }
 
-    /// Returns the run of several characters from a live dot on, as far as their dots are among these of its block.
+    /// Returns the run of characters that starts at `dot`, limited to the `allowed` dots of its block. Returns `None`
+    /// if the run would have fewer than two characters.
     pub(super) fn run_from(&self, dot: Dot, among: Bits) -> Option<T::Entry> {
         let place = self.ids.place(dot.replica)?;
         let dots = among & Bits::range(dot.seq % BLOCK, BLOCK - 1);
@@ -47,7 +48,7 @@ impl<T: Crdt> Doc<T> {
         self.delta_of(entries, Vec::new(), CausalContext::default())
     }
 
-    /// Calls `each` for the live ones among these dots, ascending.
+    /// Calls `visit` with the live subset of `dots`, block by block, ascending.
     #[inline(never)]
     pub(super) fn for_each_block(&self, dots: &CausalContext, each: &mut EachBlock<'_, T::Slot>) {
         for (id, runs) in dots.iter() {
@@ -111,7 +112,7 @@ impl<T: Crdt> Doc<T> {
         }
     }
 
-    /// Returns the live dots, and the dots that were seen and are gone.
+    /// Returns the live dots and the dead dots.
     #[cfg(feature = "codec")]
     pub(crate) fn dots(&self) -> (CausalContext, CausalContext) {
         let mut live = CausalContext::default();
@@ -119,7 +120,7 @@ impl<T: Crdt> Doc<T> {
         for (_, replica) in self.sorted_replicas() {
             let mut alive = Ascending::default();
             let mut next = 1;
-            // The range ends above all live dots, so a range without any follows each live run.
+            // The range ends above all live dots, so each live run is followed by a gap and gets pushed.
             replica.for_each_dead(1, u64::MAX, |from, to| {
                 if next < from {
                     alive.push(next, from - 1);
@@ -140,7 +141,7 @@ impl<T: Crdt> Doc<T> {
         (live, dead)
     }
 
-    /// Calls `each` for every readable live entry, in the order of dots, until a call fails.
+    /// Calls `visit` for every readable live entry, in dot order, until a call fails.
     #[cfg(feature = "codec")]
     pub(crate) fn try_for_each_slot<E>(
         &self,
@@ -152,7 +153,7 @@ impl<T: Crdt> Doc<T> {
         Ok(())
     }
 
-    /// Returns whether this holds for the slots of all readable live entries.
+    /// Returns whether the slots of all readable live entries satisfy `predicate`.
     #[cfg(feature = "codec")]
     pub(crate) fn all_slots(&self, holds: impl Fn(T::Slot) -> bool) -> bool {
         self.index.replicas().iter().all(|replica| {
@@ -160,7 +161,7 @@ impl<T: Crdt> Doc<T> {
         })
     }
 
-    /// Calls `each` with copies of all readable live entries, as runs, in the order of dots, until a call fails.
+    /// Calls `visit` with copies of all readable live entries, as runs, in dot order, until a call fails.
     #[cfg(feature = "codec")]
     pub(crate) fn try_for_each_run<E>(
         &self,

@@ -1,4 +1,4 @@
-//! Fills a document with entries in any order.
+//! Builds a document from decoded entries that arrive in any order.
 
 use alloc::vec::{self, Vec};
 use core::convert::Infallible;
@@ -13,9 +13,9 @@ use crate::dot::{Dot, ReplicaId};
 use crate::sort;
 use crate::view::{At, Crdt, Kept, LocalDot, runs};
 
-/// A new document whose dots are known before its entries arrive.
+/// Builds a new document whose dots are known before its entries arrive.
 ///
-/// The index gets the dots last, in their order, because any other order costs it several times as much.
+/// The index is built last and in dot order, because any other insertion order is several times slower.
 pub(crate) struct Filling<'a, T: Crdt> {
     doc: Doc<T>,
     live: &'a [(ReplicaId, Intervals)],
@@ -25,8 +25,8 @@ pub(crate) struct Filling<'a, T: Crdt> {
     texts: (Vec<Run>, Vec<T::Slot>),
 }
 
-/// Consecutive dots of a text: the position of the replica, the first number, and where in the list their slots
-/// are.
+/// Consecutive dots of a text: the replica's position in the id table, the first sequence number, and the range in the
+/// list of text slots.
 type Run = (u32, u64, Range<usize>);
 
 impl<'a, T: Crdt> Filling<'a, T> {
@@ -43,7 +43,7 @@ impl<'a, T: Crdt> Filling<'a, T> {
         Self { doc, live, slots: Vec::with_capacity(entries), texts: Default::default() }
     }
 
-    /// Adds the entry of the dot with this number and returns its slot. Call it once per dot.
+    /// Adds the entry of `dot` and returns its slot. `rank` is the dot's index in dot order. Call it once per dot.
     pub(crate) fn insert_entry<E>(
         &mut self,
         (number, dot): (usize, LocalDot),
@@ -72,7 +72,7 @@ impl<'a, T: Crdt> Filling<'a, T> {
         }
     }
 
-    /// Keeps the unreadable entry of the dot with this number.
+    /// Stores the raw bytes of an unreadable entry. `rank` is the dot's index in dot order.
     #[cold]
     pub(crate) fn keep(&mut self, (number, dot): (usize, LocalDot), kept: Kept) {
         self.doc.keep_unread(dot, kept);
@@ -81,8 +81,8 @@ impl<'a, T: Crdt> Filling<'a, T> {
         }
     }
 
-    /// Adds a text to the value. `runs` are its dots: the position of the replica, and the first and the last number.
-    /// `put` passes their slots to its last argument. If it returns false, nothing is added.
+    /// Adds a text to the view. `runs` lists its dots as `(replica position, first, last)`. `insert` must pass the slot
+    /// of each dot to its last argument. If `insert` returns false, nothing is added.
     pub(crate) fn put_runs(
         &mut self,
         runs: &[(u32, u64, u64)],
@@ -126,7 +126,7 @@ impl<'a, T: Crdt> Filling<'a, T> {
     }
 }
 
-/// Entries that are in the view, but not yet in the index: runs with one slot, each with its first dot and its length.
+/// Entries that are in the view, but not yet in the index, as runs of `(first dot, length, slot)`.
 pub(crate) struct Late<S>(Vec<(LocalDot, u64, S)>);
 
 impl<S> Default for Late<S> {
@@ -136,7 +136,7 @@ impl<S> Default for Late<S> {
 }
 
 impl<T: Crdt> Doc<T> {
-    /// Marks decoded dots as seen, and leaves the live ones among them.
+    /// Marks decoded dots as seen, without removing the entries of live ones.
     pub(crate) fn see(&mut self, mut dots: CausalContext) {
         // Many replicas without entries bypass the id table, because a repack would remove them again.
         let has_many_idle =
@@ -162,8 +162,9 @@ impl<T: Crdt> Doc<T> {
         }
     }
 
-    /// Works like [`join_owned`](Self::join_owned), but [`index_late`](Self::index_late) has to follow. No dot may come
-    /// twice until then.
+    /// Works like [`join_owned`](Self::join_owned), but defers the index update until
+    /// [`index_deferred`](Self::index_deferred). Duplicates are not detected until then, so each dot must be passed at
+    /// most once.
     pub(crate) fn join_late(&mut self, (dot, entry): (Dot, T::Entry), Late(late): &mut Late<T::Slot>) {
         if runs::span::<T>(&entry) > 1 {
             self.join_owned((dot, entry));
@@ -185,7 +186,7 @@ impl<T: Crdt> Doc<T> {
         }
     }
 
-    /// Adds the dots to the index, in their order.
+    /// Adds the deferred dots to the index, in dot order.
     pub(crate) fn index_late(&mut self, Late(mut late): Late<T::Slot>) {
         sort::by_key(&mut late, |(first, ..)| *first);
         for (first, len, slot) in late {
@@ -195,7 +196,7 @@ impl<T: Crdt> Doc<T> {
     }
 }
 
-/// Adds dots to the index if some have no slot, or if some are in texts.
+/// The slow path of `finish`: builds the index when some entries are unreadable or belong to texts.
 #[cold]
 fn fill_with_gaps<T: Crdt>(
     doc: &mut Doc<T>,
@@ -221,7 +222,7 @@ fn fill_with_gaps<T: Crdt>(
     add_texts_before(doc, &mut texts, &text_slots, (u32::MAX, u64::MAX));
 }
 
-/// Adds the next runs of `texts` to the index, as far as they start before this position and number.
+/// Adds to the index the remaining runs of `texts` that start before the given `(replica position, sequence number)`.
 fn add_texts_before<T: Crdt>(
     doc: &mut Doc<T>,
     texts: &mut Peekable<vec::IntoIter<Run>>,

@@ -1,4 +1,4 @@
-//! The search for entries that only the history of a document explains: tombstones, and old entries of counters.
+//! Garbage collection: finds causally stable tombstones, and estimates the number of old counter entries.
 
 use alloc::vec::{IntoIter, Vec};
 
@@ -9,7 +9,8 @@ use crate::few::Few;
 use crate::sort;
 use crate::view::{Crdt, LocalDot};
 
-/// An estimate reads this many entries, or one of this many tombstones, because each read copies a key.
+/// Estimates use sampling, because each read copies a key. This is the sample size for counter entries, and the
+/// sampling interval for tombstones.
 const SAMPLING: usize = 61;
 
 /// The progress of one garbage collection, for [`Doc::collect_next`].
@@ -27,22 +28,25 @@ impl From<CausalContext> for Garbage {
     }
 }
 
-/// # Garbage collection in steps
+/// # Incremental garbage collection
 impl<T: Crdt> Doc<T> {
-    /// Returns a delta that removes the tombstones that cannot beat a later write: removed keys of an `LwwMap`, and
-    /// removed increments of counters. It has about `most` dots, and at least one tombstone if there is any. Call it again
-    /// for the next ones. A handwritten type around a counter must implement [`Crdt::standing`] for this.
+    /// Returns a delta that removes the tombstones that cannot win against a later write: removed keys of an `LwwMap`,
+    /// and removed increments of counters. The delta has about `most` dots, and at least one tombstone if any exists.
+    /// Call the method again for the next batch. A custom type that wraps a counter must implement [`Crdt::standing`]
+    /// for this.
     ///
-    /// This is safe beside [`update_observed`](Doc::update_observed), which can write as if it had not seen a
-    /// removal. Such a write has a later timestamp than the removal, or is a new increment. So it shows with or without
-    /// the tombstone. A ban of an `RwSet` would win against the write, and must stay.
+    /// This is safe to combine with [`update_observed`](Doc::update_observed), which can write as if it had not seen a
+    /// removal. Such a write has a later timestamp than the removal, or is a new increment, so it is visible with or
+    /// without the tombstone. A ban of an `RwSet` would win against the write, and must stay.
     pub fn collect_removed_keys(&self, stable: &CausalContext, most: usize) -> Delta<T> {
         self.collect(stable, most, |dot| self.is_removed_key(dot))
     }
 
-    /// Works like [`collect_removed_keys`](Doc::collect_removed_keys), but one search of the document serves all calls.
+    /// Works like [`collect_removed_keys`](Doc::collect_removed_keys), but scans the document only once for all
+    /// batches.
     ///
-    /// A delta from an earlier search is as safe as one that another replica made at that time, and that arrives late.
+    /// Using a stale scan is safe. It is equivalent to a delayed delta from a replica that collected at the time of the
+    /// scan.
     #[doc(hidden)]
     pub fn collect_next(&self, Garbage { stable, found }: &mut Garbage, most: usize) -> Delta<T> {
         let found = found.get_or_insert_with(|| self.stable_tombstones(stable).into_iter());
@@ -51,6 +55,7 @@ impl<T: Crdt> Doc<T> {
             && !self.is_collection_blocked()
             && let Some(group) = found.next()
         {
+            // A merge since the scan may have removed part of the group.
             let is_unchanged = group.iter().all(|dot| self.is_live(*dot));
             if is_unchanged && group.first().is_some_and(|dot| self.is_removed_key(*dot)) {
                 dots.extend(group);
@@ -60,7 +65,8 @@ impl<T: Crdt> Doc<T> {
         Delta::new(Vec::new(), dots.into_iter().collect())
     }
 
-    /// Returns about how many entries [`collect_removed_keys`](Doc::collect_removed_keys) would remove if all were stable.
+    /// Estimates how many entries [`collect_removed_keys`](Doc::collect_removed_keys) would remove if all dots were
+    /// stable.
     #[doc(hidden)]
     pub fn estimate_tombstones(&self) -> usize {
         let mut seen = 0;
@@ -76,7 +82,7 @@ impl<T: Crdt> Doc<T> {
         sampled * SAMPLING
     }
 
-    /// Returns about how many entries belong to counters with more than `usual` entries.
+    /// Estimates how many entries belong to counters with more than `usual` entries.
     #[doc(hidden)]
     pub fn estimate_counter_entries(&self, usual: usize) -> usize {
         let step = self.live_len().div_ceil(SAMPLING).max(1);
@@ -106,6 +112,7 @@ impl<T: Crdt> Doc<T> {
         Some(len)
     }
 
+    /// Returns each tombstone together with the writes that it hides, if all of their dots are stable.
     fn stable_tombstones(&self, stable: &CausalContext) -> Vec<Few<Dot>> {
         let mut found = Vec::new();
         self.root.tombstones(&mut |local| {
@@ -123,7 +130,8 @@ impl<T: Crdt> Doc<T> {
         T::stamp(&entry).is_some() || T::standing(None, &entry, dot).is_count
     }
 
-    /// Returns a delta that removes about `most` dots of stable tombstones. `takes` gets the first dot of each.
+    /// Returns a delta that removes about `max_dots` dots of stable tombstones. `filter` selects tombstones by their
+    /// first dot.
     pub(super) fn collect(
         &self,
         stable: &CausalContext,

@@ -19,11 +19,11 @@ use crate::view::LocalDot;
 /// A document that never had more live entries than this is not repacked, because it would free little
 /// memory.
 const THIN: usize = 1_024;
-/// Fewer replicas without entries than this stay in the id table, for the same reason.
+/// The minimum number of idle replicas (those without entries) that triggers a repack.
 pub(super) const IDLE: usize = 64;
-/// A replica with more runs stays in the table. Each return to it would hash all of them.
+/// A replica with more runs of seen dots stays in the id table, because each re-entry would hash all of them.
 pub(super) const IDLE_RUNS: usize = 8;
-/// A shorter id table needs no caches. Replicas without entries do not fill it in a small document.
+/// The id table length from which the caches are used. Idle replicas alone do not reach it in a small document.
 const CACHED: usize = 2 * IDLE;
 
 /// The causal state of a document. It has one replica index per replica, in the order of the id table.
@@ -31,11 +31,13 @@ const CACHED: usize = 2 * IDLE;
 pub(super) struct Index<S> {
     replicas: Vec<ReplicaIndex<S>>,
     ended: Ended,
-    /// `None` until the id table has had [`IDLE`] replicas.
+    /// `None` until the id table has had [`MIN_IDLE_REPLICAS`] replicas.
     crowd: Option<Box<Crowd>>,
+    /// The number of live dots.
     live: usize,
     /// The largest number of live dots since the slots were last reassigned.
     peak: usize,
+    /// The hash key of the fingerprint.
     key: [u8; 16],
 }
 
@@ -95,7 +97,7 @@ impl<S: Copy> Index<S> {
         }
     }
 
-    /// Call it before each change of the seen or the live dots of a replica.
+    /// Invalidates the cache for a replica. Must be called before each change to its seen or live dots.
     #[inline]
     fn note_change(&mut self, place: u32) {
         if let Some(crowd) = &mut self.crowd {
@@ -136,7 +138,7 @@ impl<S: Copy> Index<S> {
         self.replicas.reserve_exact(replicas);
     }
 
-    /// Marks dots as seen, in the time for the smaller of the old and the new set.
+    /// Marks dots as seen. The cost is proportional to the smaller of the old and the new set.
     #[cfg(feature = "codec")]
     pub(super) fn see_all(&mut self, place: u32, mut seqs: Intervals) {
         self.note_change(place);
@@ -211,8 +213,8 @@ impl<S: Copy> Index<S> {
         Some(slot)
     }
 
-    /// Removes the readable live dots among those of one block. Returns them as runs with one slot, ascending: the first
-    /// dot, their number, and the slot.
+    /// Removes the readable live dots in `first..=last`, which must lie in one block. Returns them as ascending runs of
+    /// `(first dot, length, slot)`.
     pub(super) fn remove_runs(&mut self, place: u32, first: u64, last: u64) -> Few<(u64, u64, S)> {
         self.note_change(place);
         let replica = &mut self.replicas[place as usize];
@@ -260,8 +262,8 @@ impl<S: Copy> Index<S> {
     /// Returns whether a repack is worth its cost: fewer than a quarter of the entries are left, or many replicas
     /// have none.
     ///
-    /// A repack takes time for each entry. This is at most a third of the removals before it, or two entries for
-    /// each replica that leaves.
+    /// A repack visits every entry, but the cost is amortized: at most one entry per three preceding removals, or two
+    /// entries per replica that leaves the id table.
     #[inline]
     pub(super) fn wants_repack(&mut self) -> bool {
         let is_thin = self.peak > THIN && self.live < self.peak / 4;
@@ -272,11 +274,12 @@ impl<S: Copy> Index<S> {
         let len = self.replicas.len();
         let Some(crowd) = self.crowd.as_mut().filter(|crowd| len >= crowd.count_at) else { return false };
         let many = IDLE.max(self.live / 2);
+        // Counting visits every replica, so count again only after the table has grown by an eighth.
         crowd.count_at = len + 1 + len / 8;
         self.replicas.iter().filter(|replica| replica.is_idle()).count() >= many
     }
 
-    /// Replaces the slots of all live dots. See [`Blocks::give_out`].
+    /// Replaces the slots of all live dots. See [`Blocks::reassign_slots`].
     pub(super) fn give_out(&mut self, slots: &mut NewSlots<'_, LocalDot, S>, is_same: impl Fn(S, S) -> bool) {
         for (place, replica) in (0u32..).zip(&mut self.replicas) {
             let Some(live) = &mut replica.live else { continue };
@@ -336,7 +339,7 @@ impl<S: Copy> Live<S> {
         Box::new(Self { id, blocks: Blocks::new(), pending_block: None, hashed_sum: 0 })
     }
 
-    /// Adds a block with this number at the end if all others come before it.
+    /// Appends an empty block with this number, if it is larger than all existing ones.
     #[inline]
     fn reach(&mut self, key: &[u8; 16], number: u64) {
         if self.blocks.are_before(number) {
@@ -535,16 +538,15 @@ impl<S: Copy> ReplicaIndex<S> {
         from_fn(move || slots.as_mut()?.next()).map(move |(bit, slot)| (number * BLOCK + bit, slot))
     }
 
-    /// Returns the live dots among some dots of one block, as runs with one slot: the first dot, their number, and the
-    /// slot.
+    /// Returns the live subset of `dots` in one block, as runs of `(first dot, length, slot)`.
     pub(super) fn runs(&self, number: u64, dots: Bits) -> impl Iterator<Item = (u64, u64, S)> + '_ {
         let mut runs = self.block(number).map(|block| block.runs(dots));
         from_fn(move || runs.as_mut()?.next())
             .map(move |(bit, count, slot)| (number * BLOCK + bit, count, slot))
     }
 
-    /// Calls `each` for the live dots with slots, ascending, until a call fails. Each caller compiles
-    /// this function again, and a loop is much less code than a `flat_map`.
+    /// Calls `visit` for the live dots with slots, ascending, until a call fails. This function is monomorphized per
+    /// caller, and a loop generates much less code than a `flat_map`.
     #[cfg(feature = "codec")]
     pub(super) fn try_for_each_slot<E>(
         &self,
@@ -562,7 +564,7 @@ impl<S: Copy> ReplicaIndex<S> {
         self.range(0..=u64::MAX).map(|(number, block)| (number, block.bits))
     }
 
-    /// Calls `each` for the items of [`bits_in`](Self::bits_in). All callers share one copy of the loop.
+    /// Calls `visit` for the items of [`bits_in`](Self::bits_in). All callers share one copy of the loop.
     #[inline(never)]
     pub(super) fn for_each_block(&self, first: u64, last: u64, each: &mut dyn FnMut(u64, Bits)) {
         for (base, bits) in self.bits_in(first, last) {

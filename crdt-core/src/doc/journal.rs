@@ -11,9 +11,10 @@ use crate::replica::Replica;
 use crate::view::{Crdt, runs};
 
 /// The entries that a series of merges has added and removed. A user interface updates its copy of a value from these
-/// [changes](Journal::changes), at a cost that follows their size.
+/// [changes](Journal::changes), at a cost proportional to their size.
 ///
-/// An entry that came and went within the series does not count. So a journal holds at most the document of its start.
+/// An entry that is both added and removed within the series is omitted. A journal therefore holds at most the entries
+/// that the document had when the series began.
 ///
 /// ```
 /// use crdt_core::{Doc, Journal, OrSet, Replica};
@@ -29,11 +30,11 @@ use crate::view::{Crdt, runs};
 /// ```
 #[doc(alias("observer", "events", "diff", "on_change"))]
 pub struct Journal<T: Crdt> {
-    /// The new dots, and those that are gone.
+    /// The dots of added entries, plus the dead dots of the recorded deltas.
     pub(crate) added: CausalContext,
-    /// Entries that were live at the start.
+    /// Removed entries that were live when the series began.
     pub(crate) removed: Vec<(Dot, T::Entry)>,
-    /// Whether entries that this build cannot read have come or gone.
+    /// Whether entries that this build cannot read were added or removed.
     pub(crate) has_unreadable: bool,
 }
 
@@ -44,7 +45,8 @@ impl<T: Crdt> Journal<T> {
         Self { added: doc.context(), removed: Vec::new(), has_unreadable: doc.unreadable_len() > 0 }
     }
 
-    /// Adds a delta. Call it directly before the delta is merged into this document.
+    /// Records a delta. Call this immediately before merging the delta into `doc`.
+    #[doc(alias = "record")]
     pub fn note(&mut self, doc: &Doc<T>, delta: &Delta<T>) {
         let removed = doc.entries_of(delta.dead()).entries.into_vec();
         runs::extend_without::<T>(&mut self.removed, removed, &|id| self.added.get(id));
@@ -57,20 +59,20 @@ impl<T: Crdt> Journal<T> {
             self.has_unreadable || delta.unreadable_len() > 0 || doc.has_unread_among(delta.dead());
     }
 
-    /// Adds the entries of a state transfer. Call it directly before they move into this document.
+    /// Records the entries of a state transfer. Call this immediately before moving them into `doc`.
     #[doc(hidden)]
     pub fn note_entries(&mut self, doc: &Doc<T>, entries: &Doc<T>) {
         self.added.union_with(&entries.context().difference(&doc.context()));
         self.has_unreadable |= entries.unreadable_len() > 0;
     }
 
-    /// Merges a delta as [`Doc::merge`] does, and notes it.
+    /// Merges a delta as [`Doc::merge`] does, and records it.
     pub fn merge(&mut self, doc: &mut Doc<T>, delta: Delta<T>) -> bool {
         self.note(doc, &delta);
         doc.merge(delta)
     }
 
-    /// Edits a document as [`Doc::update`] does, and notes the change.
+    /// Edits a document as [`Doc::update`] does, and records the change.
     pub fn update<R>(
         &mut self,
         doc: &mut Doc<T>,

@@ -17,9 +17,9 @@
 //! The context gets the dots of both kinds. So a removal that arrives before its entry still removes it, and
 //! neither the order nor a repetition of deltas affects the result.
 //!
-//! Each step keeps the two halves of a document consistent: the index lists a dot with a slot exactly if the
-//! view has its entry in that slot. In this file, a *place* is the position of a replica in the id table, and
-//! each `bool` result tells whether the document has changed, unless the function says otherwise.
+//! Each step keeps the two halves of a document consistent: the index lists a dot with a slot if and only if the view
+//! has its entry in that slot. In this file, `position` is a replica's position in the id table, and each `bool` result
+//! indicates whether the document has changed, unless documented otherwise.
 //!
 //! Two special cases follow the same rules:
 //!
@@ -51,19 +51,17 @@ impl<T: Crdt> Doc<T> {
     pub fn merge(&mut self, mut delta: Delta<T>) -> bool {
         // Rule 1: add the entries whose dots are new.
         let mut changed = self.join_live(&mut delta);
-        // Rule 2: remove the entries of the dead dots. A delta can have news of both kinds, so both rules
-        // always run.
+        // Rule 2: remove the entries of the dead dots. A delta can both add and remove, so both rules always run.
         changed |= self.join_dead(&delta.dead);
         changed
     }
 
     /// Merges another document into this one and returns whether anything changed.
     ///
-    /// If both documents know the same about a replica, that replica costs one step per run. Otherwise it
-    /// costs a bitmap per 256 dots, plus the difference.
+    /// A replica on which both documents agree costs one step per run. Any other costs a bitmap per 256 dots, plus the
+    /// difference.
     pub fn merge_from(&mut self, other: &Self) -> bool {
-        // The steps below clear the flag. But a whole document brings the causes of its entries along, if it
-        // has them.
+        // The steps below clear the flag, but the merge of two causally complete documents is causally complete.
         let has_all_causes = self.has_all_causes && other.has_all_causes;
         // These are the dots of the smallest delta from `other`. Its entries are copied straight from view to
         // view.
@@ -93,7 +91,8 @@ impl<T: Crdt> Doc<T> {
 
     /// Merges two documents into each other, so that they are equal. Returns whether either one changed.
     ///
-    /// Call it as `Doc::sync(&mut laptop, &mut phone)`. A method could hide one of your struct.
+    /// Call it as `Doc::sync(&mut laptop, &mut phone)`. It takes no `self`, so that it cannot shadow a method of your
+    /// struct.
     pub fn sync(one: &mut Self, other: &mut Self) -> bool {
         let mut changed = one.merge_from(other);
         changed |= other.merge_from(one);
@@ -107,7 +106,7 @@ impl<T: Crdt> Doc<T> {
         // An edit writes no entry that its own build cannot read, so there are no bytes to keep.
         self.join_copies(&delta.entries);
         self.join_dead(&delta.dead);
-        // The writer saw only this document, so the edit brings no entry whose causes are missing here.
+        // The writer saw only this document, so the edit has no missing causal dependencies.
         self.has_all_causes = has_all_causes;
     }
 }
@@ -123,7 +122,7 @@ impl<T: Crdt> Doc<T> {
         let mut changed = delta.has_kept_bytes() && self.join_unread_of(delta);
 
         if T::HAS_RUNS && delta.entries.windows(2).any(|pair| continues_run::<T>(&pair[0], &pair[1])) {
-            // A view takes a run faster than its single characters, but only by reference.
+            // A view inserts a run faster than its single characters, but only by reference.
             changed |= self.join_copies(&delta.entries);
         } else {
             delta.entries.drain(|entry| changed |= self.join_owned(entry));
@@ -131,7 +130,7 @@ impl<T: Crdt> Doc<T> {
         changed
     }
 
-    /// Moves an entry into the document, as far as its dots are new.
+    /// Moves an entry into the document, skipping any dots that were already seen.
     #[inline]
     pub(crate) fn join_owned(&mut self, entry: (Dot, T::Entry)) -> bool {
         if T::HAS_RUNS && runs::span::<T>(&entry.1) > 1 {
@@ -141,7 +140,7 @@ impl<T: Crdt> Doc<T> {
         self.join_entry(dot, |view, at, dot| view.take_in(at, dot, entry))
     }
 
-    /// Adds an entry with one dot, unless that dot has been seen. `take_in` puts the entry into the view.
+    /// Adds an entry with one dot, unless that dot has been seen. `insert` puts the entry into the view.
     fn join_entry(
         &mut self,
         dot: Dot,
@@ -151,14 +150,14 @@ impl<T: Crdt> Doc<T> {
         self.insert_entry(place, dot.seq, take_in)
     }
 
-    /// Works like [`join_entry`](Self::join_entry), for a replica whose place is known.
+    /// Works like [`join_entry`](Self::join_entry), for a replica whose position is known.
     fn insert_entry(
         &mut self,
         place: u32,
         seq: u64,
         take_in: impl FnOnce(&mut T, &mut At<'_>, LocalDot) -> T::Slot,
     ) -> bool {
-        // `see` adds the dot to the context, and returns whether it was new.
+        // `mark_seen` adds the dot to the context, and returns whether it was new.
         if !self.index.see(place, seq, seq) {
             // If the dot is live, the view already has this very entry (I2). If it is dead, a late duplicate
             // must not revive the entry.
@@ -202,16 +201,16 @@ impl<T: Crdt> Doc<T> {
         dots: Bits,
         buffer: &mut Vec<(Dot, T::Entry)>,
     ) -> bool {
-        // The two documents can have the same replica at different places.
+        // The two id tables can list the same replica at different positions.
         let place = self.intern_replica(replica.id);
 
-        // Touch the memory of all insertions first, so that their cache misses overlap. The value means
-        // nothing, and `black_box` keeps the compiler from dropping the reads.
+        // Prefetch the memory of all insertions, so that their cache misses overlap. The value is meaningless, and
+        // `black_box` keeps the compiler from dropping the reads.
         let reads = replica.slots(block, dots).map(|(_, slot)| self.root.look_ahead(&other.root, slot));
         black_box(reads.fold(0, |sum, read| sum ^ read));
 
         if T::HAS_RUNS && replica.runs(block, dots).any(|(_, count, _)| count > 1) {
-            // A view takes a run faster than its single characters, but only as a list of copies.
+            // A view inserts a run faster than its single characters, but only as a list of copies.
             buffer.clear();
             other.copy_entries((other_place, replica), block, dots, buffer);
             return self.join_copies(buffer);
@@ -226,10 +225,10 @@ impl<T: Crdt> Doc<T> {
         changed
     }
 
-    /// Returns the place of a replica, and adds the replica to the id table and the index if necessary.
+    /// Returns the position of a replica, and adds the replica to the id table and the index if necessary.
     pub(super) fn intern_replica(&mut self, id: ReplicaId) -> u32 {
-        // Each new dot passes here, and a delta does not name its causes. A caller that knows them restores
-        // the flag.
+        // Every new dot passes through here, and a delta does not list its causal dependencies. A caller that knows
+        // that they are present restores the flag.
         self.has_all_causes = false;
         let place = self.ids.intern(id);
         if self.index.replica(place).is_none() {
@@ -256,8 +255,8 @@ impl<T: Crdt> Doc<T> {
         let mut changed = false;
         // Go backwards, because views find the newest entries fastest.
         for (id, dead_seqs) in dead.iter().rev() {
-            // A replica without live entries can leave the id table (I44). If all these dots were dead by
-            // then, they are no news, and must not bring the replica back into the table.
+            // A replica without live entries can leave the id table (I44). If all these dots were dead by then, they
+            // change nothing, and must not bring the replica back into the table.
             if self.index.ended().get(id).is_some_and(|ended| ended.is_superset(dead_seqs)) {
                 continue;
             }
@@ -266,7 +265,7 @@ impl<T: Crdt> Doc<T> {
                 changed |= self.remove_dots(place, first, last);
             }
         }
-        // A repack changes places and slots, so it waits until the loop holds none.
+        // A repack invalidates positions and slots, so it must run after the loop.
         if self.index.wants_repack() {
             self.repack();
         }
@@ -275,8 +274,8 @@ impl<T: Crdt> Doc<T> {
 
     /// Marks the dots `first..=last` of one replica as seen, and removes the live ones.
     fn remove_dots(&mut self, place: u32, first: u64, mut last: u64) -> bool {
-        // A removal can overtake its entry. The context must get the dot now, so that rule 1 refuses the
-        // entry later. That is a change of the state, even if no entry goes.
+        // A removal can overtake its entry. The context must get the dot now, so that rule 1 ignores the entry later.
+        // That changes the state, even if no entry is removed.
         let mut changed = self.index.see(place, first, last);
         // An entry that this build has read only in part also has its original bytes here.
         if let Some(source) = &mut self.unread.source {
@@ -309,16 +308,16 @@ impl<T: Crdt> Doc<T> {
         }
     }
 
-    /// Removes the live dot `seq`. With runs, it can remove lower dots too, down to `first`. Returns the
-    /// number from which all dots up to `seq` are gone.
+    /// Removes the live dot `seq`. With runs, it can remove lower dots too, down to `first`. Returns the start of the
+    /// cleared range, which ends at `seq`.
     fn remove_last(&mut self, place: u32, first: u64, seq: u64) -> u64 {
         let dot = LocalDot::new(place, seq);
         // An unreadable entry has no slot in the view.
         if !self.unread.is_empty() && self.remove_unread(dot) {
             return seq;
         }
-        // The removal of runs takes only entries with a slot, but reports its whole range as gone. So it
-        // would leave an unreadable entry in that range alive.
+        // Run removal handles only entries with a slot, but reports its whole range as cleared. It would therefore
+        // leave an unreadable entry in that range alive.
         if T::HAS_RUNS && seq != first && self.unread.is_empty() {
             return self.remove_runs_in_block(place, first, seq);
         }

@@ -1,4 +1,4 @@
-//! Differences between two states in their dots of one replica.
+//! Computes the difference between the dots of two states, one replica at a time.
 
 use alloc::vec::Vec;
 use core::iter::from_fn;
@@ -11,10 +11,10 @@ use crate::dot::Dot;
 /// Dots and entries that one state has and another lacks.
 #[derive(Default)]
 pub(super) struct News {
-    /// Entries that the other state has not seen, in the order of dots: the position of the replica in the id
-    /// table here, the number of the block, and the dots in it.
+    /// The live dots that the other state has not seen, in dot order, as
+    /// `(position in the local id table, block number, dots)`.
     pub(super) live: Vec<(u32, u64, Bits)>,
-    /// Dots that are gone here, and live or unseen in the other state.
+    /// Dots that are dead locally, and live or unseen in the other state.
     pub(super) dead: CausalContext,
 }
 
@@ -26,10 +26,12 @@ impl News {
             if !unseen.is_empty() {
                 self.live.push((place, number, unseen));
             }
+            // Entries that the other state still has, but that were removed locally.
             for bit in (there & !here & replica.context.mask(number)).iter() {
                 self.dead.insert(Dot::new(replica.id, number * BLOCK + bit));
             }
         }
+        // Entries that were removed before the other state saw them. Its context needs these dots too.
         for (first, last) in replica.context.iter() {
             known.seen().for_each_gap(first, last, |from, to| {
                 replica.for_each_dead(from, to, |first, last| {
@@ -69,7 +71,7 @@ impl Knows for Known {
     }
 }
 
-/// Returns the blocks whose live dots differ, ascending: the number, the dots here, the dots there.
+/// Returns the blocks whose live dots differ, ascending, as `(block number, local dots, remote dots)`.
 pub(super) fn differing(here: &impl Knows, there: &impl Knows) -> impl Iterator<Item = (u64, Bits, Bits)> {
     let mut here = here.live().peekable();
     let mut there = there.live().peekable();

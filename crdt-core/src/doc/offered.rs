@@ -1,4 +1,4 @@
-//! A change that waits for the decision of a rule.
+//! Previews a change, so that an application's validation rule can accept or reject it.
 
 use alloc::borrow::ToOwned;
 use alloc::string::String;
@@ -8,11 +8,11 @@ use super::{Delta, Doc};
 use crate::dot::Dot;
 use crate::view::Crdt;
 
-/// The entries that a change would add to a document and remove from it. A rule of the application accepts or refuses them.
+/// The entries that a change would add to a document and remove from it. A validation rule accepts or rejects them.
 ///
-/// An entry has its path and its value. For a derived struct `Shop`, it is a variant of the enum `ShopEntry`. Only rules about
-/// single entries survive a merge, such as rights for paths, types and lengths. Two accepted changes together can break a
-/// rule about several entries, such as a sum.
+/// An entry has its path and its value. For a derived struct `Shop`, it is a variant of the enum `ShopEntry`. Only
+/// rules about single entries still hold after a merge, such as path permissions, types and lengths. Two accepted
+/// changes together can break a rule about several entries, such as a limit on a sum.
 ///
 /// ```
 /// use crdt_core::{Crdt, Doc, LwwRegister, OrSet, Replica};
@@ -29,6 +29,7 @@ use crate::view::Crdt;
 /// let offered = shop.offered(&change);
 /// assert!(offered.entries().any(|entry| matches!(entry, ShopEntry::Name(_))));
 /// ```
+#[doc(alias = "validation")]
 pub struct Offered<'a, T: Crdt> {
     pub(crate) added: &'a Delta<T>,
     pub(crate) removed: Delta<T>,
@@ -38,8 +39,8 @@ pub struct Offered<'a, T: Crdt> {
 impl<T: Crdt> Doc<T> {
     /// Returns the entries that a delta would add and remove. The added entries must be new to this document.
     ///
-    /// The lists have only entries that this build can read. So if a rule must see each new entry, refuse a delta with
-    /// [unreadable ones](Delta::unreadable_len) first. A node does that for its checked guests.
+    /// The lists contain only entries that this build can read. If a rule must see every new entry, first reject any
+    /// delta with [unreadable ones](Delta::unreadable_len). A node does that for its validated clients.
     #[must_use]
     pub fn offered<'a>(&self, delta: &'a Delta<T>) -> Offered<'a, T> {
         Offered { added: delta, removed: self.entries_of(delta.dead()) }
@@ -65,7 +66,8 @@ impl<T: Crdt> Offered<'_, T> {
         self.added.entries.is_empty() && self.added.unreadable_len() == 0
     }
 
-    /// Returns the added entries and then the removed ones. Of neighbouring characters in a text, it may return only one entry.
+    /// Returns the added entries and then the removed ones. A run of adjacent characters in a text may appear as one
+    /// entry.
     pub fn entries(&self) -> impl Iterator<Item = &T::Entry> + '_ {
         self.added.entries.iter().chain(self.removed.entries.iter()).map(|(_, entry)| entry)
     }
@@ -77,13 +79,15 @@ impl<T: Crdt> fmt::Debug for Offered<'_, T> {
     }
 }
 
-/// The answer of a rule that does not accept a change. The writer gets the text. A string converts to `Refused`.
+/// A validation rule's rejection of a change. The writer receives the message. A string converts to `Refused`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
+#[doc(alias = "rejection")]
 pub enum Objection {
-    /// The change is wrong. A page drops it.
+    /// The change is invalid. A browser client drops it.
     Refused(String),
-    /// The change may pass at another time, for example below a limit. A page keeps it and offers it again.
+    /// The change may be accepted later, for example once usage is below a limit. A browser client keeps it and
+    /// retries.
     Later(String),
 }
 

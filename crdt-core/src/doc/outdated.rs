@@ -1,4 +1,4 @@
-//! Tells which chunks of an earlier state transfer can be sent again.
+//! Determines which chunks of an earlier state transfer are stale, and so cannot be reused.
 
 use super::Doc;
 use crate::clock::CausalContext;

@@ -1,4 +1,4 @@
-//! The receiving end of a state transfer: chunks that wait beside a document.
+//! The receiver's side of a state transfer: buffers chunks until the transfer is complete.
 
 use alloc::vec::Vec;
 use core::{fmt, mem};
@@ -9,30 +9,34 @@ use crate::clock::CausalContext;
 use crate::few::Few;
 use crate::view::Crdt;
 
-/// About the memory of an entry without its content, and of a run of dots.
+/// The estimated memory of an entry, excluding its content.
 const ENTRY_BYTES: usize = 128;
+/// The estimated memory of a run of dots.
 const RUN_BYTES: usize = 32;
-/// The entries that are copied at a time. They take more memory in a delta than in a document.
+/// The number of entries copied per batch. Batching bounds memory, because entries are larger in a delta than in a
+/// document.
 const COPIED_AT_ONCE: usize = 1024;
 
-/// The chunks of a [`Walk`](super::Walk) that have arrived, and that the document does not show yet.
+/// Buffers the received chunks of a state transfer ([`Walk`](super::Walk)), which are not yet visible in the document.
 ///
-/// They form a second document. At the end, the smaller document is merged into the larger one. So a join does its work
-/// while the chunks arrive, and its last step is short.
+/// The chunks form a second document. At the end, the smaller document is merged into the larger one. A joining node
+/// therefore does most of the work while chunks arrive, and the final step is short.
 pub struct Pending<T: Crdt> {
-    /// The entries that the present donor has seen. Neither this document nor `spare` has a dead dot.
+    /// The entries that the current donor has seen. Neither this document nor `deferred` has a dead dot.
     entries: Doc<T>,
-    /// Entries from earlier donors that the present one has never seen. It cannot send the rest of their updates.
+    /// Entries from earlier donors that the current donor has never seen. They are held back, because it cannot send
+    /// the rest of their updates.
     spare: Doc<T>,
-    /// The dots that are gone at the present donor.
+    /// The dots that are dead at the current donor.
     dead: CausalContext,
     entry_bytes: usize,
     dead_bytes: usize,
 }
 
 impl<T: Crdt> Pending<T> {
-    /// Returns an empty place for the chunks of this document.
+    /// Creates an empty chunk buffer for `doc`.
     #[must_use]
+    #[doc(alias = "new")]
     pub fn beside(doc: &Doc<T>) -> Self {
         Self {
             entries: empty_like(doc),
@@ -43,9 +47,9 @@ impl<T: Crdt> Pending<T> {
         }
     }
 
-    /// Begins a walk. `common` are the dots of the request that the donor has seen, and so does not send as entries.
+    /// Begins a state transfer. `common` has the dots that both sides have seen, whose entries the donor does not send.
     pub fn begin(&mut self, common: &CausalContext) {
-        // The removals of another donor can be half an update. This one sends all of its own.
+        // An earlier donor's removals may cover only part of an update. The new donor sends all of its removals anyway.
         drop(self.take_removals());
         absorb(&mut self.entries, &mut self.spare);
         let unseen = self.entries.context().difference(common);
@@ -59,14 +63,15 @@ impl<T: Crdt> Pending<T> {
         }
     }
 
-    /// Adds a chunk that had this many bytes on the link. Returns whether it has news.
+    /// Buffers a chunk whose wire size was `encoded_len`. Returns whether it had new entries or removals.
     pub fn add(&mut self, doc: &Doc<T>, mut chunk: Delta<T>, encoded_len: usize) -> bool {
         let dead = mem::take(&mut chunk.dead);
         let has_removals = self.dead.union_with(&dead);
         if has_removals {
             self.dead_bytes = self.dead_bytes.saturating_add(dead.runs().saturating_mul(RUN_BYTES));
         }
-        // The entry under a dot never changes (I2), even if this document replaces the other one.
+        // Drop the dots that `doc` has seen. The entry under a dot must never change (I2), even if the buffer later
+        // replaces `doc`.
         let live = chunk.live();
         let seen: CausalContext =
             live.iter().filter_map(|(id, seqs)| Some((id, seqs.intersection(doc.seen_of(id)?)))).collect();
@@ -81,24 +86,25 @@ impl<T: Crdt> Pending<T> {
         has_entries || has_removals
     }
 
-    /// Moves the [entries](Self::entries) of a complete walk into the document. This removes none of its entries. Returns
-    /// whether the document has changed. Merge the [removals](Self::take_removals) next.
+    /// Moves the [entries](Self::entries) of a completed transfer into `doc`, without removing any. Returns whether
+    /// `doc` has changed. Merge the [removals](Self::take_removals) next.
     pub fn move_entries(&mut self, doc: &mut Doc<T>) -> bool {
         let before = doc.live_len();
         let all = self.entries.live_len() + self.spare.live_len();
+        // Only the deferred entries stay buffered, so scale the estimate down to their share.
         self.entry_bytes = self.entry_bytes.div_ceil(all.max(1)).saturating_mul(self.spare.live_len());
         absorb(doc, &mut self.entries);
         debug_assert!(doc.live_len() >= before, "pending entries come without dead dots");
         doc.live_len() > before
     }
 
-    /// Takes the removals of the present walk.
+    /// Takes the removals of the current transfer.
     pub fn take_removals(&mut self) -> Delta<T> {
         self.dead_bytes = 0;
         Delta::new(Few::default(), mem::take(&mut self.dead))
     }
 
-    /// Returns the entries of the present walk.
+    /// Returns the entries of the current transfer.
     #[must_use]
     pub fn entries(&self) -> &Doc<T> {
         &self.entries
@@ -112,14 +118,14 @@ impl<T: Crdt> Pending<T> {
         dots
     }
 
-    /// Returns an estimate of the memory.
+    /// Returns the estimated memory use in bytes.
     #[must_use]
     pub fn bytes(&self) -> usize {
         self.entry_bytes.saturating_add(self.dead_bytes)
     }
 
-    /// Works like [`Past::answer`], and counts the pending entries as live. Otherwise the donor would not send the removal of
-    /// an entry that an earlier walk has brought.
+    /// Works like [`Past::answer`], but counts the buffered entries as live. Otherwise the donor would not send the
+    /// removal of an entry that an earlier transfer delivered.
     #[must_use]
     pub fn answer(
         &self,
@@ -154,6 +160,7 @@ fn absorb<T: Crdt>(doc: &mut Doc<T>, other: &mut Doc<T>) {
     *other = empty_like(doc);
 }
 
+/// Returns a copy of `doc` that has never seen `dots`.
 #[inline(never)]
 fn copy_without<T: Crdt>(doc: &Doc<T>, dots: &CausalContext) -> Doc<T> {
     let mut copy = empty_like(doc);

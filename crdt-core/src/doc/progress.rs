@@ -1,4 +1,4 @@
-//! The entries that a document has got since an earlier look.
+//! Finds the entries that were added to a document since a checkpoint.
 
 use alloc::vec::Vec;
 
@@ -7,14 +7,16 @@ use crate::clock::{CausalContext, Intervals};
 use crate::dot::ReplicaId;
 use crate::view::Crdt;
 
-/// The dots that a document had seen, in the order of its id table. So a comparison needs no search and no copy.
+/// A checkpoint of a document's seen dots. It uses the order of the id table, so a comparison needs no search and no
+/// copy.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Progress(Vec<(ReplicaId, Intervals)>);
 
 impl Progress {
-    /// Moves to the present state. If `wants_news`, returns the live entries since the last one.
+    /// Advances the checkpoint to the current state, and returns the live entries added since the previous one.
     ///
-    /// Returns `None` if the table does not continue the last one, as after a reload of the document.
+    /// Returns `None` if `wants_delta` is false, or if the id table does not extend the previous one, as after a
+    /// reload.
     pub(crate) fn advance<T: Crdt>(&mut self, doc: &Doc<T>, wants_news: bool) -> Option<Delta<T>> {
         let replicas = doc.index.replicas();
         let mut continues = wants_news && self.0.len() <= replicas.len();

@@ -46,7 +46,7 @@ impl<T: Crdt> Doc<T> {
     }
 }
 
-/// A new view that takes the entries of an old one.
+/// A new view that is being filled with the entries of an old one.
 struct ViewCopy<'a, T: Crdt> {
     old_root: &'a T,
     old_look: Look<'a>,
@@ -59,7 +59,7 @@ struct ViewCopy<'a, T: Crdt> {
 
 impl<T: Crdt> ViewCopy<'_, T> {
     /// Copies the entries of `count` consecutive dots that share an old slot. `old_first` and `new_first` are the first
-    /// of these dots in the two id tables. `report` gets each new slot with the number of its dots, in their order.
+    /// of these dots in the two id tables. `emit` receives each new slot with its number of dots, in dot order.
     fn add_slot(
         &mut self,
         old_first: LocalDot,

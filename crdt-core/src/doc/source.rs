@@ -1,4 +1,4 @@
-//! The parts of decoded bytes that the entries of a document cannot give back.
+//! Preserves the parts of decoded input that re-encoding a document's entries would lose.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
@@ -11,26 +11,26 @@ use crate::clock::{BLOCK, Bits, CausalContext};
 use crate::dot::Dot;
 use crate::view::{Crdt, Ids, Kept, LocalDot, runs};
 
-/// Data from builds with other types. Most documents have none.
+/// Original bytes from builds with a different schema. Most documents have none.
 #[derive(Clone, Default)]
 pub(crate) struct Source {
     /// The bytes of the live entries whose key or value was read only in part. Encoders write these (I2).
     pub(super) originals: BTreeMap<LocalDot, Kept>,
-    /// The shape of the loaded data, if a required field that it lacks hides records.
+    /// The shape of the loaded data, if its records are hidden because they lack a required field.
     pub(crate) shape: Option<Box<[u8]>>,
-    /// The loaded bytes, if they have texts in unknown fields. Only they tell where these texts are.
+    /// The loaded bytes, if they have texts in unknown fields. Nothing else records where these texts are.
     pub(crate) v6_bytes: Option<Box<[u8]>>,
 }
 
 impl Source {
-    /// Gives each entry the dot that `moved` returns.
+    /// Replaces each dot with the result of `remap`.
     pub(super) fn move_dots(&mut self, moved: &dyn Fn(LocalDot) -> LocalDot) {
         for (dot, kept) in mem::take(&mut self.originals) {
             self.originals.insert(moved(dot), kept);
         }
     }
 
-    /// Drops the bytes of some dots of one replica.
+    /// Drops the original bytes for the dots `first..=last` of one replica.
     #[cold]
     pub(super) fn remove(&mut self, place: u32, first: u64, last: u64) {
         let range = LocalDot::new(place, first)..=LocalDot::new(place, last);
@@ -39,7 +39,7 @@ impl Source {
         }
     }
 
-    /// Returns copies of the bytes of some runs. Each has its first dot and its last number.
+    /// Returns copies of the original bytes in `runs`, each given as `(first dot, last sequence number)`.
     fn among(&self, ids: &Ids, runs: &mut dyn Iterator<Item = (Dot, u64)>) -> UnreadEntries {
         let ranges = runs.filter_map(|(first, last)| {
             let place = ids.place(first.replica)?;
@@ -72,7 +72,7 @@ impl<T: Crdt> Doc<T> {
         !self.unread.is_empty() || self.source().is_some_and(|source| !source.originals.is_empty())
     }
 
-    /// Keeps the original bytes of an entry, unless its dot has been seen. Add the entry next.
+    /// Stores the original bytes of an entry, unless its dot has been seen. Must be called before the entry is added.
     #[cold]
     pub(crate) fn join_original(&mut self, dot: Dot, original: Kept) {
         if !self.seen_of(dot.replica).is_some_and(|seen| seen.contains(dot.seq)) {
@@ -81,8 +81,8 @@ impl<T: Crdt> Doc<T> {
         }
     }
 
-    /// Prepares the merge of some dots of another document. Each item has a position in its id table, the number of a
-    /// block, and dots in that block.
+    /// Copies the shape and the original bytes for `live` from `other`, before its entries are merged. Each item of
+    /// `live` is `(position in the other id table, block number, dots)`.
     #[cold]
     pub(super) fn join_source(&mut self, other: &Self, source: &Source, live: &[(u32, u64, Bits)]) {
         for &(place, number, dots) in live {

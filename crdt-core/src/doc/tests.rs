@@ -1,4 +1,4 @@
-//! Compares the index of a document with standard sets.
+//! Model-based tests of the index against standard sets, and tests of set reconciliation.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +13,7 @@ use crate::dot::{Dot, ReplicaId};
 
 const KEY: [u8; 16] = [7; 16];
 
-/// The slot of a dot. Some neighbours have equal ones.
+/// Returns the slot of a dot. Some adjacent dots share a slot.
 fn slot(seq: u64) -> u64 {
     seq / 5 * seq / 90
 }
@@ -22,12 +22,12 @@ fn is_same(one: u64, other: u64) -> bool {
     one == other
 }
 
-/// Adds or removes dots of two replicas.
+/// Generates insertions and removals for two replicas, as `(replica position, sequence number, is insertion)`.
 fn steps() -> impl Strategy<Value = Vec<(u32, u64, bool)>> {
     prop::collection::vec((0u32..2, 1u64..900, any::<bool>()), 0..400)
 }
 
-/// The same with blocks of few dots, which disappear now and then, and blocks of many dots.
+/// Works like `steps`, but also generates sparse blocks, which sometimes become empty.
 fn sparse() -> impl Strategy<Value = Vec<(u32, u64, bool)>> {
     prop_oneof![
         prop::collection::vec((0u32..2, (0u64..9).prop_map(|n| n * 150), any::<bool>()), 0..100),
@@ -41,6 +41,7 @@ fn index() -> Index<u64> {
     index
 }
 
+/// Applies the steps to an index and to a model of its live dots, and returns both.
 fn play(steps: &[(u32, u64, bool)]) -> (Index<u64>, BTreeMap<u32, BTreeSet<u64>>) {
     let (mut index, mut live) = (index(), BTreeMap::from([(0, BTreeSet::new()), (1, BTreeSet::new())]));
     for &(place, seq, add) in steps {
@@ -102,7 +103,7 @@ replica.for_each_block(first, last, &mut |base, bits| found.extend(bits.iter().m
         prop_assert_eq!(index.fingerprint(), fresh.fingerprint());
     }
 
-    /// The hash is stored in parts and updated late. The result must not depend on that.
+    /// The hash is stored in parts and updated lazily, which must not affect the result.
     #[test]
     fn a_fingerprint_depends_on_the_dots_alone(steps in sparse()) {
         let (index, live) = play(&steps);
@@ -124,7 +125,8 @@ replica.for_each_block(first, last, &mut |base, bits| found.extend(bits.iter().m
 proptest! {
     #![proptest_config(crate::laws::seeded())]
 
-    /// A comparison of replica indexes skips most of their blocks. They must agree exactly if the dots do.
+    /// A comparison of replica indexes skips most of their blocks. The indexes must still agree if and only if their
+    /// dots do.
     #[test]
     fn indexes_agree_when_their_dots_do(steps in sparse(), more in sparse(), few in 0usize..40, backwards: bool) {
         let (here, live) = play(&steps);
@@ -183,8 +185,8 @@ fn dead_dots_come_in_parts_and_each_once() {
     }
 }
 
-/// Returns the differing dots that a donor finds, and the number of rounds, if it asks until no question is
-/// left.
+/// Runs set reconciliation to completion. Returns the differing dots that the donor finds, and the number of round
+/// trips.
 fn compare(
     dots: &CausalContext,
     (here, there): (&Digest, &Digest),
@@ -272,7 +274,7 @@ fn a_few_differences_among_many_blocks_cost_a_few_ranges() {
     assert!(asked <= 2, "{asked} questions");
 }
 
-/// Contexts that no replica can have. There must be no panic, and no unchecked range may count as equal.
+/// The block count of these contexts overflows `u64`. There must be no panic, and no skipped range may count as equal.
 #[test]
 fn a_past_beyond_counting_differs() {
     let (mut dots, mut seen) = (CausalContext::default(), index());

@@ -1,4 +1,4 @@
-//! Sets of dots that are still to be sent.
+//! A compact set for the dots that a state transfer has yet to send.
 
 use alloc::collections::BTreeMap;
 
@@ -15,7 +15,7 @@ impl Todo {
         self.block(dot).contains(dot.seq % BLOCK)
     }
 
-    /// Returns the dots in the block of this one.
+    /// Returns the bitmap of the block that contains `dot`.
     pub(super) fn block(&self, dot: Dot) -> Bits {
         self.0
             .get(&dot.replica)

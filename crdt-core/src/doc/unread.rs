@@ -17,21 +17,22 @@ use crate::view::{At, Crdt, Ids, Kept, LocalDot};
 #[derive(Clone, Default)]
 pub(super) struct Unread {
     entries: BTreeMap<LocalDot, Kept>,
-    /// The largest stamp of any entry since the map was last empty.
+    /// The largest timestamp of any entry since the map was last empty.
     latest: Option<Stamp>,
     /// The number of entries that the view does not [track](At::is_tracked).
     untracked: usize,
     pub(super) source: Option<Box<Source>>,
 }
 
-/// The unreadable entries of a delta, ascending by dot.
+/// Entries as raw bytes, ascending by dot.
 pub(crate) type UnreadEntries = Vec<(Dot, Kept)>;
 
-/// The entries of a delta with unreadable ones, or with some that were read in part. Such deltas are rare, and the others pay nothing.
+/// The entries of a delta in which some are unreadable or only partly readable. Such deltas are rare, so this struct is
+/// boxed and costs other deltas nothing.
 pub(crate) struct Mixed<T: Crdt> {
     read: Vec<(Dot, T::Entry)>,
     unread: UnreadEntries,
-    /// The bytes of those entries of `read` whose key or value was read only in part.
+    /// The original bytes of the entries in `readable` whose key or value was only partly decoded.
     originals: UnreadEntries,
 }
 
@@ -77,8 +78,7 @@ impl Unread {
         self.entries.iter().map(|(dot, kept)| (*dot, kept))
     }
 
-    /// Returns copies of the entries among some dots. Each item has a position in the id table, the number of a
-    /// block, and dots in that block.
+    /// Returns copies of the entries in `live`, whose items are `(position in the id table, block number, dots)`.
     pub(super) fn among(&self, ids: &Ids, live: &[(u32, u64, Bits)]) -> UnreadEntries {
         let mut found = Vec::new();
         if self.is_empty() {
@@ -94,7 +94,7 @@ impl Unread {
         found
     }
 
-    /// Gives each entry the dot that `moved` returns.
+    /// Replaces each dot with the result of `remap`.
     pub(super) fn move_dots(&mut self, moved: &dyn Fn(LocalDot) -> LocalDot) {
         for (dot, kept) in mem::take(&mut self.entries) {
             self.entries.insert(moved(dot), kept);
@@ -161,8 +161,7 @@ impl<T: Crdt> Doc<T> {
         true
     }
 
-    /// Moves the unreadable entries of a delta into the document, and the original bytes of the others. These entries
-    /// stay in the delta.
+    /// Moves a delta's unreadable entries and original bytes into the document. The readable entries stay in the delta.
     #[cold]
     #[inline(never)]
     pub(super) fn join_unread_of(&mut self, delta: &mut Delta<T>) -> bool {
@@ -177,7 +176,7 @@ impl<T: Crdt> Doc<T> {
         changed
     }
 
-    /// Keeps an unreadable entry. The caller adds its dot to the index.
+    /// Stores an unreadable entry. The caller adds its dot to the index.
     pub(super) fn keep_unread(&mut self, dot: LocalDot, kept: Kept) {
         let mut at = At::new(&self.ids, &mut self.unknown, ROOT);
         (kept.mark)(&mut self.root, &mut at, dot, &kept.bytes, true);

@@ -15,17 +15,16 @@ use crate::few::{ColdBox, Few};
 use crate::sort;
 use crate::view::{At, Crdt, Ids, Kept, LocalDot, Unknown, runs};
 
-/// The largest number of runs of dots known to the receiver in one chunk.
+/// The maximum number of dead runs in a chunk of dots that the receiver has already seen.
 ///
-/// It limits a chunk to several megabytes. A second chunk is necessary only if some millions of keys were
-/// removed or overwritten. Between the two chunks, a key may be invisible.
+/// This limits the chunk to several megabytes. A second chunk is necessary only if millions of keys were removed or
+/// overwritten. Between the two chunks, a key may be invisible.
 const AT_ONCE: usize = 1 << 21;
 
-/// A state transfer: sends a document *as it was at the start of the walk*, in chunks, while writes go on.
+/// A state transfer: sends a document *as it was when the transfer began*, in chunks, while writes continue.
 ///
-/// The receiver merges the chunks in order. After each chunk, it shows at least the data that it showed
-/// before and also shows at the end. Nothing disappears temporarily because its replacement comes later. The
-/// order is:
+/// The receiver merges the chunks in order. Data that is visible both before and after the transfer stays visible after
+/// each chunk. Nothing disappears temporarily because its replacement comes later. The order is:
 ///
 /// 1. Every entry that was live at the start and that the receiver has not seen. The context of each entry
 ///    is only its own dot. Entries of one path travel in one chunk, so that the loser of a last-write-wins
@@ -36,14 +35,14 @@ const AT_ONCE: usize = 1 << 21;
 ///    that it had seen, and may show, follow *as one chunk* of up to two million runs. If they were removed
 ///    one by one, an entry could temporarily uncover another that it had hidden.
 ///
-/// One kind of key can be invisible for a while. On the receiver, a disabled flag or a removal from an
-/// [`RwSet`](crate::RwSet) hides the content that the key shows at the end. In the new state, all content
-/// that the receiver showed under the key is disabled or removed. The receiver's old removals go only in the
-/// third step. Without them, banned content could show temporarily.
+/// There is one exception. A key can be temporarily invisible if two conditions hold. First, a disabled flag or an
+/// [`RwSet`](crate::RwSet) removal on the receiver hides the key's final content. Second, the new state disables or
+/// removes all content that the receiver showed under the key. The receiver's old removals are dropped only in step 3,
+/// because banned content could otherwise appear temporarily.
 ///
-/// The document may change between chunks if the walk sees every delta first
-/// ([`before_merge`](Walk::before_merge)). The walk keeps an entry that dies before its turn. If a walk is
-/// interrupted or overflows, begin a new one. The chunks already sent remain valid.
+/// The document may change between chunks, if each delta is first passed to [`before_merge`](Walk::before_merge). The
+/// transfer retains a copy of any entry that is removed before it is sent. If a transfer is interrupted or overflows,
+/// begin a new one. The chunks already sent remain valid.
 ///
 /// ```
 /// use crdt_core::{Doc, OrSet, Replica, ReplicaId};
@@ -63,41 +62,41 @@ const AT_ONCE: usize = 1 << 21;
 #[doc(alias = "state transfer")]
 pub struct Walk<T: Crdt> {
     plan: ColdBox<Plan>,
-    /// The entries of each [`Part`] that died, with their siblings.
+    /// For each [`Phase`], the entries that were removed before they were sent, with their siblings.
     kept: ColdBox<[VecDeque<Group<T::Entry>>; 2]>,
-    /// Tests if entries show anything. It is empty between tests, and kept for its memory.
+    /// A view for testing whether entries are visible. It is empty between tests, and reused to save allocations.
     scratch_view: T,
 }
 
-/// The part of a walk that is the same for all types.
+/// The state of a transfer that does not depend on the document's type.
 #[derive(Default)]
 struct Plan {
-    /// The live entries of each [`Part`] that are still to be sent.
+    /// The live entries of each [`Phase`] that are still to be sent.
     todo: [Todo; 2],
-    /// Live entries that this build cannot read. They go first, because the receiver may show them.
+    /// Live entries that this build cannot read. They are sent first, because they may be visible to the receiver.
     unread: Todo,
-    /// Such entries that died.
+    /// Unreadable entries that were removed before they were sent.
     kept_unread: UnreadEntries,
-    /// The original bytes of the kept entries that were read in part.
+    /// The original bytes of the retained entries that were only partly decoded.
     originals: BTreeMap<Dot, Kept>,
     /// Whether a run of characters counts as one entry.
     in_runs: bool,
-    /// The number of entries kept because they died.
+    /// The number of entries retained after their removal.
     kept: usize,
     keep_at_most: usize,
     /// The state at the start, from which the dead dots are computed.
     start: Digest,
-    /// The dots of the start that the receiver had not seen.
+    /// The dots of `start` that the receiver had not seen.
     news: Dead,
-    /// The dots of the start that the receiver had seen.
+    /// The dots of `start` that the receiver had seen.
     known: Dead,
-    /// The running comparison of the live dots among `known`, if any.
+    /// The set reconciliation of the live dots in `common`, while it is in progress.
     comparison: Option<Comparison>,
     /// The unknown fields of the scratch view.
     unknown: Unknown,
 }
 
-/// Dots of the start. The dead ones among them are still to be sent.
+/// A cursor over the dots in `dots` that were dead when the transfer began.
 #[derive(Default)]
 pub(super) struct Dead {
     pub(super) dots: CausalContext,
@@ -105,18 +104,19 @@ pub(super) struct Dead {
     pub(super) up_to: Option<(ReplicaId, u64)>,
 }
 
+/// The step of the transfer in which a live entry is sent.
 #[derive(Clone, Copy)]
 enum Part {
-    /// Entries that show something, or have not been checked yet.
+    /// Entries that are visible, or have not been tested yet.
     Showing,
-    /// Entries that show nothing by themselves, and may hide others.
+    /// Entries that are invisible themselves, and may hide others.
     Hiding,
 }
 
 /// The entries of one path. Usually there is only one.
 type Group<E> = Few<(Dot, E)>;
 
-/// More entries died before their turn than the walk may keep. Begin a new walk.
+/// More entries were removed before being sent than the state transfer may retain. Begin a new transfer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct WalkOverflow;
 
@@ -132,7 +132,8 @@ impl core::error::Error for WalkOverflow {}
 impl<T: Crdt> Doc<T> {
     /// Begins a state transfer to a receiver with this context.
     ///
-    /// The walk keeps at most `keep_at_most` entries that die before their turn.
+    /// The transfer retains at most `keep_at_most` entries that are removed before they are sent.
+    #[doc(alias = "state transfer")]
     pub fn walk(&self, receiver: &CausalContext, keep_at_most: usize) -> Walk<T> {
         let plan = Plan::new(self.digest(), (&self.unread, &self.ids), receiver, keep_at_most);
         Walk { plan, kept: ColdBox::new(Default::default()), scratch_view: T::default() }
@@ -157,13 +158,13 @@ impl<T: Crdt> Walk<T> {
         self
     }
 
-    /// Keeps the entries that a merge of `delta` into `doc` will remove.
+    /// Retains the unsent entries that a merge of `delta` into `doc` will remove.
     ///
-    /// Call it before every merge during the walk. Otherwise an entry can die before its turn and is not
-    /// sent. The receiver then does not get the state of the start.
+    /// Call this before every merge during the transfer. Otherwise a removed entry is never sent, and the receiver does
+    /// not get the state from the start of the transfer.
     ///
     /// # Errors
-    /// [`WalkOverflow`] if the walk would keep more entries than it may. Drop the walk then.
+    /// [`WalkOverflow`] if the limit of retained entries is exceeded. The caller must then drop the transfer.
     pub fn before_merge(&mut self, doc: &Doc<T>, delta: &Delta<T>) -> Result<(), WalkOverflow> {
         doc.for_each_block(&delta.dead, &mut |(_, replica), number, bits| {
             for bit in bits.iter() {
@@ -173,12 +174,11 @@ impl<T: Crdt> Walk<T> {
         if self.plan.kept > self.plan.keep_at_most { Err(WalkOverflow) } else { Ok(()) }
     }
 
-    /// Begins to compare the live dots among those that both replicas have seen, so that only differing
-    /// blocks are sent. Returns the first questions for the receiver, in at most `pieces` ranges.
+    /// Begins set reconciliation of the dots that both replicas have seen, so that only differing blocks are sent.
+    /// Returns the first requests for the receiver, at most `pieces` ranges.
     ///
-    /// Without a comparison, the walk sends every dead dot that the receiver has seen. If these are at most
-    /// half as many runs as `pieces`, that is cheaper. The method then returns no questions. `salt` is as in
-    /// [`Past`](super::Past).
+    /// Without reconciliation, the transfer sends every dead dot that the receiver has seen. That is cheaper for up to
+    /// `pieces / 2` runs, and the method then returns no requests. For `salt`, see [`Past`](super::Past).
     pub fn compare(&mut self, salt: u64, pieces: usize) -> Vec<Span> {
         let plan = &mut *self.plan;
         if plan.known.is_short(&plan.start, pieces / 2) {
@@ -190,10 +190,10 @@ impl<T: Crdt> Walk<T> {
         questions
     }
 
-    /// Returns the next questions for the receiver, after its answers to all previous ones.
+    /// Processes the receiver's responses to all previous requests, and returns the next requests.
     ///
-    /// Each differing range is divided into at most `pieces`, up to `most` ranges in total. A range that is
-    /// not divided is sent whole. If there are no questions, the comparison is over.
+    /// Each differing range is split into at most `pieces`, up to `most` ranges in total. A range that is not split is
+    /// sent whole. An empty result ends the comparison.
     pub fn narrow(&mut self, answers: &[Span], pieces: usize, most: usize) -> Vec<Span> {
         let plan = &mut *self.plan;
         let Some(comparison) = &mut plan.comparison else { return Vec::new() };
@@ -205,20 +205,19 @@ impl<T: Crdt> Walk<T> {
         questions
     }
 
-    /// Returns whether the walk waits for the receiver's answer. Chunks that do not depend on it can be sent
-    /// meanwhile.
+    /// Returns whether the transfer is waiting for the receiver's response. Chunks that do not depend on the response
+    /// can be sent meanwhile.
     #[must_use]
     pub fn is_comparing(&self) -> bool {
         self.plan.comparison.is_some()
     }
 
-    /// Returns the next chunk, or `None` if there is nothing to send now. The transfer is then complete,
-    /// unless the walk waits for an answer ([`is_comparing`](Walk::is_comparing)).
+    /// Returns the next chunk, or `None` if there is nothing to send now. The transfer is then complete, unless it is
+    /// waiting for a response ([`is_comparing`](Walk::is_comparing)).
     ///
-    /// A chunk has at most `max_entries` entries or runs of dots, and `weigh` limits its entries to
-    /// `max_weight`. There are two exceptions. The last entries of one path are not divided. The last chunk
-    /// has all runs of the dots that the receiver had seen. A chunk may be empty if the checked entries show
-    /// nothing and are sent later.
+    /// A chunk has at most `max_entries` entries or runs of dots, and `weigh` limits its entries to `max_weight`. There
+    /// are two exceptions: the entries of one path are never split, and the last chunk has all runs of the dots that
+    /// the receiver had seen. A chunk may be empty if all visited entries are invisible and therefore deferred.
     pub fn next_chunk(
         &mut self,
         doc: &Doc<T>,
@@ -253,13 +252,14 @@ impl<T: Crdt> Walk<T> {
                 entries.push(entry);
             }
         }
+        // Send removals only after all entries, so that no value disappears before its replacement arrives.
         let dead = if looked_at == 0 { self.plan.next_dead(max_entries)? } else { CausalContext::default() };
         sort::by_dot(&mut entries);
         sort::by_dot(&mut originals);
         Some(Delta::new(entries, dead).with_kept([unread, originals]))
     }
 
-    /// Keeps a live entry that is about to die and is still to be sent, with its siblings.
+    /// Retains an unsent entry that is about to be removed, with its siblings.
     fn keep(&mut self, doc: &Doc<T>, dot: Dot) {
         let Some(part) = self.plan.keep((&doc.unread, &doc.ids), dot) else { return };
         let group = self.take_group(doc, part, dot);
@@ -310,7 +310,7 @@ impl<T: Crdt> Walk<T> {
     /// Returns whether a view with only these entries shows anything.
     #[inline(never)]
     fn shows(&mut self, doc: &Doc<T>, group: &[(Dot, T::Entry)]) -> bool {
-        // The test below would follow the whole path.
+        // Fast path for sequence entries: the general test below would traverse the whole path.
         if let Some(positioned) = group.first().and_then(|(_, entry)| T::positioned(entry)) {
             return positioned.shows;
         }
@@ -351,7 +351,8 @@ impl Plan {
         ColdBox::new(Self { todo: [todo, Todo::default()], start, ..plan })
     }
 
-    /// Keeps an unsent entry that is about to die, if it is unreadable. If the caller must keep it, returns its part.
+    /// Handles an unsent entry that is about to be removed. Retains an unreadable entry directly. For a readable one,
+    /// returns its phase, and the caller retains it.
     fn keep(&mut self, (unread, ids): (&Unread, &Ids), dot: Dot) -> Option<Part> {
         if self.kept > self.keep_at_most {
             return None;
@@ -363,7 +364,7 @@ impl Plan {
         [Part::Showing, Part::Hiding].into_iter().find(|part| self.todo[*part as usize].contains(dot))
     }
 
-    /// Returns up to `most` unreadable entries. It stops when they reach `max_weight` bytes.
+    /// Returns up to `max_entries` unreadable entries, stopping once they reach `max_weight` bytes.
     fn next_unread(
         &mut self,
         (unread, ids): (&Unread, &Ids),
@@ -381,7 +382,7 @@ impl Plan {
         entries
     }
 
-    /// Takes the next unreadable entry. Those that have died go first.
+    /// Takes the next unreadable entry. Retained entries come first.
     fn pop_unread(&mut self, unread: &Unread, ids: &Ids) -> Option<(Dot, Kept)> {
         if let Some(entry) = self.kept_unread.pop() {
             self.kept -= 1;
@@ -392,7 +393,7 @@ impl Plan {
         unread.copy(ids, dot)
     }
 
-    /// Moves the original bytes of a run of dots to `to`, and returns their total length.
+    /// Moves the original bytes of a run of dots to `out`, and returns their total length.
     fn take_originals(&mut self, first: Dot, last: u64, to: &mut UnreadEntries) -> usize {
         let start = to.len();
         let dots = (first.seq..=last).map(|seq| Dot::new(first.replica, seq));
@@ -411,7 +412,7 @@ impl Plan {
 }
 
 impl Dead {
-    /// Returns whether there are at most `most` runs.
+    /// Returns whether there are at most `max_runs` runs of dead dots.
     fn is_short(&self, start: &Digest, most: usize) -> bool {
         let known = self.dots.iter().filter_map(|(id, dots)| Some((start.get(id)?, dots)));
         known.flat_map(|(known, dots)| known.dead_in(dots, 1)).nth(most).is_none()

@@ -1,4 +1,4 @@
-//! The laws of a merge.
+//! The join-semilattice laws of the merge.
 
 use alloc::collections::BTreeSet;
 use alloc::format;
@@ -49,7 +49,7 @@ pub(super) fn same_delta<S: Subject>(what: &str, left: &DeltaOf<S>, right: &Delt
     Ok(())
 }
 
-/// Fails with the text `what` unless the condition holds. Only a failure formats the text.
+/// Fails with `message` unless the condition holds. The message is formatted only on failure.
 pub(super) fn holds(what: impl Display, condition: bool) -> Check {
     if condition { Ok(()) } else { Err(what.to_string()) }
 }
@@ -213,7 +213,7 @@ pub(super) fn inflationary<S: Subject>(world: &mut World<'_, S>, history: &Histo
     Ok(())
 }
 
-/// Returns the specification of the merge, computed with plain sets of dots.
+/// Checks the merge against its specification, computed with plain sets of dots.
 pub(super) fn set_algebra<S: Subject>(world: &mut World<'_, S>, history: &History) -> Check {
     let (states, deltas) = sample(world, history)?;
     let states: Vec<_> = states.into_iter().map(|state| state.to_delta()).collect();
@@ -241,13 +241,13 @@ fn dots<S: Subject>(delta: &DeltaOf<S>) -> (BTreeSet<Dot>, BTreeSet<Dot>) {
     (live, seen)
 }
 
-/// Every dot of a context.
+/// Returns every dot of a context.
 pub(super) fn each(context: &CausalContext) -> impl Iterator<Item = Dot> + '_ {
     let runs = context.iter().flat_map(|(id, seen)| seen.iter().map(move |run| (id, run)));
     runs.flat_map(|(id, (first, last))| (first..=last).map(move |seq| Dot::new(id, seq)))
 }
 
-/// Checks that no replica forgets a dot or shows a removed one again.
+/// Checks that no replica forgets a dot or resurrects a removed one. Stores the seen and the dead dots of each replica.
 #[derive(Default)]
 pub(super) struct Dead(Vec<(CausalContext, CausalContext)>);
 

@@ -1,4 +1,4 @@
-//! The laws of bytes, fingerprints and views.
+//! The laws for encodings, fingerprints and views.
 
 use alloc::format;
 use alloc::string::String;
@@ -19,7 +19,7 @@ pub(super) fn through_bytes<T: Wire>(delta: &Delta<T>) -> Result<Delta<T>, Strin
     from_bytes(delta, delta.encode())
 }
 
-/// Encodes and decodes a delta in the compact form, which is smaller for many entries.
+/// Encodes and decodes a delta in the compact format, which is smaller for many entries.
 fn through_compact_bytes<T: Wire>(delta: &Delta<T>) -> Result<Delta<T>, String> {
     from_bytes(delta, delta.encode_compact())
 }
@@ -93,7 +93,8 @@ fn death<T: Wire>(dot: Dot) -> Delta<T> {
     Delta::new(Few::default(), [dot].into_iter().collect())
 }
 
-/// Collects the fingerprint, the bytes and a copy of each state.
+/// Checks that fingerprints, encodings and `==` agree on which states are equal. Stores all three for each state so
+/// far.
 pub(super) struct Prints<S: Subject>(Vec<(u128, Vec<u8>, DocOf<S>)>);
 
 impl<S: Subject> Default for Prints<S> {

@@ -3,7 +3,7 @@
 use alloc::collections::BTreeMap;
 use core::fmt;
 
-/// A situation in which merges often fail. Random states rarely contain it.
+/// A scenario that often exposes merge bugs, and that random states rarely contain.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 #[non_exhaustive]
 pub enum Case {
@@ -17,7 +17,7 @@ pub enum Case {
     Gap,
     /// Entries of two replicas were live at one path.
     Siblings,
-    /// Two replicas wrote to one path concurrently, with the same stamp.
+    /// Two replicas wrote to one path concurrently, with the same timestamp.
     Tie,
     /// One replica wrote to a path while another one removed its entries.
     WriteBesideRemoval,
@@ -31,7 +31,7 @@ pub enum Case {
     Walk,
     /// The donor removed an entry before the state transfer had sent it.
     DeathInWalk,
-    /// Two states compared ranges to find their differences.
+    /// Two states ran range-based set reconciliation to find their differences.
     Compared,
 }
 
@@ -54,7 +54,7 @@ impl Case {
 pub struct Coverage {
     /// The number of checked histories.
     pub histories: u64,
-    /// The number of updates in them.
+    /// The total number of updates in these histories.
     pub updates: u64,
     cases: BTreeMap<Case, u64>,
 }
@@ -62,6 +62,7 @@ pub struct Coverage {
 impl Coverage {
     /// Returns the number of times that the case was reached.
     #[must_use]
+    #[doc(alias = "count")]
     pub fn of(&self, case: Case) -> u64 {
         self.cases.get(&case).copied().unwrap_or(0)
     }

@@ -1,4 +1,4 @@
-//! Histories: lists of steps that stay valid if any steps are removed.
+//! Generates histories: lists of steps that stay valid if any steps are removed, so that failures can be shrunk.
 
 use alloc::rc::Rc;
 use alloc::vec::Vec;
@@ -41,24 +41,24 @@ impl fmt::Debug for Blind {
 /// The settings of a whole history.
 #[derive(Clone, Debug)]
 pub(super) struct Setting {
-    /// The ids of the replicas, in any order. The first writer or the first receiver can have any of them. Equal ids
-    /// stand for copies with one writer.
+    /// The ids of the replicas, shuffled so that id order is independent of write and delivery order. Replicas with
+    /// equal ids are copies that share one writer.
     pub(super) ids: Vec<u8>,
     /// The time on each replica's clock, if it has one.
     pub(super) clocks: Vec<Option<u64>>,
-    /// The number of dots that each replica skips at the start. Some values lead to the end of a block of
-    /// dots, and others to almost the last dot.
+    /// The number of dots that each replica skips at the start. It tests the edge cases at a block boundary and near
+    /// the maximum sequence number.
     pub(super) skip: u64,
-    /// Whether an update arrives after all updates that its writer had seen.
+    /// Whether updates are delivered in causal order.
     pub(super) causal: bool,
-    /// Whether writers observe the stamps of received updates, as the engine does.
+    /// Whether received timestamps advance a writer's clock, as they do in the engine.
     pub(super) observing: bool,
     /// The seed for random choices of the laws.
     pub(super) seed: u64,
 }
 
 impl Setting {
-    /// Returns the first replica with the id of this one. Its writer edits both.
+    /// Returns the index of the replica whose writer edits replica `at`: the first one with the same id.
     pub(super) fn writer(&self, at: usize) -> usize {
         self.ids[..at].iter().position(|id| *id == self.ids[at]).unwrap_or(at)
     }
@@ -74,12 +74,12 @@ pub(super) enum Step {
     Send { from: usize, hop: usize, route: Route },
 }
 
-/// The data that a replica sends.
+/// How a replica sends its data to another.
 #[derive(Clone, Debug)]
 pub(super) enum Route {
     /// An update that the sender has. The receiver may have it already.
     Update { pick: usize },
-    /// Several updates as one delta.
+    /// Several updates as one delta. The bits of `mask` select them.
     Group { keep: u64 },
     /// The whole state, by `merge_from`.
     State,
@@ -89,12 +89,12 @@ pub(super) enum Route {
     Since,
     /// The whole state as bytes.
     Bytes,
-    /// The whole state in chunks. The sender writes between them.
+    /// A state transfer. The sender applies the `interleaved` transactions between chunks.
     Walk { chunk: usize, meanwhile: Vec<Vec<Blind>> },
 }
 
-/// The maximum number of steps. The updates of a history then fit into a [`Known`](super::world::Known), and
-/// its edits into a past.
+/// The maximum number of steps. The updates of a history must fit into an [`UpdateSet`](super::world::UpdateSet), and
+/// its edits into the oracle's 64-bit masks.
 pub(super) const MAX_STEPS: usize = 20;
 /// The maximum number of edits in one transaction.
 pub(super) const MAX_EDITS: usize = 3;
@@ -152,7 +152,7 @@ fn route(edits: BoxedStrategy<Blind>) -> impl Strategy<Value = Route> {
     ]
 }
 
-/// A deterministic source of random choices that need not shrink. (Steele, Lea, Flood 2014: `SplitMix`.)
+/// A seeded random number generator, for choices that need not shrink. (Steele, Lea, Flood 2014: `SplitMix`.)
 #[derive(Clone, Debug)]
 pub(super) struct Dice(u64);
 
@@ -161,7 +161,7 @@ impl Dice {
         Self(seed)
     }
 
-    /// Returns a number below `limit`, which is not 0.
+    /// Returns a number in `0..limit`. `limit` must not be 0.
     pub(super) fn below(&mut self, limit: usize) -> usize {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut word = self.0;

@@ -10,9 +10,9 @@
 /// # fn main() {}
 /// ```
 ///
-/// An optional first line sets the number of [`Histories`](crate::laws::Histories) for each law. The laws
-/// have different histories, so together they reach more hard cases than one law does. The test of the hard
-/// cases therefore plays at least the default number.
+/// An optional first line sets the number of [`Histories`](crate::laws::Histories) for each law. The laws have
+/// different histories, so together they reach more hard cases than one law does. The coverage test therefore runs at
+/// least the default number.
 ///
 /// ```
 /// crdt_core::crdt_laws! {

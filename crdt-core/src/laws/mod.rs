@@ -1,4 +1,4 @@
-//! The property kit: one line of code checks a type against the laws of replication.
+//! Property-based testing: one line of code checks a type against the CRDT laws.
 //!
 //! A check generates *histories*. In a history, a few replicas write and receive each other's updates late,
 //! twice and out of order. The updates travel as single deltas, groups, differences, whole states and state
@@ -35,9 +35,8 @@
 //! This makes a test of every law for every type, such as `carts::merge_is_commutative`. For a struct that
 //! derives `Crdt`, [`crdt_subject!`](crate::crdt_subject) implements `Subject` from its fields.
 //!
-//! Replicas can also agree on a wrong value. To check the value itself, implement [`Specified`] and call
-//! [`check_values`]. The specification computes the value only from the edits and from which edit had seen
-//! which.
+//! Replicas can also converge on a wrong value. To check the value itself, implement [`Specified`] and call
+//! [`check_values`]. The specification computes the value only from the edits and their happened-before relation.
 //!
 //! Each law gets 48 histories, which are the same in each run. [`Histories`] sets another number in code, and
 //! `PROPTEST_CASES` overrides both. `PROPTEST_RNG_SEED` selects other histories.
@@ -230,7 +229,7 @@ pub fn check_coverage<S: Subject>() -> Result<Coverage, Broken> {
     Histories::default().check_coverage::<S>()
 }
 
-/// The number of histories for each check. Fewer histories take less time, and find fewer faults.
+/// The number of histories for each check. Fewer histories take less time, and find fewer bugs.
 ///
 /// ```
 /// use crdt_core::OrSet;
@@ -244,7 +243,7 @@ pub fn check_coverage<S: Subject>() -> Result<Coverage, Broken> {
 pub struct Histories(u32);
 
 impl Histories {
-    /// Creates the number.
+    /// Configures checks to run `count` histories.
     ///
     /// # Panics
     /// If `count` is 0, because every check would then pass.
@@ -278,7 +277,7 @@ impl Histories {
     /// Runs [`check_values`] with this many histories.
     ///
     /// # Errors
-    /// If a replica shows another value than the specified one.
+    /// If a replica's value differs from the specified one.
     pub fn check_values<S: Specified>(self) -> Result<Coverage, Broken> {
         oracle::check_values_of::<S>(Merges::REAL, self)
     }
@@ -286,7 +285,8 @@ impl Histories {
     /// Works like [`check_values`], but one [`Replica`](crate::Replica) edits up to three copies, which merge in the end.
     ///
     /// # Errors
-    /// If a copy shows another value than the specified one. Of this crate's types, only `BoundedCounter` does.
+    /// If a copy's value differs from the specified one. Among this crate's types, that happens only for
+    /// `BoundedCounter`.
     pub fn check_copies<S: Specified>(self) -> Result<Coverage, Broken> {
         oracle::check_copies_of::<S>(self)
     }

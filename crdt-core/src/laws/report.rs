@@ -17,8 +17,9 @@ use super::history::{Blind, History, histories};
 use super::subject::Subject;
 use super::world::Check;
 
-/// A law that does not hold, with the shortest trace found.
+/// A violation of a law, with the shortest trace found.
 #[derive(Clone, PartialEq, Eq)]
+#[doc(alias = "violation")]
 pub struct Broken {
     subject: String,
     law: String,
@@ -35,8 +36,9 @@ impl Broken {
         Self { subject, law: law.to_string(), story: Vec::new(), reason }
     }
 
-    /// Returns the steps of the replicas, one per line.
+    /// Returns the trace: the steps of the replicas, one per line.
     #[must_use]
+    #[doc(alias = "trace")]
     pub fn story(&self) -> &[String] {
         &self.story
     }
@@ -88,6 +90,7 @@ pub(super) fn run<S: Subject>(
         .map_err(|(story, reason)| Broken { story, ..Broken::new::<S>(law, reason) })
 }
 
+/// The non-generic part of `run`. An error has the trace and the reason of the failure.
 fn run_blind(
     law: &str,
     count: Histories,
@@ -111,7 +114,8 @@ fn run_blind(
     }
 }
 
-/// Uses the same histories in each run, and different ones for each law.
+/// Returns the proptest settings for a law. The seed derives from the law's name, so runs are reproducible and each law
+/// gets different histories.
 fn config(law: &str, count: Histories) -> Config {
     let defaults = Config::default();
     let from_name = law.bytes().fold(0u64, |seed, byte| seed.wrapping_mul(31).wrapping_add(byte.into()));

@@ -1,4 +1,4 @@
-//! The interface between the kit and a type.
+//! The traits that connect a type under test to the property tests.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
@@ -15,7 +15,7 @@ use super::Case;
 use crate::codec::Wire;
 use crate::view::Crdt;
 
-/// Defines how the kit edits and reads a type.
+/// A type under test: defines how the property tests edit and read it.
 ///
 /// The types of this crate implement this trait for themselves. For your own type, implement it for the type.
 /// In another crate, such as an integration test, implement it for an empty struct that stands for the type.
@@ -90,7 +90,7 @@ pub trait Subject: 'static {
 
 /// A key or value type with a few sample values.
 pub trait Sample: Clone + Debug + PartialEq + Serialize + DeserializeOwned + 'static {
-    /// Generates few different values, so that edits often meet.
+    /// Generates values from a small set, so that edits often conflict.
     fn samples() -> BoxedStrategy<Self>;
 }
 

@@ -44,6 +44,7 @@ impl<S: Subject> World<'_, S> {
         self.coverage.updates += self.updates.len() as u64;
         for (number, one) in self.updates.iter().enumerate() {
             for (earlier, other) in self.updates[..number].iter().enumerate() {
+                // An earlier update that is not a causal dependency is concurrent.
                 if !one.causes.has(earlier) {
                     let both = !one.delta.dead().intersection(other.delta.dead()).is_empty();
                     self.coverage.reach_times(Case::ConcurrentRemovals, usize::from(both));
@@ -61,7 +62,7 @@ impl<S: Subject> World<'_, S> {
         written.filter(|path| path.iter().any(|dot| other.kills(*dot))).count()
     }
 
-    /// Counts the pairs of writes to one path with the same stamp.
+    /// Counts the pairs of writes to one path with the same timestamp.
     fn ties(&self, one: &Update<S>, other: &Update<S>) -> usize {
         let stamped = |update: &Update<S>| {
             let entries = Vec::from(update.delta.entries()).into_iter();

@@ -1,4 +1,4 @@
-//! Tests the kit with merges that are wrong on purpose.
+//! Mutation tests for the laws: each deliberately broken merge must be caught.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use crate::dot::{Dot, ReplicaId};
 use crate::set::OrSet;
 use crate::view::Crdt;
 
-/// Mistakes in a merge. Each one was in a published library.
+/// Bugs in a merge. Each one occurred in a published library.
 #[derive(Clone, Copy, PartialEq, Debug)]
 #[repr(u8)]
 enum Fault {
@@ -41,7 +41,7 @@ const FAULTS: [Fault; 6] = [
     EarlyRemovalIsForgotten,
 ];
 
-/// The specified merge on plain maps, with the given fault.
+/// The reference merge on plain maps, with the given mutation.
 fn reference<T: Crdt, const FAULT: u8>(doc: &mut Doc<T>, delta: Delta<T>) -> bool {
     let is = |fault: Fault| fault as u8 == FAULT;
     let (here, seen_here) = (doc.to_delta(), doc.context());
@@ -117,7 +117,7 @@ fn merges<T: Crdt>(fault: Fault) -> Merges<T> {
 /// Returns the checks that fail, each with the length of its trace.
 fn caught(fault: Fault) -> impl Iterator<Item = (String, usize)> {
     type Set = OrSet<u8>;
-    // The laws that catch most faults come first, because a law that holds plays all its histories.
+    // The laws that catch most mutations come first, because a law that holds runs all its histories.
     let mut laws = Law::ALL;
     laws.sort_by_key(|law| !matches!(law, Law::SetAlgebra | Law::AnyOrder | Law::DeadStaysDead));
     let laws = laws
@@ -138,7 +138,7 @@ fn a_plain_merge_of_sets_of_dots_obeys_every_law() {
     assert_eq!(caught(None).collect::<Vec<_>>(), []);
 }
 
-/// Two laws must catch each fault, and one trace must be short. More checks would take too long to shrink.
+/// Two laws must catch each mutation, and one trace must be short. More checks would take too long to shrink.
 #[test]
 fn every_merge_that_is_wrong_on_purpose_is_caught() {
     for fault in FAULTS {

@@ -1,4 +1,4 @@
-//! The laws of the transport of deltas.
+//! The laws of delta delivery: reordering, duplication, loss and state transfer.
 
 use alloc::format;
 use alloc::vec::Vec;
@@ -14,7 +14,7 @@ use crate::doc::Delta;
 use crate::dot::ReplicaId;
 use crate::replica::Replica;
 
-/// Checks each edit by itself.
+/// Checks that each edit is equivalent to merging its delta, and that a failed edit changes nothing.
 pub(super) struct Edits<S: Subject>(pub(super) Merges<S::Crdt>);
 
 impl<S: Subject> Watch<S> for Edits<S> {
@@ -43,7 +43,7 @@ impl<S: Subject> Watch<S> for Edits<S> {
     }
 }
 
-/// Checks that a delta has only dots that were seen, and new ones without a gap.
+/// Checks that a delta has only dots that its writer had seen, plus one contiguous range of new dots.
 fn supersedes_seen_only<S: Subject>(before: &DocOf<S>, update: &Update<S>) -> Check {
     let seen = before.context();
     let about = update.delta.context();
@@ -70,7 +70,7 @@ fn an_error_changes_nothing<S: Subject>(before: &DocOf<S>, update: &Update<S>) -
     same::<S>("a document after a failing edit and before", &doc, before)
 }
 
-/// Checks that each edit arrives on every path, above all a pure removal.
+/// Checks that each edit, especially a pure removal, arrives through every delivery mechanism.
 pub(super) struct Paths<S: Subject>(pub(super) Merges<S::Crdt>);
 
 impl<S: Subject> Watch<S> for Paths<S> {

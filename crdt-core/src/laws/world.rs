@@ -1,4 +1,4 @@
-//! The replicas that execute a history.
+//! Simulated replicas that execute a history.
 
 use alloc::collections::BTreeSet;
 use alloc::format;
@@ -16,13 +16,13 @@ use crate::dot::{Dot, ReplicaId};
 use crate::replica::Replica;
 use crate::view::Crdt;
 
-/// Nothing, or the description of an error.
+/// The result of a check. An error describes the violation.
 pub(super) type Check = Result<(), String>;
 
 pub(super) type DocOf<S> = Doc<<S as Subject>::Crdt>;
 pub(super) type DeltaOf<S> = Delta<<S as Subject>::Crdt>;
 
-/// The merge under test. The kit's own tests use wrong ones here.
+/// The merge functions under test. The mutation tests substitute broken ones.
 pub(super) struct Merges<T: Crdt> {
     pub(super) merge: fn(&mut Doc<T>, Delta<T>) -> bool,
     pub(super) merge_from: fn(&mut Doc<T>, &Doc<T>) -> bool,
@@ -40,7 +40,7 @@ impl<T: Crdt> Clone for Merges<T> {
 
 impl<T: Crdt> Copy for Merges<T> {}
 
-/// A set of updates, by their indices.
+/// A bitset of update indices.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
 pub(super) struct Known(u64);
 
@@ -61,18 +61,21 @@ impl Known {
         self.0 == 0
     }
 
-    /// Returns the updates in ascending order. Causes come before their effects.
+    /// Returns the updates in ascending order, which is also a causal order.
     pub(super) fn iter(self) -> impl Iterator<Item = usize> {
         (0..64).filter(move |update| self.has(*update))
     }
 }
 
+/// One simulated replica.
 pub(super) struct Node<T: Crdt> {
     pub(super) name: char,
     pub(super) doc: Doc<T>,
+    /// The updates that this replica has applied.
     pub(super) known: Known,
-    /// The hard cases in its state at the last survey.
+    /// Whether the causal context had a gap when coverage was last counted.
     pub(super) has_gap: bool,
+    /// The number of live dots that had a sibling from another replica at that time.
     pub(super) siblings: usize,
 }
 
@@ -81,12 +84,13 @@ pub(super) struct Update<S: Subject> {
     pub(super) by: usize,
     pub(super) edits: Vec<S::Edit>,
     pub(super) delta: DeltaOf<S>,
-    /// The updates that its writer had seen.
+    /// The causal dependencies: the updates that the writer had seen.
     pub(super) causes: Known,
 }
 
 /// Receives the events of a history, so that a law can check them.
 pub(super) trait Watch<S: Subject> {
+    /// Called after an edit, with the state before it, its update, and the state after it.
     fn edited(&mut self, _: &DocOf<S>, _: &Update<S>, _: &DocOf<S>) -> Check {
         Ok(())
     }
@@ -104,7 +108,7 @@ pub(super) trait Watch<S: Subject> {
 
 impl<S: Subject> Watch<S> for () {}
 
-/// A state transfer in progress.
+/// The receiver's states during a state transfer.
 pub(super) struct Prefix<'a, S: Subject> {
     pub(super) before: &'a DocOf<S>,
     /// The receiver's state before the transfer, merged with the donor's state at its start.
@@ -113,6 +117,7 @@ pub(super) struct Prefix<'a, S: Subject> {
     pub(super) complete: bool,
 }
 
+/// The replicas and updates of one history.
 pub(super) struct World<'a, S: Subject> {
     pub(super) setting: Setting,
     pub(super) nodes: Vec<Node<S::Crdt>>,
@@ -133,6 +138,7 @@ impl Clock for Fixed {
     }
 }
 
+/// Rebuilds a document from its entries, because `T` need not be `Clone`.
 pub(super) fn copy<T: Crdt>(doc: &Doc<T>) -> Doc<T> {
     doc.to_delta().into()
 }
@@ -179,6 +185,7 @@ impl<'a, S: Subject> World<'a, S> {
                 }
                 Step::Send { from, hop, route } => {
                     let from = from % count;
+                    // The offset is in `1..count`, so a replica never sends to itself.
                     let to = (from + 1 + hop % (count - 1)) % count;
                     self.send(from, to, route, watch)?;
                     watch.stepped(self, to)?;
@@ -192,6 +199,7 @@ impl<'a, S: Subject> World<'a, S> {
         Ok(())
     }
 
+    /// Appends a line to the trace.
     pub(super) fn tell(&self, line: String) {
         self.story.borrow_mut().push(line);
     }
@@ -280,7 +288,8 @@ impl<'a, S: Subject> World<'a, S> {
         Ok(())
     }
 
-    /// Returns the data that `to` lacks of `from`, or all of `from` through bytes.
+    /// Returns the delta that `to` lacks from `from`. For `Route::Bytes`, returns the whole state after encoding and
+    /// decoding it.
     fn missing(&self, from: usize, to: usize, route: &Route) -> Result<DeltaOf<S>, String> {
         let from = &self.nodes[from].doc;
         let to = &self.nodes[to].doc;

@@ -1,4 +1,4 @@
-//! Undo and redo of a user's own changes.
+//! Selective undo and redo: reverts one user's changes and preserves those of others.
 
 mod stack;
 mod step;
@@ -19,42 +19,42 @@ use crate::view::{Crdt, Lineage, Renames, Renewed};
 /// The number of steps that a log keeps by default.
 const STEPS: usize = 100;
 
-/// The changes of one user, to undo and redo them.
+/// The undo and redo history of one user.
 ///
-/// An undo is an ordinary update. It takes back the last own change, and leaves the work of all others:
+/// An undo is an ordinary update. It reverts the user's last change, and preserves the changes of all others:
 ///
-/// | own change | undo | others have since |
+/// | local change | undo | if others have since |
 /// |---|---|---|
-/// | text inserted | removes it | text that others wrote into it stays |
-/// | text removed | inserts it between its old neighbours | brought it back by an undo: nothing happens |
-/// | value of a register, flag or key of an `LwwMap` replaced | the old value comes back | written or removed the value: nothing happens |
+/// | text inserted | removes it | typed inside it: their text stays |
+/// | text removed | inserts it between its old neighbours | restored it by an undo: nothing happens |
+/// | value of a register, flag or key of an `LwwMap` replaced | restores the old value | written or removed the value: nothing happens |
 /// | element inserted into an `OrSet` | removes it | inserted it too: it stays |
-/// | element, key or item removed | comes back with its content | inserted it again, or brought it back by an undo: theirs stays |
-/// | part of a key or item removed or replaced | comes back | removed the key or item: it stays removed |
-/// | map, list, text or counter of a `Json` created | the old value comes back | written to it: it stays, with their part |
+/// | element, key or item removed | restores it with its content | inserted it again, or restored it by an undo: theirs stays |
+/// | part of a key or item removed or replaced | restores it | removed the key or item: it stays removed |
+/// | map, list, text or counter of a `Json` created | restores the old value | written to it: it stays, with their part |
 /// | map of a `Json` inserted into a list, or written with several keys | removes it | edited it: all of it stays |
 /// | such a list item removed, and an equal one inserted elsewhere | moves it back | edited or removed the copy: nothing happens |
 /// | item inserted into a `List` | removes it | written to it: it stays, with their part |
 /// | item moved | moves it back | moved it: it stays there; removed it: it stays removed |
-/// | counter changed | adds the opposite | removed the counter: nothing happens |
-/// | stock of a `BoundedCounter` sold | adds it again | |
-/// | stock of a `BoundedCounter` added | takes away the rest that this replica has the rights for | |
-/// | stock of a `Json` added | the same; a node fails instead, until it has got the rights for the whole rest | |
+/// | counter changed | adds the negated amount | removed the counter: nothing happens |
+/// | `BoundedCounter` decreased | adds the amount again | |
+/// | `BoundedCounter` increased | subtracts the remaining amount, up to this replica's escrow rights | |
+/// | bounded counter of a `Json` increased | the same, but a node fails until it has the rights for the whole remainder | |
 ///
-/// A [`GCounter`](crate::GCounter), [`GSet`](crate::GSet), [`Max`](crate::Max) and [`Min`](crate::Min) do not
-/// change. Their writers skip a write that would change nothing, so an undo could take back the work of a
-/// peer. If such a value was removed from a map, an undo brings it back. The undo of a step that created or restored a
-/// key or an item removes the writes to these types that the log has recorded there. A count or a value that includes
-/// the work of others can keep the user's later part.
+/// An undo does not change a [`GCounter`](crate::GCounter), [`GSet`](crate::GSet), [`Max`](crate::Max) or
+/// [`Min`](crate::Min). Their writers skip a write that would change nothing, so an undo could revert a peer's work. If
+/// such a value was removed from a map, an undo restores it. Undoing a step that created or restored a key or an item
+/// also removes the writes to these types that the log has recorded there. A count or value that includes other users'
+/// writes can keep this user's later contribution.
 ///
-/// A list item comes back under its
-/// [id](crate::List::id) if it is a value in a `Json`, or a struct with a required field. Other items can get a new id.
-/// An [`Anchor`](crate::Anchor) follows its character when that comes back.
+/// A restored list item keeps its [id](crate::List::id) if it is a value in a `Json`, or a struct with a required
+/// field. Other items can get a new id. An [`Anchor`](crate::Anchor) follows its character when the character is
+/// restored.
 ///
-/// The log belongs to the user, not to the document. It names entries by their dots. So it works with any copy of
-/// the document, and after a restart with a new [`Replica`]. With the feature `codec`, serde saves and loads it.
-/// It also works after tombstones were [freed](Doc::collect_tombstones). An older build cannot bring back the content of a
-/// newer one: see [`undoes_all`](UndoLog::undoes_all).
+/// The log belongs to the user, not to the document. It identifies entries by their dots, so it works with any copy of
+/// the document, and after a restart with a new [`Replica`]. With the feature `codec`, serde saves and loads it. It
+/// also works after tombstones were [garbage-collected](Doc::collect_tombstones). An older build cannot restore content
+/// from a newer one: see [`undoes_all`](UndoLog::undoes_all).
 ///
 /// ```
 /// use crdt_core::{Doc, Replica, Text, UndoLog};
@@ -79,7 +79,7 @@ const STEPS: usize = 100;
 pub struct UndoLog<T: Crdt> {
     /// The steps that can be undone.
     pub(crate) past: Stack<T>,
-    /// The steps that can be done again. Each is the change that an undo made.
+    /// The steps that can be redone. Each is the change that an undo made.
     pub(crate) future: Stack<T>,
     pub(crate) lineage: Lineage,
     pub(crate) steps: usize,
@@ -95,7 +95,7 @@ impl<T: Crdt> UndoLog<T> {
         Self::default()
     }
 
-    /// Creates a log that keeps this many steps. It forgets the oldest ones.
+    /// Creates a log that keeps at most `steps` steps, and drops the oldest beyond that.
     #[must_use]
     pub fn with_steps(steps: usize) -> Self {
         Self {
@@ -108,7 +108,7 @@ impl<T: Crdt> UndoLog<T> {
         }
     }
 
-    /// Edits a document as [`Doc::update`] does, and keeps the change as a step.
+    /// Edits a document as [`Doc::update`] does, and records the change as a step.
     pub fn update<R>(
         &mut self,
         doc: &mut Doc<T>,
@@ -121,7 +121,7 @@ impl<T: Crdt> UndoLog<T> {
         }
     }
 
-    /// Edits a document as [`Doc::try_update`] does, and keeps the change as a step.
+    /// Edits a document as [`Doc::try_update`] does, and records the change as a step.
     ///
     /// # Errors
     /// If the closure returns an error. The document and the log are then unchanged.
@@ -136,26 +136,26 @@ impl<T: Crdt> UndoLog<T> {
         Ok((result, delta))
     }
 
-    /// Takes back the last change that is not undone yet. Returns the update for the other replicas.
+    /// Reverts the last change that is not undone yet. Returns the update for the other replicas.
     ///
-    /// Steps that have nothing left to take back are skipped. Returns `None` if there is no other step.
+    /// Steps with nothing left to revert are skipped. Returns `None` if no step remains.
     pub fn undo(&mut self, doc: &mut Doc<T>, me: &mut Replica) -> Option<Delta<T>> {
         self.write_to(doc, me, true)
     }
 
-    /// Makes the last undone change again. A new change drops the steps that could be redone.
+    /// Reapplies the last undone change. Recording a new change clears the redo stack.
     pub fn redo(&mut self, doc: &mut Doc<T>, me: &mut Replica) -> Option<Delta<T>> {
         self.write_to(doc, me, false)
     }
 
-    /// Makes the next change a part of the last step, so that one undo takes back both.
+    /// Groups the next change with the last step, so that one undo reverts both.
     ///
-    /// Call it before the update of a key press that follows shortly after another one.
+    /// For example, call this before a keystroke that follows shortly after another.
     pub fn join(&mut self) {
         self.joins = self.future.steps.is_empty();
     }
 
-    /// Makes the last two steps one, for changes that turn out to belong together. With fewer steps, nothing happens.
+    /// Merges the last two steps, for changes that turn out to belong together. Does nothing with fewer than two steps.
     pub fn join_last(&mut self) {
         if let Some(last) = self.past.steps.pop_back() {
             self.past.drop_index();
@@ -163,8 +163,8 @@ impl<T: Crdt> UndoLog<T> {
         }
     }
 
-    /// Reports that entries with the same value have replaced an entry, outside of any step. The step that wrote the old entry
-    /// then takes back the new ones.
+    /// Records that equivalent entries have replaced the entry `old`, outside any step. Undoing the step that wrote
+    /// `old` then reverts the new entries.
     #[doc(hidden)]
     pub fn substitute(&mut self, old: Dot, new: &Delta<T>) {
         for step in &mut self.past.steps {
@@ -179,13 +179,13 @@ impl<T: Crdt> UndoLog<T> {
 
     /// Returns whether the log has a step to undo.
     ///
-    /// The step may have nothing left to take back. Only the document can tell: see [`would_undo`](UndoLog::would_undo).
+    /// The step may have nothing left to revert. [`would_undo`](UndoLog::would_undo) checks that against the document.
     #[must_use]
     pub fn can_undo(&self) -> bool {
         !self.past.steps.is_empty()
     }
 
-    /// Returns whether the log has a step to do again. [`would_redo`](UndoLog::would_redo) checks the document too.
+    /// Returns whether the log has a step to redo. [`would_redo`](UndoLog::would_redo) checks the document too.
     #[must_use]
     pub fn can_redo(&self) -> bool {
         !self.future.steps.is_empty()
@@ -205,24 +205,25 @@ impl<T: Crdt> UndoLog<T> {
         self.would_write(&self.future, doc, me)
     }
 
-    /// Returns whether this build can take back all of the last step. Ask before an [`undo`](UndoLog::undo), and warn the user.
+    /// Returns whether this build can revert the last step completely. Check this before an [`undo`](UndoLog::undo) to
+    /// warn the user.
     ///
-    /// It is false if the step has entries of a newer build: fields that this build does not know, or values that it
-    /// [cannot read](Doc::unreadable_len). An undo brings back only the rest, and then forgets the step. A saved log
-    /// keeps these entries, so the newer build can load it and take back all.
+    /// The result is false if the step has entries from a newer build: unknown fields, or values that this build
+    /// [cannot read](Doc::unreadable_len). An undo restores only the other entries, and then drops the step. A saved
+    /// log keeps all entries, so the newer build can load it and revert the whole step.
     #[must_use]
     pub fn undoes_all(&self) -> bool {
         self.past.steps.back().is_none_or(UndoStep::is_readable)
     }
 
-    /// Returns the old dots of the entries that the last undo or redo may have written again.
+    /// Returns the original dots of the entries that the last undo or redo may have restored.
     #[must_use]
     #[doc(hidden)]
     pub fn restored(&self) -> &CausalContext {
         &self.restored
     }
 
-    /// Keeps all steps from restoring these entries.
+    /// Prevents all steps from restoring these entries.
     #[cfg(feature = "codec")]
     pub(crate) fn forget_removed(&mut self, dots: &CausalContext) {
         for stack in [&mut self.past, &mut self.future] {
@@ -233,7 +234,7 @@ impl<T: Crdt> UndoLog<T> {
     }
 
     fn would_write(&self, stack: &Stack<T>, doc: &Doc<T>, me: ReplicaId) -> bool {
-        // The deltas are dropped, so their dots and positions do not matter.
+        // This is a dry run. The deltas are dropped, so their dots and positions do not matter.
         let mut me = Replica::with_clock(me, Stopped);
         let waiting = Doc::default();
         stack.steps.iter().rev().any(|step| {
@@ -254,9 +255,9 @@ impl<T: Crdt> UndoLog<T> {
     }
 }
 
-/// For engines that write to a document in their own way.
+/// Methods for engines with a custom write path.
 impl<T: Crdt> UndoLog<T> {
-    /// Keeps a change as a step.
+    /// Records a change as a step, and clears the redo stack. An empty step is ignored.
     pub fn record(&mut self, step: UndoStep<T>) {
         let joins = mem::take(&mut self.joins);
         if step.is_empty() {
@@ -274,7 +275,7 @@ impl<T: Crdt> UndoLog<T> {
         }
     }
 
-    /// Takes back the last change in the document of an engine. Returns whether there was something to take back.
+    /// Reverts the last change in an engine's document. Returns whether there was anything to revert.
     ///
     /// `doc` returns the document. `write` performs an edit, and returns its [observed](UndoStep::observe) change.
     ///
@@ -289,7 +290,7 @@ impl<T: Crdt> UndoLog<T> {
         self.turn(true, engine, Some(doc), write)
     }
 
-    /// Makes the last undone change again, as [`undo_in`](UndoLog::undo_in) takes it back.
+    /// Reapplies the last undone change. The arguments are those of [`undo_in`](UndoLog::undo_in).
     ///
     /// # Errors
     /// If `write` returns an error. The step then stays.
@@ -302,8 +303,8 @@ impl<T: Crdt> UndoLog<T> {
         self.turn(false, engine, Some(doc), write)
     }
 
-    /// Works like [`undo_in`](UndoLog::undo_in) without the document. It cannot tell which keys and items other writers
-    /// have removed, so prefer that method.
+    /// Works like [`undo_in`](UndoLog::undo_in), but without the document, and so cannot detect which keys and items
+    /// other writers have removed. Prefer `undo_in`.
     ///
     /// # Errors
     /// If `write` returns an error. The step then stays.
@@ -314,7 +315,7 @@ impl<T: Crdt> UndoLog<T> {
         self.turn(true, &mut (), None, |(), edit| write(edit))
     }
 
-    /// Makes the last undone change again, as [`undo_by`](UndoLog::undo_by) takes it back.
+    /// Reapplies the last undone change. The argument is that of [`undo_by`](UndoLog::undo_by).
     ///
     /// # Errors
     /// If `write` returns an error. The step then stays.
@@ -325,6 +326,8 @@ impl<T: Crdt> UndoLog<T> {
         self.turn(false, &mut (), None, |(), edit| write(edit))
     }
 
+    /// Pops steps from the undo or redo stack until reverting one has an effect, and pushes the inverse step onto the
+    /// opposite stack. Returns whether any step had an effect.
     fn turn<W, E>(
         &mut self,
         is_undo: bool,
@@ -336,6 +339,7 @@ impl<T: Crdt> UndoLog<T> {
         while let Some((step, waiting)) = from.next() {
             let views = step.views(doc.map(|doc| doc(engine)), &self.lineage);
             let (made, renewed) = views.take_back(waiting, |edit| write(engine, edit));
+            // On failure the step stays, but `prepare_next` has already removed its entries from the index.
             let mut made = made.inspect_err(|_| from.drop_index())?;
             self.restored = from.pop(&renewed.insertions);
             if !made.is_empty() {
@@ -356,7 +360,8 @@ impl<T: Crdt> UndoLog<T> {
         self.lineage.recorded.union_with(&step.minted);
     }
 
-    /// Uses the new names of an undo with these entries in all steps.
+    /// Updates all steps to the new dots and item ids under which an undo restored entries. `written` has the undo's
+    /// entries.
     fn rename(&mut self, Renewed { mut entries, items, runs, .. }: Renewed, made: &Delta<T>) {
         self.lineage.runs.extend(&runs);
         let mut ids = Renames::default();
@@ -393,7 +398,7 @@ impl<T: Crdt> fmt::Debug for UndoLog<T> {
     }
 }
 
-/// The clock of an edit that is dropped.
+/// The clock for dry runs, whose timestamps are discarded.
 struct Stopped;
 
 impl Clock for Stopped {

@@ -1,4 +1,4 @@
-//! The steps of one direction.
+//! The undo stack and the redo stack.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -9,11 +9,11 @@ use crate::doc::{Delta, Doc};
 use crate::dot::Dot;
 use crate::view::Crdt;
 
-/// The steps that can be undone, or those that can be done again. The next one is at the end.
+/// A stack of undo steps or of redo steps. The next step is at the back.
 pub(crate) struct Stack<T: Crdt> {
     pub(crate) steps: VecDeque<UndoStep<T>>,
-    /// The removed entries of the first `indexed` steps. Their positions limit those of an undo (I41). The view is
-    /// kept, so that an undo after a large removal does not build it again.
+    /// An index of the entries that the first `indexed` steps removed. Their positions constrain where an undo inserts
+    /// (I41). The index is cached, so that each undo after a large removal need not rebuild it.
     waiting: Doc<T>,
     indexed: usize,
 }
@@ -23,14 +23,14 @@ impl<T: Crdt> Stack<T> {
         Self { steps, waiting: Doc::default(), indexed: 0 }
     }
 
-    /// Adds a change to the last step, or else as the first one.
+    /// Merges a change into the last step, or pushes it if the stack is empty.
     pub(super) fn join(&mut self, later: UndoStep<T>) {
         let Some(last) = self.steps.back_mut() else { return self.steps.push_back(later) };
         last.join(later);
         self.indexed = self.indexed.min(self.steps.len() - 1);
     }
 
-    /// Forgets the oldest step.
+    /// Drops the oldest step.
     pub(super) fn shorten(&mut self) {
         if let Some(first) = self.steps.pop_front() {
             self.waiting.merge(Delta::new(Vec::new(), first.removed.live()));
@@ -38,9 +38,10 @@ impl<T: Crdt> Stack<T> {
         }
     }
 
-    /// Returns the last step, and the entries that further undos will bring back.
+    /// Returns the last step, and the entries that subsequent undos will restore.
     ///
-    /// Afterwards, remove this step or call [`drop_index`](Self::drop_index). The view does not accept its entries again.
+    /// The caller must then pop this step or call [`drop_index`](Self::drop_index), because the step's removed entries
+    /// are now dead in the index and cannot be added again.
     pub(super) fn next(&mut self) -> Option<(&UndoStep<T>, &Doc<T>)> {
         let last = self.steps.back()?;
         let others = self.steps.len() - 1;
@@ -54,8 +55,8 @@ impl<T: Crdt> Stack<T> {
         Some((last, &self.waiting))
     }
 
-    /// Removes the last step, and returns the dots that it removed. `insertions` pairs the dots of moves with some of
-    /// these. The step of each move inherits that entry.
+    /// Pops the last step, and returns the dots that it removed. `insertions` pairs the dot of a list move with the dot
+    /// of a removed insertion. The step that made the move inherits that insertion.
     pub(super) fn pop(&mut self, insertions: &[(Dot, Dot)]) -> CausalContext {
         let Some(last) = self.steps.pop_back() else { return CausalContext::default() };
         if !insertions.is_empty() {
@@ -67,7 +68,7 @@ impl<T: Crdt> Stack<T> {
         last.removed.live()
     }
 
-    /// Drops the view of the removed entries. The next undo builds it again.
+    /// Drops the index of removed entries. The next undo rebuilds it.
     pub(super) fn drop_index(&mut self) {
         self.waiting = Doc::default();
         self.indexed = 0;

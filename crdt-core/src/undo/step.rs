@@ -16,21 +16,23 @@ use crate::view::{Change, Container, Crdt, Lineage, Names, Renames, Renewal, Ren
 pub struct UndoStep<T: Crdt> {
     pub(crate) added: Delta<T>,
     pub(crate) removed: Delta<T>,
-    /// The added entries that [began](Standing::is_first) their container.
+    /// The added entries that were the [first](Standing::is_first) in their container.
     pub(crate) firsts: CausalContext,
-    /// The entries of others that an undo left at the places that it changed. If the change has
-    /// [revealed](Standing::reveals) content or removed the copy of an element, all dots before it.
+    /// Other writers' entries that an undo preserved at the paths that it changed. If the change
+    /// [revealed](Standing::reveals) content or removed a restored copy of an element, this is the whole causal context
+    /// before the change.
     pub(crate) spared: CausalContext,
-    /// The removed entries, by their standing directly after the change.
+    /// The removed entries, grouped by which of their containers were visible immediately after the change.
     pub(crate) standings: Vec<(Standing, CausalContext)>,
-    /// The added entries that created a key or an item, by the number of their containers that showed before. Only types with a
-    /// [grow-only part](Crdt::HAS_GROW_ONLY) need them.
+    /// The added entries that created a key or an item, grouped by how many of their containers were already visible.
+    /// Only types with a [grow-only part](Crdt::HAS_GROW_ONLY) need them.
     pub(crate) creators: Vec<(u8, CausalContext)>,
-    /// The new dots of a change to such a type, including those that it superseded itself. The log reads them once.
+    /// For such types, all dots that the change allocated, including those that it superseded itself. The log reads
+    /// them once.
     pub(crate) minted: CausalContext,
 }
 
-/// A step that is ready to be taken back.
+/// A step whose entries are loaded into typed views, ready to be reverted.
 pub(super) struct Views<'a, T: Crdt> {
     step: &'a UndoStep<T>,
     lineage: &'a Lineage,
@@ -38,7 +40,9 @@ pub(super) struct Views<'a, T: Crdt> {
     removed: Doc<T>,
     /// The removed entries whose container another writer has removed since.
     withheld: Doc<T>,
+    /// The added entries that would be the first of their container in an empty view.
     openers: CausalContext,
+    /// The dots of the tombstones among the added entries.
     tombstones: CausalContext,
 }
 
@@ -50,7 +54,8 @@ impl<T: Crdt> UndoStep<T> {
     pub fn new(before: &Doc<T>, change: &Delta<T>) -> Self {
         let removed = before.entries_of(change.dead()).entries.into_vec();
         let removed = before.delta_of(removed, before.unread_among(change.dead()), CausalContext::default());
-        // A loose item goes with its content. Until the step is observed, assume that the change took all of it.
+        // A list item that only its content keeps visible disappears with that content. Until `observe` runs, assume
+        // that the change removed all of it.
         let loose = dots_where(&removed, Some(before), |standing| standing.firm < standing.shown);
         let cut = Standing { is_cut: true, ..Standing::default() };
         let mut firsts = CausalContext::default();
@@ -79,9 +84,9 @@ impl<T: Crdt> UndoStep<T> {
         }
     }
 
-    /// Records which keys and items the change has left in the document. `after` is the document directly after it.
+    /// Records which keys and items remain after the change. `after` is the document immediately after the merge.
     ///
-    /// An undo can then tell an own removal from a later one by another writer.
+    /// An undo can then distinguish this change's removals from later ones by other writers.
     pub fn observe(&mut self, after: &Doc<T>) {
         self.standings.clear();
         for entry in self.removed.entries.iter() {
@@ -99,10 +104,10 @@ impl<T: Crdt> UndoStep<T> {
         self.added.is_empty() && self.removed.is_empty()
     }
 
-    /// Records the entries of others that an undo or a redo has left at its places.
+    /// Records other writers' entries that an undo or a redo preserved at the paths that it changed.
     ///
-    /// A redo may hide the values that its undo has revealed. But no undo may hide those that a redo has revealed: they can
-    /// have arrived after the user's change.
+    /// A redo may hide the values that its undo revealed. An undo must not hide those that a redo revealed, because
+    /// they may have arrived after the user's change.
     pub(super) fn spare(&mut self, others: &CausalContext, is_undo: bool) {
         if is_undo {
             self.spared.union_with(others);
@@ -113,14 +118,14 @@ impl<T: Crdt> UndoStep<T> {
         }
     }
 
-    /// Adds a later change. Entries that this one added and the later one removed drop out.
+    /// Merges a later change into this step. Entries that this step added and the later change removed cancel out.
     pub(super) fn join(&mut self, mut later: Self) {
         self.correct_firsts(&mut later);
         if T::HAS_GROW_ONLY {
             self.join_creators(&later);
         }
         let least = later.least_standing();
-        // A typed key removes nothing, and then costs no pass over the earlier ones.
+        // Typing a character removes nothing, so skip the pass over the earlier entries.
         if !later.removed.is_empty() {
             let mine = self.added.live();
             let gone = later.removed.live();
@@ -140,7 +145,8 @@ impl<T: Crdt> UndoStep<T> {
         }
     }
 
-    /// Adds the creators of a later change. If it removes one of these, the other entries in that container take the role.
+    /// Merges the `creators` of a later change. If that change removes a creator, the other entries in the same
+    /// container become creators.
     fn join_creators(&mut self, later: &Self) {
         let gone = later.removed.live();
         if self.creators.iter().any(|(_, dots)| !common(dots, &gone).is_empty()) {
@@ -170,7 +176,8 @@ impl<T: Crdt> UndoStep<T> {
         created
     }
 
-    /// Returns the containers that all removed entries have. An entry without a standing has none.
+    /// Returns the minimum standing of the removed entries. An entry without a recorded standing has no visible
+    /// containers.
     fn least_standing(&self) -> Option<Standing> {
         let others =
             self.standings.iter().fold(self.removed.live(), |others, (_, dots)| others.difference(dots));
@@ -178,7 +185,7 @@ impl<T: Crdt> UndoStep<T> {
         self.standings.iter().map(|(standing, _)| *standing).chain(none).reduce(Standing::least)
     }
 
-    /// Makes the first entries of a later change those that began their container in both changes together.
+    /// Adjusts `later.firsts` to the entries that are first in their container when both changes count as one.
     fn correct_firsts(&self, later: &mut Self) {
         let replaced = common(&later.removed.live(), &self.firsts);
         if !replaced.is_empty() {
@@ -208,7 +215,8 @@ impl<T: Crdt> UndoStep<T> {
         })
     }
 
-    /// Replaces entries that an undo has written again. `made` are the entries of the undo, and `renewals` name some of them.
+    /// Replaces entries that an undo has restored under new dots. `written` has the undo's entries, and `renewals` maps
+    /// old dots to new ones.
     pub(super) fn renew(&mut self, renewals: &[Renewal], made: &Delta<T>) {
         let (old, new) = renewed(&self.added.live(), renewals);
         if !old.is_empty() {
@@ -249,7 +257,7 @@ impl<T: Crdt> UndoStep<T> {
         }
     }
 
-    /// Drops these of the removed entries. Returns whether there were any.
+    /// Drops the removed entries with these dots. Returns whether there were any.
     #[cfg(feature = "codec")]
     pub(super) fn forget_removed(&mut self, dots: &CausalContext) -> bool {
         let has_any = self.removed.entries.iter().any(|(dot, _)| dots.contains(*dot));
@@ -272,13 +280,14 @@ impl<T: Crdt> UndoStep<T> {
         }
     }
 
-    /// Returns whether a removed entry must stay away, because a container around it has gone since the change.
+    /// Returns whether a removed entry must not be restored, because an enclosing container was removed after the
+    /// change.
     fn is_withheld(&self, doc: Option<&Doc<T>>, (dot, entry): &(Dot, T::Entry)) -> bool {
         let then = self.standings.iter().find(|(_, dots)| dots.contains(*dot));
         doc.zip(then).is_some_and(|(doc, (then, _))| T::standing(Some(doc), entry, *dot).is_below(*then))
     }
 
-    /// Builds the views of the entries. Without the document, all removed entries can come back.
+    /// Loads the step's entries into views. Without `doc`, all removed entries count as restorable.
     pub(super) fn views<'a>(&'a self, doc: Option<&Doc<T>>, lineage: &'a Lineage) -> Views<'a, T> {
         let (withheld, removed) =
             self.removed.entries.iter().cloned().partition(|entry| self.is_withheld(doc, entry));
@@ -323,7 +332,8 @@ impl<T: Crdt> fmt::Debug for UndoStep<T> {
 }
 
 impl<T: Crdt> Views<'_, T> {
-    /// Takes the step back by an edit that `write` performs. Returns its result, and the new names of entries.
+    /// Reverts the step with an edit that `write` performs. Returns the result of `write`, and the new dots of the
+    /// restored entries.
     pub(super) fn take_back<R>(
         &self,
         waiting: &Doc<T>,
@@ -348,7 +358,7 @@ impl<T: Crdt> Views<'_, T> {
     }
 }
 
-/// Returns the dots that the writer of a change has used for it.
+/// Returns the dots that the writer allocated for a change.
 fn minted<T: Crdt>(before: &Doc<T>, change: &Delta<T>) -> CausalContext {
     let mut unseen = CausalContext::default();
     if let Some(dot) = change.first_dots().next() {
@@ -357,13 +367,13 @@ fn minted<T: Crdt>(before: &Doc<T>, change: &Delta<T>) -> CausalContext {
     change.context().intersection(&unseen)
 }
 
-/// Returns whether an undo had brought back one of the removed elements. Concurrent undos make two copies. If a change
-/// removes one, the other must not count as its return.
+/// Returns whether any removed element is a copy that an undo restored. Concurrent undos create two copies. If a change
+/// removes one, the other must not be mistaken for its restoration.
 fn has_copy<T: Crdt>(removed: &Delta<T>) -> bool {
     removed.entries.iter().any(|(_, entry)| T::positioned(entry).is_some_and(|at| at.is_copy))
 }
 
-/// Returns the dots of the entries whose standing in a view is such.
+/// Returns the dots of the entries whose standing in `view` satisfies `predicate`.
 fn dots_where<T: Crdt>(delta: &Delta<T>, view: Option<&T>, is_such: fn(Standing) -> bool) -> CausalContext {
     let mut dots = CausalContext::default();
     for entry in delta.entries.iter().filter(|(dot, entry)| is_such(T::standing(view, entry, *dot))) {
@@ -372,7 +382,7 @@ fn dots_where<T: Crdt>(delta: &Delta<T>, view: Option<&T>, is_such: fn(Standing)
     dots
 }
 
-/// Returns the dots of the entries that would begin their container in a view.
+/// Returns the dots of the entries that would be the first of their container in `view`.
 fn firsts<T: Crdt>(delta: &Delta<T>, view: Option<&T>) -> CausalContext {
     dots_where(delta, view, |standing| standing.is_first)
 }
@@ -387,6 +397,7 @@ fn containers<T: Crdt>(view: &T, (dot, entry): &(Dot, T::Entry)) -> impl Iterato
     found.into_iter()
 }
 
+/// Returns the dots of the group `key`, and creates the group if it is missing.
 fn dots_with<K: PartialEq>(groups: &mut Vec<(K, CausalContext)>, key: K) -> &mut CausalContext {
     let at = groups.iter().position(|(other, _)| *other == key).unwrap_or_else(|| {
         groups.push((key, CausalContext::default()));
@@ -395,7 +406,7 @@ fn dots_with<K: PartialEq>(groups: &mut Vec<(K, CausalContext)>, key: K) -> &mut
     &mut groups[at].1
 }
 
-/// Returns those of the dots that were renewed, and their new dots.
+/// Returns the subset of `dots` that `renewals` replaces, and the replacement dots.
 fn renewed(dots: &CausalContext, renewals: &[Renewal]) -> (CausalContext, CausalContext) {
     let mut old = CausalContext::default();
     let mut new = CausalContext::default();
@@ -415,7 +426,7 @@ fn renewed(dots: &CausalContext, renewals: &[Renewal]) -> (CausalContext, Causal
     (old, new)
 }
 
-/// Returns a document with these entries, of which each dot has one.
+/// Builds a document from entries with distinct dots.
 fn view_of<T: Crdt>(mut entries: Vec<(Dot, T::Entry)>) -> Doc<T> {
     sort::by_dot(&mut entries);
     let mut view = Doc::<T>::default();
@@ -425,7 +436,7 @@ fn view_of<T: Crdt>(mut entries: Vec<(Dot, T::Entry)>) -> Doc<T> {
     view
 }
 
-/// Returns the entries whose dots are not among these.
+/// Returns the entries of `delta` whose dots are not in `dots`.
 fn without<T: Crdt>(delta: Delta<T>, dots: &CausalContext) -> Delta<T> {
     let [unread, originals] = [delta.unread(), delta.originals()]
         .map(|kept| kept.iter().filter(|(dot, _)| !dots.contains(*dot)).cloned().collect());

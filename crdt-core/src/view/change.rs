@@ -1,4 +1,4 @@
-//! A change that an undo takes back.
+//! The change that an undo reverts, and the record of the entries that it restores.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -11,21 +11,21 @@ use crate::clock::{CausalContext, Stamp};
 use crate::dot::{Dot, ReplicaId};
 use crate::sort;
 
-/// The part of a change that concerns one value. [`Crdt::take_back`](super::Crdt::take_back) gets it.
+/// The part of a change that affects one value, as passed to [`Crdt::take_back`](super::Crdt::take_back).
 ///
-/// The change added some entries and removed others. Both are views with just these entries.
+/// The change added some entries and removed others. Each of the two sets is a view with only those entries.
 pub struct Change<'a, T> {
     added: Option<&'a T>,
     removed: Option<&'a T>,
-    /// The entries that further undos will bring back.
+    /// The entries that subsequent undos will restore.
     waiting: Option<&'a T>,
-    /// The removed entries that do not come back, because another writer has removed their container.
+    /// The removed entries that must not be restored, because another writer has removed their container.
     withheld: Option<&'a T>,
-    /// Whether the entries that began a struct stay, because others have written to the struct.
+    /// Whether the entries that created a struct must stay, because others have written to the struct.
     keeps_firsts: bool,
     /// Whether the value is a list item that the change inserted.
     is_new_item: bool,
-    /// Whether the value is a list item that an undo has brought back under its old id.
+    /// Whether the value is a list item that an undo has restored under its old id.
     is_restored_item: bool,
     /// Whether the change created or restored the nearest key or item around the value.
     is_created: bool,
@@ -34,7 +34,7 @@ pub struct Change<'a, T> {
     names: &'a Names<'a>,
 }
 
-/// The names of the entries of a change.
+/// The state that all parts of a change share while it is reverted.
 pub(crate) struct Names<'a> {
     /// The replica ids in the view of the added entries.
     pub(crate) added: &'a Ids,
@@ -42,34 +42,37 @@ pub(crate) struct Names<'a> {
     pub(crate) removed: &'a Ids,
     pub(crate) lineage: &'a Lineage,
     pub(crate) added_dots: &'a CausalContext,
-    /// The added entries that began their container.
+    /// The added entries that were the first in their container.
     pub(crate) firsts: &'a CausalContext,
-    /// The added entries that can begin a container. A handwritten type without [`standing`](super::Crdt::standing) has none.
+    /// The added entries that could be the first in a container. A custom type without
+    /// [`standing`](super::Crdt::standing) has none.
     pub(crate) openers: &'a CausalContext,
     /// The added entries that are tombstones.
     pub(crate) tombstones: &'a CausalContext,
-    /// The entries of others that were beside the changed ones already.
+    /// Other writers' entries that were already siblings of the changed ones.
     pub(crate) spared: &'a CausalContext,
     /// Whether the change itself made a key or an item disappear.
     pub(crate) has_emptied: bool,
     /// The keys and items that the change created or restored, in the view of the added entries.
     pub(crate) created: BTreeSet<Container>,
+    /// The output of the undo, filled in while the editors run.
     pub(crate) renewed: RefCell<Renewed>,
 }
 
-/// The data that all steps of a log share.
+/// The state that all steps of an undo log share.
 #[derive(Default)]
 pub(crate) struct Lineage {
-    /// The present names of runs of increments.
+    /// The current ids of counter runs that an undo has restored.
     pub(crate) runs: Renames,
     /// The replica ids under which the user of the log has written.
     pub(crate) writers: BTreeSet<ReplicaId>,
-    /// The dots of the log's changes to a type with a grow-only part, except those that stand for content of others.
-    /// A replica id cannot tell that, because several users can share one.
+    /// The dots of the log's changes to a type with a grow-only part, except those that also represent other users'
+    /// content. Replica ids cannot make this distinction, because several users can share one.
     pub(crate) recorded: CausalContext,
 }
 
 impl Lineage {
+    /// Removes dots that also represent other users' content from `recorded`, so that undos preserve them.
     pub(crate) fn disown(&mut self, shared: &CausalContext) {
         if !shared.is_empty() {
             self.recorded = self.recorded.difference(shared);
@@ -77,20 +80,20 @@ impl Lineage {
     }
 }
 
-/// The present names of list items or increments that came back after a removal. They have new dots.
+/// Maps the old dots of restored list items or counter increments to their current dots.
 #[derive(Clone, Debug, Default)]
 pub struct Renames {
     pub(crate) names: BTreeMap<Dot, Dot>,
 }
 
 impl Renames {
-    /// Returns the present name.
+    /// Returns the current dot for `old`, which is `old` itself if it was never renamed.
     #[must_use]
     pub fn of(&self, old: Dot) -> Dot {
         self.names.get(&old).copied().unwrap_or(old)
     }
 
-    /// Adds pairs of an old and a new name.
+    /// Adds `(old, new)` pairs, and updates existing mappings so that each lookup takes one step.
     pub(crate) fn extend(&mut self, pairs: &[(Dot, Dot)]) {
         if !pairs.is_empty() {
             let mut new = sort::map_of(pairs.iter().copied());
@@ -104,51 +107,54 @@ impl Renames {
     }
 }
 
-/// The old and the new dots of entries that an undo wrote again.
+/// The effects of an undo that other steps must account for, mainly the new dots of restored entries.
 #[derive(Debug, Default)]
 pub(crate) struct Renewed {
-    /// Dots of entries.
+    /// The old and new dots of restored entries.
     pub(crate) entries: Vec<Renewal>,
-    /// Dots that name the items of lists.
+    /// The old and new ids of restored list items.
     pub(crate) items: Vec<(Dot, Dot)>,
-    /// The old dots of moves, with the insertions of their items, which did not come back.
+    /// The old dots of moves, each paired with its item's insertion, which was not restored.
     pub(crate) insertions: Vec<(Dot, Dot)>,
-    /// Dots that name the runs of counters.
+    /// The old and new ids of restored counter runs.
     pub(crate) runs: Vec<(Dot, Dot)>,
-    /// The entries of others that the undo left at the places that it changed.
+    /// Other writers' entries that the undo preserved at the paths that it changed.
     pub(crate) spared: CausalContext,
-    /// The grow-only entries that stand for content of others.
+    /// The grow-only entries that also represent other users' content.
     pub(crate) shared: CausalContext,
 }
 
-/// Tells which of the removed entries of a place come back.
+/// Which of the removed entries at one path an undo may restore.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Room {
-    /// All of them.
+    /// All of them, because no other writer has interfered.
     Free,
-    /// Others have written at the same time as the change. They may have replaced the old entries too.
+    /// Only those newer than the other entries. Others wrote concurrently with the change, and may have replaced the
+    /// old entries too.
     Shared,
-    /// None: others have written or removed since.
+    /// None, because others have written or removed since.
     Taken,
 }
 
 impl Room {
-    /// Returns whether an entry with this stamp comes back. `latest` is the largest stamp of the others.
+    /// Returns whether an entry with this timestamp is restored. `latest` is the largest timestamp of the other
+    /// entries.
     ///
-    /// A writer with a smaller stamp has not seen the entry, and so has not replaced it.
+    /// A writer with a smaller timestamp has not seen the entry, and so has not replaced it.
     pub(crate) fn admits(self, stamp: Option<Stamp>, latest: Option<Stamp>) -> bool {
         self == Self::Free || (self == Self::Shared && stamp > latest)
     }
 
-    /// Returns whether the entry needs the next stamp, so that a concurrent value does not show in its place.
+    /// Returns whether the entry's timestamp must be incremented, so that it wins a tie with a concurrent value.
     ///
-    /// Writers without a clock often have equal stamps. With a clock, an equal one is a copy from the undo of another user.
+    /// Writers without a clock often have equal timestamps. With a clock, an equal timestamp indicates a copy from
+    /// another user's undo.
     pub(crate) fn is_tie(self, stamp: Option<Stamp>, latest: Option<Stamp>) -> bool {
         self == Self::Shared && stamp == latest && stamp.is_some_and(|stamp| stamp.millis() == 0)
     }
 }
 
-/// Entries with consecutive dots that have new ones.
+/// Maps a range of consecutive old dots to the new dots of the restored entries.
 #[derive(Debug)]
 pub(crate) struct Renewal {
     /// The lowest old dot.
@@ -188,7 +194,7 @@ impl<'a, T> Change<'a, T> {
         self.of(self.views().map(|of| of.and_then(&part)))
     }
 
-    /// Returns the change for the required fields of a struct. `keeps` tells if its other fields still have content.
+    /// Returns the change for the required fields of a struct. `keeps` is whether its other fields still have content.
     #[doc(hidden)]
     #[must_use]
     pub fn __keeping_firsts(&self, keeps: bool) -> Self {
@@ -216,7 +222,7 @@ impl<'a, T> Change<'a, T> {
         Self { is_created, ..*self }
     }
 
-    /// Does the same for an item.
+    /// Works like `as_container` for a list item, and records whether the item needs its insertion entry.
     pub(crate) fn as_item_container(&self) -> Self
     where
         T: Crdt,
@@ -229,31 +235,32 @@ impl<'a, T> Change<'a, T> {
         self.needs_insertion
     }
 
-    /// Returns whether the user's grow-only content goes, because the change created its key or item. That includes the
-    /// content of later steps, which their undos have left.
+    /// Returns whether the undo removes the user's grow-only content, because the change created its key or item. That
+    /// includes the content of later steps, whose undos left it in place.
     pub(crate) fn drops_growth(&self) -> bool {
         self.is_created && !self.keeps_firsts
     }
 
-    /// Returns whether all dots from `first` to the number `last` have only content that the log has recorded.
+    /// Returns whether all dots from `first` to the sequence number `last` hold only this user's recorded content.
     pub(crate) fn has_recorded(&self, first: Dot, last: u64) -> bool {
         self.names.lineage.recorded.get(first.replica).is_some_and(|seqs| seqs.covers(first.seq, last))
     }
 
-    /// Records that a grow-only entry stands for content of others. The undos of earlier steps then leave it.
+    /// Records that a grow-only entry also represents other users' content. Undos of earlier steps then preserve it.
     pub(crate) fn share(&self, dot: Dot) {
         self.names.renewed.borrow_mut().shared.insert(dot);
     }
 
-    /// Returns whether a removed grow-only entry had content of others.
+    /// Returns whether a removed grow-only entry included other users' content.
     pub(crate) fn was_shared(&self, removed: LocalDot) -> bool {
         !self.names.lineage.recorded.contains(self.names.removed.dot(removed))
     }
 
-    /// Takes back the change of a grow-only type that wraps `T`. `there` are its dots in the document.
+    /// Reverts the change of a grow-only type that wraps `T`. `current` has its dots in the document.
     ///
-    /// The added entries stay, unless they go [with their key or item](Self::drops_growth). Such types skip a write that would
-    /// change nothing, such as the insertion of a present element. An undo would take back the skipped write of a peer.
+    /// The added entries stay, unless they are removed [with their key or item](Self::drops_grow_only). Such types skip
+    /// a write that would change nothing, such as inserting an existing element. Removing the entry would also revert a
+    /// peer's skipped write.
     pub(crate) fn take_back_growth(
         &self,
         editor: &T::Editor<'_>,
@@ -266,7 +273,7 @@ impl<'a, T> Change<'a, T> {
         if self.drops_growth() || self.removed.is_some_and(|removed| !removed.is_bottom()) {
             for local in there {
                 let dot = tx.ids().dot(local);
-                // If an undo has put the value of another user in place of the own one, its redo replaces that value again.
+                // If an undo has replaced this user's value with another user's, the redo replaces that value again.
                 let goes =
                     if is_own(dot) { self.drops_growth() } else { self.names.added_dots.contains(dot) };
                 if goes {
@@ -287,7 +294,7 @@ impl<'a, T> Change<'a, T> {
         Self { removed: None, withheld: self.removed.or(self.withheld), ..*self }
     }
 
-    /// Returns a change of an item that consists of these [views](Self::views).
+    /// Returns the change of a nested value that consists of these [views](Self::views).
     pub(crate) fn of<V>(&self, [added, removed, waiting, withheld]: [Option<&'a V>; 4]) -> Change<'a, V> {
         Change {
             added,
@@ -303,7 +310,8 @@ impl<'a, T> Change<'a, T> {
         }
     }
 
-    /// Tells whether the value is a list item that the change inserted, or that an undo restored. Its parts do not inherit this.
+    /// Marks the value as a list item that the change inserted, or that an undo restored. Its parts do not inherit the
+    /// flags.
     pub(crate) fn as_item(&self, is_new_item: bool, is_restored_item: bool) -> Self {
         Self { is_new_item, is_restored_item, ..*self }
     }
@@ -318,7 +326,7 @@ impl<'a, T> Change<'a, T> {
         self.is_new_item
     }
 
-    /// Returns the added, removed, waiting and withheld entries.
+    /// Returns the added, removed, restorable and withheld entries.
     pub(crate) fn views(&self) -> [Option<&'a T>; 4] {
         [self.added, self.removed, self.waiting, self.withheld]
     }
@@ -331,35 +339,35 @@ impl<'a, T> Change<'a, T> {
         self.removed
     }
 
-    /// Returns the entries that further undos will bring back.
+    /// Returns the entries that subsequent undos will restore.
     pub(crate) fn waiting(&self) -> Option<&'a T> {
         self.waiting
     }
 
-    /// Returns the removed entries that do not come back.
+    /// Returns the removed entries that must not be restored.
     pub(crate) fn withheld(&self) -> Option<&'a T> {
         self.withheld
     }
 
-    /// Returns the whole dot of an added entry.
+    /// Returns the dot of an added entry, with its full replica id.
     pub(crate) fn added_dot(&self, dot: LocalDot) -> Dot {
         self.names.added.dot(dot)
     }
 
-    /// Returns whether an added entry began a counter, a list item or a JSON container. `guess` decides if the step
-    /// cannot tell.
+    /// Returns whether an added entry created a counter, a list item or a JSON container. Returns `fallback` if the
+    /// step has no such information.
     pub(crate) fn is_first(&self, dot: LocalDot, guess: bool) -> bool {
         let dot = self.added_dot(dot);
         if self.names.openers.contains(dot) { self.names.firsts.contains(dot) } else { guess }
     }
 
-    /// Returns whether the change itself made a key or an item disappear. The entries of those that others have removed
-    /// are then withheld.
+    /// Returns whether the change itself made a key or an item disappear. The entries of keys and items that others
+    /// removed are then withheld.
     pub(crate) fn has_emptied(&self) -> bool {
         self.names.has_emptied
     }
 
-    /// Returns the dots that were there before the change, as far as the step has recorded them, and the added ones.
+    /// Returns the added dots, plus the pre-existing dots that the step has recorded.
     #[cfg(feature = "derive")]
     pub(crate) fn known(&self) -> CausalContext {
         let mut known = self.names.added_dots.clone();
@@ -377,9 +385,9 @@ impl<'a, T> Change<'a, T> {
         self.names.lineage.writers.contains(&replica)
     }
 
-    /// Supersedes the entries at one place that the change added. Returns which of the removed ones come back.
+    /// Supersedes the entries that the change added at one path. Returns which of the removed entries may be restored.
     ///
-    /// `there` are the dots at this place in the document.
+    /// `current` has the document's dots at this path.
     pub(crate) fn clear(
         &self,
         tx: &Tx<'_>,
@@ -401,7 +409,7 @@ impl<'a, T> Change<'a, T> {
             }
         }
         let is_free = others.iter().all(|dot| self.names.spared.contains(*dot));
-        // A tombstone can go without a write of others: see `Doc::collect_tombstones`.
+        // A tombstone can disappear through garbage collection, without any other write: see `Doc::collect_tombstones`.
         let left_nothing = added.iter().all(|dot| self.names.tombstones.contains(*dot));
         let room = match (is_ours, is_free) {
             (true, false) => Room::Shared,
@@ -414,17 +422,17 @@ impl<'a, T> Change<'a, T> {
         room
     }
 
-    /// Records that a removed entry has a new dot.
+    /// Records that a removed entry was restored under the writer's sequence number `new`.
     pub(crate) fn renew(&self, tx: &Tx<'_>, old: LocalDot, new: u64) {
         self.renew_dot(self.names.removed.dot(old), Dot::new(tx.replica(), new));
     }
 
-    /// Does the same with whole dots.
+    /// Records that the entry `old` was restored as `new`.
     pub(crate) fn renew_dot(&self, old: Dot, new: Dot) {
         self.renew_run(Renewal { old, new, len: 1, is_reversed: false });
     }
 
-    /// Does the same for a run of characters.
+    /// Records that a run of characters was restored under new dots.
     pub(crate) fn renew_run(&self, run: Renewal) {
         self.names.renewed.borrow_mut().entries.push(run);
     }
@@ -434,17 +442,18 @@ impl<'a, T> Change<'a, T> {
         self.names.renewed.borrow_mut().items.push((old, new));
     }
 
-    /// Passes the removed insertion of an item on to the step of a move. The undo of the first move needs its place.
+    /// Hands an item's removed insertion over to the step of a move. Undoing the first move needs the insertion's
+    /// position.
     pub(crate) fn pass_insertion(&self, moved: Dot, item: Dot) {
         self.names.renewed.borrow_mut().insertions.push((moved, item));
     }
 
-    /// Records that a run of a counter has a new name.
+    /// Records that a counter run has a new id.
     pub(crate) fn rename_run(&self, old: Dot, new: Dot) {
         self.names.renewed.borrow_mut().runs.push((old, new));
     }
 
-    /// Returns the present name of a run of increments.
+    /// Returns the current id of a counter run.
     pub(crate) fn name(&self, old: Dot) -> Dot {
         self.names.lineage.runs.of(old)
     }
@@ -464,7 +473,7 @@ impl<'a, K: Hash + Eq, P> Change<'a, Keyed<K, P>> {
         self.removed.into_iter().flat_map(|removed| removed.chain_of(key)).map(|(_, payload)| payload)
     }
 
-    /// [Clears](Change::clear) the place of a key. `dot` returns the dot of a payload.
+    /// [Clears](Change::clear) the entries that the change added under `key`. `dot` returns the dot of a payload.
     pub(crate) fn clear_key(
         &self,
         tx: &Tx<'_>,

@@ -2,13 +2,13 @@
 
 use core::any::TypeId;
 
-/// Identifies the value of a key or an item in a view, while that view is borrowed. So an undo can name a container without
-/// the types of its keys.
+/// Identifies the value of a key or an item by its address, while its view is borrowed. This lets an undo refer to a
+/// container without knowing its key types.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Container {
     address: usize,
-    /// A value can have the address of its first part.
+    /// Distinguishes a value from its first field, which can have the same address.
     of: TypeId,
 }
 

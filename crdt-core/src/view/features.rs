@@ -1,7 +1,7 @@
 //! Macros for generated code that depends on the features of this crate.
 
-/// Returns its items if this crate has the feature `codec`, and nothing otherwise. A crate that uses the
-/// derive macro cannot check this feature.
+/// Expands to its items if this crate has the feature `codec`, and to nothing otherwise. Derived code cannot test this
+/// feature itself, because it is compiled in the user's crate.
 #[cfg(feature = "codec")]
 #[doc(hidden)]
 #[macro_export]
@@ -9,7 +9,7 @@ macro_rules! __if_codec {
     ($($item:item)*) => { $($item)* };
 }
 
-/// Returns nothing, because this crate has no feature `codec`.
+/// Expands to nothing, because the feature `codec` is disabled.
 #[cfg(not(feature = "codec"))]
 #[doc(hidden)]
 #[macro_export]

@@ -12,12 +12,12 @@ use foldhash::fast::RandomState;
 
 use crate::sort;
 
-/// Up to this number of keys, a drain needs no order.
+/// Up to this many keys, `drain` does not restore the insertion order.
 const FEW: usize = 32;
 
 /// An insert-only map. It inserts through a shared reference, and its references stay valid.
 ///
-/// It holds the scratches of nested values. So two editors of one map can exist at the same time.
+/// It holds the scratch buffers of nested values, so that editors for two keys of one map can exist at the same time.
 #[doc(alias = "insert-only map")]
 pub struct Frozen<K, V> {
     /// The first key and its value are stored inline, because most edits write under one key.
@@ -26,7 +26,7 @@ pub struct Frozen<K, V> {
     others: OnceCell<Box<Trie<K, V>>>,
 }
 
-/// A trie over the bits of a keyed hash. A lookup takes about half the logarithm of the size.
+/// A four-way trie over the bits of a keyed hash. A lookup visits about `log2(len) / 2` nodes.
 struct Trie<K, V> {
     hasher: RandomState,
     root: OnceCell<Box<Node<K, V>>>,
@@ -36,8 +36,8 @@ struct Trie<K, V> {
 struct Node<K, V> {
     key: K,
     value: V,
-    /// The number of earlier keys. The position of a node depends on its hash, and the result of an edit must
-    /// not.
+    /// The insertion index. Iteration sorts by it, because a node's position depends on a random hash and edits must be
+    /// deterministic.
     number: usize,
     children: [OnceCell<Box<Self>>; 4],
 }
@@ -107,7 +107,7 @@ impl<K: Hash + Eq, V> Trie<K, V> {
 impl<K, V> Trie<K, V> {
     fn drain(self, each: &mut dyn FnMut(K, &mut V)) {
         let mut open: Vec<_> = self.root.into_inner().into_iter().collect();
-        // In the order of insertion, the memory of many nodes becomes free in large blocks, which the delta can use.
+        // Freeing many nodes in insertion order releases large contiguous blocks, which the delta can reuse.
         let mut ordered = Vec::new();
         ordered.resize_with(if self.len.get() > FEW { self.len.get() } else { 0 }, || None);
         let mut end = |node: Box<Node<K, V>>| {
@@ -145,7 +145,8 @@ impl<K, V> Frozen<K, V> {
         usize::from(self.key.get().is_some()) + self.others.get().map_or(0, |others| others.len.get())
     }
 
-    /// Returns whether `is_it` holds for a key. It tries them in no particular order, and stops at the first match.
+    /// Returns whether any key satisfies `predicate`. Visits the keys in no particular order, and stops at the first
+    /// match.
     pub(crate) fn any(&self, is_it: &mut dyn FnMut(&K) -> bool) -> bool {
         fn below<K, V>(cell: &OnceCell<Box<Node<K, V>>>, is_it: &mut dyn FnMut(&K) -> bool) -> bool {
             cell.get().is_some_and(|node| is_it(&node.key) || node.children.iter().any(|it| below(it, is_it)))

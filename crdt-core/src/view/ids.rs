@@ -1,4 +1,4 @@
-//! Short local numbers for replica ids.
+//! Interns replica ids, so that dots can refer to them by a short local number.
 
 use alloc::vec::Vec;
 use core::hash::BuildHasher;
@@ -40,7 +40,7 @@ impl LocalDot {
     }
 }
 
-/// The replica ids of a document.
+/// The id table of a document. A replica's position in the table is its local number.
 #[derive(Clone, Default, Debug)]
 pub struct Ids {
     list: Vec<ReplicaId>,
@@ -75,6 +75,7 @@ impl Ids {
         u32::try_from(self.list.len()).expect("four billion ids do not fit into memory")
     }
 
+    /// Returns the local number of `id`, if it is in the table.
     #[inline]
     pub(crate) fn place(&self, id: ReplicaId) -> Option<u32> {
         match self.list.as_slice() {

@@ -14,16 +14,17 @@ use super::slab::{FEW, Slab};
 use super::table::{Table, Vacancy};
 use crate::few::MANY;
 
-/// Marks the link of a cell that is not the first of its key.
+/// The bit of `link` that marks a cell as not the first of its key.
 const FOLLOWER: u32 = 1 << 31;
 
-/// Payloads by key. A key can have several payloads, and each has a slot with a stable number.
+/// A multimap with stable slots: a key can have several payloads, and each keeps its slot number until it is removed.
 ///
-/// The payloads of one key form a chain in an order that the caller defines. The table contains the first
-/// slot of each chain. For a long chain, a search tree replaces the walk. So inserting or removing a payload
-/// takes logarithmic time in the length of its chain. Keys come from peers, so each table hashes them with
-/// its own random key. Iteration follows the slots, never the hashes.
+/// The payloads of one key form a chain in an order that the caller defines. The hash table contains the first slot of
+/// each chain. A long chain also gets a search tree, so inserting or removing a payload takes logarithmic time in the
+/// length of its chain. Keys come from peers, so each table hashes them with its own random seed. Iteration is in slot
+/// order, never in hash order.
 #[derive(Clone)]
+#[doc(alias = "multimap")]
 pub struct Keyed<K, P> {
     slab: Slab<Cell<K, P>>,
     /// The first slot of each key. There is no table for a few cells, because a scan is as fast and takes no
@@ -35,7 +36,7 @@ pub struct Keyed<K, P> {
 struct Cell<K, P> {
     key: K,
     payload: P,
-    /// The next slot of this key, and the mark `FOLLOWER`.
+    /// The next slot of this key, combined with the `FOLLOWER` bit.
     link: u32,
 }
 
@@ -48,6 +49,7 @@ impl<K, P> Cell<K, P> {
 
 /// The result of a lookup before an insertion.
 enum Found<'a, K, P> {
+    /// The key is present. Contains its first slot.
     Head(u32),
     /// The key is missing. Contains its position in the table, if there is one.
     Lacking(&'a mut Slab<Cell<K, P>>, Option<Vacancy<'a>>),
@@ -116,7 +118,7 @@ impl<K, P> Keyed<K, P> {
         (&cell.key, &cell.payload)
     }
 
-    /// Returns the payload in `slot` for changes.
+    /// Returns a mutable reference to the payload in `slot`.
     ///
     /// # Panics
     /// If the slot is free.
@@ -234,7 +236,7 @@ impl<K: Hash + Eq, P> Keyed<K, P> {
         self.add_by(key, payload, |_, old| before(old))
     }
 
-    /// Does the same. `before` gets the new payload and the other one.
+    /// Works like `add`, but `before` receives both the new payload and an existing one.
     #[inline]
     pub(super) fn add_by(&mut self, key: K, payload: P, before: impl Fn(&P, &P) -> bool) -> u32 {
         let head = match self.look_for(&key) {
@@ -249,7 +251,7 @@ impl<K: Hash + Eq, P> Keyed<K, P> {
         }
     }
 
-    /// Adds a payload under `key`, at the position in its chain that is found fastest.
+    /// Adds a payload under `key`, at an unspecified position in its chain. This avoids searching the chain.
     #[inline]
     pub fn add_anywhere(&mut self, key: K, payload: P) -> u32 {
         match self.look_for(&key) {
@@ -258,7 +260,7 @@ impl<K: Hash + Eq, P> Keyed<K, P> {
         }
     }
 
-    /// Does the same with a copy of the key.
+    /// Works like `add_anywhere`, but clones the key.
     #[inline]
     pub fn add_anywhere_copy(&mut self, key: &K, payload: P) -> u32
     where
@@ -270,7 +272,7 @@ impl<K: Hash + Eq, P> Keyed<K, P> {
         }
     }
 
-    /// Adds the only payload of a missing key.
+    /// Adds the first payload of a key, without a lookup. The key must be absent.
     #[inline]
     pub fn add_lacking(&mut self, key: K, payload: P) -> u32 {
         self.make_room();
@@ -294,7 +296,7 @@ impl<K: Hash + Eq, P> Keyed<K, P> {
         }
     }
 
-    /// Does the same, and copies the key only to add it.
+    /// Works like `head_or_default`, but clones the key only if it is missing.
     #[inline]
     pub fn head_or_default_copy(&mut self, key: &K) -> u32
     where
@@ -307,7 +309,7 @@ impl<K: Hash + Eq, P> Keyed<K, P> {
         }
     }
 
-    /// Adds or removes the dot of an unreadable entry. It counts as no key.
+    /// Adds or removes the dot of an unreadable entry. It does not count as a key.
     #[cfg(feature = "codec")]
     pub(crate) fn mark(&mut self, dot: super::LocalDot, is_in: bool) {
         if self.table.is_none() {
@@ -334,7 +336,7 @@ impl<K: Hash + Eq, P> Keyed<K, P> {
         }
     }
 
-    /// Makes sure that the table has room for one more key, or that no table is needed.
+    /// Reserves table capacity for one more key, unless the map is still small enough to need no table.
     #[inline]
     fn make_room(&mut self) {
         let is_short = match &self.table {
@@ -399,8 +401,8 @@ impl<K: Hash + Eq, P> Keyed<K, P> {
     #[inline]
     fn free(&mut self, slot: u32) -> (K, P) {
         let cell = self.slab.take(slot);
-        // The limits are far from full and from empty, so a few changes do not rebuild the table again and
-        // again. A new table visits every cell. The condition therefore counts cells and not keys.
+        // Shrink with hysteresis, so that a few changes cannot rebuild the table repeatedly. A rebuild visits every
+        // cell, so the condition counts cells rather than keys.
         let cells = self.slab.len();
         if self.is_empty() && self.markers().is_none() {
             self.table = None;
@@ -412,13 +414,13 @@ impl<K: Hash + Eq, P> Keyed<K, P> {
         (cell.key, cell.payload)
     }
 
-    /// Removes the only payload of a key. It compiles none of the code for chains.
+    /// Removes the only payload of a key. Unlike `take`, this instantiates none of the chain code.
     pub(crate) fn take_single(&mut self, slot: u32) -> (K, P) {
         self.unindex(slot);
         self.free(slot)
     }
 
-    /// Removes a cell from its chain. It is not the first one.
+    /// Removes a cell from its chain. The cell must not be the head.
     fn unlink(&mut self, slot: u32, next: u32) {
         let head = self.head(&self.slab.get(slot).key).expect("a follower has a head");
         let near = self.near(head, |next| next == slot);
@@ -429,8 +431,8 @@ impl<K: Hash + Eq, P> Keyed<K, P> {
         self.change_trees(slot, |trees| trees.remove(slot));
     }
 
-    /// Returns the first slot of a chain whose successor satisfies `is_next`. Returns nothing if a tree finds
-    /// it faster.
+    /// Scans a short chain for the first slot whose successor satisfies `is_next`. Returns `None` if the chain is long,
+    /// and the caller should use its tree instead.
     fn near(&self, head: u32, is_next: impl Fn(u32) -> bool) -> Option<u32> {
         let trees = self.table.as_ref().and_then(|table| table.trees.as_ref());
         if trees.is_some_and(|trees| trees.holds(head)) {
@@ -468,10 +470,10 @@ impl<K: Hash + Eq, P> Keyed<K, P> {
         }
     }
 
-    /// Builds the table from the present keys, with room for more.
+    /// Rebuilds the table from the current keys, with spare capacity.
     ///
-    /// It reads the keys in the order of slots, which is their order in memory. A table that grows by itself
-    /// would read them in the order of hashes, and wait for memory at every key.
+    /// Keys are read in slot order, which is their order in memory. An ordinary rehash would read them in hash order,
+    /// with a cache miss for every key.
     fn build_table(&mut self) {
         let mut table = Table::new(self.table.as_deref(), self.len(), self.slab.next_end());
         // A `for` loop would check the page again for every cell.

@@ -1,14 +1,14 @@
 //! The parts of a replicated type: its view and its editor.
 //!
-//! The *view* is a typed store. It accepts [`take_in`](Crdt::take_in) and [`take_out`](Crdt::take_out) in any
-//! order, and depends only on the set of its entries. The *editor* reads a base view and its own scratch. It
-//! creates dots for new entries and supersedes dots that it saw. It never changes the base.
-//! [`Doc`](crate::Doc) contains the whole merge, and it knows neither paths nor payloads. A view has no merge
+//! The *view* is a typed store. It accepts insertions ([`take_in`](Crdt::take_in)) and removals
+//! ([`take_out`](Crdt::take_out)) in any order, and depends only on the set of its entries. The *editor* reads a base
+//! view and its own scratch. It creates dots for new entries and supersedes dots that it saw. It never changes the
+//! base. [`Doc`](crate::Doc) contains the whole merge, and it knows neither paths nor payloads. A view has no merge
 //! code, so it cannot make replicas diverge.
 //!
 //! An *entry* is the data under one dot. It has a *path*, such as the keys of nested maps, and a *payload*,
 //! such as the value of a register. Entries with the same path are *siblings*; concurrent writes create them.
-//! An entry passes these methods of [`Crdt`] in its life:
+//! The lifecycle of an entry uses these methods of [`Crdt`]:
 //!
 //! 1. The editor from [`edit`](Crdt::edit) puts the entry into the *scratch*, the private store of one edit.
 //! 2. [`drain`](Crdt::drain) moves it from there into a delta.
@@ -98,21 +98,21 @@ use crate::dot::{Dot, ReplicaId};
 /// [`take_out_run`](Crdt::take_out_run) and [`run_at`](Crdt::run_at) for this. With
 /// [`is_same_slot`](Crdt::is_same_slot), the document needs less memory.
 ///
-/// # Optional: rights
+/// # Optional: escrow rights
 /// [`HAS_RIGHTS`](Crdt::HAS_RIGHTS), [`rights`](Crdt::rights), [`rights_of`](Crdt::rights_of) and
-/// [`rights_drawn`](Crdt::rights_drawn) are for types such as [`BoundedCounter`](crate::BoundedCounter),
-/// whose replicas transfer rights to each other.
+/// [`rights_drawn`](Crdt::rights_drawn) are for types such as [`BoundedCounter`](crate::BoundedCounter), whose replicas
+/// transfer escrow rights to each other.
 ///
 /// # Optional: undo
-/// [`take_back`](Crdt::take_back) takes back a change. [`standing`](Crdt::standing) and
+/// [`take_back`](Crdt::take_back) reverts a change. [`standing`](Crdt::standing) and
 /// [`rename_items`](Crdt::rename_items) support it.
 ///
-/// # Optional: guests
-/// [`vet`](Crdt::vet) checks the entries of writers that nobody trusts.
+/// # Optional: validation
+/// [`vet`](Crdt::vet) validates the entries of untrusted client replicas.
 ///
 /// # Optional: inspection
 /// [`heap_bytes`](Crdt::heap_bytes), [`contest`](Crdt::contest) and [`tombstones`](Crdt::tombstones) support
-/// statistics, conflicts and the removal of tombstones.
+/// statistics, conflict reporting and garbage collection.
 ///
 /// # Laws
 /// - The view depends only on the set of its entries. If two orders of insertions and removals leave the same
@@ -136,43 +136,45 @@ pub trait Crdt: Default + 'static {
     type Entry: Clone;
     /// The position of an entry in the view. It gives access without the path.
     type Slot: Copy;
-    /// The entries that an editor has added so far. It is shared, and changes through cells.
+    /// The entries that an editor has added so far. Editors share it, so it uses interior mutability.
     type Scratch: Default;
     /// The editor of the type.
     type Editor<'a>
     where
         Self: 'a;
 
-    /// Whether values of this type hold rights that replicas transfer to each other, as a
+    /// Whether values of this type hold escrow rights that replicas transfer to each other, as a
     /// [`BoundedCounter`](crate::BoundedCounter) does. If false, the rights methods are not called.
     const HAS_RIGHTS: bool = false;
 
-    /// Whether some documents of this type have rights, and the others must not pay for them. It is false for a type with
-    /// [`HAS_RIGHTS`](Crdt::HAS_RIGHTS).
+    /// Whether only some documents of this type have escrow rights, so that the others should skip the overhead. False
+    /// for a type with [`HAS_RIGHTS`](Crdt::HAS_RIGHTS).
     #[doc(hidden)]
     const GAINS_RIGHTS: bool = false;
 
-    /// Whether an edit that arrives before the value that it edits looks like a [leftover](Crdt::is_leftover), which an
-    /// unrelated write can drop. Only such types use [`assume_order`](crate::Doc::assume_order).
+    /// Whether the type depends on causal delivery: an edit that arrives before the edited value looks like a
+    /// [leftover](Crdt::is_leftover), which an unrelated write can drop. Only such types use
+    /// [`assume_order`](crate::Doc::assume_order).
     #[doc(hidden)]
     const NEEDS_ORDER: bool = false;
 
-    /// Whether the type is a struct with a required field, also in a nested struct. Entries of unknown fields then do not
-    /// show its record, because they can be tombstones.
+    /// Whether the type is a struct with a required field, possibly in a nested struct. Entries of unknown fields then
+    /// do not make the record visible, because they can be tombstones.
     #[doc(hidden)]
     const HAS_REQUIRED: bool = false;
 
-    /// Whether ordinary edits never empty a value. Its content then suffices to keep it in a list, without the
-    /// entry of its insertion. So the undo of a removal can bring the item back under its old id.
+    /// Whether ordinary edits never empty a value. Its content then suffices to keep it in a list, without its
+    /// insertion entry. Undoing a removal can therefore restore the item under its old id.
     #[doc(hidden)]
     const KEEPS_CONTENT: bool = Self::HAS_REQUIRED;
 
-    /// Whether a part only grows. An undo removes such a part only with a key or an item that its step has created.
+    /// Whether the type has a grow-only part. An undo removes such a part only together with a key or item that the
+    /// undone step created.
     #[doc(hidden)]
     const HAS_GROW_ONLY: bool = false;
 
-    /// Whether editors of the type may [stamp](Tx::stamp) their writes. If false, an edit does not read the
-    /// clock, which can take as long as the edit itself.
+    /// Whether editors of the type may [timestamp](Tx::stamp) their writes. If false, an edit does not read the clock,
+    /// which can take as long as the edit itself.
     const HAS_STAMPS: bool = true;
 
     /// Whether the type adds and removes several entries at once. If false, the methods for runs are not called.
@@ -180,30 +182,30 @@ pub trait Crdt: Default + 'static {
 
     // Required: the view.
 
-    /// Adds an entry and returns its slot. Its dot must not be in the view.
+    /// Inserts an entry and returns its slot. Its dot must not be in the view.
     ///
-    /// The view must keep the entry even if a sibling hides it, because the sibling can be removed first. It
-    /// must not remove or refuse entries by itself: the document alone decides which ones are live.
+    /// The view must keep the entry even if a sibling hides it, because the sibling can be removed first. The view must
+    /// not remove or reject entries by itself: the document alone decides which ones are live.
     fn take_in(&mut self, at: &mut At<'_>, dot: LocalDot, entry: Self::Entry) -> Self::Slot;
 
     /// Removes the entry that [`take_in`](Crdt::take_in) put in `slot` under `dot`. The slots of all other
     /// entries stay valid.
     fn take_out(&mut self, at: &mut At<'_>, dot: LocalDot, slot: Self::Slot);
 
-    /// Returns a copy of the entry in `slot`, with its whole path. The copy must equal the entry that was
-    /// taken in, because the document keeps no other one for its peers and its store.
+    /// Returns a copy of the entry in `slot`, with its whole path. The copy must equal the inserted entry, because the
+    /// document keeps no other copy for replication or storage.
     fn entry_at(&self, at: Look<'_>, dot: LocalDot, slot: Self::Slot) -> Self::Entry;
 
     /// Calls `each` for the dot of every entry with the path of `slot`, including the one in `slot`.
     fn siblings(&self, dot: LocalDot, slot: Self::Slot, each: &mut dyn FnMut(LocalDot));
 
-    /// Returns the stamp of an entry, so that clocks can observe it.
+    /// Returns the timestamp of an entry, so that clocks can observe it.
     fn stamp(entry: &Self::Entry) -> Option<Stamp>;
 
     /// Returns whether the view has no entry at all.
     fn is_bottom(&self) -> bool;
 
-    /// Returns whether the view reads like a new one. It may still have entries, such as tombstones.
+    /// Returns whether the view has no visible content. It may still have entries, such as tombstones.
     fn is_empty(&self) -> bool;
 
     // Required: the editor.
@@ -215,7 +217,7 @@ pub trait Crdt: Default + 'static {
     /// its own removals.
     fn edit<'a>(base: Option<&'a Self>, scratch: &'a Self::Scratch, tx: &'a Tx<'a>) -> Self::Editor<'a>;
 
-    /// Returns whether the editor reads like that of a new view.
+    /// Returns whether the value has no visible content, including the editor's changes.
     fn reads_empty(editor: &Self::Editor<'_>) -> bool;
 
     /// Moves the entries out of a scratch, in any order, with the sequence numbers of their dots. Do not use
@@ -245,11 +247,11 @@ pub trait Crdt: Default + 'static {
         self.take_in(at, dot, other.entry_at(look, other_dot, other_slot))
     }
 
-    /// Reads the memory that [`take_in_from`](Crdt::take_in_from) will read. Returns a number that depends on
-    /// it, and has no other meaning.
+    /// Prefetches the memory that [`take_in_from`](Crdt::take_in_from) will read. Returns an arbitrary number that
+    /// depends on that memory, so that the read is not optimized away.
     ///
-    /// The merge calls it for many entries before it inserts the first one, so that the processor waits for
-    /// their memory only once. Override it if the view must search for its entries.
+    /// The merge calls this for many entries before it inserts the first, so that their cache misses overlap. Override
+    /// it if the view must search for its entries.
     fn look_ahead(&self, other: &Self, slot: Self::Slot) -> u32 {
         let _ = (other, slot);
         0
@@ -345,7 +347,7 @@ pub trait Crdt: Default + 'static {
         Self::drain(scratch, out);
     }
 
-    // Optional: rights, which are the units of a bounded counter that one replica may use.
+    // Optional: escrow rights, which are the units of a bounded counter that one replica may spend.
 
     /// Returns whether the document has rights now. A type without [`HAS_RIGHTS`](Crdt::HAS_RIGHTS) can have some only with
     /// [`GAINS_RIGHTS`](Crdt::GAINS_RIGHTS).
@@ -365,18 +367,18 @@ pub trait Crdt: Default + 'static {
         let _ = (holder, each);
     }
 
-    /// Calls `each` for every path where the edit took rights or tried to. The arguments are an entry of that
-    /// path and the number of missing rights.
+    /// Calls `each` for every path where the edit spent rights or tried to. The arguments are an entry of that path and
+    /// the number of missing rights.
     fn rights_drawn(scratch: &Self::Scratch, each: &mut dyn FnMut(Self::Entry, u64)) {
         let _ = (scratch, each);
     }
 
     // Optional: undo.
 
-    /// Takes back a change, and leaves the work of others: see [`UndoLog`](crate::UndoLog). A type that does not
-    /// override it keeps its changes.
+    /// Reverts a change, and preserves other writers' changes: see [`UndoLog`](crate::UndoLog). The default reverts
+    /// nothing.
     ///
-    /// A type that consists of others calls their methods with the [parts](Change::part) of the change.
+    /// A composite type delegates to its components, with the [parts](Change::part) of the change.
     fn take_back(editor: &Self::Editor<'_>, change: &Change<'_, Self>) {
         let _ = (editor, change);
     }
@@ -394,29 +396,29 @@ pub trait Crdt: Default + 'static {
         let _ = (entry, dot, each);
     }
 
-    /// Replaces the ids of list items in an entry by the ids that they got when an undo brought them back. A type
-    /// with nested values calls their methods. `dot` is the dot of the entry.
+    /// Replaces the ids of list items in an entry with the ids under which an undo restored them. A type with nested
+    /// values delegates to them. `dot` is the dot of the entry.
     fn rename_items(entry: &mut Self::Entry, dot: Dot, names: &Renames) {
         let _ = (entry, dot, names);
     }
 
-    // Optional: guests, which are writers outside the cluster, such as browsers.
+    // Optional: validation of client replicas, which are writers outside the cluster, such as browsers.
 
-    /// Checks an entry that a guest adds or removes. A type whose entries name dots or amounts of other writers must
-    /// override it. A type with nested values calls their methods. `dot` is the dot of the entry.
+    /// Validates an entry that a client replica adds or removes. A type whose entries refer to other writers' dots or
+    /// amounts must override this. A type with nested values delegates to them. `dot` is the dot of the entry.
     ///
     /// # Errors
     /// If the entry could hide a later write of another replica. By default, if the type has rights.
     fn vet(view: Option<&Self>, entry: &Self::Entry, dot: Dot, of: Vetting<'_>) -> Result<(), Flaw> {
         let _ = (view, entry, dot, of);
-        // A guest holds no rights (I36), so it must not touch the entries that record them.
+        // A client replica holds no escrow rights (I36), so it must not change the entries that record them.
         if Self::HAS_RIGHTS { Err(Flaw::Forbidden("change or remove a bounded counter")) } else { Ok(()) }
     }
 
     // Optional: inspection.
 
-    /// Returns whether the view has the entries of an edit, but another replica removed the edited value at the same
-    /// time. Such a view [is empty](Crdt::is_empty). Maps and lists list it among their leftovers, and drop it with a removal.
+    /// Returns whether the view holds only an edit whose value another replica removed concurrently. Such a view [is
+    /// empty](Crdt::is_empty). Maps and lists report it among their leftovers, and drop it with a removal.
     fn is_leftover(&self) -> bool {
         false
     }
@@ -427,15 +429,15 @@ pub trait Crdt: Default + 'static {
         0
     }
 
-    /// Returns the dot of the shown entry if the entries with the path of `slot` conflict, so that a user can
-    /// choose. If concurrent entries of a type add up, they never conflict.
+    /// Returns the dot of the winning entry if the entries with the path of `slot` conflict, so that a user can choose.
+    /// Concurrent entries that accumulate, as in a counter, never conflict.
     fn contest(&self, dot: LocalDot, slot: Self::Slot) -> Option<LocalDot> {
         let _ = (dot, slot);
         None
     }
 
-    /// Calls `each` with the dots of every tombstone. A tombstone can be removed when no write can arrive any
-    /// more whose writer has not seen these dots.
+    /// Calls `each` with the dots of every tombstone. A tombstone can be garbage-collected once these dots are causally
+    /// stable, so that no concurrent write can still arrive.
     fn tombstones(&self, each: &mut dyn FnMut(&[LocalDot])) {
         let _ = each;
     }
@@ -448,7 +450,7 @@ pub trait Crdt: Default + 'static {
     }
 }
 
-/// Returns whether a value has rights that not all values of its type have.
+/// Returns whether a value has escrow rights, for a type in which only some values do.
 pub(crate) fn has_gained_rights<V: Crdt>(value: &V) -> bool {
     V::GAINS_RIGHTS && value.has_rights()
 }
@@ -481,7 +483,7 @@ pub const fn is_crdt<T: Crdt>() -> bool {
     note = "a `BoundedCounter` shares out rights that no other replica can take back"
 )]
 pub trait Reset: Crdt {
-    /// Removes all that the editor sees. Concurrent writes stay.
+    /// Removes all entries that the editor has observed. Concurrent writes survive.
     fn reset(editor: &Self::Editor<'_>);
 }
 

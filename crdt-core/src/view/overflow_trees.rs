@@ -8,16 +8,16 @@ use hashbrown::HashMap;
 
 use super::pages::NONE;
 
-/// The index of the child with earlier slots, and that of the child with later slots.
+/// Indices into `Node::children`. The left subtree has the earlier slots of the chain.
 const BEFORE: usize = 0;
 const BEHIND: usize = 1;
 
 /// The slots of each long chain as a search tree. Finding a position, or the slot before another one, takes
 /// logarithmic time.
 ///
-/// A chain is in a tree with all of its slots or with none. The trees are treaps (Seidel, Aragon 1996): each
-/// slot has an unpredictable rank and is below all slots of higher rank. So a tree is balanced for any order
-/// of changes. All trees share one hash map, which finds the tree of a slot.
+/// A tree contains either all slots of a chain or none. The trees are treaps (Seidel, Aragon 1996): each slot has a
+/// random priority, and is below all slots of higher priority. A tree is therefore balanced in expectation for any
+/// order of changes. All trees share one hash map from slot to node.
 #[derive(Clone, Default)]
 pub(super) struct OverflowTrees {
     nodes: HashMap<u32, Node, RandomState>,
@@ -83,8 +83,8 @@ impl OverflowTrees {
 
     /// Adds a slot between two neighbours of a chain.
     pub(super) fn add_behind(&mut self, before: u32, slot: u32, next: u32) {
-        // One of two neighbours is below the other one in the tree. The lower one has no child on the side of
-        // the other.
+        // Of two adjacent slots, one is a descendant of the other. The descendant has no child on the side that faces
+        // its neighbour.
         match self.child(before, BEHIND) {
             None => self.hang(before, BEHIND, slot),
             Some(_) => self.hang(next, BEFORE, slot),
@@ -93,6 +93,7 @@ impl OverflowTrees {
 
     /// Removes a slot. If only one slot would be left, removes it too.
     pub(super) fn remove(&mut self, slot: u32) {
+        // Rotate the slot down until it is a leaf.
         while let Some(child) = self.higher_child(slot) {
             self.lift(child);
         }
@@ -108,7 +109,7 @@ impl OverflowTrees {
         }
     }
 
-    /// Adds a slot at a free child position, or as a root. Then lifts it above all slots of lower rank.
+    /// Inserts a slot as a leaf or a new root, then rotates it up to restore the heap order of priorities.
     fn hang(&mut self, parent: u32, side: usize, slot: u32) {
         self.nodes.insert(slot, Node { parent: NONE, children: [NONE; 2] });
         if parent != NONE {
@@ -122,7 +123,7 @@ impl OverflowTrees {
         }
     }
 
-    /// Swaps a child with its parent. The order of the slots does not change.
+    /// Rotates a child above its parent. The order of the slots does not change.
     fn lift(&mut self, child: u32) {
         let Node { parent, children } = *self.node(child);
         let side = self.side(parent, child);
@@ -164,7 +165,7 @@ impl OverflowTrees {
         if self.node(parent).children[BEHIND] == child { BEHIND } else { BEFORE }
     }
 
-    /// Returns the child with the higher rank.
+    /// Returns the child with the higher priority.
     fn higher_child(&self, slot: u32) -> Option<u32> {
         let children = self.node(slot).children.into_iter().filter(|&child| child != NONE);
         children.max_by_key(|&child| self.rank(child))
@@ -175,7 +176,7 @@ impl OverflowTrees {
         parent == NONE && children == [NONE; 2]
     }
 
-    /// Hashes twice, because a single hash of consecutive numbers shows a pattern.
+    /// Returns the treap priority of a slot. Hashes twice, because single hashes of consecutive numbers are correlated.
     fn rank(&self, slot: u32) -> u64 {
         let hasher = self.nodes.hasher();
         hasher.hash_one(hasher.hash_one(slot))

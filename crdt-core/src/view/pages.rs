@@ -6,22 +6,23 @@ use core::mem::{self, ManuallyDrop};
 
 use crate::clock::Bits;
 
-/// No slot: the end of a chain. This many slots do not fit into memory.
+/// The sentinel for "no slot", which ends a chain. A real slot never has this number, because that many would not fit
+/// into memory.
 pub(super) const NONE: u32 = (1 << 31) - 1;
 
-/// The number of slots in a page. The list of pages stays in the cache, and the empty half of the last page
-/// is small.
+/// The number of slots in a page. It is large enough for the page list to stay in the CPU cache, and small enough to
+/// waste little in the last page.
 pub(super) const PAGE: u32 = 256;
 
-/// A dense page keeps this many free cells before it is compacted. Otherwise, pages could be filled and
-/// compacted in turn.
+/// A dense page is compacted only with at least this many free cells. Otherwise it could alternate between growing and
+/// compacting.
 const KEPT: u16 = 32;
 
 /// The content of a slot.
 #[derive(Clone)]
 pub(super) enum Cell<T> {
     Full(T),
-    /// A free slot. It contains the next one in the chain of free slots.
+    /// A free slot, with the next slot of the free list.
     Free {
         next: u32,
     },
@@ -40,7 +41,7 @@ impl<T> Cell<T> {
         }
     }
 
-    /// Returns the value of a full slot for changes.
+    /// Returns a mutable reference to the value of a full slot.
     pub(super) fn full_mut(&mut self) -> &mut T {
         match self {
             Self::Full(value) => value,
@@ -48,15 +49,15 @@ impl<T> Cell<T> {
         }
     }
 
-    /// Fills the first cell of the chain of free cells, and removes it from the chain.
+    /// Fills this cell, which must be the head of the free list, and unlinks it.
     pub(super) fn fill(&mut self, value: T, chain: &mut u32) {
-        // A free cell owns nothing, so the drop code of a value is left out.
+        // A free cell owns nothing, so `ManuallyDrop` avoids generating drop code for `T`.
         if let Self::Free { next } = *ManuallyDrop::new(mem::replace(self, Self::Full(value))) {
             *chain = next;
         }
     }
 
-    /// Empties a full cell and adds it to the chain of free cells.
+    /// Takes the value of a full cell, and pushes the cell onto the free list.
     pub(super) fn empty(&mut self, slot: u32, chain: &mut u32) -> T {
         match mem::replace(self, Self::Free { next: mem::replace(chain, slot) }) {
             Self::Full(value) => value,
@@ -73,8 +74,8 @@ impl<T> Cell<T> {
     }
 }
 
-/// Values in slots with stable numbers. After many removals, a page moves its remaining cells together. A
-/// bitmap then maps slots to cells.
+/// Values in slots with stable numbers. After many removals, a page compacts its remaining cells. A bitmap then maps
+/// slots to cells.
 #[derive(Clone)]
 pub(super) struct Pages<T> {
     pages: Vec<Page<T>>,
@@ -86,11 +87,11 @@ pub(super) struct Pages<T> {
 struct Page<T> {
     /// Sorted by slot.
     cells: Vec<Cell<T>>,
-    /// The slots that have a cell. Nothing if these are the first slots of the page.
+    /// The slots that have a cell. `None` for a dense page, whose cell indices equal its slots.
     present: Option<Box<Bits>>,
-    /// The start of the chain of free slots that have a cell.
+    /// The head of the free list, which links the free slots that still have a cell.
     free: u32,
-    /// The number of these free slots.
+    /// The length of the free list.
     holes: u16,
 }
 
@@ -107,7 +108,7 @@ impl<T> Pages<T> {
         page.cells[page.place(slot % PAGE)].full()
     }
 
-    /// Returns the value in `slot` for changes. The slot is full.
+    /// Returns a mutable reference to the value in `slot`, which must be full.
     pub(super) fn get_mut(&mut self, slot: u32) -> &mut T {
         let page = &mut self.pages[(slot / PAGE) as usize];
         let place = page.place(slot % PAGE);
@@ -125,12 +126,12 @@ impl<T> Pages<T> {
         self.pages.into_iter().flat_map(|page| page.cells).filter_map(Cell::into_value)
     }
 
-    /// Returns a bound above every slot, including that of the next value.
+    /// Returns an exclusive upper bound on all slots, including the next one to be allocated.
     pub(super) fn next_end(&self) -> u32 {
         (self.pages.len() as u32 + 1) * PAGE
     }
 
-    /// Puts a value into a free slot. The value is created in its final memory.
+    /// Inserts a value into a free slot, constructing it in place.
     ///
     /// # Panics
     /// If two billion slots are full. No memory holds that many.
@@ -179,7 +180,8 @@ impl<T> Pages<T> {
 }
 
 impl<T> Page<T> {
-    /// The number of slots in use. Common allocators have four sizes for each power of two, and the cells fill one.
+    /// The number of usable slots, rounded down to fill an allocator size class. Common allocators have four classes
+    /// per power of two.
     const CAPACITY: usize = {
         let bytes = PAGE as usize * size_of::<Cell<T>>();
         let step = 1 << (bytes.ilog2() - 2);
@@ -211,7 +213,7 @@ impl<T> Page<T> {
     /// Puts a value into a free slot.
     #[inline]
     fn put_with(&mut self, make: impl FnOnce() -> T) -> u32 {
-        // This check tells the compiler that there is room. It then creates the value in its final memory.
+        // The capacity check proves to the compiler that `push` cannot reallocate, so it constructs the value in place.
         if self.free == NONE && self.present.is_none() && self.cells.len() < self.cells.capacity() {
             self.cells.push(Cell::Full(make()));
             return self.cells.len() as u32 - 1;
@@ -250,9 +252,9 @@ impl<T> Page<T> {
         slot as u32
     }
 
-    /// Reserves memory for cells. At most `room` more cells can follow.
+    /// Reserves memory for more cells, at most `spare`.
     fn grow(&mut self, room: usize) {
-        // Two steps avoid an empty half in the last page of a small slab.
+        // Growing in two steps avoids a half-empty last page in a small slab.
         let dense = if self.cells.is_empty() { room / 2 } else { room };
         self.cells.reserve_exact(if self.present.is_none() { dense } else { room.min(KEPT.into()) });
     }

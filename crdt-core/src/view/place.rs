@@ -4,14 +4,14 @@
 //! its replica has seen, which ends them on every replica. Concurrent writes have not seen each other, so
 //! they all stay, as *siblings*, until a later write supersedes them.
 //!
-//! A [`Place`] keeps the siblings sorted by an [`Order`], and a register shows the first one. The order
-//! depends only on the entries and their dots. So replicas with the same entries show the same value, in
-//! whatever sequence the entries arrived (I3). An entry that loses is kept, because it shows again if a
-//! removal has seen only the winner.
+//! A [`Place`] is a register cell. It keeps the siblings sorted by an [`Order`], and a register shows the first one.
+//! The order depends only on the entries and their dots, so replicas with the same entries show the same value
+//! regardless of delivery order (I3). A losing entry is kept, because it becomes visible if a removal has seen only the
+//! winner.
 //!
-//! A [`PlaceEditor`] never changes the place (I6). It reads the *base*, which is the place before the edit,
-//! and puts new entries into a *scratch*, which becomes the delta. Its reads return the scratch first, and
-//! skip the entries of the base that the edit has superseded.
+//! A [`PlaceEditor`] never changes the cell (I6). It reads the *base*, which is the cell before the edit, and puts new
+//! entries into a *scratch*, which becomes the delta. Its reads return the scratch first, and skip the entries of the
+//! base that the edit has superseded.
 
 use alloc::vec::Vec;
 use core::cell::RefCell;
@@ -40,7 +40,7 @@ pub trait Order<E>: 'static {
         None
     }
 
-    /// Lets an entry that an undo brings back win against one with the same timestamp, if the order allows
+    /// Adjusts an entry that an undo restores, so that it wins against one with the same timestamp, if the order allows
     /// that.
     #[doc(hidden)]
     fn break_tie(entry: &mut E) {
@@ -48,9 +48,10 @@ pub trait Order<E>: 'static {
     }
 }
 
-/// The live entries of one slot without a key. Registers and flags are built on it.
+/// A register cell: the live entries of one unkeyed value. Registers and flags are built on it.
 ///
 /// A write supersedes all entries that it saw. So there is one entry, or one for each concurrent write.
+#[doc(alias = "register cell")]
 pub struct Place<E, O> {
     /// The live entries with their dots, sorted by `O`. The first one is the winner.
     siblings: Siblings<E>,
@@ -120,7 +121,7 @@ impl<E, O> Place<E, O> {
 
 impl<E: Clone + 'static, O: Order<E>> Crdt for Place<E, O> {
     type Entry = E;
-    // A position would change with each new sibling, so the place finds an entry by its dot.
+    // An index would change with each new sibling, so the cell finds an entry by its dot.
     type Slot = ();
     type Scratch = PlaceScratch<E>;
     type Editor<'a> = PlaceEditor<'a, E, O>;
@@ -128,7 +129,7 @@ impl<E: Clone + 'static, O: Order<E>> Crdt for Place<E, O> {
     const HAS_STAMPS: bool = O::HAS_STAMPS;
 
     fn take_in(&mut self, at: &mut At<'_>, dot: LocalDot, entry: E) {
-        // The new entry displaces no other one here. The document takes out those that its writer superseded.
+        // The new entry displaces no other one here. The document removes those that its writer superseded.
         let ids = at.ids();
         self.siblings.insert((dot, entry), |(new_dot, new_entry), (old_dot, old_entry)| {
             O::precedes(ids, (*new_dot, new_entry), (*old_dot, old_entry))
@@ -149,7 +150,7 @@ impl<E: Clone + 'static, O: Order<E>> Crdt for Place<E, O> {
     }
 
     fn is_bottom(&self) -> bool {
-        // A removal leaves no tombstone, so a place that shows nothing has no entry.
+        // A removal leaves no tombstone, so an empty cell has no entry.
         self.is_empty()
     }
 
@@ -197,7 +198,7 @@ impl<E: Clone + 'static, O: Order<E>> Reset for Place<E, O> {
     }
 }
 
-/// The new entries of a [`Place`]: one, or several that an undo has brought back.
+/// The new entries of a [`Place`]: one, or several that an undo has restored.
 #[derive(Clone, Debug)]
 pub struct PlaceScratch<E> {
     /// The winner comes first.
@@ -212,7 +213,7 @@ impl<E> Default for PlaceScratch<E> {
 
 /// Changes a [`Place`] within one update.
 pub struct PlaceEditor<'a, E, O> {
-    /// The place before the edit, or `None` if it has no entry yet, as under a new key of a map.
+    /// The cell before the edit, or `None` if it has no entry yet, as under a new key of a map.
     base: Option<&'a Place<E, O>>,
     /// The entries that this edit has written and not replaced again.
     scratch: &'a PlaceScratch<E>,
@@ -223,8 +224,8 @@ pub struct PlaceEditor<'a, E, O> {
 impl<E, O> PlaceEditor<'_, E, O> {
     /// Writes an entry. It replaces all entries that this replica has seen.
     pub fn write(&self, entry: E) {
-        // The seen entries go whatever their rank. Otherwise one that sorts before the new entry would hide
-        // this write from its own writer. An unreadable entry stays as a sibling, because no user has seen it.
+        // Supersede all seen entries, regardless of rank. Otherwise one that sorts before the new entry would hide this
+        // write from its own writer. An unreadable entry stays as a sibling, because no user has seen it.
         self.clear_readable();
 
         let mut written = self.scratch.entries.borrow_mut();
@@ -242,7 +243,7 @@ impl<E, O> PlaceEditor<'_, E, O> {
     }
 
     fn clear_readable(&self) {
-        // The losers go with the winner. Otherwise the next sibling would show in its place.
+        // Supersede the losers along with the winner. Otherwise the next sibling would become visible.
         self.for_each_seen(|dot, _| self.tx.supersede(dot));
         // An earlier write of this edit must not reach the delta. Its dot is already used, so the delta lists
         // it as dead.
@@ -334,8 +335,8 @@ impl<E: Clone, O: Order<E>> PlaceEditor<'_, E, O> {
     /// These keep their old timestamps, so they lose against a concurrent write as if they had never been
     /// replaced (I40).
     fn take_back(&self, change: &Change<'_, Place<E, O>>) {
-        // First supersede the entries that the change added. `room` tells whether others have written here,
-        // which limits the entries that may come back.
+        // First supersede the entries that the change added. Other users' writes to this cell limit which entries may
+        // be restored.
         let added_dots = change.added().into_iter().flat_map(Place::dots);
         let room = change.clear(self.tx, added_dots, self.base_dots());
         let latest_remaining = self.fold_seen(None, |latest, _, entry| O::stamp(entry).max(latest));
@@ -348,8 +349,8 @@ impl<E: Clone, O: Order<E>> PlaceEditor<'_, E, O> {
             if room.is_tie(O::stamp(&entry), latest_remaining) {
                 O::break_tie(&mut entry);
             }
-            // An entry stays away if another writer may have replaced it too. A concurrent writer with a
-            // smaller timestamp cannot have seen the entry, so then it comes back.
+            // Do not restore an entry that another writer may have replaced too. A concurrent writer with a smaller
+            // timestamp cannot have seen the entry, so it is restored in that case.
             if room.admits(O::stamp(&entry), latest_remaining) {
                 // A superseded dot never becomes live again. Earlier steps of the undo log name the old dot,
                 // and must find the new one (I42).
@@ -360,7 +361,7 @@ impl<E: Clone, O: Order<E>> PlaceEditor<'_, E, O> {
         }
     }
 
-    /// Undoes the change of a register that [only grows](Change::take_back_growth).
+    /// Undoes the change of a [grow-only](Change::undo_grow_only) register.
     pub(crate) fn take_back_growth(&self, change: &Change<'_, Place<E, O>>)
     where
         E: 'static,

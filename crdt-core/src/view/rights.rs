@@ -1,22 +1,23 @@
-//! The interface for moving rights of counters between replicas.
+//! The interface for transferring the escrow rights of bounded counters between replicas.
 
 use alloc::vec::Vec;
 
 use crate::dot::ReplicaId;
 
-/// The rights of one counter during an edit.
+/// The escrow rights of one bounded counter during an edit.
 ///
 /// A [`BoundedCounter`](crate::BoundedCounter) offers this interface to a sync engine. The engine knows the
 /// type of the document, but not the position of its counters. See [`Crdt::rights`](super::Crdt::rights).
 ///
 /// **Every `of` argument must be sorted in ascending order**, because the counter uses binary search. With an unsorted
 /// slice it can miss a negative balance, and a takeover then duplicates rights.
+#[doc(alias = "escrow")]
 pub trait Rights {
     /// Returns the replicas with rights and their number of rights, sorted by id. Includes the changes of
     /// this update.
     fn holders(&self) -> Vec<(ReplicaId, u128)>;
 
-    /// Returns the number of units that count, but give no rights until all members have agreed.
+    /// Returns the number of units that count towards the value, but grant no rights until all members have agreed.
     #[doc(hidden)]
     fn held_back(&self) -> u128 {
         0
@@ -27,7 +28,7 @@ pub trait Rights {
     /// The receiver can use them after this update has arrived.
     fn give(&self, to: ReplicaId, most: u128) -> u128;
 
-    /// Returns the rights that the replicas in `of`, which is sorted, hold together. Negative balances count. Includes
+    /// Returns the combined balance of the replicas in `of`, which must be sorted. Negative balances count. Includes
     /// the changes of this update.
     fn together(&self, of: &[ReplicaId]) -> u128 {
         let _ = of;

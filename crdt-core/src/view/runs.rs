@@ -1,6 +1,7 @@
-//! Entries that stand for a run of characters with consecutive dots.
+//! Entries that represent a run of characters with consecutive dots.
 //!
-//! A run is a shortcut (I43). Only the containers of this crate pass one on, so other types see single characters.
+//! A run is only an optimization (I43). Only this crate's containers forward runs, so custom types see single
+//! characters.
 
 #[cfg(any(feature = "codec", feature = "derive"))]
 use alloc::borrow::Cow;
@@ -21,7 +22,7 @@ pub struct Characters(Content);
 #[derive(Clone, PartialEq, Eq, Hash)]
 enum Content {
     One(char),
-    /// More than one, with their number.
+    /// Several characters, and their count.
     Run(Arc<(String, u64)>),
 }
 
@@ -29,14 +30,14 @@ enum Content {
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug)]
 pub struct Positioned<'a> {
-    /// `None` for the place of a list item.
+    /// `None` for the position entry of a list item.
     pub(crate) characters: Option<&'a Characters>,
-    /// Whether a view with only this entry shows something.
+    /// Whether a view with only this entry has visible content.
     pub(crate) shows: bool,
     /// The number of steps in its path.
     #[cfg_attr(not(feature = "codec"), expect(dead_code, reason = "it selects the format"))]
     pub(crate) depth: usize,
-    /// Whether its branch is one that an undo has made.
+    /// Whether an undo created its branch, as a copy of removed content.
     pub(crate) is_copy: bool,
 }
 
@@ -45,7 +46,7 @@ impl Characters {
         Self(Content::One(character))
     }
 
-    /// Takes a text of `len` characters, at least one.
+    /// Wraps a non-empty text of `len` characters.
     pub(crate) fn new(text: String, len: u64) -> Self {
         match text.chars().next() {
             Some(character) if len == 1 => Self::one(character),
@@ -101,13 +102,14 @@ pub(crate) fn span<T: Crdt>(entry: &T::Entry) -> u64 {
     T::positioned(entry).and_then(|found| found.characters).map_or(1, Characters::len)
 }
 
-/// Returns the number of the last dot of an entry.
+/// Returns the sequence number of an entry's last dot.
 #[inline]
 pub(crate) fn last_seq<T: Crdt>((dot, entry): &(Dot, T::Entry)) -> u64 {
     dot.seq + (span::<T>(entry) - 1)
 }
 
-/// Calls `each` with the parts of an entry that have these ranges of numbers. They ascend, and lie within the entry.
+/// Splits an entry, and calls `each` with the part for each range of sequence numbers. The ranges must ascend and lie
+/// within the entry.
 pub(crate) fn cut<T: Crdt>(
     (dot, entry): &(Dot, T::Entry),
     ranges: &mut dyn Iterator<Item = (u64, u64)>,
@@ -141,7 +143,7 @@ pub(crate) fn cut<T: Crdt>(
     }
 }
 
-/// Calls `each` with the parts of an entry whose numbers are not among these.
+/// Calls `each` with the parts of an entry whose sequence numbers are not in `seqs`.
 pub(crate) fn cut_out<T: Crdt>(
     entry: (Dot, T::Entry),
     seqs: Option<&Intervals>,
@@ -158,10 +160,10 @@ pub(crate) fn cut_out<T: Crdt>(
     }
 }
 
-/// Finds the numbers of a replica in a set of dots.
+/// Looks up a replica's sequence numbers in a set of dots.
 pub(crate) type SeqsOf<'a> = dyn Fn(ReplicaId) -> Option<&'a Intervals> + 'a;
 
-/// Appends the parts of entries whose dots are not in a set.
+/// Appends the parts of `entries` whose dots are not in `excluded`.
 #[inline(never)]
 pub(crate) fn extend_without<T: Crdt>(
     to: &mut Vec<(Dot, T::Entry)>,
@@ -174,7 +176,7 @@ pub(crate) fn extend_without<T: Crdt>(
     }
 }
 
-/// Returns how many bytes the first characters of a text have.
+/// Returns the byte offset after the first `characters` characters, or the length of a shorter text.
 pub(crate) fn bytes_of(text: &str, characters: u64) -> usize {
     let characters = usize::try_from(characters).unwrap_or(usize::MAX);
     if text.as_bytes().get(..characters).is_some_and(<[u8]>::is_ascii) {

@@ -1,4 +1,4 @@
-//! The concurrent entries of one slot, in order.
+//! The concurrent entries of one register cell, in order.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::{self, Vec};
@@ -8,8 +8,8 @@ use core::{mem, slice};
 use super::{Keyed, LocalDot, Markers};
 use crate::few::{ColdBox, Few, MANY};
 
-/// Entries in an order that the caller defines: a list, or a tree if untrusted bytes contain many.
-/// Only the tree has room for the dots of unreadable entries.
+/// Entries in an order that the caller defines. This is normally a short list. It becomes a tree when untrusted input
+/// contains many siblings, or when an unreadable entry needs a marker, which only the tree can store.
 #[derive(Clone)]
 pub(super) enum Siblings<E> {
     /// In reverse order. The latest write usually comes first, and it is appended at the end.
@@ -72,7 +72,8 @@ impl<E> Siblings<E> {
     #[cfg(feature = "codec")]
     pub(super) fn mark(&mut self, dot: LocalDot, is_in: bool) {
         self.tree().entries.mark(dot, is_in);
-        // The dot has no entry here. The call restores the list after the last marker.
+        // This removes nothing, because the dot has no entry. It converts the tree back to a list once the last marker
+        // is gone.
         self.remove_one_of_many(dot);
     }
 
@@ -121,7 +122,7 @@ impl<E> Siblings<E> {
         }
     }
 
-    /// Folds the entries in order. A list is as fast as without the tree variant.
+    /// Folds the entries in order. Unlike `iter`, this matches on the variant only once and never allocates.
     pub(super) fn fold<'a, B>(&'a self, start: B, each: impl FnMut(B, &'a (LocalDot, E)) -> B) -> B {
         match self {
             Self::Few(list) => list.iter().rev().fold(start, each),
@@ -193,7 +194,7 @@ impl<E> OverflowTree<E> {
     }
 }
 
-/// Iterates over entries. Lists pay nothing for the tree variant.
+/// An iterator over siblings. Only the tree variant allocates.
 pub(super) enum Iter<'a, E> {
     Few(Rev<slice::Iter<'a, (LocalDot, E)>>),
     Many(vec::IntoIter<&'a (LocalDot, E)>),

@@ -1,4 +1,4 @@
-//! Values in numbered slots. A value keeps its slot, and a slot number has 31 bits.
+//! A slab allocator: values in stable, 31-bit slots.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -7,28 +7,28 @@ use core::mem;
 use super::pages::{Cell, NONE, PAGE, Pages};
 use crate::few::{Few, push_tight};
 
-/// Up to this many slots, a search is as fast as reading an index.
+/// Up to this many slots, a linear scan is as fast as a hash lookup.
 pub(super) const FEW: usize = 8;
 
-/// Values in slots. Slots of removed values are used again.
+/// Values in slots. The slots of removed values are reused.
 #[derive(Clone)]
 pub(super) enum Slab<T> {
-    /// Up to `FEW` slots. The first one is inline. Almost all slabs inside maps have this form. There are no
-    /// slots if none is full.
+    /// Up to `MAX_SMALL_SLOTS` slots, the first of which is inline. Almost all slabs inside maps use this variant. The
+    /// list is cleared when its last value is removed.
     Small(Few<Cell<T>>),
     /// Any number of slots.
     Large(Box<Large<T>>),
 }
 
-/// The first slots grow by doubling, the others by pages. So a large slab is never copied, and it has no
-/// empty half.
+/// The first slots grow by doubling, and the rest page by page. A large slab is therefore never copied, and never half
+/// unused.
 #[derive(Clone)]
 pub(super) struct Large<T> {
     /// The slots below `PAGE`.
     first: Vec<Cell<T>>,
-    /// The start of the chain of free slots among them.
+    /// The head of the free list in `first`.
     free: u32,
-    /// The number of full slots among them.
+    /// The number of full slots in `first`.
     first_full: u32,
     /// The number of full slots.
     full: u32,
@@ -36,7 +36,8 @@ pub(super) struct Large<T> {
     pages: Pages<T>,
 }
 
-/// Returns whether spare room for such values costs more than growing in small steps. JSON has many small maps and lists.
+/// Returns whether `T` is so large that spare capacity costs more than growing in small steps. This matters for JSON,
+/// which has many small maps and lists.
 const fn is_wide<T>() -> bool {
     size_of::<T>() > 96
 }
@@ -78,7 +79,7 @@ impl<T> Slab<T> {
         }
     }
 
-    /// Returns the value in `slot` for changes. The slot is full.
+    /// Returns a mutable reference to the value in `slot`, which must be full.
     #[inline]
     pub(super) fn get_mut(&mut self, slot: u32) -> &mut T {
         match self {
@@ -87,7 +88,7 @@ impl<T> Slab<T> {
         }
     }
 
-    /// Returns the first slot whose value satisfies `is_such`.
+    /// Returns the first slot whose value satisfies `predicate`.
     #[inline]
     pub(super) fn position(&self, is_such: impl Fn(&T) -> bool) -> Option<u32> {
         let Self::Small(cells) = self else { return self.position_in_large(&is_such) };
@@ -120,7 +121,7 @@ impl<T> Slab<T> {
         });
     }
 
-    /// Returns a bound above every slot, including that of the next value.
+    /// Returns an exclusive upper bound on all slots, including the next one to be allocated.
     pub(super) fn next_end(&self) -> u32 {
         match self {
             Self::Small(_) => 2 * PAGE,
@@ -136,7 +137,7 @@ impl<T> Slab<T> {
         self.put_with(|| value)
     }
 
-    /// Does the same with a value that is [created in its final memory](Few::push_with).
+    /// Works like `insert`, but [constructs the value in place](Few::push_with).
     #[inline]
     pub(super) fn put_with(&mut self, make: impl FnOnce() -> T) -> u32 {
         let Self::Small(cells) = self else { return self.large().put_with(make) };
@@ -150,6 +151,7 @@ impl<T> Slab<T> {
             }
             cells.push_with(|| Cell::Full(make()));
         } else {
+            // A small slab has no free list, so the head is a dummy.
             cells[slot].fill(make(), &mut { NONE });
         }
         slot as u32
@@ -187,7 +189,7 @@ impl<T> Slab<T> {
         }
     }
 
-    /// Returns the number of values for which there is memory.
+    /// Returns the number of allocated cells.
     #[cfg(test)]
     pub(super) fn room(&self) -> usize {
         match self {
@@ -202,7 +204,7 @@ impl<T> Slab<T> {
         self.iter().find(|(_, value)| is_such(value)).map(|(slot, _)| slot)
     }
 
-    /// Converts a small slab into a large one. All slots of a small slab are full at this point.
+    /// Returns the large representation, converting a small slab first. A small slab must have no free slots.
     fn large(&mut self) -> &mut Large<T> {
         if let Self::Small(cells) = self {
             let first = mem::take(cells).into_vec();
@@ -237,7 +239,7 @@ impl<T> Large<T> {
         slot
     }
 
-    /// Puts a value into a free slot below `PAGE`. There is one.
+    /// Inserts a value into a free slot below `PAGE`. The caller ensures that one exists.
     #[inline]
     fn put_first(&mut self, make: impl FnOnce() -> T) -> u32 {
         let slot = if self.free == NONE {

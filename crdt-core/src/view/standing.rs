@@ -1,20 +1,21 @@
-//! The state of the containers around an entry, for an undo.
+//! The visibility of an entry's enclosing containers, which decides whether an undo restores the entry.
 
-/// Tells how many of the containers around an entry are in a view. [`Crdt::standing`](super::Crdt::standing) returns it.
+/// Describes how many of an entry's enclosing containers are visible in a view. Returned by
+/// [`Crdt::standing`](super::Crdt::standing).
 ///
-/// An undo compares it with the standing directly after its change. If a container has gone since, another writer has
-/// removed it, and the entry does not come back.
+/// An undo compares the current value with the one recorded immediately after its change. If a container has
+/// disappeared since, another writer has removed it, and the entry is not restored.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Standing {
-    /// The number of containers that show, from the outermost one on.
+    /// The number of visible containers, counted from the outermost.
     pub(crate) shown: u8,
-    /// The number of these before the first [loose](Presence::Loose) one.
+    /// The number of visible containers before the first [revived](Presence::Revived) one.
     pub(crate) firm: u8,
-    /// Whether a container does not show.
+    /// Whether an enclosing container is invisible.
     pub(crate) is_cut: bool,
-    /// Whether the entry would begin a counter, a list item, a JSON container or a struct with a required field.
+    /// Whether the entry would create a counter, a list item, a JSON container or a struct with a required field.
     pub(crate) is_first: bool,
-    /// Whether the entry would open a JSON container that has content already, such as a leftover.
+    /// Whether the entry would create a JSON container that already has hidden content, such as a leftover.
     pub(crate) reveals: bool,
     /// Whether the entry belongs to a counter. Its tombstones hide no later write.
     pub(crate) is_count: bool,
@@ -25,8 +26,9 @@ pub struct Standing {
 /// The state of one container.
 #[derive(Clone, Copy)]
 pub(crate) enum Presence {
+    /// The container is not visible.
     Absent,
-    /// It was removed, and shows only because of a concurrent edit.
+    /// The container was removed, and is visible only because of a concurrent edit.
     Loose,
     Firm,
 }
@@ -44,19 +46,19 @@ impl Standing {
         Self { is_unknown: true, ..Self::default() }
     }
 
-    /// Returns the part that describes the containers. A step keeps only this part.
+    /// Returns only the fields that describe the containers. An undo step stores only these.
     pub(crate) fn containers(self) -> Self {
         Self { shown: self.shown, firm: self.firm, is_cut: self.is_cut, ..Self::default() }
     }
 
-    /// Marks the entry of a required field, if its struct has no other content yet.
+    /// Marks the entry of a required field as the first one, if its struct has no other content yet.
     #[doc(hidden)]
     #[must_use]
     pub fn __or_first(self, is_first: bool) -> Self {
         Self { is_first: self.is_first || is_first, ..self }
     }
 
-    /// Adds a container on the outside.
+    /// Returns the standing with one more enclosing container, as the new outermost one.
     pub(crate) fn inside(self, container: Presence) -> Self {
         let shown = self.shown.saturating_add(1);
         let firm = self.firm.saturating_add(1);
@@ -72,7 +74,7 @@ impl Standing {
         self.shown < earlier.shown || self.firm < earlier.firm
     }
 
-    /// Returns the standing with the containers that both have.
+    /// Returns the standing with only the containers that are visible in both.
     pub(crate) fn least(self, other: Self) -> Self {
         let shown = self.shown.min(other.shown);
         let firm = self.firm.min(other.firm);

@@ -10,14 +10,14 @@ use hashbrown::hash_table::{Entry, VacantEntry};
 use super::Markers;
 use super::overflow_trees::OverflowTrees;
 
-/// Slots by the hash of their key. The keys are stored elsewhere.
+/// A hash index from keys to slots. The keys are stored elsewhere.
 ///
-/// The table has a fixed size. A caller that needs more room builds a new table, because only the caller can
-/// hash the keys again. Keys come from peers, so each table hashes them with its own random key.
+/// The table has a fixed capacity. To grow it, the caller builds a new table, because only the caller can rehash the
+/// keys. Keys come from peers, so each table hashes them with its own random seed.
 #[derive(Clone)]
 pub(super) struct Table {
-    /// A slot, and a tag in the bits that no slot uses. The tag is a part of the hash. So a probe almost
-    /// never reads a wrong key, which would wait for memory three times.
+    /// Each cell holds a slot, plus a tag of hash bits in the unused high bits. With the tag, a probe almost never
+    /// reads a wrong key, which would cost three cache misses.
     cells: HashTable<u32>,
     hasher: RandomState,
     /// The mask of the bits that a slot uses.
@@ -35,8 +35,8 @@ pub(super) struct Vacancy<'a> {
 }
 
 impl Table {
-    /// Creates a table for this many keys in slots below `end`, with some room for later ones. It uses the
-    /// hash function of the previous table.
+    /// Creates a table for `keys` keys in slots below `slot_bound`, with some spare capacity. Reuses the hasher of the
+    /// `previous` table.
     pub(super) fn new(before: Option<&Self>, keys: usize, end: u32) -> Self {
         let hasher = before.map_or_else(RandomState::default, |before| before.hasher.clone());
         let cells = HashTable::with_capacity(keys + keys / 8 + 1);
@@ -44,12 +44,12 @@ impl Table {
         Self { cells, hasher, slots: end.next_power_of_two() - 1, trees: None, markers: None }
     }
 
-    /// Returns whether there is no room for another key, or for a slot below `end`.
+    /// Returns whether the table cannot hold another key, or cannot represent all slots below `slot_bound`.
     pub(super) fn is_short(&self, end: u32) -> bool {
         self.cells.len() == self.cells.capacity() || end - 1 > self.slots
     }
 
-    /// Returns the number of keys for which there is room.
+    /// Returns the number of keys that the table can hold.
     pub(super) fn capacity(&self) -> usize {
         self.cells.capacity()
     }
@@ -70,7 +70,7 @@ impl Table {
         self.hasher.hash_one(key)
     }
 
-    /// Returns the slot with this hash for which `is_it` holds.
+    /// Returns the slot with this hash that satisfies `is_match`.
     #[inline]
     pub(super) fn find(&self, hash: u64, mut is_it: impl FnMut(u32) -> bool) -> Option<u32> {
         let mark = self.mark(hash);
@@ -79,8 +79,8 @@ impl Table {
         Some(cell ^ mark)
     }
 
-    /// Returns the slot with this hash for which `is_it` holds, or a free position. The caller has made sure
-    /// that there is room.
+    /// Returns the slot with this hash that satisfies `is_match`, or a vacant position. The table must have spare
+    /// capacity.
     #[inline]
     pub(super) fn find_or_vacancy(
         &mut self,
@@ -96,7 +96,7 @@ impl Table {
         }
     }
 
-    /// Inserts the slot of a missing key. The caller has made sure that there is room.
+    /// Inserts the slot of a missing key. The table must have spare capacity.
     #[inline]
     pub(super) fn insert(&mut self, hash: u64, slot: u32) {
         self.cells.insert_unique(hash, slot | self.mark(hash), no_room);
@@ -125,7 +125,7 @@ impl Table {
     }
 }
 
-/// Returns whether a cell has this tag. Its other bits, up to `slots`, are the slot.
+/// Returns whether a cell has this tag. If so, the XOR cancels the tag and leaves only bits within `slot_mask`.
 #[inline]
 fn has_mark(cell: u32, mark: u32, slots: u32) -> bool {
     cell ^ mark <= slots
@@ -138,7 +138,7 @@ impl Vacancy<'_> {
     }
 }
 
-/// Would hash a key again if the table grew. That never happens.
+/// The rehash callback that `hashbrown` requires. It is never called, because the table never grows in place.
 fn no_room(_: &u32) -> u64 {
     unreachable!("the table grows before a key is added")
 }

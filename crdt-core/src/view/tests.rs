@@ -1,4 +1,4 @@
-//! Compares the storage of sets and maps with standard collections.
+//! Model-based tests of the storage for sets and maps, against standard collections.
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -94,7 +94,7 @@ impl Turn {
         }
     }
 
-    /// Returns the position, among `many` payloads, of the `n`-th one to add or remove.
+    /// Returns the index, among `len` payloads, of the `n`-th one to add or remove.
     fn place(self, n: u32, many: usize) -> usize {
         match self {
             Self::Rising => 0,
@@ -105,7 +105,7 @@ impl Turn {
     }
 }
 
-/// Many payloads that are added or removed, one after the other, at one of three keys.
+/// A burst of operations on one of three keys: `(is insertion, key, pattern, count)`.
 type Surge = (bool, usize, Turn, u32);
 
 fn surges() -> impl Strategy<Value = Vec<Surge>> {
@@ -142,7 +142,7 @@ impl FilledStore {
     }
 }
 
-/// A scan of the chain would take half as many comparisons as it has payloads, each time.
+/// A linear scan would compare each new payload with half of the chain.
 #[test]
 fn adding_one_of_many_payloads_takes_logarithmic_comparisons() {
     const MANY: u32 = 20_000;
@@ -187,7 +187,7 @@ fn changes_beside_a_key_with_many_payloads_do_not_rebuild_the_table() {
     assert!(hashed.get() < 8_200, "{} hashes for 8,000 steps", hashed.get());
 }
 
-/// Checks that every slot knows the one before it, and that the tree is not deeper than a search allows.
+/// Checks each slot's predecessor, and that the depth of the tree is bounded.
 fn check_tree(trees: &OverflowTrees, chain: &[u32]) {
     let before = [None].into_iter().chain(chain.iter().copied().map(Some));
     for (&slot, before) in chain.iter().zip(before) {
@@ -296,8 +296,8 @@ impl Hash for Counted {
     }
 }
 
-/// Each read of a key waits for memory. A table that distinguishes keys only by the seven hash bits in its
-/// control bytes reads one key for every ten unsuccessful searches.
+/// Each key comparison costs a cache miss. With only the seven hash bits of its control bytes, a table would compare
+/// one key per ten unsuccessful lookups.
 #[test]
 fn a_lookup_reads_hardly_any_other_key() {
     let read = Rc::new(Cell::new(0));
@@ -337,7 +337,7 @@ fn a_slab_with_many_changes_needs_memory_for_its_content_only() {
 proptest! {
     #![proptest_config(crate::laws::seeded())]
 
-    /// Runs below and above the size at which the hash table begins, with reused slots and long chains.
+    /// Covers sizes below and above the threshold for the hash table, with reused slots and long chains.
     #[test]
     fn a_keyed_store_is_a_map_of_ordered_lists(steps in steps()) {
         let (mut store, mut model) = (Keyed::<String, u32>::default(), Model::default());

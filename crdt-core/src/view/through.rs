@@ -1,9 +1,9 @@
-//! Types that wrap another type and read it differently.
+//! Macros that implement `Crdt` for a wrapper by delegating to its inner type.
 
 /// Implements `Crdt` for a type that wraps another one in its field `inner`.
 ///
-/// The wrapper and its editor must have a method `is_empty`. The methods in braces replace those of the inner
-/// type for conflicts and tombstones. Braces behind the editor give its further fields.
+/// The wrapper and its editor must have a method `is_empty`. Methods in the trailing braces replace the delegated ones
+/// for conflicts, tombstones and undo. Braces after the editor's name initialize its additional fields.
 macro_rules! view_through {
     ([$($params:tt)*] $outer:ty, $editor:ident<$($argument:ident),*> $({ $($fields:tt)* })?, $inner:ty) => {
         $crate::view::view_through!([$($params)*] $outer, $editor<$($argument),*> $({ $($fields)* })?, $inner; {
@@ -88,7 +88,7 @@ macro_rules! view_through {
             }
 
             fn is_empty(&self) -> bool {
-                // This calls the method of the type, not that of the trait.
+                // This calls the inherent method, so it does not recurse.
                 self.is_empty()
             }
 
@@ -122,7 +122,7 @@ macro_rules! view_through {
     };
 }
 
-/// Takes back changes of a wrapper as the inner type does.
+/// Implements undo for a wrapper by delegating to the inner type.
 macro_rules! take_back_through {
     ($inner:ty) => {
         fn take_back(editor: &Self::Editor<'_>, change: &$crate::view::Change<'_, Self>) {

@@ -9,8 +9,8 @@ use crate::few::push_tight;
 
 /// An entry of a field from a newer build: its tag and its original bytes.
 ///
-/// It is merged, forwarded and included in fingerprints like any other entry. So nothing is lost between an
-/// old and a new build. The entry shows as soon as a build knows the field.
+/// It is merged, forwarded and included in fingerprints like any other entry, so an old build loses no data of a new
+/// one. The entry becomes visible as soon as a build knows the field.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Opaque {
     /// The tag of the field.
@@ -19,35 +19,37 @@ pub struct Opaque {
     pub bytes: Box<[u8]>,
 }
 
-/// The opaque entries, stored outside the view, by the holder of their struct.
+/// The opaque entries, stored outside the view and keyed by the holder number of their struct.
 ///
-/// A struct has no memory for them, so its holder stores them. The document does it for the root. A map does
-/// it for its values, each under the slot number of its key. So a map that removes a key can remove them too.
+/// A struct has no field for them, so its parent stores them. The document does so for the root. A map does so for its
+/// values, each under the slot number of its key, so that removing the key removes them too.
 #[derive(Clone, Default, Debug)]
 pub(crate) struct Unknown(BTreeMap<(u32, LocalDot), Block>);
 
-/// The value of `guest::LEDGER_TAG`. Its entries are always stored whole.
+/// The tag of the field with the receipts of client replicas. Its entries are always stored whole.
 pub(crate) const LEDGER_TAG: u32 = 267_218_517;
-/// The tag of the marker of an unreadable value. No field has it.
+/// The tag that marks an unreadable value. No real field has this tag.
 const MARKER_TAG: u32 = 0;
-/// The length of the longest character in UTF-8.
+/// The number of trailing bytes that each entry stores itself: the maximum length of a UTF-8 character.
 const TAIL: usize = 4;
 
-/// The entries of one holder among 256 dots.
+/// The prefix-compressed entries of one holder within a range of 256 dots.
 ///
-/// The characters of a text repeat their whole path. So entries that differ only in their last bytes share the others.
+/// Each character of a text repeats its whole path. Entries that differ only in their last bytes therefore share one
+/// *model*, a complete entry that serves as their template.
 #[derive(Clone, Default, Debug)]
 struct Block {
     /// Ascending by dot.
     entries: Vec<Entry>,
-    /// Whole entries, each with the number of entries that use it. At 0, its place is free.
+    /// The templates, each with its reference count. A template with a count of 0 can be replaced.
     models: Vec<(Opaque, u16)>,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Entry {
-    /// The last byte of its dot's number.
+    /// The low byte of the dot's sequence number, which is its offset in the block.
     low: u8,
+    /// The index in `Block::models`.
     model: u8,
     /// Replaces the last bytes of the model.
     tail: [u8; TAIL],
@@ -59,12 +61,12 @@ impl Entry {
     }
 }
 
-/// Returns the first dot of a dot's block, and the difference to it.
+/// Returns the first dot of the block that contains `dot`, and the offset of `dot` in it.
 fn block_of(dot: LocalDot) -> (LocalDot, u8) {
     (LocalDot::new(dot.replica(), dot.seq() & !0xff), dot.seq() as u8)
 }
 
-/// Returns whether two entries have the same tag and length, and agree in their first `head` bytes.
+/// Returns whether two entries have the same tag and length, and agree in their first `prefix_len` bytes.
 fn has_same_head(old: &Opaque, new: &Opaque, head: usize) -> bool {
     old.tag == new.tag && old.bytes.len() == new.bytes.len() && old.bytes[..head] == new.bytes[..head]
 }
@@ -79,7 +81,7 @@ impl Block {
         let head = new.bytes.len().saturating_sub(TAIL);
         let mut tail = [0; TAIL];
         tail[..new.bytes.len() - head].copy_from_slice(&new.bytes[head..]);
-        // A piece of a text needs one model for each length of a character.
+        // A run of text needs one model per UTF-8 character length, so only that many recent models are searched.
         let mut recent = (0..self.models.len()).rev().take(TAIL);
         let shared =
             recent.find(|at| new.tag != LEDGER_TAG && has_same_head(&self.models[*at].0, &new, head));
@@ -89,7 +91,7 @@ impl Block {
         self.entries.insert(at, Entry { low, model: model as u8, tail });
     }
 
-    /// Stores a model without uses, and returns its index.
+    /// Stores a model with a reference count of 0, and returns its index.
     fn add_model(&mut self, model: Opaque) -> usize {
         // An unused model is replaced, so a block never has more models than dots.
         if self.entries.len() < self.models.len()
@@ -134,8 +136,9 @@ impl Unknown {
         self.shows(holder, false, None)
     }
 
-    /// Returns whether the entries show the record at `holder`, although it reads empty. If it has a required field, only an
-    /// unreadable value does. `tx` leaves out the entries that an edit does not see.
+    /// Returns whether opaque entries make the record at `holder` visible, although its known fields are empty. If the
+    /// record has a required field, only an unreadable value counts. With `tx`, entries hidden from that edit are
+    /// ignored.
     #[inline]
     pub(crate) fn shows(&self, holder: u32, has_required: bool, tx: Option<&Tx<'_>>) -> bool {
         !self.0.is_empty() && self.has_content(holder, has_required, tx)
@@ -167,7 +170,7 @@ impl Unknown {
         self.models(holder).map(|(dot, _)| dot)
     }
 
-    /// Returns the receipts of guests among the entries for the value at `holder`.
+    /// Returns the receipts of client replicas among the entries for the value at `holder`.
     #[cfg(feature = "codec")]
     pub(crate) fn receipts(&self, holder: u32) -> impl Iterator<Item = (LocalDot, &Opaque)> + '_ {
         self.models(holder).filter(|(_, model)| model.tag == LEDGER_TAG)
@@ -186,15 +189,16 @@ impl Unknown {
 
 /// The context of a view during a change: the replica ids, and the store for unknown fields.
 #[derive(Debug)]
+#[doc(alias = "write context")]
 pub struct At<'a> {
     pub(crate) ids: &'a Ids,
     pub(crate) unknown: &'a mut Unknown,
     pub(crate) holder: u32,
-    /// Whether a `Json` above has the rule that removed values stay removed.
+    /// Whether an enclosing `Json` hides leftovers, so that removed values stay removed.
     #[cfg_attr(not(feature = "derive"), expect(dead_code, reason = "only `Json` reads it"))]
     pub(crate) hides_fragments: bool,
-    /// Whether the view has recorded the unreadable entry that it was told to mark. If so, it reports no tombstone that
-    /// could hide the entry. A handwritten type leaves this false, unless it forwards `Wire::mark`.
+    /// Whether the view has recorded the unreadable entry that is being marked. If so, the view reports no tombstone
+    /// that could hide the entry. A custom type leaves this false, unless it forwards `Wire::mark`.
     pub(crate) is_tracked: bool,
 }
 
@@ -209,7 +213,7 @@ impl<'a> At<'a> {
         self.ids
     }
 
-    /// Keeps an entry of an unknown field.
+    /// Stores an entry of an unknown field.
     pub fn keep(&mut self, dot: LocalDot, entry: Opaque) {
         let (base, low) = block_of(dot);
         self.unknown.0.entry((self.holder, base)).or_default().insert(low, entry);
@@ -226,7 +230,7 @@ impl<'a> At<'a> {
         }
     }
 
-    /// Does the same for a view that [tracks](Self::is_tracked) the entry.
+    /// Works like `mark`, for a view that [tracks](Self::is_tracked) the entry.
     #[cfg(feature = "codec")]
     pub(crate) fn mark_tracked(&mut self, dot: LocalDot, is_in: bool) {
         self.mark(dot, is_in);
@@ -246,6 +250,7 @@ impl<'a> At<'a> {
 
 /// The context of a view during a read: the replica ids, and the store for unknown fields.
 #[derive(Clone, Copy, Debug)]
+#[doc(alias = "read context")]
 pub struct Look<'a> {
     pub(crate) ids: &'a Ids,
     pub(crate) unknown: &'a Unknown,

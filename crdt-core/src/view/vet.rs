@@ -1,30 +1,32 @@
-//! The check of one entry from a writer that nobody trusts.
+//! Validation of single entries from untrusted client replicas.
 
 use crate::dot::{Dot, ReplicaId};
 
-/// A position of a guest may always have this many steps.
+/// The position depth that a client may always use in a text or list.
 const FREE_DEPTH: usize = 4096;
-/// Beyond that, it may have this many more than the deepest one of its text or list.
+/// Beyond the base limit, a position may be this much deeper than the deepest existing one in its text or list.
 const FURTHER_DEPTH: usize = 64;
 
-/// The reason why an entry of a guest cannot enter a document: see [`Crdt::vet`](super::Crdt::vet).
+/// A validation error: the reason why a client's entry is rejected. See [`Crdt::vet`](super::Crdt::vet).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
+#[doc(alias = "validation error")]
 pub enum Flaw {
-    /// It names something that the document lacks. It may pass later.
+    /// The entry refers to data that the document lacks. It may be accepted later.
     Unfounded,
-    /// It takes away something that is gone already, or that the document still lacks. It has no effect if the document has
-    /// seen all that its change removes.
+    /// The entry removes data that is already gone, or has not arrived yet. It has no effect if the document has seen
+    /// all dots that its change removes.
     Moot,
-    /// No honest guest does this. The text continues the words "a guest cannot".
+    /// No honest client writes such an entry. The text completes the message "a guest cannot".
     Forbidden(&'static str),
 }
 
-/// The change to which an entry belongs: see [`Crdt::vet`](super::Crdt::vet).
+/// The validation context of an entry, which describes the client's change. See [`Crdt::vet`](super::Crdt::vet).
 #[derive(Clone, Copy)]
+#[doc(alias = "validation context")]
 pub struct Vetting<'a> {
     pub(crate) has_seen: &'a dyn Fn(Dot) -> bool,
-    /// The replica ids of the guest, ascending.
+    /// The replica ids of the client, ascending.
     pub(crate) own: &'a [ReplicaId],
     pub(crate) is_removal: bool,
     /// Whether the entry is in the value of a map or a list.
@@ -32,19 +34,20 @@ pub struct Vetting<'a> {
 }
 
 impl Vetting<'_> {
-    /// Returns whether the change removes the entry. Otherwise it adds it.
+    /// Returns true if the change removes the entry, and false if it adds the entry.
     #[must_use]
     pub fn is_removal(&self) -> bool {
         self.is_removal
     }
 
-    /// Returns whether the guest writes under this id.
+    /// Returns whether the client writes under this id.
     #[must_use]
     pub fn is_own(&self, replica: ReplicaId) -> bool {
         self.own.binary_search(&replica).is_ok()
     }
 
-    /// Checks that an entry may name this dot. Otherwise it could affect a later write of another replica.
+    /// Checks that an entry may refer to this dot. A reference to an unseen dot could affect another replica's later
+    /// write.
     ///
     /// # Errors
     /// If the dot belongs to another writer, and the document has not seen it.
@@ -56,7 +59,7 @@ impl Vetting<'_> {
     /// Checks an entry of a field that this build does not know.
     ///
     /// # Errors
-    /// Unless it goes with a removed key or item.
+    /// Unless the entry is being removed together with its key or item.
     pub fn unknown_field(&self) -> Result<(), Flaw> {
         let is_allowed = self.is_removal && self.is_nested;
         if is_allowed { Ok(()) } else { Err(Flaw::Forbidden("change a field that the server does not know")) }
@@ -66,7 +69,7 @@ impl Vetting<'_> {
         Self { is_nested: true, ..self }
     }
 
-    /// Checks the length of a path. New neighbours inherit it.
+    /// Checks the depth of a position. The depth is limited because later insertions next to the position inherit it.
     pub(crate) fn depth(&self, depth: usize, deepest: usize) -> Result<(), Flaw> {
         let is_allowed = self.is_removal || depth <= FREE_DEPTH.max(deepest + FURTHER_DEPTH);
         if is_allowed { Ok(()) } else { Err(Flaw::Forbidden("use such a deep position in a text or a list")) }

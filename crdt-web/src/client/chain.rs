@@ -1,29 +1,32 @@
-//! Changes that a host must take together or not at all.
+//! Dependency chains: changes that a host must accept together or not at all.
 //!
-//! A change *builds on* another one if it removes one of its dots, writes into its new container, or undoes one of its removals.
-//! Without that base, it would double data, bring old data back, or stay hidden.
+//! A change *depends on* another one, its *base*, if it removes one of the base's dots, writes into a container that
+//! the base created, or undoes one of its removals. Without the base, the change would duplicate data, resurrect old
+//! data, or stay hidden.
 
 use crdt_core::clock::CausalContext;
 
 use super::outbox::{Item, Name, Outbox, has_name};
 
-/// Untaken changes that build on each other.
+/// Unaccepted changes that depend on each other.
 #[derive(Debug, Default)]
 pub(super) struct Chain {
-    /// The last one is the highest.
+    /// The ids of the changes. The last one is the highest.
     pub(super) names: Vec<Name>,
     /// The edit whose conversions this chain collects.
     edit: Option<Name>,
+    /// The dots of these changes on which later changes can depend.
     gives: CausalContext,
-    /// The last reason of the host, if it has refused some of the changes.
+    /// The host's latest reason, if it has rejected some of the changes.
     pub(super) refusal: Option<String>,
-    /// Whether one of the changes may pass later. Then none is dropped.
+    /// Whether the host has deferred one of the changes, which may be accepted later. In that case none is dropped.
     pub(super) waits: bool,
-    /// The number of the offer that had exactly these changes.
+    /// The number of the offer in which exactly these changes were validated.
     pub(super) judged_at: Option<u64>,
 }
 
 impl Chain {
+    /// Returns whether `item` depends on a change in this chain.
     pub(super) fn is_base_of(&self, item: &Item, outbox: &Outbox) -> bool {
         let has = |base: &Name| Some(base) <= self.names.last() && has_name(&self.names, *base);
         item.bases.iter().any(has) || needs_any(item, &self.gives, outbox)
@@ -36,13 +39,14 @@ impl Chain {
     }
 }
 
+/// A set of independent chains.
 #[derive(Debug, Default)]
 pub(super) struct Chains {
     all: Vec<Chain>,
-    /// The dots of all chains so far. They spare most changes a search.
+    /// The dots that all chains so far provide. For most changes, this filter avoids a search.
     gives: CausalContext,
-    /// Whether only the [structure](super::footprint::Footprint::structure) of a change binds others. For example, one bad
-    /// change then does not take all later ones with it that set the same timestamp.
+    /// Whether only the [structure](super::footprint::Footprint::structure) of a change creates dependencies. For
+    /// example, one invalid change then does not cause all later writes to the same timestamp field to be dropped.
     pub(super) are_loose: bool,
 }
 
@@ -55,8 +59,8 @@ impl Chains {
         self.all.push(chain);
     }
 
-    /// Adds a change. The conversions of an edit share a chain, which the edit would make of them anyway. With one chain each,
-    /// every further conversion would search all of them.
+    /// Adds a change. The conversions of one edit share a chain, because the edit would merge their chains anyway. With
+    /// one chain each, every further conversion would search all of them.
     pub(super) fn add(&mut self, name: Name, outbox: &Outbox) {
         let mut chain = self.take_with(name, outbox);
         if let Some((edit, _)) = outbox.edit_of(name) {
@@ -77,7 +81,7 @@ impl Chains {
         self.all.extract_if(.., |chain| is_wanted(chain)).collect()
     }
 
-    /// Takes the chains on which a change builds, and returns them as one that ends with this change.
+    /// Removes the chains on which a change depends, and returns them as one chain that ends with this change.
     pub(super) fn take_with(&mut self, name: Name, outbox: &Outbox) -> Chain {
         let item = &outbox.items()[&name];
         let mut chain = Chain::default();
@@ -93,7 +97,7 @@ impl Chains {
         Chain { judged_at: None, ..chain }
     }
 
-    /// Returns whether a change must be dropped with these chains. A conversion goes with its edit.
+    /// Returns whether dropping these chains also requires dropping a change. A conversion is dropped with its edit.
     pub(super) fn drags(&self, name: Name, outbox: &Outbox) -> bool {
         outbox.items().get(&name).is_some_and(|item| self.has_base_of(item, outbox))
             || outbox.edit_of(name).is_some_and(|(_, edit)| self.has_base_of(edit, outbox))

@@ -1,4 +1,4 @@
-//! A client whose host checks each change.
+//! The client's side of validation, in which the host accepts or rejects each change.
 
 use crdt_core::UndoLog;
 use crdt_core::codec::Wire;
@@ -8,20 +8,21 @@ use super::outbox::{Item, Name, Outbox, Terms};
 use super::{Client, OpenError};
 use crate::key_value::DamagedStore;
 
-/// The bytes of changes in one message, if they are small.
+/// The soft limit on the bytes of changes in one message.
 const MESSAGE: usize = 64 << 10;
 
-/// A host that checks changes.
+/// Methods for hosts that validate changes.
 impl<T: Wire> Client<T> {
-    /// Describes the last write. If the host refuses it, [`Refused`](super::Refused) has this text.
+    /// Attaches a description to the last write. If the host rejects the write, [`Refused`](super::Refused) has this
+    /// text.
     pub fn annotate(&mut self, note: &dyn Fn() -> String) {
         if let Some(name) = self.last_change.take() {
             self.outbox.change(name, &mut |item| item.note = note());
         }
     }
 
-    /// Reports that the last write was an undo or a redo of this log. If the host refuses a removal, it then gets no second
-    /// copy of the removed data. Call it before [`annotate`](Client::annotate).
+    /// Records that the last write was an undo or a redo from `log`. This prevents a duplicate of the restored data if
+    /// the host rejects the original removal. Call it before [`annotate`](Client::annotate).
     pub fn note_undo(&mut self, log: &UndoLog<T>) {
         let Some(undo) = self.last_change else { return };
         let bases = self
@@ -30,24 +31,26 @@ impl<T: Wire> Client<T> {
         self.outbox.change(undo, &mut |item| item.bases.clone_from(&bases));
     }
 
-    /// Returns whether the host of the present link checks changes.
+    /// Returns whether the connected host validates changes.
     #[must_use]
+    #[doc(alias = "validated")]
     pub fn is_checked(&self) -> bool {
         self.link.is_some_and(|link| self.linked().is_checked_at(link))
     }
 
-    /// Returns the reason why a change waits. The client offers it again by itself.
+    /// Returns the reason why a change is deferred. The client retries it automatically.
     #[must_use]
     pub fn waiting(&self) -> Option<&str> {
         self.offers.waiting()
     }
 
-    /// Drops the changes that wait. Returns whether there were any. They stay in the document until the rebuild.
+    /// Drops the deferred changes, and returns whether there were any. They stay in the document until the rebuild.
     pub fn drop_waiting(&mut self) -> bool {
         self.link.is_some() && self.offers.drop_waiting(&self.outbox)
     }
 
-    /// Returns whether another client has the keys for all of its entries that this one lacks. A loaded copy has none.
+    /// Returns whether `other` has the writer keys for all of its entries that this client lacks. A loaded copy has no
+    /// keys.
     #[must_use]
     pub fn can_adopt(&self, other: &Self) -> bool {
         let items = || other.outbox.items().values();
@@ -67,7 +70,8 @@ impl<T: Wire> Client<T> {
         }
     }
 
-    /// Handles the end of a write.
+    /// Records a completed write in the outbox: the whole change if writes are validated, and otherwise only the
+    /// writer's key.
     pub(super) fn note_write(&mut self) {
         let key = self.engine.key();
         let user = self.outbox.terms().user.clone();
@@ -85,7 +89,7 @@ impl<T: Wire> Client<T> {
         }
     }
 
-    /// Handles the end of a write of initial content. It has no key, and must reach a host unchanged.
+    /// Records a write of initial content in the outbox. Such content has no key, and must reach a host unchanged.
     pub(super) fn note_initial(&mut self, delta: Vec<u8>) -> Name {
         let is_update = self.engine.poll_change().is_none();
         let name = self.outbox.push(Item { delta, is_update, ..Item::default() });
@@ -101,7 +105,7 @@ impl<T: Wire> Client<T> {
         self.engine.use_keys(is_checked);
     }
 
-    /// Merges the changes of the outbox of an earlier start or another tab.
+    /// Merges the outbox of an earlier incarnation or another tab.
     pub(super) fn merge_outbox(&mut self, other: &Outbox, now: Now) -> Result<(), OpenError> {
         let items = other.items().iter().filter(|(name, _)| !self.outbox.items().contains_key(name));
         for (name, item) in items.collect::<Vec<_>>() {
@@ -111,7 +115,7 @@ impl<T: Wire> Client<T> {
                 self.offers.add(*name, now.mono);
             }
         }
-        // A page that is checked now has no unsent update, and needs no key for one.
+        // A client that is still in validated mode has no unsent updates, and so needs no keys for them.
         if self.outbox.terms().is_checked {
             self.forget_updates(None);
         }
@@ -119,7 +123,7 @@ impl<T: Wire> Client<T> {
         Ok(())
     }
 
-    /// Continues after a message of the host.
+    /// Handles the host's responses after a message, and then advances any rebuild and the pending offers.
     pub(super) fn follow_host(&mut self, link: PeerId, now: Now) -> Result<(), PeerError> {
         while let Some(answer) = self.linked_mut().poll_answer() {
             self.handle_answer(answer, now)?;
@@ -131,10 +135,11 @@ impl<T: Wire> Client<T> {
         if !self.engine.is_checked_at(link) {
             self.follow_open_host(link, now);
         } else if !self.outbox.terms().is_checked && self.lag(link) == Some(0) {
+            // The host has all earlier updates, so the client can switch to validated mode without a rebuild.
             self.forget_updates(None);
             self.set_checked(true);
         }
-        // The last verdict of a pass can call for a rebuild.
+        // Advance the offers now, because the last verdict of a pass can require a rebuild.
         self.offer(link, now);
         self.engine.set_ahead(self.offers.len() > 0);
         Ok(())
@@ -167,7 +172,7 @@ impl<T: Wire> Client<T> {
         Ok(())
     }
 
-    /// Sends the changes as updates to a host that does not check them.
+    /// Sends the outbox as ordinary updates to a host that does not validate changes.
     fn follow_open_host(&mut self, link: PeerId, now: Now) {
         if self.engine.may_write_at(link) != Some(true) {
             return;
@@ -190,7 +195,7 @@ impl<T: Wire> Client<T> {
         }
     }
 
-    /// Forgets the items that stand for updates, except one.
+    /// Removes the outbox items that represent updates, except `kept`.
     pub(super) fn forget_updates(&mut self, kept: Option<Name>) {
         for name in self.outbox.select(&|item| item.is_update).into_iter().filter(|name| Some(*name) != kept)
         {
@@ -201,7 +206,7 @@ impl<T: Wire> Client<T> {
         }
     }
 
-    /// Gives the engine the changes for its next message.
+    /// Queues the next changes in the engine for validation.
     pub(super) fn offer(&mut self, link: PeerId, now: Now) {
         let is_ready = self.is_welcome && self.rebuilding.is_none() && self.outbox.terms().is_checked;
         let group = self.engine.group_room(link);
@@ -226,6 +231,7 @@ impl<T: Wire> Client<T> {
     }
 }
 
+/// Merges the change of an outbox item, if it has one, into the engine's document.
 pub(super) fn merge_item<T: Wire>(
     engine: &mut Engine<T>,
     (name, item): (Name, &Item),

@@ -1,29 +1,32 @@
-//! The wall clock of a device, corrected by that of a host that checks changes.
+//! The device's wall clock, corrected for its skew against a validating host.
 //!
-//! A change with a time ahead of the host waits. One with an earlier time only loses against concurrent values. So in doubt,
-//! this clock is behind.
+//! The host defers a change with a future timestamp, whereas an early timestamp only loses against concurrent values.
+//! This clock therefore errs on the side of running behind.
 
 use crdt_sync::proto::Now;
 
-/// A smaller difference between two clocks may be the delay of the network.
+/// Smaller clock differences are ignored, because they may be network latency.
 const TOLERANCE_MS: u64 = 5_000;
 
 pub(super) struct Clock {
-    /// The lead of the host's clock over that of the device.
+    /// How far the host's clock is ahead of the device's.
     lead_ms: i64,
-    /// That lead while there is a link. It makes up for each step of the device's clock. Without a link, a step may be a sleep.
+    /// The lead while connected, which compensates for every jump of the device's clock. While disconnected, a jump may
+    /// instead mean that the device was suspended.
     linked_lead_ms: Option<i64>,
-    /// The wall time minus the monotonic time, at the last reading.
+    /// The wall time minus the monotonic time at the last reading. A change indicates a clock jump.
     origin_ms: i64,
 }
 
 impl Clock {
-    /// Starts with the lead of an earlier visit. A clock that was behind may have been put right since.
+    /// Starts with the lead from an earlier visit. A positive lead is ignored, because a slow clock may have been
+    /// corrected since.
     pub(super) fn new(stored_lead_ms: i64, now: Now) -> Self {
         Self { lead_ms: stored_lead_ms.min(0), linked_lead_ms: None, origin_ms: origin_ms(now) }
     }
 
-    /// Returns the time for stamps. A step of the device's clock towards that of the host uses up the correction.
+    /// Returns the corrected wall time for timestamps. A jump of the device's clock towards the host's reduces the
+    /// correction.
     pub(super) fn read(&mut self, now: Now) -> u64 {
         let step = origin_ms(now).saturating_sub(std::mem::replace(&mut self.origin_ms, origin_ms(now)));
         if step.unsigned_abs() >= TOLERANCE_MS {
@@ -33,7 +36,7 @@ impl Clock {
         now.wall_ms.saturating_add_signed(self.linked_lead_ms.unwrap_or(self.lead_ms))
     }
 
-    /// Follows a host whose time is ahead of the last reading by `error_ms`. Returns the lead for the store.
+    /// Synchronizes with a host whose time is `error_ms` ahead of the last reading. Returns the lead to persist.
     pub(super) fn link(&mut self, error_ms: i64) -> i64 {
         let error_ms = if error_ms.unsigned_abs() < TOLERANCE_MS { 0 } else { error_ms };
         self.lead_ms = self.linked_lead_ms.unwrap_or(self.lead_ms).saturating_add(error_ms);

@@ -1,4 +1,5 @@
-//! First edits of plain strings. `crdt-core/src/json/conversion.rs` has the rule.
+//! Converts a plain string to a collaborative text on its first edit. See `crdt-core/src/json/conversion.rs` for the
+//! rule.
 
 use crdt_core::json::Conversion;
 use crdt_core::{Dot, Json};
@@ -8,10 +9,11 @@ use super::Client;
 use super::outbox::{CONVERSION, Item, Name};
 
 impl Client<Json> {
-    /// Makes a [copied string](crdt_core::JsonEditor::copied_strings) a text that all its writers share.
+    /// Converts a [copied string](crdt_core::JsonEditor::copied_strings) to a text that all its writers share.
     #[doc(hidden)]
     pub fn convert_string(&mut self, now: Now, string: Dot) -> Option<Conversion> {
-        // A copy needs no replica id, and a host of 0.1.5 can judge it together with the change that it builds on.
+        // An unsent string is simply copied. A copy needs no replica id, and a 0.1.5 host can validate it together with
+        // the change on which it depends.
         if self.is_private(string) {
             return None;
         }
@@ -25,7 +27,7 @@ impl Client<Json> {
             self.outbox.change(name, &mut |item| {
                 item.note = CONVERSION.to_owned();
                 item.user.clone_from(&user);
-                // If the host refuses the text, the string must stay.
+                // If the host rejects the text, the string must stay.
                 if name != text {
                     item.bases.push(text);
                 }
@@ -34,7 +36,7 @@ impl Client<Json> {
         Some(conversion)
     }
 
-    /// Runs a write that converts strings and then edits them. A host gives all its changes one verdict.
+    /// Runs a write that converts strings and then edits them. A host accepts or rejects all its changes together.
     #[doc(hidden)]
     pub fn with_one_verdict<R>(&mut self, write: impl FnOnce(&mut Self) -> R) -> R {
         let start = self.outbox.end();
@@ -48,10 +50,10 @@ impl Client<Json> {
         result
     }
 
-    /// Returns whether an entry is in a change of this page that it has never offered.
+    /// Returns whether an entry belongs to a local change that was never offered to a host.
     fn is_private(&self, dot: Dot) -> bool {
         let has_dot = |item: &Item| !item.is_update && self.outbox.footprint(item).gives.contains(dot);
-        // The conversions of the running write have no string, and there can be thousands.
+        // Skip the conversions of the current write: they contain no strings, and there can be thousands.
         let earlier = self.outbox.items().range(..=self.before_conversions.unwrap_or(Name::MAX));
         let mut unoffered = earlier.rev().take_while(|(name, _)| **name > self.last_offered);
         self.engine.key().is_some_and(|key| key.id() == dot.replica)

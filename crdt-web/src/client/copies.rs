@@ -48,7 +48,7 @@ impl<T: Wire> Client<T> {
     /// As [`update`](Client::update).
     pub fn import(&mut self, now: Now, delta: Delta<T>) -> Result<(), UpdateError> {
         let now = self.time(now);
-        // The entries have the ids of other writers, so a host that checks gets them with a conversion.
+        // The entries have other writers' ids, so a validating host must receive them through `Rebuild::Conversion`.
         self.set_checked(false);
         self.written = self.engine.import(now, delta)?.token;
         Ok(())

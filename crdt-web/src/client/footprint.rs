@@ -1,4 +1,4 @@
-//! The parts of a change by which other changes can build on it.
+//! The dots that a change provides and requires, from which dependencies between changes are derived.
 
 use std::any::Any;
 use std::hash::{DefaultHasher, Hasher};
@@ -8,14 +8,15 @@ use crdt_core::codec::{Limits, Wire};
 use crdt_core::json::{Content, Kind, Step};
 use crdt_core::{Delta, Doc, Dot, Json, ReplicaId};
 
-/// The dots of a change. A map or a text of [`Json`] counts as a dot too, because its content does not show without it.
+/// The dots of a change. A [`Json`] map or text gets a synthetic dot too, because its content is invisible without it.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Footprint {
-    /// The dots that it adds, and the containers that it creates.
+    /// The dots that the change adds, and the containers that it creates.
     pub(super) gives: CausalContext,
-    /// Those of them that are no plain field or counter. To replace such a value doubles and hides nothing.
+    /// The subset of `provides` without plain fields and counters. Replacing one of those can neither duplicate nor
+    /// hide data.
     pub(super) structure: CausalContext,
-    /// The dots that it removes, and the older containers into which it writes.
+    /// The dots that the change removes, and the existing containers into which it writes.
     pub(super) needs: CausalContext,
 }
 
@@ -29,6 +30,7 @@ impl Footprint {
         footprint
     }
 
+    /// Adds the synthetic dots of the containers on each written path, and computes `structure`.
     fn add_places(&mut self, delta: &Delta<Json>) {
         let mut plain = CausalContext::default();
         for (write, dot) in Doc::<Json>::new().offered(delta).writes().zip(delta.first_dots()) {
@@ -54,7 +56,7 @@ impl Footprint {
     }
 }
 
-/// Returns the dot for the container at a path. No writer has its replica id.
+/// Returns the synthetic dot for the container at a path. No real writer has its replica id.
 fn container(path: &DefaultHasher) -> Dot {
     Dot::new(ReplicaId::from_bytes(*b"paths of changes"), path.finish() % Dot::MAX_SEQ + 1)
 }

@@ -1,19 +1,21 @@
-//! Decides which changes a page offers on its link, and keeps track of their verdicts.
+//! Decides which changes a browser client offers to its host for validation, and tracks the results (*verdicts*).
 //!
-//! A *pass* offers the open changes in their order, as one group if they fit. So the host first judges the value that the user
-//! last saw. If it does not take a group, the page halves it until it has found the change that fails. That change begins a
-//! [chain](super::chain), and independent changes go on.
+//! A *pass* offers the pending changes in order, as one group if they fit, so that the host first validates the value
+//! that the user last saw. If the host does not accept a group, the client bisects it to find the failing change. That
+//! change starts a [dependency chain](super::chain), and independent changes continue.
 //!
-//! At the end, a chain gets one more verdict if it has grown or the document has changed. If it still fails, the pass
-//! runs again with [loose](Chains::are_loose) chains, and drops the refused ones.
+//! At the end of the pass, a chain is validated once more if it has grown or the document has changed. If it still
+//! fails, the pass runs again with [structural dependencies only](Chains::structure_only), and drops the rejected
+//! chains.
 //!
-//! No offer ends between the conversion of a string and its edit, if the host can take them as a group.
+//! An offer never separates the conversion of a string from its edit, if the host can accept them as a group.
 //!
-//! After a failure, newer changes wait for the next pass. Otherwise an edit could arrive before the value that it edits.
+//! After a failure, newer changes wait for the next pass. Otherwise an edit could arrive before the value that it
+//! edits.
 //!
-//! A host drops a group that arrives in part. So if a link has ended before the verdict on a large group, the next links have a
-//! *slow start*: they begin with a small group of changes that no host has taken, and double its size after each success. A
-//! refusal ends it, because later changes can make the value valid again.
+//! A host discards a partially received group. So if a link closes before the verdict on a large group, the next links
+//! use *slow start*: they begin with a small group of unaccepted changes, and double its size after each success. A
+//! rejection ends slow start, because later changes can make the value valid again.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
@@ -24,14 +26,16 @@ use crdt_sync::proto::{Answer, GroupRoom, MAX_UNANSWERED};
 use super::chain::{Chain, Chains};
 use super::outbox::{Item, Name, Outbox, has_name};
 
-/// The pause between two passes. It doubles while nothing is taken.
+/// The initial backoff between passes. It doubles while no change is accepted.
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
 const LONGEST_PAUSE: Duration = Duration::from_secs(8);
-/// A page keeps this many bytes of taken changes while a member is away. Each counts with 256 more.
+/// The limit on accepted changes that a client retains while a member is unreachable. Each change counts with 256 bytes
+/// of overhead.
 const MAX_TAKEN_BYTES: usize = 8 << 20;
-/// This many independent changes may wait for their verdicts, and one more for each failure in a row. Further ones form a group.
+/// The number of independent offers that may be in flight, plus one per consecutive failure. Further changes form a
+/// group.
 const WINDOW: usize = 4;
-/// A chain gets a verdict at each length up to this one, and then each time that it has doubled.
+/// A growing chain is retried at every length up to this one, and then each time that its length doubles.
 const SHORT_CHAIN: usize = 8;
 /// The first group of a slow start has at most this size. It takes less than a second at 100 kbit/s.
 const SMALL_GROUP_BYTES: usize = 8 << 10;
@@ -39,23 +43,23 @@ const SMALL_GROUP_BYTES: usize = 8 << 10;
 const LACKS_DATA: &str = "the server still lacks data on which a change builds";
 const LOST_DATA: &str = "a part of the change builds on data that the servers have lost or refused";
 
-/// A change that the host of this link has not taken.
+/// The state of a pending change, which the connected host has not accepted.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 enum Open {
     #[default]
     New,
     Waiting,
-    /// The host took a part, at the offer with this number.
+    /// The host accepted only a part, in the offer with this number.
     Part(u64),
-    /// It leaves the document with the next rebuild. The application learns the reason, if there is one.
+    /// The next rebuild removes the change from the document, and reports the reason, if any, to the application.
     Dropped(Option<String>),
 }
 
 #[derive(Debug)]
 enum Offer {
-    /// Several consecutive changes. No offer follows them before their verdict.
+    /// Several consecutive changes. No further offer is sent until their verdict arrives.
     Run(Vec<Name>),
-    /// One change or chain, and whether the host had everything before it.
+    /// One change or chain. The flag means that the host had all earlier data, so that a partial acceptance is final.
     Chain(Chain, bool),
 }
 
@@ -67,53 +71,60 @@ impl Offer {
     }
 }
 
+/// The validation state of the outbox on the current link.
 #[derive(Debug, Default)]
 pub(super) struct Offers {
     open: BTreeMap<Name, Open>,
-    /// The taken changes that not all members have, each with the number of its offer and its cost.
+    /// The accepted changes that not all members have yet, as `(id, offer number, size in bytes)`.
     taken: VecDeque<(Name, u64, usize)>,
     taken_bytes: usize,
+    /// The offers that await a verdict, oldest first.
     unanswered: VecDeque<Offer>,
-    /// The room of a group at this host.
+    /// The host's size limit for a group, or `None` if it does not accept groups.
     room: Option<GroupRoom>,
-    /// The most bytes in a run, if this link has a slow start.
+    /// The byte limit of a batch, while this link is in slow start.
     slow_start: Option<usize>,
-    /// The number of verdicts on this link, and of the offers that an agreement covers.
+    /// The number of verdicts received on this link.
     answered: u64,
+    /// The number of offers that are stable, which means that all members have stored their changes.
     agreed: u64,
     pass: Pass,
     /// The number of repeated passes.
     repeats: u64,
     next_pass: Option<Duration>,
     pause: Duration,
+    /// The reason why a change is deferred, for the application.
     waiting: Option<String>,
     has_dropped: bool,
 }
 
+/// The progress of one pass over the pending changes.
 #[derive(Debug, Default)]
 struct Pass {
-    /// The last change so far.
+    /// The last change visited so far.
     at: Name,
-    /// Whether it began behind the changes that an earlier link has delivered. The next pass repeats those.
+    /// Whether this pass skipped the changes that were accepted on an earlier link. The next pass resends them.
     has_skipped: bool,
     /// The last change of this pass, once one has failed.
     end: Option<Name>,
+    /// The number of offers that the host has deferred in this pass.
     waiting: usize,
     must_repeat: bool,
-    /// The most changes in a run, once one has failed.
+    /// The maximum number of changes in a batch, once an offer has failed.
     stride: Option<usize>,
-    /// The number of failures in a row, and of the last offer that was taken.
+    /// The number of consecutive failures.
     failures: usize,
+    /// The number of the last accepted offer.
     last_taken: u64,
     chains: Chains,
     /// Edits in ascending order, and whether each fits into one group with its conversions.
     measured_edits: Vec<(Name, bool)>,
-    /// The chains that still get their last verdict, once the pass has reached its end.
+    /// The chains that await their final validation, once the pass has reached its end.
     retries: Option<std::vec::IntoIter<Chain>>,
 }
 
 impl Offers {
-    /// Begins again, for a new link. Every change is open, because this host may lack it.
+    /// Resets the state for a new link. Every change becomes pending, because this host may lack it.
     pub(super) fn restart(&mut self, outbox: &Outbox) {
         let changes = outbox.items().iter().filter(|(_, item)| !item.is_update);
         *self = Self { waiting: self.waiting.take(), ..Self::default() };
@@ -132,7 +143,7 @@ impl Offers {
         }
     }
 
-    /// Adds a change. One from another tab can stand before offered ones.
+    /// Adds a pending change. A change from another tab can sort before offered ones, which forces another pass.
     pub(super) fn add(&mut self, name: Name, now: Duration) {
         self.open.insert(name, Open::New);
         if name < self.pass.at {
@@ -166,7 +177,7 @@ impl Offers {
         self.next_pass
     }
 
-    /// Returns the changes for the next verdict.
+    /// Returns the changes of the next offer, if one may be sent now.
     pub(super) fn next(
         &mut self,
         outbox: &mut Outbox,
@@ -176,7 +187,8 @@ impl Offers {
         self.room = room;
         if self.unanswered.is_empty() && self.next_pass.take_if(|at| *at <= now).is_some() {
             self.repeats += 1;
-            // The checks of large groups can use up the host's patience before it sees a single change.
+            // Validating large groups can exhaust the host's time budget before bisection reaches a single change. So
+            // every fourth pass starts with single changes.
             self.pass = Pass { stride: (self.repeats % 4 == 3).then_some(1), ..Pass::default() };
         }
         let is_full = self.unanswered.len() >= self.window();
@@ -189,9 +201,9 @@ impl Offers {
         self.unanswered.back().map(Offer::names)
     }
 
-    /// Returns the number of offers that may wait for their verdicts.
+    /// Returns the number of offers that may be in flight.
     fn window(&self) -> usize {
-        // Several offers would share a message, which also arrives whole or not at all.
+        // Several offers would share one message, which is also lost as a whole if the link closes.
         if self.slow_start.is_some() {
             1
         } else if self.room.is_some() {
@@ -201,7 +213,8 @@ impl Offers {
         }
     }
 
-    /// Marks a large group until its verdict. A slow start keeps the mark, so that it lasts for the whole backlog.
+    /// Sets or clears the persistent in-flight flag of a large group. Slow start leaves the flag set, so that it
+    /// applies to the whole backlog.
     fn note_unanswered(&self, offer: &Offer, is_unanswered: bool, outbox: &mut Outbox) {
         if let names @ [_, .., last] = offer.names()
             && self.slow_start.is_none()
@@ -219,12 +232,13 @@ impl Offers {
             .filter_map(|(name, _)| Some((*name, outbox.items().get(name)?)))
     }
 
-    /// Returns `None` at the end of the pass, or if the next change needs an earlier verdict.
+    /// Returns the next offer of the pass. Returns `None` at the end, or if the next change must wait for an earlier
+    /// verdict.
     fn advance(&mut self, outbox: &Outbox) -> Option<Offer> {
         loop {
             let (name, item) = self.ahead(outbox).next()?;
             let awaited = self.awaited_edit(name, outbox);
-            // No run can reach an edit that builds on a chain.
+            // A batch cannot include an edit that depends on a chain.
             let is_chained = awaited.is_some_and(|edit| self.pass.chains.position_for(edit).is_some());
             let run = if is_chained { Vec::new() } else { self.run(outbox) };
             let is_base =
@@ -253,12 +267,12 @@ impl Offers {
             let only_removes = || outbox.footprint(item).gives.is_empty();
             let may_overtake = chain.waits && chain.refusal.is_none() && item.bases.is_empty();
             let is_retry_due = len <= SHORT_CHAIN || len.is_power_of_two();
-            // After many changes had to wait, only a removal is worth an offer: it may make room.
+            // After many deferrals, only a removal is worth offering, because it may free capacity.
             if self.pass.waiting >= MAX_UNANSWERED && !only_removes() {
                 chain.waits = true;
                 chain.judged_at = is_new.then_some(self.answered);
             } else if may_overtake && (only_removes() || !self.fits(&chain, outbox)) {
-                // The remedy for a waiting change must not wait with it.
+                // This change may unblock the deferred one, so offer it separately.
                 self.pass.chains.push(chain);
                 return Some(Offer::Chain(Chains::default().take_with(name, outbox), false));
             } else if is_new || (is_retry_due && self.fits(&chain, outbox)) {
@@ -270,10 +284,10 @@ impl Offers {
         }
     }
 
-    /// Returns the next changes that can form a group.
+    /// Returns the next changes that can form a batch.
     fn run(&mut self, outbox: &Outbox) -> Vec<Name> {
         let mut room = self.room;
-        // While verdicts are missing, it only matters whether there are several.
+        // While offers are in flight, the caller only needs to know whether there is more than one change.
         let most = if self.unanswered.is_empty() { usize::MAX } else { 2 };
         let mut bytes = 0;
         let joins = |(_, item): &(Name, &Item)| {
@@ -285,6 +299,7 @@ impl Offers {
         };
         let ahead = self.ahead(outbox).take(self.pass.stride.unwrap_or(most).min(most));
         let mut names: Vec<_> = ahead.take_while(joins).map(|(name, _)| name).collect();
+        // Truncate the batch, so that it does not separate a conversion from its edit.
         let mut awaited = 0;
         let mut whole = 0;
         for (len, &name) in (1..).zip(&names) {
@@ -299,7 +314,7 @@ impl Offers {
         names
     }
 
-    /// Returns the edit of a conversion, if this host can judge them together.
+    /// Returns the edit of a conversion, if this host can validate them together.
     fn awaited_edit(&mut self, conversion: Name, outbox: &Outbox) -> Option<Name> {
         let (name, edit) = outbox.edit_of(conversion)?;
         let measured = &mut self.pass.measured_edits;
@@ -315,13 +330,14 @@ impl Offers {
         (fits && self.open.contains_key(&name) && has_name(&edit.bases, conversion)).then_some(name)
     }
 
+    /// Returns whether the host can validate the whole chain as one offer.
     fn fits(&self, chain: &Chain, outbox: &Outbox) -> bool {
         let mut room = self.room;
         let mut items = chain.names.iter().filter_map(|name| outbox.items().get(name));
         chain.names.len() == 1 || items.all(|item| joins(item, &mut room))
     }
 
-    /// Keeps a chain for the end of the pass. Its first `marked` changes have their state already.
+    /// Keeps a chain until the end of the pass. The state of its first `marked` changes is already set.
     fn hold(&mut self, chain: Chain, marked: usize) {
         if chain.waits {
             self.mark(&chain.names[marked..], &Open::Waiting);
@@ -329,6 +345,7 @@ impl Offers {
         self.pass.chains.push(chain);
     }
 
+    /// Sets the state of pending changes. `Dropped` is final, and `Partial` keeps the number of its first offer.
     fn mark(&mut self, names: &[Name], state: &Open) {
         for name in names {
             match (self.open.get_mut(name), state) {
@@ -338,7 +355,7 @@ impl Offers {
         }
     }
 
-    /// Gives the chains their last verdicts, and then ends the pass.
+    /// Offers the chains for their final validation, and then ends the pass.
     fn finish(&mut self, outbox: &Outbox, now: Duration) -> Option<Offer> {
         if let Some(end) = self.pass.end
             && self.pass.retries.is_none()
@@ -365,7 +382,8 @@ impl Offers {
                 Pass { chains: Chains::new(true), stride: Some(1), end: self.pass.end, ..Pass::default() };
             return self.advance(outbox).or_else(|| self.finish(outbox, now));
         }
-        // A change that waits, for example for the rate, may make a refused one valid.
+        // A deferred change, such as a rate-limited one, may make a rejected change valid. So do not drop anything in
+        // the first passes.
         let is_early = self.pass.waiting > 0 && self.repeats < 2;
         for chain in chains.into_iter().filter(|chain| chain.refusal.is_some() && !chain.waits && !is_early) {
             self.mark(&chain.names, &Open::Dropped(chain.refusal));
@@ -388,7 +406,7 @@ impl Offers {
         None
     }
 
-    /// Handles a verdict. Returns false if no offer waits for one.
+    /// Handles the verdict on the oldest offer. Returns false if no offer is in flight.
     pub(super) fn answer(&mut self, verdict: Answer, outbox: &mut Outbox) -> bool {
         let Some(offer) = self.unanswered.pop_front() else { return false };
         let number = self.answered;
@@ -405,7 +423,7 @@ impl Offers {
                 self.pass.failures = 0;
                 self.pass.last_taken = number;
             }
-            // The verdict does not count, because this host may lack the skipped changes.
+            // Ignore the failure and start over, because this host may lack the skipped changes.
             _ if self.pass.has_skipped => {
                 debug_assert!(self.unanswered.is_empty(), "such a pass has one offer at a time");
                 self.pass = Pass::default();
@@ -416,6 +434,7 @@ impl Offers {
                 self.pass = Pass::default();
             }
             Offer::Run(names) => {
+                // Bisect: rewind to the start of the batch, and retry its first half.
                 self.pass.at = names[0] - 1;
                 self.pass.stride = Some(names.len() / 2);
             }
@@ -429,12 +448,12 @@ impl Offers {
         true
     }
 
-    /// Handles the verdict of a chain that the host has not taken.
+    /// Handles the verdict on a chain that the host has not accepted.
     fn fail(&mut self, mut chain: Chain, verdict: Answer, is_final: bool, outbox: &Outbox) {
         let mut earlier = self.open.range(..chain.names[0]);
         match verdict {
             Answer::Refused(reason) => {
-                // For a chain with a conversion, a host of 0.1.5 names only the missing key.
+                // Keep the earlier reason: for a chain with a conversion, a 0.1.5 host reports only the missing key.
                 let converts = |name| outbox.items().get(name).is_some_and(Item::is_conversion);
                 if chain.refusal.is_none() || !chain.names.iter().any(converts) {
                     chain.refusal = Some(reason);
@@ -464,6 +483,8 @@ impl Offers {
         self.pass.end.get_or_insert(outbox.end());
     }
 
+    /// Records that a change was accepted. It stays in the outbox until all members have it, within
+    /// `MAX_ACCEPTED_BYTES`.
     fn take(&mut self, name: Name, number: u64, outbox: &mut Outbox) {
         if self.open.remove(&name).is_none() {
             return;
@@ -485,7 +506,7 @@ impl Offers {
         }
     }
 
-    /// Forgets the changes that all members have stored.
+    /// Removes the changes of the first `stable_count` offers, which all members have stored.
     pub(super) fn agree(&mut self, changes: u64, outbox: &mut Outbox) {
         self.agreed = changes;
         while self.taken.front().is_some_and(|(_, number, _)| *number < changes) {
@@ -493,7 +514,7 @@ impl Offers {
         }
     }
 
-    /// Drops the changes that wait, and those that build on them. Returns whether there were any.
+    /// Drops the deferred changes and their dependents. Returns whether there were any.
     pub(super) fn drop_waiting(&mut self, outbox: &Outbox) -> bool {
         let mut has_dropped = false;
         let mut chains = Chains::new(true);
@@ -509,7 +530,7 @@ impl Offers {
         has_dropped
     }
 
-    /// Returns whether changes were dropped, and no further verdict is near.
+    /// Returns whether changes were dropped and no offer is in flight.
     pub(super) fn wants_rebuild(&self) -> bool {
         self.has_dropped && self.unanswered.is_empty()
     }
@@ -530,8 +551,8 @@ fn is_of_other_user(item: &Item, outbox: &Outbox) -> bool {
     !item.user.is_empty() && item.user != outbox.terms().user
 }
 
-/// Takes the room for a change in a group. Initial content has no key, and goes alone. A host of 0.1.5 also refuses a group
-/// with the conversion of a string, and takes its parts.
+/// Reserves capacity for a change in a group, and returns whether it fits. Initial content has no key, and is always
+/// sent alone. A 0.1.5 host also rejects a group with a string conversion, but accepts its parts separately.
 fn joins(item: &Item, room: &mut Option<GroupRoom>) -> bool {
     (!item.keys.is_empty() || item.is_conversion())
         && room.as_mut().is_some_and(|room| room.take(&item.delta))

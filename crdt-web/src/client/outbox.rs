@@ -1,11 +1,11 @@
-//! The changes that a page keeps for a host that checks them, and their form in the store.
+//! The outbox: the changes that a browser client retains for a validating host, and their storage format.
 //!
 //! | key | value |
 //! |---|---|
-//! | `outbox/terms` | 1 if the last host checked changes, the lead of its clock in milliseconds (8 bytes), the user |
-//! | `outbox/NAME` | flags (1 in an update too, 2 taken, 4 end of an unanswered group), then each with its length (4 bytes): keys, user, note, delta; to the end, names of bases (16 bytes each) |
+//! | `outbox/terms` | 1 if the last host validated changes, the lead of its clock in milliseconds (8 bytes), the user |
+//! | `outbox/ID` | flags (1 also in an update, 2 accepted, 4 end of a group in flight); keys, user, note and delta, each prefixed with its length (4 bytes); then the ids of its dependencies (16 bytes each) |
 //!
-//! A name has 32 hexadecimal digits. Numbers in values are little-endian.
+//! An id has 32 hexadecimal digits. Numbers in values are little-endian.
 
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
@@ -17,41 +17,44 @@ use super::footprint::Footprint;
 use crate::key_value::{Change, DamagedStore, Entry};
 
 const PREFIX: &str = "outbox/";
-/// The terms have the name that no change has.
+/// The reserved id of the session record. No change has this id.
 const TERMS: Name = 0;
-/// The note of the two changes that make a plain string a text. They have no operations of the application.
+/// The note on the two changes that convert a plain string to a text. They contain no application operations.
 pub(super) const CONVERSION: &str = "text conversion";
 
-/// A count in the upper half, so that a change follows all that its writer knew. The lower half is random for each start.
+/// The id of an outbox item. The upper half is a Lamport counter, so that a change sorts after all that its writer
+/// knew. The lower half is random for each incarnation.
 pub(super) type Name = u128;
 
-/// The facts from the last link.
+/// The settings learned from the last host, which persist while the client is offline.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Terms {
-    /// Whether writes become changes. Otherwise they become updates, and the outbox has only their keys.
+    /// Whether writes are offered for validation. Otherwise they become ordinary updates, and the outbox has only their
+    /// keys.
     pub(super) is_checked: bool,
     pub(super) clock_lead_ms: i64,
-    /// It is empty before the first link to a host that checks.
+    /// The authenticated user. Empty before the first link to a validating host.
     pub(super) user: String,
 }
 
-/// A change, or only the key of updates.
+/// An outbox entry: a change, or only the writer key of some updates.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Item {
     pub(super) keys: Vec<GuestKey>,
     pub(super) delta: Vec<u8>,
-    /// The user who made it, or nothing if that was not known.
+    /// The author of the change, or empty if unknown.
     pub(super) user: String,
     /// The application's description.
     pub(super) note: String,
-    /// Whether an update of this page has the same content.
+    /// Whether a local update has the same content, so that the item is not offered for validation.
     pub(super) is_update: bool,
-    /// Whether a host has stored it.
+    /// Whether a host has accepted and stored the change.
     pub(super) is_taken: bool,
-    /// Whether it is the last change of a large group that has no verdict. It is stored, because a link can end with its page.
+    /// Whether this is the last change of a large group that awaits its verdict. The flag is persisted, because the tab
+    /// can close along with the link.
     pub(super) is_unanswered: bool,
-    /// Changes that it builds on, although it removes none of their dots. For example, it undoes their removals.
-    /// A conversion and its edit [name each other](Outbox::bind).
+    /// Explicit dependencies, which the footprint does not show. For example, this change undoes their removals. A
+    /// conversion and its edit [list each other](Outbox::bind).
     pub(super) bases: Vec<Name>,
     /// See [`Outbox::footprint`].
     pub(super) footprint: OnceLock<Footprint>,
@@ -68,16 +71,18 @@ pub(super) struct Outbox {
     read_footprint: fn(&[u8]) -> Footprint,
     terms: Terms,
     items: BTreeMap<Name, Item>,
-    /// The highest count so far, and the random half of new names.
+    /// The highest counter of any id so far.
     count: u64,
+    /// The random lower half of new ids.
     tag: u64,
-    /// The names whose entries the store lacks, and those of the running transaction. Both ascend.
+    /// The ids whose stored records are out of date, ascending.
     unsaved: Vec<Name>,
+    /// The ids in the store transaction in flight, ascending.
     saving: Vec<Name>,
 }
 
 impl Outbox {
-    /// Takes its entries out of a store.
+    /// Loads the outbox, and removes its entries from `store`.
     pub(super) fn load<T: Wire>(store: &mut Vec<Entry>, tag: u64) -> Result<Self, DamagedStore> {
         let (terms, items, unsaved, saving) = Default::default();
         let mut outbox =
@@ -89,6 +94,7 @@ impl Outbox {
         Ok(outbox)
     }
 
+    /// Decodes one stored record into the outbox. Returns `None` if it is malformed.
     fn read(&mut self, name: &str, value: &[u8]) -> Option<()> {
         let (flag, mut rest) = value.split_first()?;
         let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).ok();
@@ -126,7 +132,7 @@ impl Outbox {
         }
     }
 
-    /// Returns the names of some items.
+    /// Returns the ids of the items that satisfy `is_wanted`.
     pub(super) fn select(&self, is_wanted: &dyn Fn(&Item) -> bool) -> Vec<Name> {
         self.items.iter().filter(|(_, item)| is_wanted(item)).map(|(name, _)| *name).collect()
     }
@@ -156,7 +162,7 @@ impl Outbox {
         names.iter().filter_map(|name| self.items.get(name)).map(|item| item.delta.len()).sum()
     }
 
-    /// Returns a name behind those of all items so far.
+    /// Returns an upper bound on the ids of all items so far. Items pushed later have larger ids.
     pub(super) fn end(&self) -> Name {
         Name::from(self.count) << 64 | Name::from(u64::MAX)
     }
@@ -187,7 +193,8 @@ impl Outbox {
         }
     }
 
-    /// Returns the edit of a conversion. No other base follows its change.
+    /// Returns the edit to which a conversion is bound. That edit is the only dependency that can have a larger id than
+    /// its item.
     pub(super) fn edit_of(&self, name: Name) -> Option<(Name, &Item)> {
         let edit = *self.items.get(&name)?.bases.last().filter(|edit| **edit > name)?;
         Some((edit, self.items.get(&edit)?))
@@ -199,7 +206,7 @@ impl Outbox {
         }
     }
 
-    /// Forgets the taken changes of other users. This one cannot repeat them.
+    /// Removes other users' accepted changes, because the current user cannot resend them.
     pub(super) fn forget_taken_of_others(&mut self) {
         let is_theirs = |item: &Item| item.is_taken && !item.user.is_empty() && item.user != self.terms.user;
         for name in self.select(&is_theirs) {
@@ -216,7 +223,7 @@ impl Outbox {
         self.unsaved.is_empty() && self.saving.is_empty()
     }
 
-    /// Adds the changes for the next transaction.
+    /// Appends the writes for the next store transaction to `out`.
     pub(super) fn save(&mut self, to: &mut Vec<Change>) {
         self.saving = std::mem::take(&mut self.unsaved);
         for name in &self.saving {
@@ -234,6 +241,7 @@ impl Outbox {
         }
     }
 
+    /// Completes the transaction. After a failure, its records become dirty again.
     pub(super) fn saved(&mut self, is_stored: bool) {
         let names = std::mem::take(&mut self.saving);
         if is_stored {
@@ -259,12 +267,13 @@ impl Item {
     }
 }
 
-/// Returns whether a list has a name. Long lists are the conversions of one edit, which usually ascend.
+/// Returns whether `ids` contains `id`. Tries a binary search first, because long lists hold the conversions of one
+/// edit and are usually sorted.
 pub(super) fn has_name(names: &[Name], name: Name) -> bool {
     names.binary_search(&name).is_ok() || names.contains(&name)
 }
 
-/// Takes a field from the start of `bytes`. Four bytes before it tell its length.
+/// Splits a field with a four-byte length prefix off the front of `bytes`.
 fn take_field<'a>(bytes: &mut &'a [u8]) -> Option<&'a [u8]> {
     let (len, after) = bytes.split_first_chunk()?;
     let (field, rest) = after.split_at_checked(u32::from_le_bytes(*len) as usize)?;

@@ -1,11 +1,12 @@
-//! Takes refused changes and lost data out of the document of a client.
+//! Removes rejected changes and lost data from a client's document.
 //!
-//! A page cannot take a change out of its document, because the merge never forgets a dot. After a refusal it *rebuilds*: a
-//! second engine fetches the state of the host, merges the outbox, and replaces the first one. If the host has all
-//! updates of the page, that engine starts with a copy without the dots of the untaken changes, so only these travel.
+//! A client cannot roll a change back, because the merge never forgets a dot. After a rejection it *rebuilds* instead:
+//! a second engine fetches the host's state, merges the outbox, and replaces the first engine. If the host has all of
+//! the client's updates, the second engine starts from a local copy without the dots of the unaccepted changes, so that
+//! only those dots are transferred.
 //!
-//! Until a page has met such a host, its writes are updates, and the outbox has only their keys. If the host lacks some of
-//! them, a rebuild *converts* their net effect into one change.
+//! Until a client first connects to a validating host, its writes are ordinary updates, and the outbox has only their
+//! keys. If the host lacks some of these updates, a rebuild *converts* their net effect into one change.
 
 use std::time::Duration;
 
@@ -19,8 +20,8 @@ use super::chain::Chains;
 use super::checked::merge_item;
 use super::outbox::{Item, Name};
 
-/// A rebuild needs its link within this time. A later link must first show that the document still exists. A
-/// socket can take 20 seconds to open, and its greeting 10.
+/// A rebuild must reconnect within this time. A later link must first confirm that the document still exists. A socket
+/// can take 20 seconds to open, and its handshake 10.
 const REBUILD_PATIENCE: Duration = Duration::from_secs(30);
 
 const LOST: &str = "the servers have lost data that this page had, for example by a restore";
@@ -29,24 +30,25 @@ const LOST: &str = "the servers have lost data that this page had, for example b
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Rebuild {
-    /// The document has changes that the host has refused, or data that the cluster has lost.
+    /// The document has changes that the host has rejected, or data that the cluster has lost.
     Repair,
-    /// The document has edits from before the host checked them. Two tabs can have the same ones. They should not convert
-    /// them within seconds of each other, because two hosts could take that for a fork.
+    /// The document has unsent edits from before validation began. Two tabs can have the same edits. They should not
+    /// convert them within seconds of each other, because two hosts could mistake that for a fork.
     Conversion,
 }
 
-/// A change that the host has refused, or data that the cluster has lost. The document no longer has it.
+/// A change that the host has rejected, or data that the cluster has lost. The document no longer contains it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
+#[doc(alias = "rejected")]
 pub struct Refused {
     /// The text for the user.
     pub reason: String,
-    /// The text of [`Client::annotate`], or nothing.
+    /// The text from [`Client::annotate`], or an empty string.
     pub note: String,
 }
 
-/// A rebuild that has begun.
+/// A rebuild in progress.
 pub(super) struct Rebuilding<T: Wire> {
     pub(super) engine: Engine<T>,
     dropped: Vec<(Name, Option<String>)>,
@@ -54,15 +56,16 @@ pub(super) struct Rebuilding<T: Wire> {
     start: Start,
 }
 
-/// The state from which a rebuild starts.
+/// How a rebuild obtains the host's state.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Start {
+    /// The new engine started empty, and receives the whole state.
     Empty,
-    /// The page's own copy. It waits for the version vector of the host.
+    /// The new engine has a local copy, and waits for the host's version vector.
     Copy,
-    /// That copy, which has asked for the rest.
+    /// The new engine has requested the data that its copy lacks.
     Fetching,
-    /// That copy, which this host cannot complete.
+    /// This host cannot complete the copy, so the rebuild must restart from scratch.
     Useless,
 }
 
@@ -77,20 +80,21 @@ impl<T: Wire> Client<T> {
         if !self.outbox.terms().is_checked {
             return self.lag(link).is_some_and(|lag| lag > 0).then_some(Rebuild::Conversion);
         }
-        // A change that builds on lost data gets its report from the same rebuild.
+        // Wait for partially accepted changes, so that one rebuild also reports those that depend on lost data.
         let can_repair_spoiled = self.is_spoiled && !self.offers.has_parts();
         let needs_repair = can_repair_spoiled || self.offers.wants_rebuild() || self.has_stray_parts(link);
         needs_repair.then_some(Rebuild::Repair)
     }
 
-    /// Returns whether an unfinished state transfer has left data that this host cannot complete.
+    /// Returns whether an interrupted state transfer has left data that this host cannot complete.
     fn has_stray_parts(&self, link: PeerId) -> bool {
         let has_sent_all =
             |host: &PeerStatus| host.peer == link && !host.partial && host.missing_updates == Some(0);
         self.engine.is_partial() && self.engine.status().peers.iter().any(has_sent_all)
     }
 
-    /// Ends the link. Open a new one at once. The client shows the old document and accepts edits until it has the new one.
+    /// Closes the link, and the caller must reconnect immediately. The client shows the old document and accepts edits
+    /// until it has the new one.
     pub fn begin_rebuild(&mut self, now: Now) {
         let is_intact = self.outbox.terms().is_checked && !self.is_spoiled && !self.engine.is_partial();
         let has_copy =
@@ -107,7 +111,7 @@ impl<T: Wire> Client<T> {
         self.disconnected(now);
         let now = self.time(now);
         let seed = self.engine.draw_seed();
-        // The same settings have made the present engine.
+        // This does not fail, because the current engine was created with the same settings.
         let Ok(mut engine) = Engine::recover(self.engine.config().clone(), seed, now, &Stored::default())
         else {
             return;
@@ -122,18 +126,18 @@ impl<T: Wire> Client<T> {
             Some(Box::new(Rebuilding { engine, dropped, until: now.mono + REBUILD_PATIENCE, start }));
     }
 
-    /// Returns the refused changes if a rebuild has ended since the last call. Any part of the document may have changed, and
-    /// earlier steps for an undo are invalid.
+    /// Returns the rejected changes if a rebuild has completed since the last call. Any part of the document may have
+    /// changed, and earlier undo steps are invalid.
     pub fn take_rebuilt(&mut self) -> Option<Vec<Refused>> {
         self.rebuilt.take()
     }
 
-    /// Ends a rebuild whose link comes too late.
+    /// Cancels a rebuild that did not reconnect before its deadline.
     pub(super) fn check_rebuild(&mut self, now: Now) {
         self.rebuilding.take_if(|rebuilding| rebuilding.until < now.mono);
     }
 
-    /// Continues after a message of the host.
+    /// Advances the rebuild after a message from the host.
     pub(super) fn continue_rebuild(&mut self, link: PeerId, now: Now) {
         let Some(mut start) = self.rebuilding.as_ref().map(|rebuilding| rebuilding.start) else { return };
         if start == Start::Copy && self.may_write().is_some() {
@@ -156,8 +160,9 @@ impl<T: Wire> Client<T> {
         }
     }
 
-    /// Returns the changes that leave the outbox. If a newer change builds on a dropped one, as an undo during the rebuild
-    /// does, both get another verdict. That happens once, so that a page that keeps writing learns of the refusal.
+    /// Returns the changes to remove from the outbox, with their reasons. If a newer change depends on a dropped one,
+    /// as an undo during the rebuild does, both are validated again. That happens only once, so that a client that
+    /// keeps writing still learns of the rejection.
     fn leaving(&mut self, dropped: &[(Name, Option<String>)]) -> Vec<(Name, Option<String>)> {
         let reason = |name: &Name| Some(&dropped[dropped.binary_search_by_key(name, |it| it.0).ok()?].1);
         let is_final = dropped.first().is_some_and(|(name, _)| *name <= self.reprieved);
@@ -186,12 +191,12 @@ impl<T: Wire> Client<T> {
         let refused = self.rebuilt.get_or_insert_default();
         let has_dropped = !dropped.is_empty();
         for (name, reason) in leaving {
-            // The edit behind a conversion reports the refusal.
+            // A conversion is not reported, because its edit reports the rejection.
             let item = self.outbox.remove(name).filter(|item| !item.is_conversion());
             refused.extend(item.zip(reason).map(|(item, reason)| Refused { reason, note: item.note }));
         }
         for (name, item) in self.outbox.items() {
-            // The present engine has decoded the same bytes.
+            // This cannot fail, because the current engine has decoded the same bytes.
             let _ = merge_item(&mut engine, (*name, item), now);
         }
         let old = std::mem::replace(&mut self.engine, engine);
@@ -211,12 +216,12 @@ impl<T: Wire> Client<T> {
         self.replace_store(now);
     }
 
-    /// Returns whether the difference of another document to this one has only receipts.
+    /// Returns whether merging `difference` would add or remove only receipts, and no application data.
     pub(crate) fn includes(&self, difference: &Delta<T>) -> bool {
         self.doc().offered(difference).entries().all(|entry| T::opaque(entry).is_some())
     }
 
-    /// Makes one change of the updates that the host lacks.
+    /// Converts the updates that the host lacks into one change for validation.
     fn convert(&mut self, unsent: Delta<T>, now: Now) {
         let dots = unsent.context();
         let mut change = Item::default();
@@ -230,7 +235,8 @@ impl<T: Wire> Client<T> {
                     change.user.clone_from(&item.user);
                 }
             }
-            // A conversion contests its string. If the document lacks that string, the new change creates its place.
+            // A converted text conflicts with its string. If the document lacks that string, the new change creates its
+            // path, so the text must follow that change.
             let has_string = |(id, _)| self.doc().is_contested(Dot::new(id, 1));
             if item.is_conversion()
                 && item.keys.is_empty()

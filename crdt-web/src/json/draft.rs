@@ -1,4 +1,4 @@
-//! Gives a loaded copy new entries. A host that checks changes takes no entries without their keys.
+//! Rewrites a loaded copy as new entries, because a validating host rejects entries without their writers' keys.
 
 use crdt_core::json::{Error, Kind, Kinds};
 use crdt_core::{Json, JsonEditor};
@@ -31,7 +31,7 @@ impl JsonReplica {
     /// Writes the value and the kinds of another replica: as initial content if this one is new, and otherwise as an edit.
     ///
     /// # Errors
-    /// If the value has stock, or is too large for one update.
+    /// If the value has a bounded counter, or is too large for one update.
     pub fn rewrite(&mut self, source: &Self, kinds: Option<String>) -> Result<(), JsError> {
         let source: &Json = source.page.0.doc();
         let kinds: Kinds = kinds.as_deref().map_or(Ok(Kinds::default()), serde_json::from_str)?;
@@ -43,7 +43,7 @@ impl JsonReplica {
     }
 }
 
-/// Gives the places of an equal value the kinds that they have in the source.
+/// Recursively gives `target`, which already has the same value, the kinds of `source`.
 fn copy_kinds(source: &Json, place: JsonEditor<'_>) -> Result<(), Error> {
     match source.kind() {
         Some(Kind::Map) if place.kind() == Some(Kind::Map) => {
@@ -53,7 +53,7 @@ fn copy_kinds(source: &Json, place: JsonEditor<'_>) -> Result<(), Error> {
             source.iter().zip(place.iter()).try_for_each(|(child, item)| copy_kinds(child, item))
         }
         Some(kind) if place.kind() != Some(kind) && !matches!(kind, Kind::Map | Kind::List) => {
-            // A declared text or counter stays one.
+            // A value that is declared as a text or counter keeps that kind.
             if kind == Kind::Value && matches!(place.kind(), Some(Kind::Text | Kind::Counter)) {
                 return Ok(());
             }

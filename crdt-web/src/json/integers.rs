@@ -1,15 +1,15 @@
-//! Integers that JavaScript rounds, such as ids of 64 bits.
+//! Preserves integers that JavaScript rounds, such as 64-bit ids, when a value is read and written back.
 
 use std::hash::{DefaultHasher, Hasher};
 
 use crdt_core::json::{Number, Value};
 
-/// A large number, and hashes of its surroundings as a page sees them.
+/// A number beyond JavaScript's safe integer range, with hashes of its surroundings as JavaScript sees them.
 struct Large<'a> {
     number: &'a mut Number,
-    /// The keys that lead to the number. Indices do not count, because items move.
+    /// The hash of the map keys on the path to the number. List indices are ignored, because items move.
     keys: u64,
-    /// The nearest list item that has more than the number.
+    /// The hash of the nearest enclosing list item that is not just the number itself.
     item: Option<u64>,
 }
 
@@ -19,9 +19,11 @@ impl Large<'_> {
     }
 }
 
-/// Returns a value in which each rounded integer is the exact one of the old value again. So a page can write a value
-/// back without loss. Ids from the same moment often look equal. These are matched by their unchanged list
-/// items, then by their keys, and last in their order.
+/// Returns `value` with each rounded integer replaced by the exact one from the old value, so that JavaScript can write
+/// a value back without loss.
+///
+/// Ids that were created close together often round to the same number. They are matched first by their unchanged list
+/// items, then by their keys, and finally by their order.
 pub(super) fn with_exact_integers(value: &Value, old: impl FnOnce() -> Option<Value>) -> Value {
     let mut value = value.clone();
     if !has_large(&value) {
@@ -32,7 +34,7 @@ pub(super) fn with_exact_integers(value: &Value, old: impl FnOnce() -> Option<Va
     let mut exact = Vec::new();
     collect(&mut value, 0, &mut written);
     collect(&mut old, 0, &mut exact);
-    // The groups keep the search short. The first number of a group is at its end.
+    // Bucket the old numbers by rounded value, to keep the search short. Each bucket is in reverse document order.
     let count = exact.len().max(1);
     let group_of = |large: &Large<'_>| hash(large.rounded(), &[]) as usize % count;
     let mut groups: Vec<_> = (0..count).map(|_| Vec::new()).collect();
@@ -70,7 +72,7 @@ fn has_large(value: &Value) -> bool {
     }
 }
 
-/// Adds the large numbers of a value in their order. Returns the hash of the rounded value.
+/// Appends the large numbers of a value to `out`, in document order. Returns the hash of the rounded value.
 fn collect<'a>(value: &'a mut Value, keys: u64, all: &mut Vec<Large<'a>>) -> u64 {
     let mut sum = 0;
     match value {

@@ -1,6 +1,6 @@
 //! The document type of the npm package: JSON whose shape is chosen at run time.
 //!
-//! Arguments and results cross the border as JSON. `crdt-web/npm/document.js` is the other side.
+//! Arguments and results cross the WebAssembly boundary as JSON. The JavaScript side is `crdt-web/npm/document.js`.
 
 mod draft;
 mod integers;
@@ -43,7 +43,7 @@ impl JsonReplica {
         serde_json::to_string(&self.page.0.doc().conflicts_at(pointer)).ok()
     }
 
-    /// Returns the concurrent values at a JSON Pointer that do not show, as a JSON array.
+    /// Returns the hidden concurrent values at a JSON Pointer, as a JSON array.
     #[must_use]
     pub fn others(&self, pointer: &str) -> Option<String> {
         serde_json::to_string(&self.page.0.doc().pointer(pointer)?.others()).ok()
@@ -68,14 +68,15 @@ impl JsonReplica {
         tree::write(Some(doc), journal.map(|journal| doc.touched(&journal)).as_ref())
     }
 
-    /// Returns whether removed values stay removed. The change of this rule can alter any part of the tree.
+    /// Returns whether leftovers are hidden, so that removed values stay removed. A change of this setting can alter
+    /// any part of the tree.
     #[wasm_bindgen(js_name = hidesFragments)]
     #[must_use]
     pub fn hides_fragments(&self) -> bool {
         self.page.0.doc().hides_fragments()
     }
 
-    /// Returns a stable place in the text at a JSON Pointer, as JSON. The index counts UTF-16 units.
+    /// Returns a stable position in the text at a JSON Pointer, as JSON. The index counts UTF-16 code units.
     #[must_use]
     pub fn anchor(&self, pointer: &str, index: usize, is_before: bool) -> Option<String> {
         let text = self.page.0.doc().pointer(pointer)?.as_text()?;
@@ -143,7 +144,7 @@ impl JsonReplica {
         Ok(())
     }
 
-    /// Tries these operations, and returns the result of a read at `route`. The document does not change.
+    /// Dry-runs these operations, and returns the result of a read at `route`. The document does not change.
     ///
     /// # Errors
     /// As [`run_with_kinds`](Self::run_with_kinds).
@@ -154,6 +155,7 @@ impl JsonReplica {
         let cancelled = self.write(&mut |doc| {
             operations.run(doc)?;
             found = Some(operation::find(doc, &route));
+            // An error aborts the edit, so that nothing is written.
             Err(Refusal::new(""))
         });
         match found {
@@ -182,18 +184,18 @@ impl JsonReplica {
     /// Merges the bytes of [`save`](Self::save) or of `Doc::<Json>::encode`.
     ///
     /// # Errors
-    /// If the bytes are no JSON document.
+    /// If the bytes are not an encoded JSON document.
     #[wasm_bindgen(js_name = importBytes)]
     pub fn import(&mut self, bytes: &[u8]) -> Result<(), JsError> {
         let delta = Delta::decode(bytes, &Limits::default()).map_err(not_saved)?;
         Ok(self.page.0.import(crate::now(), delta)?)
     }
 
-    /// Works like [`import`](Self::import) in less time and memory. It is for a new replica that never gets a link or a store.
-    /// Another replica can [adopt](Self::adopt) this one.
+    /// Works like [`import`](Self::import) with less time and memory. Use it only for a new replica that will never
+    /// have a link or a store. Another replica can [adopt](Self::adopt) this one.
     ///
     /// # Errors
-    /// As [`import`](Self::import). The replica can then have a part of the bytes, and must be dropped.
+    /// As [`import`](Self::import). The replica may then be partially loaded, and must be dropped.
     #[wasm_bindgen(js_name = loadBytes)]
     pub fn load(&mut self, bytes: &[u8]) -> Result<(), JsError> {
         let is_loaded =
@@ -201,7 +203,7 @@ impl JsonReplica {
         if is_loaded { Ok(()) } else { self.import(bytes) }
     }
 
-    /// Merges a replica without a server, and takes its keys.
+    /// Merges a replica that has no server, and takes over its writer keys.
     ///
     /// # Errors
     /// If a value cannot be encoded.
@@ -220,8 +222,8 @@ impl JsonReplica {
         written.map(drop)
     }
 
-    /// Makes an edit with `write`. If it succeeds and has copied plain strings, it is cancelled, and runs again after their
-    /// conversions. Returns those.
+    /// Performs `edit` through `write`. If the edit copies plain strings into texts, it is cancelled, the strings are
+    /// converted to shared texts, and the edit runs again. Returns the conversions.
     fn write_by(&mut self, edit: &mut Edit<'_>, write: &mut Write<'_>) -> Result<Vec<Conversion>, JsError> {
         let client = &mut self.page.0;
         let mut strings = Vec::new();

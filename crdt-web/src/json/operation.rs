@@ -1,4 +1,4 @@
-//! The edits of a page.
+//! Parses and applies the edit operations that JavaScript sends.
 //!
 //! An operation is an array of a name, a route and arguments. A *route* is a JSON Pointer, or an array in which pointers
 //! and the ids of list items alternate, such as `["/cards", ID, "/title"]`.
@@ -12,7 +12,7 @@ use wasm_bindgen::JsError;
 use super::integers::with_exact_integers;
 use super::tree::{read_id, write_id};
 
-/// A page holds no rights (I36), so units that it added could never be sold.
+/// A browser client holds no escrow rights (I36), so units that it added to a bounded counter could never be spent.
 const STOCK: &str = "a page can only read stock; create and change it over HTTP";
 
 /// The reason why an operation has failed.
@@ -67,7 +67,8 @@ impl Operations {
             };
             let removed = || Refusal::new("the item of the handle was removed");
             let pointer = pointer(doc, route).ok_or_else(removed)?;
-            // `copy` writes the value of another route, which a page could only pass with rounded integers.
+            // `copy` reads its value from another route, because passing it through JavaScript would round large
+            // integers.
             if let ("copy", [source, at, marks @ ..]) = (name.as_str(), arguments) {
                 let value = value_at(doc, source).ok_or_else(removed)?;
                 doc.edit_at(&pointer, |doc, pointer| {
@@ -87,7 +88,8 @@ fn items(value: &Value) -> &[Value] {
     if let Value::List(items) = value { items } else { &[] }
 }
 
-/// Returns the pointer that a route has now.
+/// Resolves a route to its current JSON Pointer. Returns `None` if the route is malformed, or one of its items was
+/// removed.
 fn pointer(doc: JsonEditor<'_>, route: &Value) -> Option<String> {
     let parts = if let Value::List(parts) = route { parts } else { std::slice::from_ref(route) };
     let mut pointer = String::new();
@@ -132,7 +134,8 @@ pub(super) fn find(doc: JsonEditor<'_>, route: &Value) -> Value {
     )
 }
 
-/// Writes have an optional last argument that [marks](mark) texts and counters in their value.
+/// Applies one operation at `pointer`. Writes have an optional last argument that [marks](apply_marks) texts and
+/// counters in their value.
 fn run_at(doc: JsonEditor<'_>, pointer: &str, name: &str, arguments: &[Value]) -> Result<(), Refusal> {
     let exact = |value| with_exact_integers(value, || value_at(doc, &pointer.into()));
     match (name, arguments) {
@@ -183,7 +186,8 @@ fn value_at(doc: JsonEditor<'_>, route: &Value) -> Option<Value> {
     items(&find(doc, route)).get(2).cloned()
 }
 
-/// Makes the strings at some pointers below a place texts, and the numbers counters.
+/// Converts the values at the pointers in `marks`, which are relative to `base`: strings become texts, and numbers
+/// become counters.
 fn mark(doc: JsonEditor<'_>, base: &str, marks: &[Value]) -> Result<(), Refusal> {
     for mark in marks.iter().flat_map(items) {
         let Value::String(below) = mark else { return Err(Error::Pointer.into()) };
@@ -192,7 +196,8 @@ fn mark(doc: JsonEditor<'_>, base: &str, marks: &[Value]) -> Result<(), Refusal>
             match (place.kind() == Some(Kind::Value)).then(|| place.value()) {
                 Some(Value::String(_)) => place.text().map(drop),
                 Some(_) => place.add(0),
-                // The second run of an edit skips the dots of its copy here.
+                // When an edit reruns after a conversion, this call skips the dots that the first run used for its
+                // copy.
                 None if place.kind() == Some(Kind::Text) => place.text().map(drop),
                 None => Ok(()),
             }

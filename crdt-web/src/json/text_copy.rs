@@ -1,4 +1,4 @@
-//! Copies of texts, which the package of version 0.1.1 compared to find changes.
+//! Text snapshots, which version 0.1.1 of the npm package diffed to find changes.
 
 use crdt_core::Text;
 use wasm_bindgen::prelude::*;
@@ -16,13 +16,14 @@ impl TextCopy {
         self.0.to_string()
     }
 
-    /// Adopts a newer copy. Returns the changes in their order, as a JSON array of `[at, removed, inserted]`. Indices
-    /// count UTF-16 units.
+    /// Updates this copy to a newer one. Returns the changes in order, as a JSON array of `[at, removed, inserted]`.
+    /// Indices count UTF-16 code units.
     pub fn update(&mut self, newer: &Self) -> String {
         let mut grown = 0;
         let mut shrunk = 0;
         let changes = newer.0.changes_since(&self.0).into_iter().map(|change| {
-            // Everything before this change is equal to the newer text.
+            // `change.at` is an index in the newer text. Subtract the effect of the earlier changes to get the old
+            // index.
             let old = change.at + shrunk - grown;
             let removed = self.0.char_to_utf16(old + change.removed) - self.0.char_to_utf16(old);
             grown += change.inserted.chars().count();

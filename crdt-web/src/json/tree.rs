@@ -1,10 +1,10 @@
-//! A value with its kinds and ids, or its changed part, as JSON for `crdt-web/npm/tree.js`.
+//! Serializes a value, or its changed part, with kinds and item ids as JSON for `crdt-web/npm/tree.js`.
 //!
-//! | node | form |
+//! | node | format |
 //! |---|---|
 //! | none | `[]` |
 //! | plain value | itself; an array or object that is replaced as a whole is `["whole", value]` |
-//! | counter, stock | `["counter", number]`, `["stock", number]` |
+//! | counter, bounded counter | `["counter", number]`, `["stock", number]` |
 //! | whole container | `["Text", string]`, `["Map", key, node, …]`, `["List", id, node, …]` |
 //! | changed text | `["text", length, index, removed, inserted, …]`, in UTF-16 units |
 //! | changed map | `["map", size, key, node, …]` |
@@ -13,14 +13,14 @@
 use crdt_core::json::{Kind, Touched, Value};
 use crdt_core::{Dot, Json, ReplicaId};
 
-/// Returns the touched part of a value, or without `touched` all of it.
+/// Serializes the `touched` part of a value, or all of it if `touched` is `None`.
 pub(super) fn write(json: Option<&Json>, touched: Option<&Touched>) -> String {
     let mut out = Output(Vec::new());
     out.node(json, touched);
     String::from_utf8(out.0).unwrap_or_default()
 }
 
-/// Returns the id of an item as hexadecimal digits: 32 for the replica, and then the number.
+/// Formats an item id in hexadecimal: 32 digits for the replica id, followed by the sequence number.
 pub(super) fn write_id(id: Dot) -> String {
     let number = id.seq.to_be_bytes();
     let bytes = id.replica.as_bytes().iter().chain(number.iter().skip_while(|byte| **byte == 0));
@@ -46,14 +46,14 @@ impl Output {
         self.0.extend_from_slice(json.as_bytes());
     }
 
-    /// Appends a further element of an array.
+    /// Appends a comma and an array element.
     fn next(&mut self, value: impl Into<Value>) {
         self.0.push(b',');
         self.value(&value.into());
     }
 
     fn value(&mut self, value: &Value) {
-        // A vector takes all bytes, and a value has no number that JSON lacks.
+        // This cannot fail: writing to a `Vec` succeeds, and every number in a `Value` is valid JSON.
         let _ = serde_json::to_writer(&mut self.0, value);
     }
 

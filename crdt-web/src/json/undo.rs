@@ -1,4 +1,4 @@
-//! Undo and redo in a page. The logs are objects of their own, so that they outlast a replica.
+//! Undo and redo for JavaScript. The logs are separate objects, so that they can outlive a replica.
 
 use crdt_core::json::Conversion;
 use crdt_core::{Json, JsonEditor, UndoLog, UndoStep};
@@ -13,11 +13,12 @@ use crate::Client;
 #[derive(Debug)]
 pub struct Step {
     change: UndoStep<Json>,
-    /// The strings that became texts before it. An undo leaves these texts, because other users may type there.
+    /// The strings that were converted to texts before the change. An undo keeps these texts, because other users may
+    /// be typing in them.
     conversions: Vec<Conversion>,
 }
 
-/// The changes that a user can take back.
+/// A user's undo and redo history.
 #[wasm_bindgen]
 #[derive(Debug)]
 pub struct History(UndoLog<Json>);
@@ -31,7 +32,7 @@ impl History {
         Self(UndoLog::with_steps(steps))
     }
 
-    /// Keeps a change as a step, or as a part of the last one.
+    /// Records a change as a new step or, if `joins` is set, as part of the last one.
     pub fn record(&mut self, step: &Step, joins: bool) {
         for conversion in &step.conversions {
             self.0.substitute(conversion.string, &conversion.text);
@@ -42,7 +43,7 @@ impl History {
         self.0.record(step.change.clone());
     }
 
-    /// Makes the last two steps one.
+    /// Merges the last two steps.
     #[wasm_bindgen(js_name = joinLast)]
     pub fn join_last(&mut self) {
         self.0.join_last();
@@ -84,7 +85,7 @@ impl JsonReplica {
         Ok(Step { change: change.expect("a successful write has a step"), conversions })
     }
 
-    /// Undoes or redoes a step. Returns the change that this has made, if there was something to do.
+    /// Undoes or redoes a step. Returns the resulting change, or `None` if there was nothing to revert.
     ///
     /// # Errors
     /// If the change cannot be written. The step then stays.

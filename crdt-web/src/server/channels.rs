@@ -1,23 +1,24 @@
-//! A socket with a channel for each document. The other side is `npm/socket.js`.
+//! Multiplexes documents over one socket, with a channel for each. The client side is `npm/socket.js`.
 //!
-//! After the welcome, each message is binary and begins with a number in little-endian base 128. Its two low bits are the
-//! [`Kind`], and the others are the channel. The document in the address has channel 0. The page opens a further channel with
-//! a higher number than all before, by a greeting with the field `document`. It does so only if the welcome has this field.
+//! After the welcome, each message is binary and begins with a LEB128 number. Its two low bits are the [`Kind`], and
+//! the others are the channel. The document in the URL has channel 0. The client opens another channel by sending a
+//! greeting with the field `document`, under a higher channel number than all before. It does so only if the welcome
+//! has this field.
 //!
 //! | control message | sender | meaning |
 //! |---|---|---|
-//! | `{"cluster", "node", "deletions"}` | server | the welcome of a further document |
-//! | `{"close": code, "reason"}` | both | the end of the channel, with the codes of a socket |
-//! | `{"presence": text or null}` | page | the value of the page |
-//! | `{"other": id, "user", "presence": text or null}` | server | the value of another page |
-//! | `{"problem": text}` | server | the last value was refused |
-//! | `{"deflated": length}` | server | the next message of the protocol is in the zlib format, and inflates to this length |
+//! | `{"cluster", "node", "deletions"}` | server | the welcome of an additional document |
+//! | `{"close": code, "reason"}` | both | closes the channel, with the same codes as a socket |
+//! | `{"presence": text or null}` | client | the client's presence |
+//! | `{"other": id, "user", "presence": text or null}` | server | another client's presence |
+//! | `{"problem": text}` | server | the last presence value was rejected |
+//! | `{"deflated": length}` | server | the next protocol message is in the zlib format, and inflates to this length |
 //!
-//! The server compresses only if the first greeting of the socket has `"deflate": true`, and only messages of up to 4 MiB.
+//! The server compresses only if the socket's first greeting has `"deflate": true`, and only messages of up to 4 MiB.
 //!
-//! Both sides skip unknown control messages, and messages for a channel that has ended. The server closes a socket that has
-//! had no channel for two seconds. A page checks a quiet server with an invalid greeting, whose refusal must end only
-//! that channel.
+//! Both sides ignore unknown control messages, and messages for a closed channel. The server closes a socket that has
+//! had no channel for two seconds. A client probes an idle server's liveness with an invalid greeting, so that
+//! rejection must close only its channel.
 
 use std::collections::HashMap;
 use std::future::{pending, ready};
@@ -40,34 +41,34 @@ use super::race::race;
 use super::window::Window;
 use super::{FAREWELL, Further, Link, MAX_MESSAGE, Opening, PING, Refusal, SILENCE, document, read_greeting};
 
-/// The largest part of a message of the protocol in one message of the socket.
+/// The maximum size of one fragment of a protocol message.
 pub(super) const PIECE: usize = 8 << 10;
-/// The smallest message in bytes that is worth the start of a compressor.
+/// Smaller messages are not worth the cost of setting up a compressor.
 const LEAST_DEFLATED: usize = 2 << 10;
-/// The received bytes after which a side confirms them.
+/// A side sends an ack after receiving this many bytes.
 const CONFIRM: usize = 8 << 10;
-/// The received bytes that the documents of a socket may hold, in incomplete or waiting messages.
+/// The limit on incomplete and queued incoming messages, across all documents of a socket.
 const INBOX_BYTES: usize = 16 << 20;
-/// The messages that wait for one document.
+/// The capacity of each document's queue of incoming messages.
 const INBOX_MESSAGES: usize = 16;
 const MAX_CHANNELS: usize = 16_384;
-/// The shortest time between two signals of progress.
+/// The minimum interval between progress notifications.
 const PROGRESS: Duration = Duration::from_secs(2);
 
 /// The kind of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
-    /// A message of the protocol, or its last piece.
+    /// A whole protocol message, or its last fragment.
     Last = 0,
-    /// A piece that others follow.
+    /// A fragment that is not the last one.
     Piece = 1,
     /// A JSON object.
     Control = 2,
-    /// Confirms as many bytes of other messages as the channel says.
+    /// A flow-control ack. The channel field holds the number of acknowledged bytes.
     Confirmation = 3,
 }
 
-/// A message of the page for one document.
+/// A message from the client for one document.
 pub(super) struct Received {
     pub(super) kind: Kind,
     pub(super) body: Bytes,
@@ -75,7 +76,8 @@ pub(super) struct Received {
     pub(super) room: OwnedSemaphorePermit,
 }
 
-/// Sends the messages of one document. Documents take turns, piece by piece.
+/// Sends the messages of one document. Fragments of different documents are interleaved, which avoids head-of-line
+/// blocking.
 pub(super) struct Outbox {
     channel: u64,
     deflates: bool,
@@ -84,11 +86,12 @@ pub(super) struct Outbox {
 }
 
 impl Outbox {
-    /// Returns the signal that the socket has moved pieces in either direction.
+    /// Subscribes to notifications that the socket has transferred fragments in either direction.
     pub(super) fn progress(&self) -> watch::Receiver<Duration> {
         self.progress.clone()
     }
 
+    /// Sends a protocol message in fragments, compressed if that is enabled and worthwhile.
     pub(super) async fn data(&self, message: &[u8]) {
         let deflated = if self.deflates { deflate(message) } else { None };
         if deflated.is_some() {
@@ -105,16 +108,16 @@ impl Outbox {
     }
 
     async fn send(&self, kind: Kind, body: &[u8]) {
-        // After the end of the socket, a document still takes the messages that have arrived.
+        // Ignore a closed socket, so that the document still processes the messages that have already arrived.
         let _ = self.messages.send(encode(self.channel, kind, body)).await;
     }
 }
 
-/// The bytes of a socket in both directions. A change wakes the writer only if it can give the writer work.
+/// The flow-control state for both directions. A change wakes the writer only if the writer may have work to do.
 #[derive(Default)]
 struct Flow {
     window: Window,
-    /// Received bytes that wait for their confirmation.
+    /// The received bytes that are not yet acknowledged.
     received: usize,
 }
 
@@ -125,14 +128,17 @@ struct Channels {
     inboxes: HashMap<u64, mpsc::Sender<Received>>,
     /// Each task returns its channel.
     tasks: JoinSet<u64>,
+    /// The highest channel number opened so far.
     last: u64,
+    /// The unused part of `INBOX_BYTES`.
     room: Arc<Semaphore>,
-    /// The age of the socket at its last signal of progress.
+    /// The age of the socket at its last progress notification.
     progress: watch::Sender<Duration>,
     messages: mpsc::Sender<Vec<u8>>,
 }
 
-/// Sends the welcome, and serves documents until the last one has ended. Returns the reason, unless the page is gone.
+/// Sends the welcome, and serves documents until the last one closes. Returns the close reason, or `None` if the client
+/// has disconnected.
 pub(super) async fn exchange(
     mut first: Link,
     further: Option<Further>,
@@ -163,7 +169,7 @@ pub(super) async fn exchange(
     let (sender, receiver) = socket.split();
     let write = async {
         write(sender, outgoing, &flow).await;
-        // The last messages of the page can still arrive.
+        // Keep reading after a write error, because the client's last messages can still arrive.
         pending().await
     };
     let ended = race([Box::pin(channels.read(receiver, &flow)), Box::pin(write)]).await;
@@ -205,7 +211,7 @@ async fn write(
             }
             _ = changed.changed() => {}
             _ = pings.tick() => {
-                // A script cannot see a ping.
+                // JavaScript cannot observe pings, so also send an ack as a heartbeat.
                 sender.feed(confirmation()).await.ok()?;
                 sender.send(Message::Ping(Bytes::new())).await.ok()?;
             }
@@ -214,7 +220,8 @@ async fn write(
 }
 
 impl Channels {
-    /// Passes messages to their documents. Returns the reason of the end, unless the page is gone.
+    /// Dispatches incoming messages to their documents. Returns the close reason, or `None` if the client has
+    /// disconnected.
     async fn read(
         &mut self,
         mut receiver: SplitStream<&mut WebSocket>,
@@ -262,7 +269,7 @@ impl Channels {
         }
     }
 
-    /// Opens a channel, or passes a message to it. Waits while its document is busy.
+    /// Opens a channel, or delivers a message to it. Applies backpressure while the document is busy.
     async fn pass(&mut self, channel: u64, kind: Kind, body: Bytes) -> Result<(), Refusal> {
         if channel > self.last && kind == Kind::Control {
             self.last = channel;
@@ -308,7 +315,7 @@ impl Channels {
     }
 }
 
-/// Returns the compressed form of a large message, if that saves an eighth.
+/// Compresses a large message. Returns `None` unless that saves at least an eighth.
 fn deflate(message: &[u8]) -> Option<Vec<u8>> {
     if !(LEAST_DEFLATED..=MAX_MESSAGE).contains(&message.len()) {
         return None;

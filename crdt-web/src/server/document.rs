@@ -1,4 +1,4 @@
-//! One document on a socket with channels.
+//! Serves one document on a multiplexed socket.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -13,14 +13,15 @@ use super::channels::{Kind, Outbox, PIECE, Received};
 use super::race::race;
 use super::{Link, MAX_MESSAGE, Opening, Refusal, ended};
 
-/// The pause after the presence of others. Of several values in this time, the page gets the last one.
+/// The minimum interval between presence updates to a client. Values within one interval are coalesced to the latest.
 const PRESENCE_PAUSE: Duration = Duration::from_millis(30);
-/// The time for which a presence stays if its page must connect again, for example with a new token.
+/// How long a client's presence is kept when it must reconnect, for example with a new token.
 const RETURN: Duration = Duration::from_secs(3);
-/// The largest control message in bytes. It holds a presence in which each character needs an escape.
+/// The maximum size of a control message in bytes. It allows for a presence value in which every character is escaped.
 const MAX_CONTROL: usize = 3 * Presence::MAX_BYTES;
 
-/// The end of a link: its reason, unless the page has ended it.
+/// The result of a loop that ends only when its link closes. The error is the close reason, or `None` if the client
+/// closed it.
 type End = Result<Infallible, Option<Refusal>>;
 
 /// Serves a document until one side ends its channel.
@@ -34,10 +35,10 @@ async fn exchange(opening: Opening, mut inbox: mpsc::Receiver<Received>, outbox:
     let Link { pipe, presence, welcome, until } = tokio::select! {
         biased;
         link = opening => link?,
-        // Before the welcome, a page can only close the channel.
+        // Before the welcome, the only valid message from a client closes the channel.
         _ = inbox.recv() => return Err(None),
     };
-    // The welcome of the first document is that of the socket.
+    // The first document's welcome was already sent in the socket's handshake.
     if !welcome.is_null() {
         outbox.control(&welcome).await;
     }
@@ -75,7 +76,8 @@ async fn send(pipe: &Pipe, outbox: &Outbox, large: &Notify) -> End {
     }
 }
 
-/// Keeps state transfers alive while they share a slow socket. A document without a `large` message needs none of that.
+/// Keeps state transfers from timing out while they share a slow socket. Stays idle until the document has a
+/// `fragmented` message, because small documents do not need this.
 async fn note_progress(pipe: &Pipe, outbox: &Outbox, large: &Notify) -> End {
     large.notified().await;
     let mut progress = outbox.progress();
@@ -103,7 +105,8 @@ async fn send_presence(presence: &Presence, mut problem: watch::Receiver<String>
     }
 }
 
-/// Takes the messages of the page. It never waits for the outbox, because the confirmations of the page would wait too.
+/// Reassembles and applies the client's messages. This must never wait for the outbox, because that would also block
+/// the client's acks.
 async fn receive(
     pipe: &Pipe,
     presence: &Presence,
@@ -112,6 +115,7 @@ async fn receive(
     large: &Notify,
 ) -> End {
     let mut message = Vec::new();
+    // The permits stay held until the message is applied, so that partial messages count against the inbox limit.
     let mut held: Option<OwnedSemaphorePermit> = None;
     loop {
         let Received { kind, body, room } = inbox.recv().await.ok_or(None)?;

@@ -1,17 +1,18 @@
-//! Limits the unconfirmed bytes on a socket. The buffers of TCP hold minutes of a slow link, and every document would wait
-//! behind them.
+//! Flow control: limits the unacknowledged bytes on a socket. On a slow network link, the TCP buffers can hold minutes
+//! of data, and every document would queue behind it.
 
 use std::time::Duration;
 
-/// The bytes that may always be unconfirmed. The page confirms after half as many.
+/// The minimum window in bytes. The client sends an ack after half as many.
 const LEAST: usize = 16 << 10;
+/// The maximum by which the window can grow beyond the minimum.
 const MOST: usize = 4 << 20;
 
-/// Allows about as many unconfirmed bytes as the page has confirmed in the last second.
+/// A send window that allows about as many bytes in flight as the client has acknowledged in the last second.
 #[derive(Debug, Default)]
 pub(super) struct Window {
     unconfirmed: usize,
-    /// The confirmed bytes. They fade with their age in seconds.
+    /// The acknowledged bytes, with an exponential decay whose time constant is one second.
     recent: f64,
     confirmed_at: Duration,
 }
@@ -26,6 +27,7 @@ impl Window {
     }
 
     pub(super) fn confirmed(&mut self, bytes: usize, now: Duration) {
+        // The count is untrusted, so clamp it to the bytes that were sent.
         let bytes = bytes.min(self.unconfirmed);
         let age = now.saturating_sub(self.confirmed_at);
         self.unconfirmed -= bytes;

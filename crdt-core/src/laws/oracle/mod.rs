@@ -1,4 +1,4 @@
-//! Computes values only from the edits, and from which edit had seen which.
+//! A test oracle: computes expected values from the edits and their happened-before relation alone.
 
 mod models;
 mod past;
@@ -19,11 +19,11 @@ use super::world::{Check, Merges, Watch, World};
 use crate::clock::Stamp;
 use replay::Replay;
 
-/// A type with a specification of its values. The specification is a function of a set of edits, and of which
-/// edit had seen which. (Burckhardt, Gotsman, Yang, Zawirski 2014: replicated data type specifications.)
+/// A type with a specification of its values. The specification is a function of a set of edits and their
+/// happened-before relation. (Burckhardt, Gotsman, Yang, Zawirski 2014: replicated data type specifications.)
 ///
-/// The specification uses no dots, deltas or contexts, so it cannot share a mistake with the type. The types
-/// of this crate implement this trait, and can be nested.
+/// The specification uses no dots, deltas or contexts, so it cannot share a bug with the implementation. The types of
+/// this crate implement this trait, and can be nested.
 ///
 /// ```
 /// use crdt_core::OrMap;
@@ -37,13 +37,13 @@ pub trait Specified: Subject {
     /// Returns the visible value of a replica that has received exactly these edits.
     fn expected(past: &Past<Self::Edit>) -> Self::Shown;
 
-    /// Returns whether the value reads like a new one. A map then does not show its key.
+    /// Returns whether the value equals the initial one. An enclosing map then hides its key.
     fn is_absent(past: &Past<Self::Edit>) -> bool {
         Self::expected(past) == Self::expected(&Past::default())
     }
 
-    /// Returns the largest stamp that the edit's write must exceed. The outer `None` means that the edit
-    /// makes no stamped write.
+    /// Returns the largest timestamp that the edit's write must exceed. The outer `None` means that the edit makes no
+    /// timestamped write.
     ///
     /// `now` is the state that the editor sees, including earlier edits of the same transaction. `base` is
     /// the state at the start of the transaction.
@@ -64,12 +64,12 @@ pub trait Specified: Subject {
 
 /// Checks the value at every replica after every step against [`Specified`].
 ///
-/// Here, updates arrive after their causes, though late and possibly twice. The value is not specified while
-/// a cause is missing. The law [`AnyOrder`](super::Law::AnyOrder) checks that the order does not affect the
+/// Updates are delivered in causal order, though late and possibly twice, because the value is unspecified while a
+/// causal dependency is missing. The law [`AnyOrder`](super::Law::AnyOrder) checks that the order does not affect the
 /// final state.
 ///
 /// # Errors
-/// If a replica shows another value. The error has the shortest trace found.
+/// If a replica's value differs from the specified one. The error has the shortest trace found.
 pub fn check_values<S: Specified>() -> Result<Coverage, Broken> {
     Histories::default().check_values::<S>()
 }
@@ -86,7 +86,7 @@ pub(super) fn check_values_of<S: Specified>(
 pub(super) fn check_copies_of<S: Specified>(count: Histories) -> Result<Coverage, Broken> {
     report::run::<S>("one replica edits copies", count, S::specified_edits(), |history, story, coverage| {
         let mut history = history.clone();
-        // A fourth replica keeps its own writer.
+        // The first three replicas share one writer. A fourth keeps a separate one.
         let ids = &mut history.setting.ids;
         for at in 1..ids.len().min(3) {
             ids[at] = ids[0];
@@ -96,6 +96,7 @@ pub(super) fn check_copies_of<S: Specified>(count: Histories) -> Result<Coverage
     })
 }
 
+/// Runs a history with causal delivery, and checks each state against the specification.
 fn compare<S: Specified>(
     mut history: History,
     merges: Merges<S::Crdt>,

@@ -1,4 +1,4 @@
-//! The edits of a value, and which edit had seen which.
+//! The causal history of a value: its edits and their happened-before relation.
 
 use alloc::rc::Rc;
 use alloc::vec::Vec;
@@ -6,19 +6,20 @@ use alloc::vec::Vec;
 use crate::clock::Stamp;
 use crate::dot::ReplicaId;
 
-/// The context of an edit.
+/// The metadata of an edit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Event {
     /// The replica that made the edit.
     pub by: ReplicaId,
-    /// The stamp of the edit's write, if it has one.
+    /// The timestamp of the edit's write, if it has one.
     pub stamp: Option<Stamp>,
-    /// The edits that its writer had seen, as bits.
+    /// The edits that the writer had seen, as a bitset of edit numbers.
     pub(super) saw: u64,
 }
 
 /// An event in the history of one value.
 #[derive(Clone, Debug, PartialEq)]
+#[doc(alias = "operation")]
 pub enum Act<E> {
     /// An edit.
     Edit(E),
@@ -26,8 +27,9 @@ pub enum Act<E> {
     Reset,
 }
 
-/// Some edits of one value. Causes come before their effects.
+/// A causal history: a set of edits of one value, in causal order.
 #[derive(Clone, Debug)]
+#[doc(alias = "causal history")]
 pub struct Past<E> {
     events: Rc<[Event]>,
     acts: Vec<(usize, Act<E>)>,
@@ -49,7 +51,7 @@ impl<E> Past<E> {
         self.acts.iter().map(|(number, act)| (*number, act))
     }
 
-    /// Returns the context of an edit.
+    /// Returns the metadata of an edit.
     #[must_use]
     pub fn event(&self, number: usize) -> Event {
         self.events[number]
@@ -61,21 +63,22 @@ impl<E> Past<E> {
         self.events[later].saw >> earlier & 1 == 1
     }
 
-    /// Returns the stamp of an edit's write, then its writer and index, which break ties between stamps.
+    /// Returns an edit's last-write-wins sort key: its timestamp, then its writer and index as tie-breakers.
     #[must_use]
     pub fn rank(&self, number: usize) -> (Option<Stamp>, ReplicaId, usize) {
         let Event { by, stamp, .. } = self.events[number];
         (stamp, by, number)
     }
 
-    /// Returns the edits that were not seen by any edit for which `over` holds.
+    /// Returns the edits that no superseding edit has observed. `over` selects the superseding edits.
     pub fn surviving(&self, over: impl Fn(usize, &Act<E>) -> bool) -> impl Iterator<Item = (usize, &Act<E>)> {
         let over: Vec<usize> =
             self.acts().filter(|(number, act)| over(*number, act)).map(|(number, _)| number).collect();
         self.acts().filter(move |(number, _)| !over.iter().any(|later| self.saw(*later, *number)))
     }
 
-    /// Returns the edits of a part of the value.
+    /// Projects the history onto a part of the value, such as one key. `part` converts an edit, or returns `None` to
+    /// omit it.
     pub fn part<F>(&self, part: impl Fn(usize, &Act<E>) -> Option<Act<F>>) -> Past<F> {
         let acts = self.acts().filter_map(|(number, act)| Some((number, part(number, act)?)));
         Past { events: Rc::clone(&self.events), acts: acts.collect() }

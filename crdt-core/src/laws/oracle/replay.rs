@@ -1,4 +1,4 @@
-//! Computes the past of every replica from the updates alone.
+//! Reconstructs the causal history of every replica from the updates alone.
 
 use alloc::rc::Rc;
 use alloc::vec::Vec;
@@ -10,16 +10,17 @@ use crate::dot::ReplicaId;
 use crate::laws::history::Setting;
 use crate::laws::world::{Known, Update};
 
-/// All edits so far. Their stamps are computed independently of the type.
+/// All edits so far. Their timestamps are computed independently of the type under test.
 pub(super) struct Replay<S: Specified> {
     events: Vec<Event>,
     acts: Vec<S::Edit>,
-    /// The edits of each update, as bits.
+    /// The edits of each update, as a bitset of indices into `edits`.
     updates: Vec<u64>,
+    /// The clock of each replica.
     clocks: Vec<Clock>,
 }
 
-/// A hybrid logical clock, as the documentation describes it.
+/// A reference model of the documented hybrid logical clock.
 struct Clock {
     id: ReplicaId,
     last: u64,
@@ -27,7 +28,7 @@ struct Clock {
 }
 
 impl Clock {
-    /// Returns the next stamp. It exceeds `above`, but `above` does not advance the clock.
+    /// Returns the next timestamp. It exceeds `above`, but `above` does not advance the clock.
     fn stamp(&mut self, above: Option<Stamp>) -> Stamp {
         self.last = (self.last + 1).max(self.now << 16);
         let above = above.map_or(0, |above| above.to_bits() + 1);
@@ -45,10 +46,11 @@ impl<S: Specified> Replay<S> {
         Self { events: Vec::new(), acts: Vec::new(), updates: Vec::new(), clocks: clocks.collect() }
     }
 
-    /// Adds the new updates.
+    /// Replays the updates that were added since the last call.
     pub(super) fn catch_up(&mut self, updates: &[Update<S>]) {
         for update in &updates[self.updates.len()..] {
             let base = self.edits_of(update.causes);
+            // An edit sees its update's causal dependencies, and the earlier edits of the same transaction.
             let mut now = base;
             for edit in &update.edits {
                 let above = S::stamped_above(edit, &self.past_of(now), &self.past_of(base));
@@ -62,7 +64,7 @@ impl<S: Specified> Replay<S> {
         }
     }
 
-    /// Returns the edits of these updates.
+    /// Returns the causal history of a replica that has exactly these updates.
     pub(super) fn past(&self, known: Known) -> Past<S::Edit> {
         self.past_of(self.edits_of(known))
     }

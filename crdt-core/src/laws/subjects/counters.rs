@@ -1,4 +1,4 @@
-//! Counters as subjects.
+//! Edit generators and `Subject` implementations for counters.
 
 use alloc::vec::Vec;
 
@@ -90,16 +90,16 @@ impl Subject for PnCounter {
 pub enum BoundedEdit {
     /// `add(amount)`
     Add(u64),
-    /// `sub(amount)`, which may be refused
+    /// `sub(amount)`, which is rejected without enough escrow rights
     Sub(u64),
-    /// `transfer(to, amount)`, which may be refused
+    /// `transfer(to, amount)`, which is rejected without enough escrow rights
     Transfer(ReplicaId, u64),
 }
 
 impl Subject for BoundedCounter {
     type Crdt = Self;
     type Edit = BoundedEdit;
-    /// The value, and the rights of each replica that has some.
+    /// The value, and the escrow rights of each replica that has any.
     type Shown = (u128, Vec<(ReplicaId, u128)>);
 
     fn edits() -> BoxedStrategy<Self::Edit> {

@@ -1,4 +1,4 @@
-//! Flags as subjects.
+//! Edit generators and `Subject` implementations for flags.
 
 use alloc::vec::Vec;
 

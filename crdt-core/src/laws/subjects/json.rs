@@ -1,4 +1,4 @@
-//! JSON documents.
+//! The edit generator and `Subject` implementation for JSON documents.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
@@ -11,16 +11,17 @@ use super::common_and;
 use crate::json::{Json, JsonEditor, Kind, Value};
 use crate::laws::{Case, Subject};
 
-/// An edit of a [`Json`]: a way to a place, and the change there.
+/// An edit of a [`Json`]: a path, and the change at that path.
 #[derive(Clone, Debug)]
 pub struct JsonEdit {
-    /// Keys and indices, modulo the possible values.
+    /// The path. Each step selects a key or an index, modulo the number of choices.
+    #[doc(alias = "path")]
     pub way: Vec<usize>,
     /// The change.
     pub change: JsonChange,
 }
 
-/// A change in one place. It does nothing if the place has a value of another kind.
+/// A change to one JSON value. It does nothing if the value is of another kind.
 #[derive(Clone, Debug)]
 pub enum JsonChange {
     /// `set(value)`
@@ -56,7 +57,7 @@ fn values() -> BoxedStrategy<Value> {
     nested.boxed()
 }
 
-/// Follows the way as far as there are containers.
+/// Follows `path`, and stops early at a value that is not a container.
 fn find<'a>(mut place: JsonEditor<'a>, way: &[usize]) -> JsonEditor<'a> {
     for step in way {
         let next = match place.kind() {
@@ -69,7 +70,7 @@ fn find<'a>(mut place: JsonEditor<'a>, way: &[usize]) -> JsonEditor<'a> {
     place
 }
 
-/// Returns all values that do not show, by their paths.
+/// Collects all hidden concurrent values into `others`, by path.
 fn collect(json: &Json, path: &str, others: &mut BTreeMap<String, Vec<Value>>) {
     let here = json.others();
     if !here.is_empty() {
@@ -111,7 +112,7 @@ impl Subject for Json {
     fn apply(editor: &JsonEditor<'_>, JsonEdit { way, change }: &JsonEdit) {
         let place = find(*editor, way);
         let items = if place.kind() == Some(Kind::List) { place.size() } else { 0 };
-        // A refused call writes nothing, which is a legal edit.
+        // A rejected call writes nothing, which is a valid edit.
         _ = match change {
             JsonChange::Set(value) => {
                 let done = place.set(value.clone());

@@ -1,4 +1,4 @@
-//! Maps as subjects.
+//! Edit generators and `Subject` implementations for maps.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;

@@ -1,4 +1,4 @@
-//! The types of this crate as subjects.
+//! Implements `Subject` for the types of this crate.
 
 mod counters;
 mod flags;
@@ -22,7 +22,7 @@ use alloc::vec::Vec;
 
 use super::Case;
 
-/// Returns the common hard cases and these.
+/// Returns the common hard cases plus `extra`.
 fn common_and<const N: usize>(more: [Case; N]) -> Vec<Case> {
     let mut cases = Vec::from(Case::COMMON);
     cases.extend(more);

@@ -1,4 +1,4 @@
-//! Registers as subjects.
+//! Edit generators and `Subject` implementations for registers.
 
 use alloc::collections::BTreeSet;
 use alloc::string::String;

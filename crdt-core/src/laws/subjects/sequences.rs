@@ -1,4 +1,4 @@
-//! Texts and lists.
+//! Edit generators and `Subject` implementations for texts and lists.
 
 use alloc::collections::BTreeSet;
 use alloc::format;
@@ -12,7 +12,7 @@ use crate::list::{List, ListEditor};
 use crate::text::{Text, TextEditor};
 use crate::view::Reset;
 
-/// An edit of a [`Text`]. Its numbers are taken modulo the possible values.
+/// An edit of a [`Text`]. Its index and length are reduced to fit the current text.
 #[derive(Clone, Debug)]
 pub struct TextEdit {
     /// The index of the edit.
@@ -59,7 +59,7 @@ impl Subject for Text {
     }
 }
 
-/// An edit of a [`List`]. Its numbers are taken modulo the possible values.
+/// An edit of a [`List`]. Its indices are taken modulo the number of valid positions.
 #[derive(Clone, Debug)]
 pub enum ListEdit<E> {
     /// `insert(at)`, and an edit of the new item.
@@ -78,7 +78,7 @@ impl<S: Subject<Crdt: Reset>> Subject for List<S> {
     type Shown = Vec<S::Shown>;
 
     fn edits() -> BoxedStrategy<Self::Edit> {
-        // Mostly edit the first items, so that edits meet.
+        // Mostly edit the first items, so that edits conflict.
         let at = || prop_oneof![3 => 0..2usize, 1 => 0..12usize];
         let edits = prop_oneof![
             3 => (at(), prop::option::of(S::edits())).prop_map(|(at, edit)| ListEdit::Insert(at, edit)),

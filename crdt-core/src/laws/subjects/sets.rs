@@ -1,4 +1,4 @@
-//! Sets as subjects.
+//! Edit generators and `Subject` implementations for sets.
 
 use alloc::collections::BTreeSet;
 use alloc::format;
@@ -24,7 +24,7 @@ pub enum SetEdit<K> {
     Clear,
 }
 
-/// Returns the elements. Panics if the ways to read the set disagree.
+/// Returns the elements. Panics if iteration disagrees with `len`, `is_empty` or `contains`.
 fn shown<'a, K: SampleKey>(
     elements: impl Iterator<Item = &'a K>,
     size: (usize, bool),

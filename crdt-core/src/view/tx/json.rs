@@ -1,4 +1,4 @@
-//! The parts of a running edit that only a `Json` document uses.
+//! The transaction state that only a `Json` document uses.
 
 use alloc::vec::Vec;
 use core::cell::{Cell, RefCell};
@@ -9,26 +9,29 @@ use crate::dot::Dot;
 /// The state of an edit that all nodes of a `Json` share.
 #[derive(Default)]
 pub(crate) struct JsonRules {
-    /// If the edit creates the document: the stamp of its values, and the number of its first dot.
+    /// If the edit creates the document: the timestamp of its values, and the sequence number of its first dot.
     pub(crate) creation: Cell<Option<(Stamp, u64)>>,
     pub(crate) has_text: Cell<bool>,
-    /// Whether the writer is a page. Unlike a request to a host, its edit never runs on a second replica.
+    /// Whether the writer is a browser client. Unlike a request to a host, its edit is never retried on a second
+    /// replica.
     pub(crate) is_page: Cell<bool>,
-    /// The register entries of the places whose string became a text, each with the number of the next dot after that.
+    /// The register entries whose string was converted to a text, each with the next sequence number after the
+    /// conversion.
     pub(crate) copied: RefCell<Vec<(Dot, u64)>>,
-    /// Whether all members have the rules of version 0.1.4 for keys and deliveries.
+    /// Whether all members support the rules of version 0.1.4 for idempotency keys and deliveries to bounded counters.
     pub(crate) is_upgraded: Cell<bool>,
 }
 
-/// One run of a request that can run on several replicas.
+/// One execution of a request with an idempotency key. Retries can execute the same request on several replicas.
 #[derive(Clone, Copy)]
 pub(crate) struct KeyedRun {
-    /// The names of the request and of its next step. They are equal in each run.
+    /// The id of the request, which is the same in every execution.
     pub(crate) name: u64,
+    /// The id of the request's next step, which is also the same in every execution.
     pub(crate) step: u64,
     pub(crate) stamp: Stamp,
-    /// Whether delivered units of a stock wait for an agreement.
+    /// Whether units added to a bounded counter grant no escrow rights until they are causally stable.
     pub(crate) holds_units: bool,
-    /// If the run has written values or characters, the latest stamp of the values in their places before.
+    /// If this execution has written values or characters, the latest timestamp of the values that they replaced.
     pub(crate) replaced: Option<Stamp>,
 }

@@ -8,7 +8,7 @@ use crate::counter::BoundedCounter;
 use crate::dot::ReplicaId;
 use crate::laws::subjects::BoundedEdit;
 
-/// Returns the accepted edits. An edit is refused if its writer lacks the rights for it.
+/// Returns the accepted edits. An edit is rejected if its writer lacks the escrow rights for it.
 fn accepted(past: &Past<BoundedEdit>) -> Vec<(usize, BoundedEdit)> {
     let mut accepted: Vec<(usize, BoundedEdit)> = Vec::new();
     for (number, act) in past.acts() {

@@ -21,7 +21,7 @@ use crate::register::LwwRegister;
 use crate::set::OrSet;
 use crate::view::Reset;
 
-/// An element is present if at least one insertion of it was seen by no removal of it.
+/// Add wins: an element is present if it has an insertion that no removal has observed.
 impl<K: SampleKey> Specified for OrSet<K> {
     fn expected(past: &Past<SetEdit<K>>) -> BTreeSet<K> {
         let inserted = past.acts().filter_map(|(number, act)| match act {
@@ -69,14 +69,14 @@ impl Specified for PnCounter {
     }
 }
 
-/// Returns the writes that no other write or removal has seen. The largest (stamp, writer) comes first.
+/// Returns the writes that no other write or removal has observed, descending by `(timestamp, writer)`.
 fn siblings<E>(past: &Past<E>) -> Vec<(usize, &Act<E>)> {
     let mut left: Vec<_> = past.surviving(|_, _| true).collect();
     left.sort_by_key(|(number, _)| core::cmp::Reverse(past.rank(*number)));
     left
 }
 
-/// Returns the largest stamp of the siblings.
+/// Returns the largest timestamp of the siblings.
 fn largest<E>(past: &Past<E>) -> Option<Stamp> {
     let stamps = siblings(past).into_iter().map(|(number, _)| past.event(number).stamp);
     stamps.flatten().max()
@@ -107,7 +107,7 @@ impl<V: Sample> Specified for LwwRegister<V> {
 fn writes<K: SampleKey, V: Sample>(past: &Past<LwwMapEdit<K, V>>, of: &K) -> Past<Option<V>> {
     past.part(|number, act| match act {
         Act::Edit(LwwMapEdit::Insert(key, value)) if key == of => Some(Act::Edit(Some(value.clone()))),
-        // The removal of an absent key writes nothing, so it has no stamp.
+        // The removal of an absent key writes nothing, so it has no timestamp.
         Act::Edit(LwwMapEdit::Remove(key)) if key == of && past.event(number).stamp.is_some() => {
             Some(Act::Edit(None))
         }
@@ -116,6 +116,7 @@ fn writes<K: SampleKey, V: Sample>(past: &Past<LwwMapEdit<K, V>>, of: &K) -> Pas
     })
 }
 
+/// Returns the values of the siblings, with the winner first. `None` is a removal.
 fn written<V: Clone>(past: &Past<Option<V>>) -> Vec<Option<V>> {
     let written = siblings(past).into_iter().filter_map(|(_, act)| match act {
         Act::Edit(value) => Some(value.clone()),
@@ -166,7 +167,8 @@ fn written_key<K, V>(act: &Act<LwwMapEdit<K, V>>) -> Option<&K> {
     }
 }
 
-/// Returns the events below one key. A removal resets all edits that it has seen, if the key was present.
+/// Returns the history of the value under one key. A removal resets all edits that it has observed, if the key was
+/// present.
 fn below<K: SampleKey, S: Specified>(past: &Past<MapEdit<K, S::Edit>>, of: &K) -> Past<S::Edit> {
     past.part(|number, act| {
         let removes = match act {

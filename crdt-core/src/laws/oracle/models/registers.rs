@@ -29,7 +29,7 @@ impl<V: Sample> Specified for MvRegister<V> {
     }
 }
 
-/// The resolver's result for these values.
+/// The resolver's result for the concurrent values.
 impl<V: Sample, R: Resolve<V>> Specified for ResolvedRegister<V, R> {
     fn expected(past: &Past<RegisterEdit<V>>) -> Option<V> {
         let left = MvRegister::<V>::expected(past);
@@ -58,8 +58,8 @@ impl<V: Sample + Ranked> Specified for RankedRegister<V> {
     }
 }
 
-/// Returns the values that no removal has seen. A value counts only if it surpassed all values that its
-/// writer saw.
+/// Returns the values that no removal has observed. A write takes effect only if its value surpassed all values that
+/// were visible to its writer.
 pub(super) fn given<V: Clone>(past: &Past<V>, surpasses: impl Fn(&V, &V) -> bool) -> Vec<V> {
     let is_taken = |number: usize, by: &dyn Fn(usize) -> bool| {
         let mut removals = past.acts().filter(|(_, act)| matches!(act, Act::Reset));

@@ -41,7 +41,8 @@ fn element<K>(act: &Act<K>) -> Option<&K> {
     }
 }
 
-/// Returns the edits of one element. A set in which removals win has one such flag for each element.
+/// Returns the edits of one element as flag edits. A remove-wins set is equivalent to one disable-wins flag per
+/// element.
 fn said<K: SampleKey>(past: &Past<SetEdit<K>>, of: &K) -> Past<FlagEdit> {
     past.part(|number, act| {
         let is_in = || DwFlag::expected(&said(&past.seen_by(number), of));
