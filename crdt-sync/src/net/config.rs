@@ -37,12 +37,11 @@ pub struct NetConfig {
     /// bytes, plus three round trips. Default 5 s.
     pub handshake_timeout: Duration,
 
-    /// The pause before the second attempt to dial a peer, from 1 ms. It doubles with each failure. The
-    /// actual pause is a random part of it, from half to all, so that many nodes do not dial at once. Default
-    /// 100 ms.
+    /// The initial reconnect backoff, at least 1 ms. It doubles after each failure. Jitter scales each delay to
+    /// 50–100%, so that many nodes do not dial at once. Default 100 ms.
     pub dial_backoff_min: Duration,
 
-    /// The upper limit of that pause, from `dial_backoff_min` to 1 h. Default 30 s.
+    /// The maximum reconnect backoff, from `dial_backoff_min` to 1 h. Default 30 s.
     pub dial_backoff_max: Duration,
 
     /// Whether the node dials members that its configuration does not name. The node learns their addresses
@@ -50,51 +49,53 @@ pub struct NetConfig {
     /// is `false`, the node dials only its configured peers. Default `true`.
     pub dial_members: bool,
 
-    /// The number of concurrent handshakes per IPv4 address or IPv6 /64 network, at least 1. Beyond it, the
-    /// node refuses connections before any cryptography.
+    /// The maximum number of concurrent handshakes per IPv4 address or IPv6 /64 network, at least 1. Beyond it, the
+    /// node rejects connections before any cryptographic work.
     ///
-    /// A failed handshake of a non-member counts for one more second. This also limits the rate of such
-    /// handshakes. Beyond that rate the node does not answer. Default 16, enough for a few nodes behind one
-    /// NAT that all restart.
+    /// A non-member's failed handshake keeps its slot for one more second, which also limits the rate of such
+    /// handshakes. Beyond that rate the node does not respond. Default 16, enough for a few nodes that restart together
+    /// behind one NAT.
     pub handshakes_per_ip: usize,
 
     /// The number of events that a subscriber may fall behind, from 1 to 1,048,576. A slower subscriber loses
     /// events and gets a notice about it. Default 1,024.
     pub subscriber_events: usize,
 
-    /// How long a named document may be unused before it leaves memory, from 100 ms to 24 h. After the same time
-    /// without changes, hosts stop their conversation about it. The next change starts another one, which takes one
-    /// round trip longer, unless a caller waits for the copy of a small change. Default 30 s.
+    /// How long a named document may be idle before it is evicted from memory, from 100 ms to 24 h. After the same time
+    /// without changes, hosts close its substream. The next change opens a new one, which costs an extra round trip,
+    /// unless the change is small and a caller is waiting for its replication. Default 30 s.
+    #[doc(alias = "evict_after")]
     pub rest_after: Duration,
 
-    /// About how much memory named documents may take, in bytes. Beyond it, the least recently used documents without a
-    /// handle leave memory early. Until there is room, the host loads about a further eighth for peers, and they try the
-    /// rest again later. The program can always open documents. Default 1 GiB.
+    /// The approximate memory budget for loaded named documents, in bytes. Beyond it, the least recently used documents
+    /// without a handle are evicted early. Until memory is available, the host exceeds the budget by about one eighth
+    /// for peers, which retry other documents later. The application can always open documents. Default 1 GiB.
+    #[doc(alias = "memory budget")]
     pub awake_bytes: usize,
 
     /// How long [`shutdown`](crate::Node::shutdown) waits for peers to receive the remaining data. Default 2
     /// s.
     pub drain_timeout: Duration,
 
-    /// Whether a task of the application that waits long for a busy document first hands the other tasks of its thread to a new
-    /// one, with tokio's `block_in_place`. The node's own tasks always do. Leave it off if you call the node inside a `LocalSet`,
-    /// where tokio panics at that call. It has no effect on a runtime with one thread. Default `false`.
+    /// Whether application tasks use tokio's `block_in_place` for long waits on a document's lock, so that other tasks
+    /// move to another thread. The node's own tasks always do. Leave it off if you call the node inside a `LocalSet`,
+    /// where `block_in_place` panics. It has no effect on a single-threaded runtime. Default `false`.
     pub block_in_place: bool,
 
-    /// How long a host keeps the tombstone of a [deleted](crate::Host::delete) document, from 1 s. It stays longer while a
-    /// member is away, or while the name has a new document. Afterwards, hosts refuse guests and restored stores that
-    /// are older than it. Default 30 days.
+    /// How long a host retains the tombstone of a [deleted](crate::Host::delete) document, at least 1 s. Retention is
+    /// extended while a member is unreachable, or while the name has a new document. After the purge, hosts reject
+    /// client replicas and restored stores that predate the tombstone. Default 30 days.
     pub keep_tombstones: Duration,
 
     /// The congestion controller for the data that this node sends. Peers may use another one. Default
     /// [`Congestion::Cubic`].
     pub congestion: Congestion,
 
-    /// Whether links compress frames from 1 KiB on, each one alone. A link does so only if both of its nodes allow it.
+    /// Whether links compress frames of 1 KiB or more, each independently. Both nodes of a link must enable it.
     ///
-    /// Compression about halves the bytes of joins and bulk writes, and costs processor time. Switch it off if the network is
-    /// faster than the processor. Also do so if a document has secrets beside the values of users who must not read them,
-    /// because the size of a frame shows whether a value repeats a secret. Default `true`.
+    /// Compression roughly halves the traffic of joins and bulk writes, at the cost of CPU time. Disable it if the CPU
+    /// is the bottleneck. Also disable it if a document mixes secrets with values from users who must not read them,
+    /// because a frame's size reveals whether a value repeats a secret. Default `true`.
     pub compression: bool,
 }
 
@@ -102,7 +103,7 @@ pub struct NetConfig {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Congestion {
-    /// CUBIC (RFC 9438), as in TCP on most systems. It takes each lost packet for congestion.
+    /// CUBIC (RFC 9438), as in TCP on most systems. It treats every packet loss as congestion.
     #[default]
     Cubic,
     /// BBR, for long links that lose packets at random, such as radio links. It can fill queues and take bandwidth from

@@ -9,7 +9,7 @@ use rand::rngs::SysRng;
 use rand::{Rng, RngExt};
 use tokio::time::Instant;
 
-/// A future whose code is in this crate.
+/// A boxed future that is compiled in this crate.
 ///
 /// Rust generates the body of an `async fn` in the crate that awaits it, with every task that it spawns. A plain
 /// function with `#[inline(never)]` that returns this type is compiled once, and not again in each program.
@@ -49,7 +49,7 @@ pub(super) fn reseed() {
     rand::rng().reseed().expect("the operating system provides randomness");
 }
 
-/// Returns a random duration between half of `pause` and all of it, so it never exceeds an upper limit.
+/// Returns a random 50–100% of `delay`. Jitter only shortens the delay, so an upper limit still holds.
 pub(super) fn spread_below(pause: Duration) -> Duration {
     pause.mul_f64(UnwrapErr(SysRng).random_range(0.5..1.0))
 }

@@ -1,4 +1,4 @@
-//! The errors of a node, and the state that is left after each of them.
+//! The errors of the public API. Each documents the state that it leaves behind.
 
 use std::fmt;
 use std::io;
@@ -20,7 +20,7 @@ pub enum StartError {
         /// The method of the builder.
         what: &'static str,
     },
-    /// A setting cannot work.
+    /// A setting is invalid.
     #[error("{0}")]
     Config(#[from] ConfigError),
     /// The placement does not fit the other settings.
@@ -90,18 +90,18 @@ impl From<CertError> for StartError {
     }
 }
 
-/// The reason why a node does not accept another certificate. It continues with its current one.
+/// The reason why a node rejected a new certificate. It keeps using its current one.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ReloadError {
-    /// The certificate is another node's: cluster and name stay as long as a node runs.
+    /// The certificate belongs to another node. The cluster and name cannot change while a node runs.
     #[error("the {field} of the node is {current:?}, but {offered:?} in the new certificate")]
     OtherNode {
         /// `cluster` or `name`.
         field: &'static str,
-        /// The node's.
+        /// The node's current value.
         current: String,
-        /// The certificate's.
+        /// The value in the new certificate.
         offered: String,
     },
     /// The certificate or key cannot be used, or no peer that trusts the same authorities would
@@ -120,7 +120,7 @@ pub enum ReloadError {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum NodeError {
-    /// The node was called from within its own `update` or `read`, and would wait for itself.
+    /// The node was called from within its own `update` or `read`, which would deadlock.
     #[error("the node was called from within its own update or read; use the argument of the closure")]
     Reentrant,
     /// The node was shut down.
@@ -130,7 +130,7 @@ pub enum NodeError {
     /// Start the node again on another runtime.
     #[error("the tokio runtime of the node is gone; start the node again")]
     NoRuntime,
-    /// The engine refused the update of the closure.
+    /// The engine rejected the closure's update.
     #[error("{0}")]
     Update(#[source] UpdateError),
     /// The address of a peer is invalid, or has no port.
@@ -142,7 +142,7 @@ pub enum NodeError {
     /// The member was not retired.
     #[error("{0}")]
     Retire(#[source] RetireError),
-    /// An operator has retired this node, and a peer has told it so. No write would reach the cluster.
+    /// A peer has notified this node that an operator retired it. No write would reach the cluster.
     #[error("this node was retired; give it a new name and an empty store")]
     Retired,
     /// The document was deleted, here or on another host. [`Host::open`](crate::Host::open) starts a new one.
@@ -161,10 +161,10 @@ pub enum DeleteError {
         /// The names of the members. They can include this host.
         names: Vec<String>,
     },
-    /// The clock of this host is before a time that the members have agreed on, and no peer has told its own.
+    /// The local clock is behind a time that the members have agreed on, and no peer has sent its clock reading.
     #[error("the clock of this host is behind, and it has no link to another host; correct the clock")]
     ClockBehind,
-    /// The name is not possible, the document cannot be loaded, or the host may not write it.
+    /// The name is invalid, the document cannot be loaded, or the host may not write it.
     #[error("{0}")]
     Open(#[from] OpenError),
 }
@@ -191,24 +191,25 @@ pub enum OpenError {
         /// The name of the document.
         name: String,
     },
-    /// The [placement](crate::HostBuilder::placement) gives the name to other hosts.
+    /// The [placement](crate::HostBuilder::placement) assigns the name to other hosts.
     #[error("other hosts hold the document {name:?}; open it on one of them")]
     Elsewhere {
         /// The name of the document.
         name: String,
     },
-    /// The document has [expired](crate::Host::expire), and a member that may have extended its deadline has not answered within
-    /// ten seconds. Nothing was changed. [`Host::delete`](crate::Host::delete) frees the name without an answer.
+    /// The document has [expired](crate::Host::expire), and a member that may have extended its TTL did not respond
+    /// within ten seconds. Nothing was changed. [`Host::delete`](crate::Host::delete) releases the name without waiting
+    /// for a response.
     #[error(
         "the document {name:?} has expired unless another member has extended it, and {silent}; try again, or delete it"
     )]
     Expired {
         /// The name of the document.
         name: String,
-        /// The members without an answer.
+        /// The members that did not respond.
         silent: crate::proto::Silent,
     },
-    /// The store has no room for named documents. Use [`RedbStore`](crate::store::RedbStore), for example.
+    /// The store does not support named documents. Use [`RedbStore`](crate::store::RedbStore), for example.
     #[error("{place}: this store holds one document, without a name; use `RedbStore` for more")]
     OneDocument {
         /// The store: the path of its file.
@@ -232,8 +233,8 @@ pub enum OpenError {
         /// The name of the document.
         name: String,
     },
-    /// The document cannot be forgotten, because this host has rights of a
-    /// [`BoundedCounter`](crdt_core::BoundedCounter) in it, and no linked peer took them. Open it here and on a peer first.
+    /// The document cannot be forgotten, because this host holds [`BoundedCounter`](crdt_core::BoundedCounter) escrow
+    /// rights in it that no connected peer took over. Open it here and on a peer first.
     #[error("the document {name:?} has rights that no peer took; open it here and on a linked peer first")]
     HoldsRights {
         /// The name of the document.
@@ -265,7 +266,7 @@ impl<E> From<TryUpdateError<E>> for TryError<E> {
     }
 }
 
-/// The reason why waiting for a token failed. The data stays on this node and continues to spread.
+/// The reason why waiting for a token failed. The data stays on this node and continues to replicate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum WaitError {
@@ -282,7 +283,7 @@ pub enum WaitError {
         waited: Duration,
         /// The required number of other nodes.
         wanted: usize,
-        /// The number of nodes that have reported all updates.
+        /// The number of nodes that have acknowledged all updates.
         replicas: usize,
         /// The number of nodes that are linked to this one.
         linked: usize,

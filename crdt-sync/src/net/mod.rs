@@ -1,4 +1,4 @@
-//! The driver: sockets, TLS, time, and the [`Node`] handle. It makes no decisions about the protocol.
+//! The I/O driver: sockets, TLS, timers and the [`Node`] handle. It leaves protocol decisions to the engine.
 //!
 //! It gives these guarantees to the engine and to operators:
 //! - The engine learns of a peer only after both sides have verified the certificates: chain, time, and a
@@ -7,20 +7,19 @@
 //!   certificate expires, it is disconnected soon after.
 //! - Frames of one connection arrive whole, in order and once, or the connection is closed. Time never goes
 //!   back between two calls of the engine.
-//! - A frame that is too long is refused before memory is allocated for it, also if it is compressed. The memory
-//!   for an incomplete frame grows with the received data. Data that the engine refuses closes only its connection.
-//! - There is one connection to each peer, and the node with the lower name decides which. It stays as long
-//!   as the peer answers on it. A restarted peer replaces its dead connection. A second live process with the
-//!   same name is refused: both sides report an error, and the first process stays.
+//! - An oversized frame is rejected before memory is allocated for it, even if it is compressed. The buffer for an
+//!   incomplete frame grows with the received data. If the engine rejects data, only that connection closes.
+//! - There is one connection to each peer, and the node with the lower name chooses it. It stays open while the peer
+//!   responds. A restarted peer replaces its dead connection. A second live process with the same name is rejected:
+//!   both sides report an error, and the first process stays connected.
 //! - Data is encoded when the stream accepts it. A slow peer costs a cursor and a send window, not a queue.
-//! - A link locks the engine for tens of microseconds at a time, or for one frame if that takes longer. It
-//!   then hands the lock to a waiting thread. If the application uses the node now and then, bulk transfers
-//!   pause between batches. Neither a new node that receives all data nor a fast peer can starve reads and
-//!   writes.
-//! - The number of concurrent handshakes is limited for each address and in total. Packets with forged
-//!   addresses do not use up the limit of the real owner.
-//! - The store blocks only its own threads. While it fails, the node tries it again with pauses, and
-//!   everything except `durable` continues.
+//! - A link locks the engine for tens of microseconds at a time, or for one frame if that takes longer. It then hands
+//!   the lock to a waiting thread. If the application uses the node intermittently, bulk transfers pause between
+//!   batches. Neither a bootstrapping node nor a fast peer can starve reads and writes.
+//! - The number of concurrent handshakes is limited per address and in total. Packets with a spoofed source address do
+//!   not count against the limit of that address.
+//! - The store blocks only its own threads. While it fails, the node retries with backoff, and everything except
+//!   `durable` keeps working.
 //! - No lock is held across an await, and a panic in a user's closure does not damage the node.
 
 // The layers. Each one uses only those above it.
@@ -34,7 +33,7 @@
 // - `document`: one loaded document, and the table of all documents
 // - `link`: one connection, and the tables of all peers
 // - `hub`: the shared state of a host
-// - `tasks`: everything that runs or waits
+// - `tasks`: background tasks and asynchronous operations
 // - `api`: `Node`, `Host` and their builders
 
 mod api;

@@ -13,6 +13,6 @@ pub trait Replicated: Wire<Entry: Send + Sync, Slot: Send + Sync> + Send + Sync 
 
 impl<T: Wire<Entry: Send + Sync, Slot: Send + Sync> + Send + Sync> Replicated for T {}
 
-/// The engine of a document of any type. All tasks share it. A panic in a user's closure does not damage it,
-/// because edits happen in a scratch.
+/// A document's engine, shared by all tasks. A panic in a user's closure cannot corrupt it, because edits are staged in
+/// a scratch buffer.
 pub(super) type SharedMachine<D = dyn Document + Send + Sync> = RwLock<Machine<D>>;

@@ -1,4 +1,4 @@
-//! The members that are away. `proto::keepers::absence` has the rules.
+//! Availability checks while members are unreachable. The rules are in `proto::keepers::absence`.
 
 use super::host::Host;
 use crate::proto::Silent;
@@ -7,19 +7,20 @@ use crate::proto::keepers::coverage::{Coverage, coverage};
 use crate::proto::keepers::lookup::Lookup;
 
 impl Host {
-    /// Checks that a wait can still end without the members that are away.
+    /// Checks that a wait can still succeed without the unreachable members.
     #[doc(hidden)]
     pub fn check_absence(&self, check: &mut AbsenceCheck) -> Result<(), Silent> {
         check.poll(&mut &**self.hub())
     }
 
-    /// Call it before each attempt of a sale, so that the check takes no other sale for this one.
+    /// Starts an attempt to spend escrow rights. Call it before each attempt, so that `check` does not confuse the
+    /// attempt with another request's.
     #[doc(hidden)]
     pub fn begin_attempt(&self, check: &mut AbsenceCheck) {
         check.begin_attempt(&mut &**self.hub());
     }
 
-    /// Checks that this many other members can store a change. The error has the number that can.
+    /// Checks that `count` other members can store a change. The error contains the number that can.
     #[doc(hidden)]
     pub fn check_copies(&self, name: &str, count: usize) -> Result<(), (usize, Silent)> {
         absence::check_copies(&mut &**self.hub(), name, count)
@@ -32,49 +33,49 @@ impl Host {
         absence::is_single(&mut &**self.hub())
     }
 
-    /// Returns whether the host still gets the documents that differed at the start of a link.
+    /// Returns whether the host is still receiving documents that differed when a link was established.
     #[doc(hidden)]
     #[must_use]
     pub fn is_catching_up(&self) -> bool {
         absence::is_catching_up(&mut &**self.hub())
     }
 
-    /// Checks that a request may run on the data of this host, and otherwise asks the peers for its document.
+    /// Checks that a request may be served from local data. Otherwise requests its document from the peers.
     #[doc(hidden)]
     pub fn look_up(&self, lookup: &mut Lookup<'_>) -> Result<(), Silent> {
         lookup.poll(&mut &**self.hub())
     }
 
-    /// Returns how far the host has the documents of its peers, of those with this beginning.
+    /// Returns how completely this host has replicated its peers' documents under `prefix`.
     #[doc(hidden)]
     #[must_use]
     pub fn coverage(&self, prefix: &str) -> Coverage {
         coverage(&mut &**self.hub(), prefix)
     }
 
-    /// Returns whether the host may take each document that it lacks for missing.
+    /// Returns whether the host may report every document that it lacks as nonexistent.
     #[doc(hidden)]
     #[must_use]
     pub fn may_report_missing(&self) -> bool {
         self.coverage("").is_complete()
     }
 
-    /// The same for one document, which need not wait for the others.
+    /// Like `may_report_missing`, but for one document. It can be true while other documents are still catching up.
     #[doc(hidden)]
     #[must_use]
     pub fn may_report_missing_of(&self, name: &str) -> bool {
         absence::may_report_missing_of(&mut &**self.hub(), name)
     }
 
-    /// Returns whether the other keepers of a name should serve its calls, because this host starts, is cut off from them or
-    /// is behind them.
+    /// Returns whether requests for `name` should go to its other replica hosts, because this host is starting,
+    /// partitioned from them or lagging behind them.
     #[doc(hidden)]
     #[must_use]
     pub fn is_isolated(&self, name: &str) -> bool {
         absence::is_isolated(&mut &**self.hub(), name)
     }
 
-    /// Returns the members that block some calls now.
+    /// Returns the members that currently block some operations.
     #[doc(hidden)]
     #[must_use]
     pub fn obstacles(&self) -> Vec<(String, Obstacle)> {

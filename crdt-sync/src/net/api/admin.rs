@@ -1,4 +1,4 @@
-//! Methods for operators: status, peers, drills, certificates and revocation.
+//! Methods for operators: status, peers, simulated partitions, certificates and revocation.
 
 use std::time::Duration;
 
@@ -46,8 +46,8 @@ impl<T: Replicated> Node<T> {
         Ok(collect_status::with_refusals(status, loaded))
     }
 
-    /// Returns whether the node is ready, and all its problems. Load balancers, supervisors and people need
-    /// different parts of the answer, see [`Readiness`].
+    /// Returns whether the node is ready, and all its problems. Load balancers, supervisors and operators need
+    /// different parts of the result: see [`Readiness`].
     ///
     /// The method does not wait for peers or the store. If it cannot read the document for a second, it
     /// reports that as a problem.
@@ -95,24 +95,24 @@ impl<T: Replicated> Node<T> {
         admin::add_peer(self.hub(), address.to_string())
     }
 
-    /// Stops dialling this address, which must be written as it was added, and the peer that was found there.
-    /// Returns whether the node dialled it.
+    /// Stops dialling `address` and the peer that was found there. The address must be spelled as it was added. Returns
+    /// whether the node was dialling it.
     ///
-    /// An open link stays, and the peer may dial this node. To end the link and refuse the peer,
+    /// An existing link stays open, and the peer may still dial this node. To disconnect and reject the peer,
     /// [`revoke`](Node::revoke) its name. The node dials the peer again after [`add_peer`](Node::add_peer).
     pub fn remove_peer(&self, address: impl ToString) -> bool {
         admin::remove_peer(self.hub(), &address.to_string())
     }
 
-    /// Cuts the links to one peer, or to all peers, for a drill. No data passes and no link is made until
-    /// [`heal`](Node::heal).
+    /// Simulates a network partition from one peer, or from all peers if `peer` is `None`. No data passes and no link
+    /// is established until [`heal`](Node::heal).
     #[doc(alias = "partition")]
     pub fn cut(&self, peer: Option<&str>) {
         admin::cut(self.hub(), peer);
     }
 
-    /// Ends all cuts of this node. Dials all peers that were cut off or unreachable at once, without the
-    /// pause that follows failed attempts.
+    /// Ends all simulated partitions of this node. Immediately dials all partitioned or unreachable peers, skipping the
+    /// reconnect backoff.
     pub fn heal(&self) {
         admin::heal(self.hub());
     }
@@ -156,12 +156,12 @@ impl<T: Replicated> Node<T> {
         admin::reload(self.hub(), &identity)
     }
 
-    /// Refuses the node with this name from now on, even with a valid certificate, and closes the link to it.
-    /// Returns `false` if the name was refused already.
+    /// Rejects the node with this name from now on, even with a valid certificate, and closes the link to it. Returns
+    /// `false` if the name was already revoked.
     ///
-    /// The refusal applies to this node only, and ends when it stops. So revoke the name on every node, and
-    /// pass it to [`Builder::revoked`](crate::Builder::revoked). The data of the revoked node stays, and
-    /// still arrives from other nodes that have it.
+    /// The revocation is local to this node and does not survive a restart. Revoke the name on every node, and pass it
+    /// to [`Builder::revoked`](crate::Builder::revoked). The revoked node's data is kept, and still replicates from
+    /// other nodes that have it.
     ///
     /// ```
     /// # use crdt_core::OrSet;
@@ -180,8 +180,7 @@ impl<T: Replicated> Node<T> {
         admin::revoke(self.hub(), name)
     }
 
-    /// Accepts the node with this name again if its certificate is valid. Returns whether the name was
-    /// refused.
+    /// Accepts the node with this name again if its certificate is valid. Returns whether the name was revoked.
     pub fn reinstate(&self, name: &str) -> bool {
         admin::reinstate(self.hub(), name)
     }

@@ -1,4 +1,4 @@
-//! Backups of a running store.
+//! Online backups of the store.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -18,16 +18,17 @@ use crate::net::tasks::wait;
 use crate::store::Backup;
 use crate::store::{StoreError, StoreFault};
 
-/// The interval between two checks whether a host has the documents of its peers.
+/// How often a backup checks whether the host has caught up with its peers.
 const POLL: Duration = Duration::from_millis(25);
 
 /// # Backups
 impl<T: Replicated> Node<T> {
-    /// Writes a backup of the store to a new file, while the node continues. It has all updates that were
-    /// [durable](Node::durable) at the time of the call, and perhaps later ones.
+    /// Writes a backup of the store to a new file while the node keeps running. The backup contains all updates that
+    /// were [durable](Node::durable) at the time of the call, and possibly later ones.
     ///
-    /// Commits to a `RedbStore` continue during the backup. To restore it, open a store from the file. That store takes
-    /// no rights of a `BoundedCounter` from this node. For other targets and for progress, see `Host::begin_backup`.
+    /// Commits to a `RedbStore` continue during the backup. To restore it, open a store from the file. The restored
+    /// store does not inherit this node's `BoundedCounter` escrow rights. For other destinations and for progress
+    /// reporting, see `Host::begin_backup`.
     ///
     /// ```
     /// use crdt_core::OrSet;
@@ -60,7 +61,7 @@ impl<T: Replicated> Node<T> {
     #[doc(alias("backup", "snapshot", "copy"))]
     pub async fn back_up(&self, file: impl AsRef<Path>) -> Result<(), StoreError> {
         let hub = self.hub();
-        // No backup has a deleted document.
+        // Persist pending deletions first, so that the backup contains no deleted document.
         hub.enter(deletions::write(hub)).await?;
         if !hub.enter(wait::flush_store(hub)).await {
             warn_of_loss(hub);
@@ -71,11 +72,11 @@ impl<T: Replicated> Node<T> {
 
 /// # Backups
 impl Host {
-    /// Copies all documents to a new file, while the host continues: see [`Node::back_up`].
+    /// Copies all documents to a new file while the host keeps running: see [`Node::back_up`].
     ///
     /// # Errors
-    /// As [`Node::back_up`]. [`StoreFault::Incomplete`] if the store fails, or if a host that keeps all documents has not
-    /// got those of its peers yet. It waits for `NetConfig::drain_timeout` first.
+    /// As [`Node::back_up`]. [`StoreFault::Incomplete`] if the store fails, or if a host that keeps all documents does
+    /// not catch up with its peers within `NetConfig::drain_timeout`.
     pub async fn back_up(&self, file: impl AsRef<Path>) -> Result<(), StoreError> {
         let hub = self.hub();
         hub.enter(self.store_all()).await?;
@@ -84,7 +85,7 @@ impl Host {
 
     /// Returns all documents as a [`Backup`], which the caller then writes to a file or a connection.
     ///
-    /// The store first commits the updates that it has gathered.
+    /// The store first commits its buffered updates.
     /// The host continues to commit while the backup is written. The methods of `Backup` block: call them in
     /// `tokio::task::spawn_blocking`.
     ///
@@ -98,8 +99,8 @@ impl Host {
         hub.enter(stream(hub)).await
     }
 
-    /// Like [`begin_backup`](Self::begin_backup), but takes whatever the store has. Use it to rescue the data of a host
-    /// that is cut off, or whose disk fails. The backup can lack documents, changes and deletions.
+    /// Like [`begin_backup`](Self::begin_backup), but accepts an incomplete store. Use it to rescue the data of a host
+    /// that is partitioned or has a failing disk. The backup may lack documents, changes and deletions.
     ///
     /// # Errors
     /// If the store has no file or cannot be read, or if the host was shut down.
@@ -113,7 +114,7 @@ impl Host {
         hub.enter(stream(hub)).await
     }
 
-    /// Waits until the host has the documents of its peers, and its store has those of the host.
+    /// Waits until the host has caught up with its peers, then flushes the store.
     async fn store_all(&self) -> Result<(), StoreError> {
         let hub = self.hub();
         let joined = async {
@@ -129,7 +130,7 @@ impl Host {
     }
 }
 
-/// Lets the store commit all present updates and deletions. The error is the reason why it lacks some.
+/// Commits all pending updates and deletions. The error explains why the store is incomplete.
 async fn flush(hub: &Arc<Hub>) -> Result<(), String> {
     if hub.documents.len() > 0 {
         let now = hub.now();
@@ -146,6 +147,7 @@ fn warn_of_loss(hub: &Hub) {
     tracing::warn!(node = %hub.name, "backup lacks writes that are not durable");
 }
 
+/// Starts a streaming backup. Returns `None` if the store does not support one.
 #[cfg(feature = "redb")]
 async fn begin(hub: &Hub) -> Result<Option<Backup>, StoreError> {
     let begun = hub.store_handle.with(|store| store.begin_backup()).await;
@@ -161,6 +163,7 @@ async fn stream(hub: &Hub) -> Result<Backup, StoreError> {
     })
 }
 
+/// Writes a backup to `file`. Falls back to `Store::copy_to` if the store cannot stream.
 async fn copy(hub: &Hub, file: &Path) -> Result<(), StoreError> {
     let file = file.to_owned();
     #[cfg(feature = "redb")]

@@ -1,4 +1,4 @@
-//! Starting a node.
+//! Node configuration and startup.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -115,7 +115,7 @@ impl<T> Builder<T> {
     }
 
     /// Sets the certificate of the node, which contains its name, and the trusted authorities. Required.
-    /// [`Identity::from_secret`] is the shortest way to one.
+    /// [`Identity::from_secret`] is the simplest way to create an identity.
     pub fn identity(mut self, identity: Identity) -> Self {
         self.settings.set_identity(identity);
         self
@@ -130,9 +130,9 @@ impl<T> Builder<T> {
         self
     }
 
-    /// Adds the address of one peer, and its name. If another node answers there, even a member, it is
-    /// refused with [`LinkError::WrongName`](crate::LinkError::WrongName) before anything is sent. The error
-    /// names the other node if the address now belongs to another machine.
+    /// Adds a peer's address and its expected name. Any other node at that address, even a member, is rejected with
+    /// [`LinkError::WrongName`](crate::LinkError::WrongName) before anything is sent. If the address now belongs to
+    /// another machine, the error names that node.
     ///
     /// ```
     /// use crdt_core::OrSet;
@@ -175,16 +175,15 @@ impl<T> Builder<T> {
         self
     }
 
-    /// Refuses nodes with these names from the start. [`Node::revoke`] refuses a name only until the node
-    /// stops.
+    /// Rejects nodes with these names from startup. In contrast, [`Node::revoke`] lasts only until the node stops.
     pub fn revoked<N: Into<String>>(mut self, names: impl IntoIterator<Item = N>) -> Self {
         self.settings.revoked.extend(names.into_iter().map(Into::into));
         self
     }
 
     /// Accepts connections only from these networks, such as `10.0.0.0/8`, `2001:db8::/32` or `192.0.2.7`.
-    /// Other addresses get no answer, and cause no cryptography. By default every address may try, and needs
-    /// a certificate.
+    /// Packets from other addresses are dropped without a response or any cryptographic work. By default any address
+    /// may connect, given a valid certificate.
     ///
     /// This does not limit the addresses that the node dials. A firewall with the same rule needs one UDP
     /// port: that of [`listen`](Builder::listen).
@@ -194,20 +193,22 @@ impl<T> Builder<T> {
         self
     }
 
-    /// Sets the store for the data that must survive a restart. The node starts with the data in it. Without
-    /// a store, all data is gone with the process, and the node tells its peers so.
+    /// Sets the store that persists data across restarts. The node recovers its state from it. Without a store, all
+    /// data is lost when the process exits, and the node announces to its peers that it is volatile.
     pub fn store(mut self, store: impl Store + 'static) -> Self {
         self.settings.store = Some(Box::new(store));
         self
     }
 
-    /// Says that the cluster exists already. A node that starts empty is then not [ready](Node::readiness) until it has the data of
-    /// a member, or each configured peer has answered. With [`few_links`](Self::few_links), one peer is enough.
+    /// Declares that the cluster already exists. A node that starts empty is then not [ready](Node::readiness) until it
+    /// has a member's data, or every configured peer has responded. With [`few_links`](Self::few_links), one peer is
+    /// enough.
     ///
-    /// By default, an empty node waits for one attempt to dial each configured address, and for the data of all peers that
-    /// answer. It takes itself for the first one if no peer with data answers. If all its peers are new too, it waits for
-    /// [`handshake_timeout`](crate::NetConfig::handshake_timeout). A node that has seen a member with data stays unready until it has
-    /// the data of one. So list established members as peers, and not only other new nodes.
+    /// By default, an empty node waits for one dial attempt per configured address, and for the data of all peers that
+    /// respond. If no peer with data responds, it assumes that it is the cluster's first node. If all its peers are new
+    /// too, it waits for [`handshake_timeout`](crate::NetConfig::handshake_timeout). A node that has seen a member with
+    /// data stays unready until it has received a member's data. Therefore list established members as peers, not only
+    /// other new nodes.
     #[doc(alias("replace", "bootstrap"))]
     pub fn must_join(mut self) -> Self {
         self.settings.must_join = true;
@@ -222,9 +223,9 @@ impl<T> Builder<T> {
 
     /// Links the node to about eight members instead of all. Use it on all nodes of a cluster with more than 100.
     ///
-    /// All nodes still receive everything, because members pass updates on. An update then takes some round trips
-    /// instead of one. The node also keeps the [named documents](Node::host) of other members, in order to pass them
-    /// on. See [`HostBuilder::keep_all`](crate::HostBuilder::keep_all).
+    /// All nodes still receive everything, because members forward updates. Propagation then takes several round trips
+    /// instead of one. The node also stores the [named documents](Node::host) of other members in order to forward
+    /// them. See [`HostBuilder::keep_all`](crate::HostBuilder::keep_all).
     ///
     /// Nodes without this setting can be in the same cluster. They keep links to all members.
     #[doc(alias("partial mesh", "neighbours", "overlay", "scale"))]
@@ -247,8 +248,8 @@ impl<T> Builder<T> {
         self
     }
 
-    /// Retires each member that has been missed for this long, if most members are present. Read [`Config::retire_after`] first,
-    /// because a retirement is final.
+    /// Retires any member that has been unreachable for this long, provided that a majority is reachable. Read
+    /// [`Config::retire_after`] first, because retirement is permanent.
     pub fn retire_after(mut self, absence: Duration) -> Self {
         self.settings.retire_after = Some(absence);
         self
@@ -264,8 +265,8 @@ impl<T> Builder<T> {
 impl<T: Replicated> Builder<T> {
     /// Starts the node on the current tokio runtime.
     ///
-    /// The node accepts writes at once, even without a peer. It also starts if its certificate has expired,
-    /// with its own data. Peers refuse it until [`Node::reload`] gives it a new certificate.
+    /// The node accepts writes immediately, even without a peer. If its certificate has expired, it still starts and
+    /// serves its local data. Peers reject it until [`Node::reload`] installs a new certificate.
     ///
     /// # Errors
     /// If a setting is missing, cannot work or contradicts the certificate, if another authority signed the
@@ -279,7 +280,8 @@ impl<T: Replicated> Builder<T> {
         Ok(node)
     }
 
-    // The compiler copies the body of an `async fn` into each caller, so these two stay outside.
+    // The compiler copies the body of an `async fn` into each caller. These two helpers are separate to limit code
+    // size.
     #[inline(never)]
     fn engine(&self) -> Result<Arc<SharedMachine<Typed<T>>>, StartError> {
         let engine = Machine::new(self.settings.check()?, env::random(), Now::default())?;
@@ -328,7 +330,8 @@ impl Settings {
         Ok(config)
     }
 
-    /// Starts everything around the new engine. `has_root` tells whether its document is in the store.
+    /// Starts the hub and its tasks for `engine`. `has_root` is true if the engine's document is persisted in the
+    /// store.
     #[inline(never)]
     pub(super) fn start(
         self: Box<Self>,
@@ -401,7 +404,7 @@ impl Settings {
     }
 }
 
-/// Starts the work of a host. `history` is that of its placement.
+/// Spawns a host's background tasks. `history` is the encoded placement history.
 fn start_tasks(hub: &Arc<Hub>, peers: Vec<DialTarget>, history: Vec<u8>) {
     tokio::spawn(node_task(root::run_store(hub.clone()).instrument(hub.span())));
     spawn(hub, evict::sweep(hub.clone()));
@@ -418,7 +421,8 @@ fn start_tasks(hub: &Arc<Hub>, peers: Vec<DialTarget>, history: Vec<u8>) {
     for peer in peers {
         dial_too(hub, peer);
     }
-    // These tasks check the readiness. Without its peers, the node would take itself for the first of a cluster.
+    // Spawn these tasks after registering the peers, because they evaluate readiness. Without peers, the node would
+    // assume that it is the first of a new cluster.
     spawn(hub, accept::accept(hub.clone()));
     spawn(hub, link_members(hub.clone()));
     spawn(hub, keepers::run(hub.clone()));
@@ -429,7 +433,7 @@ fn start_tasks(hub: &Arc<Hub>, peers: Vec<DialTarget>, history: Vec<u8>) {
     crate::net::tasks::metrics::spawn(hub);
 }
 
-/// Finds out how far the host can rely on its store. `start` has the facts that the hub lacks.
+/// Determines whether the recovered store is complete. `start` supplies the startup facts that the hub lacks.
 async fn recover_completeness(hub: &Hub, start: Start<'_>, history: &[u8]) {
     let is_confirmed =
         !start.origin.is_empty && hub.store_handle.with(|store| store.is_confirmed()).await == Some(true);
@@ -463,8 +467,8 @@ fn needed<I>(listen: Option<SocketAddr>, identity: Option<I>) -> Result<(SocketA
     Ok((listen, identity.ok_or(missing("a certificate: Builder::identity"))?))
 }
 
-/// Refuses names that contradict each other, and invalid addresses. Later they would look like peers that
-/// refuse this node or never answer.
+/// Rejects conflicting names and invalid addresses at startup. Otherwise these mistakes would look like peers that
+/// reject this node or never respond.
 fn check_names(identity: &Identity, config: &Config, peers: &[DialTarget]) -> Result<(), StartError> {
     let names = [("cluster", &config.cluster, identity.cluster()), ("name", &config.name, identity.name())];
     for (field, configured, certified) in names {

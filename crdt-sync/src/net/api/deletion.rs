@@ -20,19 +20,20 @@ use crate::proto::machine::Machine;
 use crate::proto::multidoc::mux::Terms;
 use crate::proto::{DeletionMark, Silent, Token};
 
-/// The interval between two checks whether a deletion has arrived.
+/// How often `wait_for_deletions` checks whether a deletion has arrived.
 const POLL: Duration = Duration::from_millis(5);
 
 /// # Deletion and expiry
 impl Host {
-    /// Deletes a document on all hosts, also on those that are offline now. Returns whether this host had it.
+    /// Deletes a document on all hosts, including those that are currently offline. Returns whether this host had it.
     ///
-    /// Each host drops its copy whole, with the edits that this host had not received. A document that another host has
-    /// created independently survives. The next [`open`](Host::open) starts a new document. Handles of the deleted one
-    /// still read its last value, and fail to write with [`NodeError::Deleted`](crate::NodeError::Deleted).
+    /// Each host drops its entire copy, including edits that this host had not received. A document that another host
+    /// has created independently survives. The next [`open`](Host::open) creates a new document. Existing handles still
+    /// read the last value, but writes fail with [`NodeError::Deleted`](crate::NodeError::Deleted).
     ///
-    /// The call waits for neither the store nor a peer: see [`deletions_durable`](Host::deletions_durable). A tombstone
-    /// without the name and the content stays for [`keep_tombstones`](crate::NetConfig::keep_tombstones).
+    /// The call waits for neither the store nor a peer: see [`deletions_durable`](Host::deletions_durable). A
+    /// tombstone, which contains neither name nor content, is retained for
+    /// [`keep_tombstones`](crate::NetConfig::keep_tombstones).
     ///
     /// ```
     /// use crdt_core::OrSet;
@@ -53,13 +54,13 @@ impl Host {
     /// ```
     ///
     /// # Errors
-    /// If a member cannot delete yet, this host may only read the document, or the host was shut down.
+    /// If a member does not support deletion yet, this host has read-only access, or the host was shut down.
     #[doc(alias("remove", "erase", "drop"))]
     pub async fn delete(&self, name: &str) -> Result<bool, DeleteError> {
         deletions::delete(self.hub(), name, Box::new(deletions::always)).await
     }
 
-    /// Deletes a document like [`delete`](Host::delete), if its deadline has passed.
+    /// Deletes a document like [`delete`](Host::delete), but only if it has expired.
     #[doc(hidden)]
     pub async fn delete_expired(&self, name: &str) -> Result<bool, DeleteError> {
         let hub = self.hub();
@@ -67,7 +68,8 @@ impl Host {
         deletions::delete(hub, name, Box::new(verdict)).await
     }
 
-    /// Returns whether this host has an expired document with these updates. Unlike an opening, it asks no keeper.
+    /// Returns whether this host has an expired document that covers `token`. Unlike `open`, it contacts no replica
+    /// host.
     #[doc(hidden)]
     pub async fn has_expired_with(&self, name: &str, token: &Token) -> bool {
         let hub = self.hub();
@@ -77,11 +79,12 @@ impl Host {
         is_expired() && found.await.is_ok_and(|document| document.read(|engine| engine.covers(token)))
     }
 
-    /// Lets a document expire after this time, or never. Returns whether this host has the document.
+    /// Sets a document's time to live (TTL), or clears it with `None`. Returns whether this host has the document.
     ///
-    /// The call replaces the deadlines that this host knows. Of concurrent deadlines, the latest one counts. Hosts compare it
-    /// with the median of their clocks, and no longer list the document afterwards. A host [deletes](Host::delete) an expired
-    /// document when all members that can have it have answered. From its question on, the call returns `false`.
+    /// The call replaces all expiry times that this host knows. Among concurrent expiry times, the latest wins. Hosts
+    /// compare it with the median of their clocks, and stop listing the document once it has passed. A host
+    /// [deletes](Host::delete) an expired document after querying all members that may have it and receiving all
+    /// responses. Once that query has begun, this call returns `false`.
     ///
     /// # Errors
     /// As [`delete`](Host::delete).
@@ -90,21 +93,22 @@ impl Host {
         deletions::expire(self.hub(), name, after).await
     }
 
-    /// Returns the deadline of a document.
+    /// Returns a document's expiry time.
     #[must_use]
     pub fn expires_at(&self, name: &str) -> Option<SystemTime> {
         let deadline = self.hub().tombstones.lock().record(&self.hub().key_of(name)).deadline()?;
         SystemTime::UNIX_EPOCH.checked_add(Duration::from_millis(deadline))
     }
 
-    /// Returns whether this host knows a call of [`expire`](Host::expire) for a document, with or without a time.
+    /// Returns whether this host has a record of an [`expire`](Host::expire) call for a document, even one that cleared
+    /// the TTL.
     #[doc(hidden)]
     #[must_use]
     pub fn has_expiry(&self, name: &str) -> bool {
         self.hub().tombstones.lock().record(&self.hub().key_of(name)).has_expiry()
     }
 
-    /// Checks that all members have announced that they can delete.
+    /// Checks that all members have announced support for deletion.
     ///
     /// # Errors
     /// [`DeleteError::OldMembers`], with which [`delete`](Host::delete) and [`expire`](Host::expire) would fail.
@@ -126,13 +130,13 @@ impl Host {
         deletions::old_members(self.hub()).is_empty()
     }
 
-    /// Returns the number of names with a deletion or a deadline.
+    /// Returns the number of names with a recorded deletion or expiry time.
     #[must_use]
     pub fn tombstone_count(&self) -> usize {
         self.hub().tombstones.lock().len()
     }
 
-    /// Waits until the store has all deletions and deadlines that this host knows.
+    /// Waits until all deletions and expiry times known to this host are durable.
     ///
     /// # Errors
     /// As [`Node::durable`].
@@ -149,7 +153,7 @@ impl Host {
         Err(WaitError::NotDurable { waited: begun.elapsed(), missing, health: hub.store_health.health() })
     }
 
-    /// Waits until this many linked peers have stored the deletions and deadlines that this host has sent them.
+    /// Waits until `count` connected peers have stored the deletions and expiry times that this host has sent them.
     ///
     /// # Errors
     /// As [`Node::replicated`].
@@ -176,18 +180,18 @@ impl Host {
         })
     }
 
-    /// Returns a mark for the deletions of a name that this host knows. It loads no document.
+    /// Returns a mark that identifies the locally known deletions of `name`. Loads no document.
     #[must_use]
     pub fn deletion_mark(&self, name: &str) -> DeletionMark {
         self.hub().tombstones.lock().mark(&self.hub().key_of(name), env::wall_ms())
     }
 
-    /// Compares the deletions of a name that this host knows with the mark of any host.
+    /// Compares the locally known deletions of `name` with a mark from any host.
     ///
     /// - `Less`: this host lacks a deletion, and may still show the deleted document.
-    /// - `Equal`: both hosts mean the same document. The updates of a token from the time of the mark arrive.
-    /// - `Greater`: that document was deleted since, so they never arrive. This is also the result for a mark that is older
-    ///   than [`keep_tombstones`](crate::NetConfig::keep_tombstones).
+    /// - `Equal`: both hosts refer to the same document. The updates of a token taken with the mark will arrive.
+    /// - `Greater`: that document has since been deleted, so those updates never arrive. This is also the result for a
+    ///   mark older than [`keep_tombstones`](crate::NetConfig::keep_tombstones).
     #[must_use]
     pub fn compare_deletions(&self, name: &str, mark: DeletionMark) -> Ordering {
         self.hub().tombstones.lock().compare(&self.hub().key_of(name), mark, env::wall_ms())
@@ -212,16 +216,17 @@ impl Host {
 
 /// # Deletion
 impl<T: Replicated> Node<T> {
-    /// Deletes this document like [`Host::delete`], if the condition holds. No change on this host comes between the check and
-    /// the deletion. Returns whether this call has deleted it.
+    /// Deletes this document like [`Host::delete`], if the condition holds. The check and the deletion are atomic on
+    /// this host. Returns whether this call deleted the document.
     ///
     /// # Errors
-    /// As [`Host::delete`]. The document without a name cannot be deleted.
+    /// As [`Host::delete`]. The unnamed root document cannot be deleted.
     pub async fn delete_if(
         &self,
         condition: impl FnOnce(&Doc<T>) -> bool + Send,
     ) -> Result<bool, DeleteError> {
         let verdict = |present: &Loaded| {
+            // The name may now refer to a newer document than this handle does.
             if !std::ptr::eq(present, &raw const **self.loaded()) {
                 return false;
             }

@@ -1,4 +1,4 @@
-//! The feed of changed documents.
+//! The change feed: a paginated list of changed documents, in commit order.
 
 use std::any::Any;
 use std::collections::BTreeMap;
@@ -17,7 +17,7 @@ use crate::proto::Token;
 use crate::proto::machine::Machine;
 use crate::store::ChangeKind;
 
-/// The number of resting documents that one turn at the store reads ahead.
+/// The maximum number of evicted documents to prefetch in one store access.
 const COPIES: usize = 255;
 
 /// A request for one page of changed documents, from [`Host::feed`].
@@ -37,9 +37,9 @@ pub struct Feed<'a> {
 pub struct FeedPage<R = ()> {
     /// The documents, in the order of their last changes. Each name occurs once.
     pub entries: Vec<FeedEntry<R>>,
-    /// The position for the next page. Keep it after you have handled the entries.
+    /// The cursor for the next page. Save it after processing the entries.
     pub position: FeedPosition,
-    /// Whether the host can have more changes already.
+    /// Whether more changes may already be available.
     pub has_more: bool,
 }
 
@@ -57,14 +57,15 @@ pub struct FeedEntry<R = ()> {
 
 /// # The feed of changes
 impl Host {
-    /// Returns a request for the changed documents whose names have this beginning. Without a
-    /// [position](Feed::after), the feed begins with all documents.
+    /// Returns a request for the changed documents whose names start with `prefix`. Without a [position](Feed::after),
+    /// the feed begins with all documents.
     ///
-    /// The feed has stored changes of any origin, with deletions and expiry. Several changes of a document can become one
-    /// entry, and an entry can repeat. It has no `volatile/` documents, and it loads no resting document.
+    /// The feed contains durable changes of any origin, including deletions and expiry. Several changes to a document
+    /// may be coalesced into one entry, and an entry may repeat. The feed omits `volatile/` documents, and loads no
+    /// evicted document.
     ///
-    /// The first request lets the store list all its names. The list keeps the last 10,000 removed names, or as many as
-    /// there are documents.
+    /// The first request makes the store index all its names. The index retains the last 10,000 removed names, or as
+    /// many as there are documents.
     ///
     /// ```
     /// use crdt_core::OrSet;
@@ -108,12 +109,12 @@ impl<'a> Feed<'a> {
         Self { filter, ..self }
     }
 
-    /// Sets the largest number of entries, which is at least 1. Default 1,000.
+    /// Sets the maximum number of entries per page, which is at least 1. Default 1,000.
     pub fn limit(self, limit: usize) -> Self {
         Self { limit: limit.max(1), ..self }
     }
 
-    /// Waits up to this time for a first entry. Meanwhile, the host gathers changes for its store for at most 50 ms.
+    /// Long-polls for up to `wait` for the first entry. Meanwhile, the host batches store writes for at most 50 ms.
     pub fn wait(self, wait: Duration) -> Self {
         Self { wait, ..self }
     }
@@ -129,8 +130,8 @@ impl<'a> Feed<'a> {
         Ok(FeedPage { entries: entries.collect(), position, has_more })
     }
 
-    /// Returns the page with a result of `read` for each document. The result is from a state that the store has. With
-    /// [`ControlFlow::Break`], the page ends after this document, for example at a limit of bytes.
+    /// Returns the page with the result of `read` for each document. Each result reflects a durable state. If `read`
+    /// returns [`ControlFlow::Break`], the page ends after that document, for example to enforce a size limit.
     ///
     /// `read` can run twice for a document. It runs under the lock of the document, so it must not call the host.
     ///
@@ -169,6 +170,7 @@ impl<'a> Feed<'a> {
             }
             tokio::task::coop::consume_budget().await;
         }
+        // If a state that was read in memory did not become durable, read the stored copy instead.
         for (place, number) in hub.enter(feed::await_store(hub, unstored)).await {
             let Some(entry) = entries[place].take() else { continue };
             let copy =
@@ -185,7 +187,7 @@ impl<'a> Feed<'a> {
         feed::rows(self.host.hub(), self.after, &is_wanted, (self.limit, self.wait)).await
     }
 
-    /// Reads a document in memory, if a token describes its content.
+    /// Reads a loaded document. Returns `None` unless a token describes its content.
     fn read_loaded<T: Replicated, R>(
         &self,
         name: &str,
@@ -205,7 +207,7 @@ impl<'a> Feed<'a> {
         Some((value, guard, token))
     }
 
-    /// Returns the first row, and the next ones with a resting document.
+    /// Returns the first row, plus the following rows whose documents are evicted.
     fn with_resting(&self, rows: &[(u64, String, ChangeKind)]) -> Vec<(u64, String)> {
         let later = rows.iter().skip(1).take(COPIES);
         let resting = later
@@ -214,7 +216,8 @@ impl<'a> Feed<'a> {
     }
 }
 
-/// Returns `None` if a later row has replaced that of the copy.
+/// Applies `read` to a stored copy. Returns `None` if a later row supersedes the copy's row, and `Some(None)` if the
+/// copy is unreadable or has another type.
 fn read_copy<T: Replicated, R>(
     copy: Option<StoredCopy>,
     read: impl FnOnce(&Doc<T>) -> R,

@@ -27,11 +27,11 @@ use crate::proto::machine::Machine;
 
 /// Holds many documents behind one port, one certificate and one link to each peer.
 ///
-/// Each document has a name and a type. [`open`](Host::open) returns a [`Node`] for it, with the same methods as
-/// a node of its own. Two hosts exchange a document if both have it open. A host that has never opened a
-/// document does not receive it.
+/// Each document has a name and a type. [`open`](Host::open) returns a [`Node`] for it, with the same methods as a
+/// standalone node. Two hosts replicate a document if both have it open. A host that has never opened a document does
+/// not receive it.
 ///
-/// This type is a handle. The host ends when its last handle and the last [`Node`] of its documents are dropped.
+/// This type is a handle. The host stops when its last handle and the last [`Node`] of its documents are dropped.
 ///
 /// ```
 /// use crdt_core::{OrMap, OrSet, PnCounter};
@@ -79,7 +79,7 @@ impl Host {
         &self.running.0
     }
 
-    /// Opens a document and returns its content on this host at once, also offline.
+    /// Opens a document and immediately returns a handle to the local copy, even while offline.
     ///
     /// An empty document means that no peer has sent anything yet. The document stays on this host, and continues
     /// to be exchanged, until [`forget`](Host::forget). If it is open already, the result is a handle of the same
@@ -91,14 +91,15 @@ impl Host {
     /// The content is lost when all hosts that have it have stopped.
     ///
     /// # Errors
-    /// If the name is not possible, the document is open with another type, or the host was shut down. If the document has
-    /// [expired](Host::expire), the call waits for the members that may have extended it, and fails after ten seconds.
+    /// If the name is invalid, the document is open with another type, or the host was shut down. If the document has
+    /// [expired](Host::expire), the call waits for the members that may have extended its TTL, and fails after ten
+    /// seconds.
     pub async fn open<T: Replicated>(&self, name: &str) -> Result<Node<T>, OpenError> {
         self.open_as(name, false).await
     }
 
-    /// Opens a document like [`open`](Host::open), but does not create it. Use it on a host that
-    /// [keeps all documents](crate::HostBuilder::keep_all), for guests that may never write.
+    /// Opens a document like [`open`](Host::open), but does not create it. Use it on a host that [keeps all
+    /// documents](crate::HostBuilder::keep_all), for client replicas that might never write.
     ///
     /// If this host lacks the document, the result is an empty *draft*. The host does not list, store or offer a draft, and
     /// discards it after its last handle. It becomes a document with its first change, with a call of `open`, or when a
@@ -107,7 +108,7 @@ impl Host {
     /// # Errors
     /// As [`open`](Host::open).
     pub async fn open_draft<T: Replicated>(&self, name: &str) -> Result<Node<T>, OpenError> {
-        // The store must list the replica ids of a document with rights before a guest connects.
+        // The store must record the replica ids of a document with escrow rights before a client connects.
         self.open_as(name, !T::HAS_RIGHTS).await
     }
 
@@ -145,9 +146,10 @@ impl Host {
     /// To remove it everywhere, call [`delete`](Host::delete).
     ///
     /// # Errors
-    /// If the document is in use: drop its handles first. If this host has rights of a
-    /// [`BoundedCounter`](crdt_core::BoundedCounter) that no linked peer took: link one that has the document open. If the
-    /// host was shut down.
+    /// - The document is in use. Drop its handles first.
+    /// - This host holds escrow rights of a [`BoundedCounter`](crdt_core::BoundedCounter) that no connected peer took
+    ///   over. Connect a peer that has the document open.
+    /// - The host was shut down.
     pub async fn forget(&self, name: &str) -> Result<bool, OpenError> {
         documents::forget(self.hub(), name).await
     }
@@ -166,7 +168,7 @@ impl Host {
         self.hub().read(Machine::members)
     }
 
-    /// Returns whether this host has a document, in memory or at rest. An [expired](Host::expire) one does not count.
+    /// Returns whether this host has a document, loaded or evicted. An [expired](Host::expire) one does not count.
     #[must_use]
     pub fn contains(&self, name: &str) -> bool {
         let key = self.hub().key_of(name);
@@ -180,7 +182,7 @@ impl Host {
         self.hub().documents.is_listed(&key) && !self.hub().is_expired(&key)
     }
 
-    /// Returns the number of named documents, in memory or at rest.
+    /// Returns the number of named documents, loaded or evicted.
     #[must_use]
     pub fn document_count(&self) -> usize {
         drop(self.hub().update_expired());
@@ -201,21 +203,24 @@ impl Host {
         self.hub().documents.listed((prefix, after), limit)
     }
 
-    /// Like [`documents`](Host::documents), with those that have expired or have [no value](crate::HostBuilder::list_only).
+    /// Like [`documents`](Host::documents), but includes those that have expired or have [no
+    /// value](crate::HostBuilder::list_only).
     #[must_use]
     pub fn all_documents(&self) -> Vec<String> {
         self.hub().documents.names()
     }
 
-    /// Returns how many documents are not in memory, because nobody uses them.
+    /// Returns the number of idle documents that are evicted from memory.
     #[must_use]
+    #[doc(alias = "evicted")]
     pub fn resting(&self) -> usize {
         self.hub().documents.evicted()
     }
 
-    /// Returns about how much memory the other documents take, in bytes: see
+    /// Returns the estimated memory use of the loaded documents, in bytes: see
     /// [`NetConfig::awake_bytes`](crate::NetConfig::awake_bytes).
     #[must_use]
+    #[doc(alias = "loaded_bytes")]
     pub fn awake_bytes(&self) -> usize {
         self.hub().documents.bytes()
     }
@@ -245,7 +250,7 @@ impl Host {
         admin::remove_peer(self.hub(), &address.to_string())
     }
 
-    /// Refuses the peer with this name from now on: see [`Node::revoke`].
+    /// Rejects the peer with this name from now on: see [`Node::revoke`].
     pub fn revoke(&self, name: &str) -> bool {
         admin::revoke(self.hub(), name)
     }
@@ -263,12 +268,13 @@ impl Host {
         admin::reload(self.hub(), identity)
     }
 
-    /// Cuts the links to one peer, or to all peers, for a drill: see [`Node::cut`].
+    /// Simulates a network partition from one peer, or from all peers: see [`Node::cut`].
+    #[doc(alias = "partition")]
     pub fn cut(&self, peer: Option<&str>) {
         admin::cut(self.hub(), peer);
     }
 
-    /// Ends all cuts: see [`Node::heal`].
+    /// Ends all simulated partitions: see [`Node::heal`].
     pub fn heal(&self) {
         admin::heal(self.hub());
     }
@@ -276,9 +282,9 @@ impl Host {
     /// Returns the state of the host and its connections, with sums over all documents. [`Node::status`] returns the state
     /// of one document.
     ///
-    /// The call loads no document. So `updates` and `unreadable` include a resting document only if it was in memory
-    /// since the start. `replicas` and `limits` are those of the largest document. The lag of named documents is up to
-    /// 200 ms old.
+    /// The call loads no document, so `updates` and `unreadable` include an evicted document only if it has been loaded
+    /// since startup. `replicas` and `limits` describe the largest document. The replication lag of named documents may
+    /// be up to 200 ms stale.
     #[must_use]
     pub fn status(&self) -> NodeStatus {
         collect_status::status(self.hub())
@@ -296,20 +302,21 @@ impl Host {
         readiness::readiness(self.hub())
     }
 
-    /// Makes the host not ready, so that load balancers choose other hosts before it stops. Everything else continues.
+    /// Marks the host as not ready, so that load balancers route elsewhere before it shuts down. The host keeps
+    /// working.
     pub fn announce_stop(&self) {
         self.hub().is_stop_announced.store(true, Ordering::Relaxed);
     }
 
-    /// Stops the host and all its documents: see [`Node::shutdown`].
+    /// Gracefully shuts down the host and all its documents: see [`Node::shutdown`].
     pub async fn shutdown(&self) -> bool {
         shutdown::drain(self.hub()).await.is_complete
     }
 
     /// Stops the host like [`shutdown`](Host::shutdown), and returns which documents depend on it.
     ///
-    /// The host refuses writes, and then hands all documents to its linked peers, also the resting ones. It waits
-    /// until each document is in the store of one of them, and each deletion and deadline in the stores of all.
+    /// The host starts rejecting writes, then hands off all documents, including evicted ones, to its connected peers.
+    /// It waits until one peer has stored each document, and all peers have stored each deletion and expiry time.
     /// [`NetConfig::drain_timeout`](crate::NetConfig::drain_timeout) limits the time.
     #[doc(alias("hand over", "decommission"))]
     pub async fn drain(&self) -> DrainReport {

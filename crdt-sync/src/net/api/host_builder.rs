@@ -1,4 +1,4 @@
-//! Starting a host.
+//! Host configuration and startup.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -24,7 +24,7 @@ use crate::store::Store;
 #[derive(Debug, Default)]
 #[must_use = "a builder does nothing until it is started"]
 pub struct HostBuilder {
-    /// The settings that a node has too. Its type is not used.
+    /// The settings shared with `Node`. The document type is unused.
     node: Builder<()>,
 }
 
@@ -68,7 +68,7 @@ impl HostBuilder {
         Self { node: self.node.config(config) }
     }
 
-    /// Refuses peers with these names: see [`Builder::revoked`].
+    /// Rejects peers with these names: see [`Builder::revoked`].
     pub fn revoked<N: Into<String>>(self, names: impl IntoIterator<Item = N>) -> Self {
         Self { node: self.node.revoked(names) }
     }
@@ -83,7 +83,7 @@ impl HostBuilder {
         Self { node: self.node.store(store) }
     }
 
-    /// Retires each member that has been missed for this long: see [`Builder::retire_after`].
+    /// Retires any member that has been unreachable for this long: see [`Builder::retire_after`].
     pub fn retire_after(self, absence: Duration) -> Self {
         Self { node: self.node.retire_after(absence) }
     }
@@ -100,19 +100,20 @@ impl HostBuilder {
 
     /// Also keeps documents that this host never opened, for the peers that open them. Use it for servers.
     ///
-    /// The host needs no types for this. It stores the documents, compares them, and passes their updates on. After a
-    /// start, it is not [ready](Host::readiness) until it has the documents of the peers that answer.
+    /// The host does not need the documents' types. It stores the documents, runs anti-entropy on them, and forwards
+    /// their updates. After startup, it is not [ready](Host::readiness) until it has caught up with the peers that
+    /// respond.
     #[doc(alias("relay", "hub", "server"))]
     pub fn keep_all(mut self) -> Self {
         self.node.settings.keeps_all = true;
         self
     }
 
-    /// Like [`keep_all`](Self::keep_all) with [`count_conflicts`](Self::count_conflicts), for a program that opens documents
-    /// of this type only. Texts and lists then take about their own size, which needs the type.
+    /// Like [`keep_all`](Self::keep_all) with [`count_conflicts`](Self::count_conflicts), for a program that opens only
+    /// documents of type `T`. Knowing the type lets the host keep texts and lists in about the size of their content.
     ///
-    /// If the data of a document does not fit the type, the host refuses it once. It keeps the document without a type
-    /// when the peer tries again.
+    /// If a document's data does not match the type, the host rejects it once. When the peer retries, the host keeps
+    /// the document untyped.
     pub fn keep_all_as<T: Replicated>(mut self) -> Self {
         self.node.settings.kept_type = Some((make::<T>, T::IS_STRUCT));
         self.keep_all().count_conflicts::<T>()
@@ -128,19 +129,19 @@ impl HostBuilder {
         self
     }
 
-    /// Leaves documents of this type without a value out of [`Host::documents`] and [`Host::document_count`]. The host still
-    /// stores and exchanges them. `has_value` runs after each change, so it must answer quickly.
+    /// Omits documents of type `T` from [`Host::documents`] and [`Host::document_count`] if `has_value` returns
+    /// `false`. The host still stores and replicates them. `has_value` runs after every change, so it must be fast.
     ///
-    /// After a start, a resting document is listed until it is loaded, or until
-    /// [`count_conflicts`](Self::count_conflicts) has its result. The store keeps that result, so `has_value` must
-    /// give the same answers after a restart.
+    /// After startup, an evicted document is listed until it is loaded, or until
+    /// [`count_conflicts`](Self::count_conflicts) has evaluated it. The result is persisted, so `has_value` must behave
+    /// the same across restarts.
     pub fn list_only<T: Replicated>(mut self, has_value: fn(&T) -> bool) -> Self {
         self.node.settings.value_check = Some(value_check(has_value));
         self
     }
 
-    /// Says that the cluster exists already. A host with [`keep_all`](Self::keep_all) that starts empty is then not ready
-    /// until it has reached a peer. By default, it takes itself for the first host if no peer answers.
+    /// Declares that the cluster already exists. A host with [`keep_all`](Self::keep_all) that starts empty is then not
+    /// ready until it has reached a peer. By default, it assumes that it is the first host if no peer responds.
     #[doc(alias("replace", "bootstrap"))]
     pub fn must_join(self) -> Self {
         Self { node: self.node.must_join() }
@@ -151,8 +152,8 @@ impl HostBuilder {
     ///
     /// Each host decides for itself. Set the rule on all hosts, also on devices, because members link to each other.
     ///
-    /// The rule must answer quickly. If its answers change, call [`Host::recheck_access`]. It limits the exchange with a peer, not the authorship:
-    /// a peer that may write can also pass on updates of others.
+    /// The rule must be fast. If its results change, call [`Host::recheck_access`]. It restricts replication with a
+    /// peer, not authorship: a peer with write access can also forward other writers' updates.
     ///
     /// ```
     /// use crdt_sync::{Access, Host};
@@ -169,11 +170,13 @@ impl HostBuilder {
         self
     }
 
-    /// Gives each name to some of the hosts only. It includes [`keep_all`](Self::keep_all) for the names of this host, and
-    /// limits the rule of [`access`](Self::access). Set the same placement on all hosts. [`Host::place`] changes it later.
+    /// Assigns each document to a subset of the hosts. Implies [`keep_all`](Self::keep_all) for the names assigned to
+    /// this host, and further restricts the [`access`](Self::access) rule. Set the same placement on all hosts.
+    /// [`Host::place`] changes it later.
     ///
-    /// Other hosts get neither a document nor its name. They fail to open it with
-    /// [`OpenError::Elsewhere`](crate::OpenError::Elsewhere). The start fails with [`few_links`](Self::few_links).
+    /// Other hosts receive neither the document nor its name. Opening it there fails with
+    /// [`OpenError::Elsewhere`](crate::OpenError::Elsewhere). Startup fails if [`few_links`](Self::few_links) is also
+    /// set.
     pub fn placement(mut self, placement: Placement) -> Self {
         self.node.settings.placement = placement;
         self.keep_all()

@@ -13,15 +13,16 @@ use crate::proto::{TryUpdateError, Written};
 /// # Imports, forks and migrations
 /// Changes that were written outside the node.
 impl<T: Replicated> Node<T> {
-    /// Merges data that came by another way than a peer, such as a saved file: `node.import(doc.to_delta())`. Its new part
-    /// becomes an update of this node, so all nodes get it. A second import of the same data writes nothing.
+    /// Merges data that arrived out of band, such as a saved file: `node.import(doc.to_delta())`. The new part becomes
+    /// a local update and replicates to all nodes. Importing the same data again writes nothing.
     ///
-    /// Removals in the cluster stay valid for all writes that the cluster had seen. But a write that it never saw can bring
-    /// back a key of an [`LwwMap`](crdt_core::LwwMap) whose tombstone is gone.
+    /// Removals still apply to all writes that the cluster had seen. However, an unseen write can resurrect a key of an
+    /// [`LwwMap`](crdt_core::LwwMap) whose tombstone has been garbage-collected.
     ///
-    /// A new entry of a counter makes its writer a guest of the document. Removed keys then keep their memory, unless you set
-    /// [`free_beside_guests`](crate::Config::free_beside_guests). The same holds for an entry that may be a counter in a newer
-    /// build: one of an unknown field, or an [unreadable](crdt_core::Doc::unreadable_len) one without a timestamp.
+    /// A new counter entry makes its writer a client replica of the document. Removed keys are then not
+    /// garbage-collected, unless you set [`free_beside_guests`](crate::Config::free_beside_guests). The same applies to
+    /// an entry that may be a counter in a newer build: an entry of an unknown field, or an
+    /// [unreadable](crdt_core::Doc::unreadable_len) one without a timestamp.
     ///
     /// # Errors
     /// As [`update`](Node::update), but the delta may exceed [`max_update_bytes`](crate::Config::max_update_bytes).
@@ -44,11 +45,11 @@ impl<T: Replicated> Node<T> {
         self.write(|engine, now| engine.commit_fork(now, fork))?.map_err(NodeError::Update)
     }
 
-    /// Fills new fields from old data. The result counts once, however many nodes run a migration of this name.
+    /// Populates new fields from old data. The migration takes effect once, however many nodes run it under this name.
     ///
-    /// `write` gets the present document and an empty editor. [`Delta::migration`] has its rules. Call this method after each
-    /// start or [`open`](crate::Host::open), also if the migration has run. If another node has migrated different data, this
-    /// node then removes the losing copy when the two meet.
+    /// `write` receives the current document and an empty editor; see [`Delta::migration`] for the rules. Call this
+    /// method after every startup or [`open`](crate::Host::open), even if the migration has already run. If another
+    /// node has migrated different data, this node then removes the losing copy when the two merge.
     ///
     /// # Errors
     /// As [`Delta::migration`] and [`import`](Node::import). Nothing was written.
@@ -62,10 +63,11 @@ impl<T: Replicated> Node<T> {
 }
 
 impl Node<Json> {
-    /// Works like [`try_update_if`](Node::try_update_if), but shares the texts that `edit` makes of plain strings.
+    /// Like [`try_update_if`](Node::try_update_if), but if `edit` converts plain strings to texts, all writers share
+    /// those texts.
     ///
-    /// If it makes any, it is only a trial. Their conversions and `again` follow under the same lock. The rule checks
-    /// `again` too, because another writer can have edited the shared text.
+    /// In that case `edit` is only a dry run. The conversions and `again` then run under the same lock. The rule also
+    /// validates `again`, because another writer may have edited the shared text.
     ///
     /// # Errors
     /// As [`try_update_if`](Node::try_update_if).
@@ -78,7 +80,7 @@ impl Node<Json> {
     ) -> Result<Written<R>, TryError<E>> {
         let strings = RefCell::new(Vec::new());
         let has_rule = rule.is_some();
-        // The error `None` ends a successful trial.
+        // `Err(None)` rolls back a successful dry run.
         let edit = |json: JsonEditor<'_>| {
             let value = edit(json).map_err(Some)?;
             strings.replace(json.copied_strings());

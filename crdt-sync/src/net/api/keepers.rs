@@ -1,4 +1,4 @@
-//! The waits for the answers of other members.
+//! Barriers that wait for responses from other members.
 
 use std::time::Duration;
 
@@ -15,9 +15,10 @@ impl Host {
     /// Waits until this host has all changes of a document that the other members had at the time of the call. This includes
     /// its creation and its deletion. Returns `false` if the limit passes first, for example because a member has no link.
     ///
-    /// It takes one to three round trips. It needs hosts that [keep all documents](crate::HostBuilder::keep_all), version 0.1.2
-    /// or later on each, and a link to each. With a [placement](crate::HostBuilder::placement), only the holders need a link,
-    /// except during a move. After a start from an empty store, each configured peer counts as a member.
+    /// The call takes one to three round trips. Every host must [keep all documents](crate::HostBuilder::keep_all), run
+    /// version 0.1.2 or later, and be connected. With a [placement](crate::HostBuilder::placement), only the document's
+    /// replica hosts must be connected, except during rebalancing. After starting from an empty store, each configured
+    /// peer counts as a member.
     #[doc(alias("barrier", "sync", "strong read"))]
     pub async fn catch_up(&self, name: &str, limit: Duration) -> bool {
         self.try_catch_up(name, limit).await.is_ok()
@@ -26,26 +27,28 @@ impl Host {
     /// Waits like [`catch_up`](Host::catch_up).
     ///
     /// # Errors
-    /// The members that have not answered within the limit.
+    /// The members that did not respond within `limit`.
     pub async fn try_catch_up(&self, name: &str, limit: Duration) -> Result<(), Silent> {
         catch_up(self.hub(), name, limit).await
     }
 
-    /// Waits until this host has had all data of a name that the cluster still has. Call it before a decision that depends on
-    /// earlier writes, such as the check for a repeated request.
+    /// Waits until the local copy of `name` is known to be complete: this host has received all its data that the
+    /// cluster still has. Call it before a decision that depends on earlier writes, such as deduplicating a retried
+    /// request.
     ///
-    /// It returns at once, also without a link, unless the host has started from an empty or restored store or has gained the
-    /// name by the placement. Then it needs the data of one holder that has lost nothing, or of all members. The first host
-    /// of a new cluster waits for nobody, unless it [must join](crate::HostBuilder::must_join).
+    /// Returns immediately, even offline, unless the host started from an empty or restored store, or a placement
+    /// change assigned it the name. The host then needs the data of one replica host that has lost nothing, or of all
+    /// members. The first host of a new cluster does not wait, unless it [must join](crate::HostBuilder::must_join).
     ///
     /// # Errors
     /// The members whose data is missing after the limit.
+    #[doc(alias = "wait_until_complete")]
     pub async fn wait_until_sure(&self, name: &str, limit: Duration) -> Result<(), Silent> {
         wait_until_sure(self.hub(), name, limit).await
     }
 
-    /// Returns whether this host is the only holder of a name, or the only member. If so, it first waits until no former
-    /// holder can have the document.
+    /// Returns whether this host is the only replica host of `name`, or the only member. If so, it first waits until no
+    /// former replica host can have the document.
     ///
     /// # Errors
     /// The members that have not confirmed the placement within the limit.
@@ -54,14 +57,15 @@ impl Host {
         is_sole_holder(self.hub(), name, limit).await
     }
 
-    /// Runs a wait for data of a document. If that takes long, asks the peers to send it before other documents.
+    /// Awaits `wait`, which needs data of the document `name`. If it is slow, requests that the peers prioritize that
+    /// document.
     #[doc(hidden)]
     pub async fn expedited<R>(&self, name: &str, wait: impl Future<Output = R>) -> R {
         self.hub().expedited(name, wait).await
     }
 
-    /// Waits until each member that keeps all documents has answered, and this host has compared its documents with it.
-    /// Fails early if only members that are away have not.
+    /// Waits until every member that keeps all documents has responded and been compared with this host. Fails early if
+    /// all remaining members are unreachable.
     #[doc(hidden)]
     pub async fn hear_all(&self, limit: Duration) -> Result<(), Silent> {
         hear_all(self.hub(), limit).await
@@ -74,28 +78,29 @@ impl Host {
         self.hub().review().is_complete()
     }
 
-    /// Returns whether the peers refuse the store of this host, as in [`Reason::StoreRefused`](crate::Reason::StoreRefused).
+    /// Returns whether the peers reject this host's store, as in [`Reason::StoreRefused`](crate::Reason::StoreRefused).
     #[doc(hidden)]
     #[must_use]
     pub fn is_refused(&self) -> bool {
         self.hub().placed.completeness.read().is_refused()
     }
 
-    /// Returns whether the peers call this host retired, as in [`Reason::Retired`](crate::Reason::Retired).
+    /// Returns whether the peers consider this host retired, as in [`Reason::Retired`](crate::Reason::Retired).
     #[doc(hidden)]
     #[must_use]
     pub fn is_retired(&self) -> bool {
         self.hub().is_retired()
     }
 
-    /// Returns whether all members have announced version 0.1.3 or later, and link to each other for an agreement.
+    /// Returns whether all members have announced version 0.1.3 or later, and connect to each other for a stability
+    /// round.
     #[doc(hidden)]
     #[must_use]
     pub fn all_keep_promises(&self) -> bool {
         self.hub().view().all_keep_promises()
     }
 
-    /// Returns whether they also have the rules of version 0.1.4 for keys and deliveries.
+    /// Like `all_keep_promises`, but all members must also support the rules of version 0.1.4 for keys and deliveries.
     #[doc(hidden)]
     #[must_use]
     pub fn all_take_shares(&self) -> bool {
@@ -129,6 +134,7 @@ fn is_sole_holder<'a>(hub: &'a Hub, name: &'a str, limit: Duration) -> Boxed<'a,
 fn hear_all(hub: &Hub, limit: Duration) -> Boxed<'_, Result<(), Silent>> {
     let mut question = SyncBarrier::about_all();
     let heard = until(hub, limit, move |host| match question.poll(host).check_hosts() {
+        // An outer `Err` keeps polling. `Ok(Err(_))` fails early, once only unreachable members remain.
         Err(silent) if !are_away(host, &silent) => Err(silent),
         result => Ok(result),
     });

@@ -2,26 +2,26 @@
 //!
 //! - `subscription`: events of a node
 //! - `node`: `Node`, one document
-//! - `rules`: writes that a rule must accept
+//! - `rules`: writes that are validated by a rule
 //! - `watch`: the typed changes of a document
 //! - `host`: `Host`, many documents
 //! - `builder`: starts a node
 //! - `host_builder`: starts a host
-//! - `admin`: status, peers, drills and certificates
-//! - `retire`: retirement of members, and of earlier starts
-//! - `backup`: copies of the store
+//! - `admin`: status, peers, simulated partitions and certificates
+//! - `retire`: retirement of members and of earlier incarnations
+//! - `backup`: online backups of the store
 //! - `deletion`: deletion and expiry of named documents
-//! - `feed`: the feed of changed documents
-//! - `pass`: one pass over many documents
-//! - `placement`: placement of named documents on some of the hosts
-//! - `keepers`: the waits for the answers of other members
-//! - `absence`: the members that are away
-//! - `prefixes`: the waits for all documents below a prefix
+//! - `feed`: the change feed
+//! - `pass`: scans over many documents
+//! - `placement`: placement of named documents on a subset of the hosts
+//! - `keepers`: waiting for responses from other replica hosts
+//! - `absence`: availability checks while members are unreachable
+//! - `prefixes`: waiting for all documents under a prefix
 //! - `undo`: undo and redo
 //! - `imports`: imports, forks and migrations
-//! - `pipe`: links to guests
-//! - `stream`: such a link over a stream of bytes
-//! - `presence`: the presence of guests
+//! - `pipe`: links to client replicas
+//! - `stream`: a client link over a byte stream
+//! - `presence`: the presence of client replicas
 
 // Rustdoc lists the methods of `Node` and `Host` in the order of the modules, so the main ones come first.
 pub(super) mod builder;

@@ -118,8 +118,8 @@ impl<T: Replicated> Node<T> {
     /// # }
     /// ```
     ///
-    /// If the node lacks rights of a [`BoundedCounter`](crdt_core::BoundedCounter), it asks its peers for
-    /// some. Try again when the document has [changed](Subscription::changed).
+    /// If the node lacks escrow rights of a [`BoundedCounter`](crdt_core::BoundedCounter), it requests some from its
+    /// peers. Retry when the document has [changed](Subscription::changed).
     ///
     /// # Errors
     /// The closure's error, or the node's as in [`update`](Node::update). Nothing was written.
@@ -142,7 +142,8 @@ impl<T: Replicated> Node<T> {
         self.read_engine(|engine| read(engine.doc()))
     }
 
-    /// Works like [`read`](Self::read), and also tells whether the document has a fragment of version 0.1.4 at that moment.
+    /// Like [`read`](Self::read), but also passes whether the document contains an incomplete state transfer merged by
+    /// version 0.1.4.
     #[doc(hidden)]
     pub fn read_with_partial<R>(&self, read: impl FnOnce(&Doc<T>, bool) -> R) -> Result<R, NodeError> {
         self.read_engine(|engine| read(engine.doc(), engine.any().has_old_fragment()))
@@ -338,8 +339,8 @@ impl<T: Replicated> Node<T> {
         self.loaded().durable(self.hub(), token, limit).await
     }
 
-    /// Waits until `count` *other* nodes have reported all updates of the token: in their stores, or in
-    /// memory if they have no store. The write then survives the loss of this node.
+    /// Waits until `count` *other* nodes have acknowledged all updates of the token: in their stores, or in memory if
+    /// they have no store. The write then survives the loss of this node.
     ///
     /// # Errors
     /// [`WaitError::NotReplicated`] after the limit, with the number of nodes that have the updates and the
@@ -349,24 +350,24 @@ impl<T: Replicated> Node<T> {
         self.loaded().replicated(self.hub(), token, count, limit).await
     }
 
-    /// Waits until this node has received everything that a peer had. Returns `false` if the limit passes first.
+    /// Waits for the initial sync: until this node has received all data of one peer. Returns `false` on timeout.
     ///
-    /// A document that was just opened is empty until a peer answers. Use this method if an empty document and an
-    /// unknown one differ for your application. There is no answer "not found": a peer with the document can
-    /// connect later. If a peer refuses the document, [`status`](Node::status) has the cause in its `last_error`.
+    /// A newly opened document is empty until a peer responds. Use this method if your application must distinguish an
+    /// empty document from one that has not synced. There is no "not found" response, because a peer with the document
+    /// may connect later. If a peer rejects the document, [`status`](Node::status) reports the cause in `last_error`.
     ///
     /// # Errors
     /// If the node was shut down, or the call comes from within the node's own `update` or `read`.
     #[doc(alias("synced", "ready", "loaded"))]
     pub async fn asked(&self, limit: Duration) -> Result<bool, NodeError> {
-        // A named document may have no exchange with any peer yet, and then no answer would come.
+        // A named document may not be replicating with any peer yet, in which case no response would arrive.
         self.hub().offer_once(self.loaded());
         self.loaded().asked(self.hub(), limit).await
     }
 
-    /// Subscribes to the events of the node from now on: applied updates, peers that connect or disconnect,
-    /// state transfers, clock skew, divergence, and refused members. A slow subscriber loses events and
-    /// receives [`Notice::Lagged`](crate::Notice::Lagged).
+    /// Subscribes to the node's future events: applied updates, peers that connect or disconnect, state transfers,
+    /// clock skew, divergence, and rejected members. A slow subscriber loses events and receives
+    /// [`Notice::Lagged`](crate::Notice::Lagged).
     ///
     /// Use [`Subscription::changed`] to show the whole document again after a change. Use [`watch`](Node::watch) to learn
     /// which keys have changed, and [`delta_of`](Node::delta_of) to follow single updates.
@@ -459,32 +460,33 @@ impl<T: Replicated> Node<T> {
         Ok(())
     }
 
-    /// Stops the node after all its data is on every linked peer and in its store, or after
-    /// [`NetConfig::drain_timeout`](crate::NetConfig::drain_timeout). A peer counts when it has reported the
-    /// data as applied. Updates that other members write meanwhile do not count.
+    /// Shuts the node down gracefully. Waits until its store and every connected peer have all its data, for at most
+    /// [`NetConfig::drain_timeout`](crate::NetConfig::drain_timeout). A peer counts once it has acknowledged the data
+    /// as applied. The call does not wait for updates that other members write meanwhile.
     ///
-    /// Returns `true` if all linked peers and the store have everything, or if a linked peer has stored it. So a peer that has
-    /// just crashed does not fail the stop beside another one with a store. Peers without a store lose the data if they all
-    /// stop too. Otherwise the result is `false`, also if there is neither a linked peer nor a store. The last handle may then
-    /// hold the only copy of some data.
+    /// Returns `true` if all connected peers and the store have everything, or if one connected peer has stored it. A
+    /// peer that has just crashed therefore does not fail the shutdown if another peer has a store. Peers without a
+    /// store lose the data if they all stop too. Otherwise returns `false`, including when there is neither a connected
+    /// peer nor a store. The last handle may then hold the only copy of some data.
     ///
-    /// The rights of [`BoundedCounter`](crdt_core::BoundedCounter)s stay in the store, and the next start from it
-    /// has them again. A node without a store, or whose store lacks [`begin_start`](crate::store::Store::begin_start), first
-    /// gives them to a linked peer. Without one, the result is `false`, and no node can use them any more. They are also lost if such a node crashes, or is dropped without a
-    /// shutdown. The stock of a [`Json`](crdt_core::Json) document always goes to a linked member, and the next start gets
-    /// its share again.
+    /// Escrow rights of [`BoundedCounter`](crdt_core::BoundedCounter)s stay in the store, and the next incarnation
+    /// recovers them. A node without a store, or whose store lacks [`begin_start`](crate::store::Store::begin_start),
+    /// first transfers them to a connected peer. If there is no such peer, the result is `false` and no node can spend
+    /// them. They are also lost if such a node crashes or is dropped without a shutdown. The rights in a
+    /// [`Json`](crdt_core::Json) document always go to a connected member, and the next incarnation receives its share
+    /// again.
     ///
-    /// If a node without a store returns `true`, the others free removed keys without waiting for it. After a crash, or if
-    /// it has yet to inherit the rights of a retired member, they wait until it returns or is [retired](Node::retire).
+    /// If a node without a store returns `true`, the others garbage-collect removed keys without waiting for it. After
+    /// a crash, or if it has yet to take over a retired member's rights, they wait until it rejoins or is
+    /// [retired](Node::retire).
     ///
-    /// From now on writes are refused, and reads continue. The store is closed, unless its disk hangs. The
-    /// port becomes free when the last handle is gone and QUIC has stopped waiting for peers that do not
-    /// answer, after about three seconds.
+    /// From now on writes are rejected, but reads still work. The store is closed, unless its disk hangs. The port is
+    /// released when the last handle is dropped and QUIC has stopped waiting for unresponsive peers, after about three
+    /// seconds.
     ///
-    /// This also ends the [host](Node::host) and its other documents, if the node was started by a
-    /// [`builder`](Node::builder). For a document from [`Host::open`](crate::Host::open),
-    /// only the document is shut down: its
-    /// handles refuse writes until it is opened again.
+    /// If the node was started by a [`builder`](Node::builder), this also stops its [host](Node::host) and the host's
+    /// other documents. For a document from [`Host::open`](crate::Host::open), only that document shuts down: its
+    /// handles reject writes until it is opened again.
     #[doc(alias("stop", "close"))]
     pub async fn shutdown(&self) -> bool {
         // The *root*, the document without a name, stands for the whole node. A named one shares its host with others.
@@ -496,14 +498,14 @@ impl<T: Replicated> Node<T> {
     }
 }
 
-// The access to the engine, for all methods of the handle.
+// Engine access, shared by all methods of the handle.
 impl<T: Replicated> Node<T> {
     pub(in crate::net) fn new(
         running: Arc<Running>,
         in_use: DocumentGuard,
         document: Arc<Document<T>>,
     ) -> Self {
-        // The drop of `Handle` takes this count back.
+        // Increment the handle count. Dropping `Handle` decrements it.
         in_use.taken();
         let handle = Handle { document, in_use, subscriptions_end: OnceLock::new(), running };
         Self { handle: Arc::new(handle) }
@@ -516,8 +518,8 @@ impl<T: Replicated> Node<T> {
         &self,
         edit: impl FnOnce(&mut Machine<Typed<T>>, Now) -> R,
     ) -> Result<R, NodeError> {
-        // The peers take no update from a node that may only read, or that the cluster has retired. The write would seem to
-        // succeed, and stay on this node.
+        // Peers reject updates from a read-only or retired node. The write would appear to succeed, but never
+        // replicate.
         self.loaded().check_writable()?;
         if self.hub().is_retired() {
             return Err(NodeError::Retired);
@@ -536,7 +538,7 @@ impl<T: Replicated> Node<T> {
         // This early check only saves a stopped node the wait for the lock.
         self.check_running()?;
 
-        // A used document stays in memory for longer. For the root, the count also makes busy links pause for these calls.
+        // Recording the access delays eviction. For the root, it also makes busy links pause for application calls.
         loaded.visited();
         let engine = loaded.write_lock(&self.handle.document.engine);
         // A shutdown or a deletion can have passed while this thread waited. The write would then reach no store and no peer.

@@ -1,4 +1,4 @@
-//! One pass over many documents, which leaves none of them in memory.
+//! Scans over many documents that do not leave them loaded.
 
 use std::any::Any;
 use std::fmt;
@@ -15,26 +15,28 @@ use crate::proto::Token;
 use crate::proto::digest::Key;
 use crate::proto::machine::Machine;
 
-/// The stored bytes of a document that is not in memory, from [`Host::resting_copies`].
+/// The stored bytes of an evicted document, from [`Host::resting_copies`].
+#[doc(alias = "EvictedCopy")]
 pub struct RestingCopy {
     hub: Weak<Hub>,
     content: Content,
 }
 
-/// A single use of a document, from [`Host::use_once`]. It ends when this value is dropped.
+/// A guard that marks a document for early eviction when dropped, from [`Host::use_once`].
 #[derive(Debug)]
 #[must_use]
 pub struct SingleUse {
-    /// `None` if the program used the document before, and so can need it again.
+    /// `None` if the document was already in regular use, so the program may need it again.
     document: Option<(Weak<Hub>, Key)>,
 }
 
 /// # One pass over many documents
 impl Host {
-    /// Returns the stored copies of documents that are not in memory. They stay at rest, and no peer loads them.
+    /// Returns the stored copies of evicted documents, without loading them on this host or any peer.
     ///
-    /// The result has an entry for each of the first names, until the copies have 256 KiB. An entry is `None` if the document
-    /// is in memory, missing, volatile or damaged. [`open`](Host::open) then gives the document or the reason.
+    /// The result has one entry per name, in order, and ends early once the copies total 256 KiB. An entry is `None` if
+    /// the document is loaded, missing, volatile or corrupt. [`open`](Host::open) then returns the document or the
+    /// error.
     ///
     /// ```
     /// use crdt_core::OrSet;
@@ -58,6 +60,7 @@ impl Host {
     /// # Ok(())
     /// # }
     /// ```
+    #[doc(alias = "evicted_copies")]
     pub async fn resting_copies(
         &self,
         names: impl IntoIterator<Item: AsRef<str>>,
@@ -71,9 +74,9 @@ impl Host {
     /// Announces that the program needs a document only once, for example in an import. Call it before [`open`](Host::open),
     /// and drop the result after your handles.
     ///
-    /// The document then leaves memory after a second, instead of [`rest_after`](crate::NetConfig::rest_after), here and on
-    /// the peers that do not use it. The call has no effect if the program has the document in ordinary use already, or
-    /// opens it again later.
+    /// The document is then evicted after one second instead of [`rest_after`](crate::NetConfig::rest_after), both here
+    /// and on peers that do not use it. The call has no effect if the document is already in regular use, or is opened
+    /// again later.
     pub fn use_once(&self, name: &str) -> SingleUse {
         let hub = self.hub();
         let key = hub.key_of(name);

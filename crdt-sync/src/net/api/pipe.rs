@@ -1,4 +1,4 @@
-//! Links to replicas outside the cluster, over a transport of the application.
+//! Links to client replicas, over a transport that the application provides.
 
 use std::error::Error;
 use std::fmt;
@@ -21,12 +21,12 @@ use crate::net::replicated::Replicated;
 use crate::proto::machine::Machine;
 use crate::proto::{Checks, DeletionMark, Now, PeerError, PeerId};
 
-/// The size of a message if the engine can choose it.
+/// The preferred message size, used when the engine can split its output.
 const MESSAGE: usize = 16 << 10;
-/// After this many small messages within [`COALESCE_WINDOW`], the next ones wait for the rest of it. One message then
-/// carries all updates of that time. This reduces the cost of many guests.
+/// After this many small messages within [`COALESCE_WINDOW`], sending pauses until the window ends. One message then
+/// carries all accumulated updates, which reduces the cost of serving many clients.
 const SMALL_MESSAGES: u32 = 8;
-/// A browser draws about once in this time.
+/// About one browser frame.
 const COALESCE_WINDOW: Duration = Duration::from_millis(15);
 
 /// A link to a replica outside the cluster, such as a browser. The application carries its messages, usually over
@@ -37,8 +37,9 @@ const COALESCE_WINDOW: Duration = Duration::from_millis(15);
 /// [`take`](Pipe::take), in two loops. Close the transport if one of them fails. The link ends when this value is
 /// dropped.
 ///
-/// The replica runs a [`proto::Engine`](crate::proto::Engine) with the same document type and cluster name. Here it
-/// is a [guest](crate::proto::Engine::connected_guest): its updates reach all nodes, but it does not count as a copy.
+/// The replica runs a [`proto::Engine`](crate::proto::Engine) with the same document type and cluster name. This node
+/// treats it as a [client replica](crate::proto::Engine::connected_guest): its updates reach all nodes, but it does not
+/// count as a copy.
 ///
 /// A slow replica costs one message and a position in the log. If it sends too fast, `take` waits.
 ///
@@ -72,6 +73,7 @@ pub struct Pipe {
     document: DocumentGuard,
     peer: PeerId,
     end: Arc<End>,
+    /// Whether the node validates each change from this client.
     is_checked: bool,
 }
 
@@ -85,14 +87,15 @@ struct End {
 struct State {
     refused: Option<PeerError>,
     copy: Screening,
-    /// The mark that the replica has brought, if it has one.
+    /// The deletion mark from the client's previous link, if it supplied one.
     mark: Option<DeletionMark>,
-    /// The start of the current moment, and the number of small messages since then.
+    /// The start of the current coalescing window.
     since: Instant,
+    /// The number of small messages sent in the current window.
     small: u32,
 }
 
-/// The check of the replica's copy against the deletions of the name.
+/// The result of checking whether the client's copy belongs to a deleted document.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Screening {
     Pending,
@@ -128,11 +131,13 @@ impl<T: Replicated> Node<T> {
         })
     }
 
-    /// Attaches a replica that nobody trusts, such as the page of any user who has signed up. The node
-    /// [checks](crate::proto::Engine::connected_checked) each of its changes. A replica of version 0.1.1 can only read.
+    /// Attaches an untrusted replica, such as any registered user's browser client. The node
+    /// [validates](crate::proto::Engine::connected_checked) each of its changes. A replica of version 0.1.1 can only
+    /// read.
     ///
     /// # Errors
     /// As [`attach`](Node::attach).
+    #[doc(alias = "attach_validated")]
     pub fn attach_checked(&self, user: &str, checks: &Checks<T>) -> Result<Pipe, NodeError> {
         let connect = &mut |engine: &mut Machine, peer, now| {
             engine.connected_checked(peer, user, checks.terms.clone(), now)
@@ -162,6 +167,7 @@ impl Pipe {
         connect: &mut dyn FnMut(&mut Machine, PeerId, Now),
     ) -> Result<Self, NodeError> {
         hub.check_running()?;
+        // Fail on a reentrant call, which would otherwise deadlock in `attach`.
         document.ask(|_| ())?;
         let state =
             State { refused: None, copy: Screening::Pending, mark: None, since: env::instant(), small: 0 };
@@ -177,11 +183,11 @@ impl Pipe {
     /// Continues from the replica's last link, in which this call returned `last`. Pass the default for a new replica. Call it
     /// before the first message.
     ///
-    /// Each pipe refuses a copy of a [deleted](crate::Host::delete) document. With the mark, it also refuses a copy whose
-    /// tombstone may be purged. Send the result to the replica. The replica keeps it once the first message of
-    /// [`next`](Pipe::next) has arrived, which now waits for the replica's first message.
+    /// Every pipe rejects a copy of a [deleted](crate::Host::delete) document. Given the mark, it also rejects a copy
+    /// whose tombstone may have been purged. Send the result to the replica, which saves it once the first message from
+    /// [`next`](Pipe::next) arrives. After this call, `next` waits for the replica's first message.
     ///
-    /// Returns `None` if this host lacks a deletion that the replica knows of. Let the replica try again later.
+    /// Returns `None` if this host lacks a deletion that the replica knows of. The replica should retry later.
     #[must_use]
     pub fn resume(&self, last: DeletionMark) -> Option<DeletionMark> {
         self.end.lock().mark = Some(last);
@@ -197,7 +203,7 @@ impl Pipe {
     /// Waits for the next message to the replica. If the future is dropped early, no message is lost.
     ///
     /// # Errors
-    /// If the link is refused or the node has stopped.
+    /// If the link was rejected or the node has stopped.
     pub async fn next(&self) -> Result<Vec<u8>, PipeError> {
         let mut ended = self.hub.ended();
         let mut deleted = self.document.deleted();
@@ -227,7 +233,8 @@ impl Pipe {
     /// next message from the transport only after that.
     ///
     /// # Errors
-    /// If the message is refused, or the link was refused before, or the node has stopped.
+    /// If the message is rejected, the link was rejected earlier, or the node has stopped.
+    #[doc(alias = "receive")]
     pub async fn take(&self, message: &[u8]) -> Result<(), PipeError> {
         self.check()?;
         let is_sure = self.is_checked.then(|| self.hub.check_sure_of(&self.document.name));
@@ -260,13 +267,14 @@ impl Pipe {
         self.document.input(&self.hub, |engine, now| engine.extend_transfers(self.peer, now));
     }
 
-    /// Returns the largest message in either direction, in bytes. Configure the transport to refuse larger ones.
+    /// Returns the maximum message size in either direction, in bytes. Configure the transport to reject larger
+    /// messages.
     #[must_use]
     pub fn max_message_bytes(&self) -> usize {
         self.hub.max_frame
     }
 
-    /// Checks the replica's copy as soon as its hello has arrived.
+    /// Checks whether the client's copy belongs to a deleted document, as soon as its hello has arrived.
     fn screen(&self, engine: &mut Machine, now: Now) {
         let mut state = self.end.lock();
         let guest = (self.peer, state.mark.unwrap_or_default());
@@ -313,7 +321,8 @@ impl End {
 }
 
 impl State {
-    /// A replica with a mark takes the first message for the acceptance of its copy.
+    /// Returns whether sending is allowed. A client with a mark treats the first message as acceptance of its copy, so
+    /// the deletion check must pass first.
     fn may_send(&self) -> bool {
         self.mark.is_none() || self.copy == Screening::Passed
     }
@@ -326,7 +335,7 @@ impl State {
         self.small += u32::from(bytes < MESSAGE / 2);
     }
 
-    /// Returns how long the next message waits, so that it can carry more.
+    /// Returns how long to delay the next message so that it can batch more updates.
     fn pause(&self) -> Option<Duration> {
         let left = COALESCE_WINDOW.saturating_sub(self.since.elapsed());
         (self.small > SMALL_MESSAGES && !left.is_zero()).then_some(left)
@@ -337,7 +346,7 @@ impl State {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum PipeError {
-    /// The node refuses the replica. Tell the replica the text of this error, and close the transport.
+    /// The node rejected the replica. Send it the text of this error, and close the transport.
     Refused(PeerError),
     /// The node has stopped. The replica can connect to another node.
     Stopped,

@@ -6,11 +6,12 @@ use crate::proto::{Placement, PlacementError};
 
 /// # Placement
 impl Host {
-    /// Replaces the setting of [`HostBuilder::placement`](crate::HostBuilder::placement). If it is another one, the host makes
-    /// its links again.
+    /// Replaces the setting of [`HostBuilder::placement`](crate::HostBuilder::placement). If the placement differs, the
+    /// host reconnects to its peers.
     ///
-    /// The host drops a document that it no longer holds when all its holders have the same setting and have stored it. A
-    /// document with a handle stays until that is dropped. [`readiness`](Host::readiness) reports the progress.
+    /// The host drops a document that is no longer assigned to it once all the document's replica hosts have the same
+    /// placement and have stored it. An open document stays until its handles are dropped.
+    /// [`readiness`](Host::readiness) reports the progress.
     ///
     /// # Errors
     /// If the host has few links, or does not [keep all documents](crate::HostBuilder::keep_all).
@@ -24,21 +25,22 @@ impl Host {
         Ok(())
     }
 
-    /// Returns whether the placement gives a name to this host.
+    /// Returns whether the placement assigns `name` to this host.
     #[must_use]
     pub fn holds(&self, name: &str) -> bool {
         self.hub().holds(name)
     }
 
-    /// Returns the other hosts that hold a name, those with a link first. It leaves out a linked host whose own setting
-    /// does not give it the name.
+    /// Returns the other replica hosts of `name`, connected ones first. Omits a connected host whose own placement does
+    /// not assign it the name.
     #[must_use]
+    #[doc(alias = "replica hosts")]
     pub fn other_holders(&self, name: &str) -> Vec<String> {
         self.hub().view().other_holders(&&**self.hub(), name)
     }
 
-    /// Returns whether the placement has newly given a name to this host, and its document may still be on other hosts only.
-    /// A read would then miss it. A write is not lost, but is concurrent with the whole document.
+    /// Returns whether `name` is newly assigned to this host, and its document may still exist only on other hosts. A
+    /// read would then miss it. A write is not lost, but is concurrent with the whole document.
     #[must_use]
     pub fn is_arriving(&self, name: &str) -> bool {
         moves::is_arriving(&mut &**self.hub(), name)

@@ -1,4 +1,4 @@
-//! The waits that precede a look at all documents below a prefix.
+//! Barriers to run before reading all documents under a prefix.
 
 use std::time::Duration;
 
@@ -13,29 +13,31 @@ use crate::proto::machine::Machine;
 
 /// # Waiting for a prefix
 impl Host {
-    /// Waits like [`try_catch_up`](Host::try_catch_up) for all names with this beginning, also for names that this host does not
-    /// know yet. It asks only members that [keep all documents](crate::HostBuilder::keep_all), and takes two round trips or more.
+    /// Like [`try_catch_up`](Host::try_catch_up), but for all names that start with `prefix`, including names unknown
+    /// to this host. Queries only members that [keep all documents](crate::HostBuilder::keep_all), and takes at least
+    /// two round trips.
     ///
     /// # Errors
-    /// The members that have not answered within the limit.
+    /// The members that did not respond within `limit`.
     pub async fn catch_up_below(&self, prefix: &str, limit: Duration) -> Result<(), Silent> {
         catch_up(self.hub(), prefix, limit).await
     }
 
-    /// Waits like [`catch_up_below`](Host::catch_up_below), but not for members whose link is down or silent.
+    /// Like [`catch_up_below`](Host::catch_up_below), but skips disconnected or unresponsive members.
     #[doc(hidden)]
     pub async fn hear_links_below(&self, prefix: &str, limit: Duration) -> Result<(), Silent> {
         self.unheard_below(prefix, limit).await.map(drop)
     }
 
-    /// Waits like [`hear_links_below`](Host::hear_links_below), and returns the members that it has not waited for. The error
-    /// has those whose changes still arrive after the limit.
+    /// Like [`hear_links_below`](Host::hear_links_below), but returns the skipped members. The error lists the members
+    /// whose changes are still arriving after `limit`.
     #[doc(hidden)]
     pub async fn unheard_below(&self, prefix: &str, limit: Duration) -> Result<Silent, Silent> {
         hear_links(self.hub(), prefix, limit).await
     }
 
-    /// Waits until the store has the present state of all documents with this beginning, so that the [feed](Host::feed) has it.
+    /// Waits until the current state of all documents under `prefix` is durable, and therefore visible in the
+    /// [feed](Host::feed).
     ///
     /// # Errors
     /// As [`Node::durable`](crate::Node::durable). Volatile documents and stores are no error.
@@ -48,7 +50,7 @@ impl Host {
             let token =
                 document.read(|engine| if Machine::is_stored(engine) { None } else { Some(engine.token()) });
             if let Some(token) = token {
-                // All documents share the next commit.
+                // Request all flushes before waiting, so that the documents share one commit.
                 document.input(hub, |engine, now| engine.flush_store(&token, now));
                 unstored.push((document, token));
             }
@@ -83,7 +85,7 @@ fn hear_links<'a>(hub: &'a Hub, prefix: &'a str, limit: Duration) -> Boxed<'a, R
     }))
 }
 
-/// Counts a wait as successful if no lasting store exists for its data.
+/// Treats a wait as successful if its data has no persistent store.
 fn ignore_volatile(result: Result<(), WaitError>) -> Result<(), WaitError> {
     match result {
         Err(WaitError::Volatile) => Ok(()),

@@ -1,4 +1,4 @@
-//! The presence of guests.
+//! Presence: ephemeral state that the clients of a document share, such as cursors.
 
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -15,13 +15,14 @@ use crate::net::env;
 use crate::net::hub::Hub;
 use crate::net::replicated::Replicated;
 
-/// The most bytes of a user's name that others get.
+/// User names are truncated to this length.
 const MAX_USER: usize = 255;
 
-/// One guest's place among the users of a document, on all hosts of the cluster. Use it for names and carets.
+/// One client's presence in a document, visible on all hosts of the cluster. Use it for names and cursors.
 ///
-/// A guest has one short value. No store gets the value, and it ends when this handle is dropped. If its host fails or
-/// cannot be reached, it ends on the other hosts after about ten seconds. Hosts of version 0.1.1 neither show nor forward it.
+/// Each client has one short value, which is never persisted and is removed when this handle is dropped. If the
+/// client's host fails or is unreachable, the value expires on other hosts after about ten seconds. Hosts of version
+/// 0.1.1 neither show nor forward it.
 ///
 /// ```
 /// use crdt_core::Text;
@@ -41,22 +42,23 @@ const MAX_USER: usize = 255;
 /// ```
 pub struct Presence {
     hub: Arc<Hub>,
-    /// The record of this guest, without a value.
+    /// This client's record, without a value.
     own: Record,
     has_value: AtomicBool,
     /// `None` only while the handle is dropped.
     changed: Option<watch::Receiver<()>>,
-    /// The values of others that [`changes`](Presence::changes) has returned.
+    /// The other clients' records as last returned by [`changes`](Presence::changes), by client id, each with its
+    /// change number.
     told: Mutex<BTreeMap<u64, (u64, Arc<Record>)>>,
 }
 
-/// The new value of another guest, from [`Presence::changes`].
+/// The new value of another client, from [`Presence::changes`].
 #[derive(Clone, Debug)]
 pub struct PresenceChange(Arc<Record>);
 
 /// # Presence
 impl<T: Replicated> Node<T> {
-    /// Adds a guest to the users of this document. Others see the first 255 bytes of `user` beside its value.
+    /// Adds a client to the users of this document. Others see the first 255 bytes of `user` with its value.
     #[doc(alias("awareness", "cursor", "caret"))]
     #[must_use]
     pub fn presence(&self, user: &str) -> Presence {
@@ -82,10 +84,10 @@ impl Presence {
         Self { hub: hub.clone(), own, has_value: AtomicBool::new(false), changed, told: Mutex::default() }
     }
 
-    /// Replaces the value. With `None`, others no longer see this guest.
+    /// Replaces the value. `None` hides this client from the others.
     ///
     /// # Errors
-    /// If the value is too large, or the host has no room for it. The previous value stays.
+    /// If the value is too large, or the host's presence table is full. The previous value is kept.
     pub fn set(&self, value: Option<&str>) -> Result<(), PresenceError> {
         if value.is_some_and(|value| value.len() > Self::MAX_BYTES) {
             return Err(PresenceError::TooLarge);
@@ -101,8 +103,8 @@ impl Presence {
         Ok(())
     }
 
-    /// Waits until other guests have new values or have left, and returns the last value of each. The first call returns all
-    /// present guests. If the future is dropped early, no change is lost.
+    /// Waits until other clients have changed their values or left, and returns the latest value of each. The first
+    /// call returns all present clients. Cancel-safe: dropping the future loses no change.
     pub async fn changes(&self) -> Vec<PresenceChange> {
         let mut changed = self.changed.clone();
         loop {
@@ -111,7 +113,7 @@ impl Presence {
                 return changes;
             }
             let Some(changed) = changed.as_mut() else { return changes };
-            // The room stays as long as it has a receiver.
+            // This cannot fail, because the table keeps the sender while a receiver exists.
             let _ = changed.changed().await;
         }
     }
@@ -137,7 +139,7 @@ impl Presence {
 
 impl Drop for Presence {
     fn drop(&mut self) {
-        // A record without a value needs no more room.
+        // This cannot fail, because clearing a value needs no extra capacity.
         let _ = self.set(None);
         self.changed = None;
         self.hub.presences.lock().leave(&self.own.document);
@@ -151,7 +153,7 @@ impl fmt::Debug for Presence {
 }
 
 impl PresenceChange {
-    /// Returns the random number of the guest's [`Presence`].
+    /// Returns the random id of the client's [`Presence`].
     #[must_use]
     pub fn id(&self) -> u64 {
         self.0.id
@@ -163,20 +165,20 @@ impl PresenceChange {
         &self.0.user
     }
 
-    /// Returns the value, or `None` if the guest has left.
+    /// Returns the value, or `None` if the client has left.
     #[must_use]
     pub fn value(&self) -> Option<&str> {
         self.0.value.as_deref()
     }
 }
 
-/// The reason why [`Presence::set`] has refused a value.
+/// The reason why [`Presence::set`] rejected a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum PresenceError {
     /// The value exceeds [`Presence::MAX_BYTES`].
     TooLarge,
-    /// The values of all guests take 64 MiB on this host.
+    /// The values of all clients have reached this host's limit of 64 MiB.
     Full,
 }
 

@@ -1,4 +1,4 @@
-//! Retirement of members, and of earlier starts.
+//! Permanent removal of members, and recovery of escrow rights from earlier incarnations.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -16,19 +16,19 @@ use crate::proto::machine::Machine;
 
 /// # Retirement
 impl<T: Replicated> Node<T> {
-    /// Retires a member that has stopped for good. All members refuse this name from now on, also after a restart of
-    /// the whole cluster, and they tell the refused node why. That node then rejects writes, or reports
-    /// [`Reason::Split`](crate::Reason::Split) if it keeps enough links. The name never returns: give the machine a new name and
-    /// an empty store.
+    /// Retires a member that has stopped permanently. From now on all members reject its name, even after a full
+    /// cluster restart, and send it the reason. The retired node then rejects writes, or reports
+    /// [`Reason::Split`](crate::Reason::Split) if it keeps enough links. The name cannot be reused: give the machine a
+    /// new name and an empty store.
     ///
-    /// The member's rights of a [`BoundedCounter`](crdt_core::BoundedCounter) move to this node, as soon as all other
-    /// members have agreed. [`Status::blockers`](crate::Status::blockers) names members that are missing for this.
-    /// They also keep the nodes from freeing the memory of removed keys.
+    /// The member's [`BoundedCounter`](crdt_core::BoundedCounter) escrow rights move to this node once all other
+    /// members have completed a stability round. [`Status::blockers`](crate::Status::blockers) lists the members that
+    /// block the round. They also block garbage collection of removed keys.
     ///
-    /// In the named documents of a [`Host`](crate::Host), this happens when a program opens them. The rights move to a
-    /// member that has the document open.
+    /// In the named documents of a [`Host`](crate::Host), the takeover happens when a program opens them. The rights
+    /// move to a member that has the document open.
     ///
-    /// Read [`GoneForGood`] before you confirm: if the member still runs somewhere, units can be sold twice.
+    /// Read [`GoneForGood`] before you confirm: if the member is still running somewhere, rights can be spent twice.
     ///
     /// ```
     /// use crdt_core::OrSet;
@@ -61,9 +61,15 @@ impl<T: Replicated> Node<T> {
         retire(self.hub(), member)
     }
 
-    /// Retires all nodes that no member knows. Only clusters with data from version 0.1.0 need this call, once, after
-    /// all nodes run a newer version and have been linked. See
-    /// [`Blocker::Unlisted`](crate::Blocker::Unlisted).
+    /// Declares the membership list complete, so that stability rounds stop waiting for nodes that no member knows.
+    ///
+    /// A cluster needs this call if a node has recovered data without a complete list: from version 0.1.0, from a
+    /// custom store that does not persist the list, or with a list that an earlier version may have truncated at
+    /// `max_members`. Call it on one node, after all nodes have been upgraded and connected. The declaration replicates
+    /// and is stored with the list. It does not clear a [`Blocker::Unlisted`](crate::Blocker::Unlisted) that is caused
+    /// by a full list.
+    ///
+    /// An unlisted node is not rejected if it rejoins, and its old writes can then resurrect removed keys.
     ///
     /// # Errors
     /// If this node was shut down, or the call comes from within its own `update` or `read`.
@@ -76,16 +82,17 @@ impl<T: Replicated> Node<T> {
         Ok(())
     }
 
-    /// Takes over the rights of a [`BoundedCounter`](crdt_core::BoundedCounter) that earlier starts of this node have
-    /// left. A node needs this after a restore or with an empty store, and then reports
+    /// Takes over the [`BoundedCounter`](crdt_core::BoundedCounter) escrow rights that earlier incarnations of this
+    /// node left stranded. A node needs this after a restore or with an empty store, and then reports
     /// [`Reason::RightsStranded`](crate::Reason::RightsStranded).
     ///
-    /// The rights move as soon as all other members have agreed. [`Status::blockers`](crate::Status::blockers) names members
-    /// that are missing for this. The call covers all documents of the host, until it stops. In a named document, the
-    /// rights move while a program has it open. [`Host::reclaim`] also loads resting documents, and waits for the result.
+    /// The rights move once all other members have completed a stability round.
+    /// [`Status::blockers`](crate::Status::blockers) lists the members that block the round. The call applies to all
+    /// documents until the host stops. In a named document, the rights move while a program has it open.
+    /// [`Host::reclaim`] also loads evicted documents, and waits for the result.
     ///
-    /// [`GoneForGood`] confirms that no other process runs with this name, and that the lost store never starts again. A
-    /// sale that reached no other node is lost with that store, so its units are sold again.
+    /// [`GoneForGood`] confirms that no other process runs with this name, and that the lost store will never be used
+    /// again. A decrement that reached no other node is lost with that store, so its rights can be spent twice.
     ///
     /// # Errors
     /// If this node was shut down, or the call comes from within its own `update` or `read`.
@@ -97,7 +104,7 @@ impl<T: Replicated> Node<T> {
 
 /// # Retirement and stranded stock
 impl Host {
-    /// Takes over the rights that earlier starts of this host have left: see [`Node::reclaim_rights`].
+    /// Takes over the escrow rights of this host's earlier incarnations: see [`Node::reclaim_rights`].
     ///
     /// # Errors
     /// As [`Node::reclaim_rights`].
@@ -105,15 +112,18 @@ impl Host {
         reclaim_rights(self.hub())
     }
 
-    /// Takes over all stranded units that this host reports as [`Reason::RightsStranded`](crate::Reason::RightsStranded),
-    /// and waits up to `limit` for the result. These are the units of its own lost or restored stores, and those of former
-    /// holders that have lost theirs. Call it on each host that reports some, when that host is ready.
+    /// Takes over all escrow rights that this host reports as
+    /// [`Reason::RightsStranded`](crate::Reason::RightsStranded), and waits up to `limit` for the result. The rights
+    /// come from its own lost or restored stores, and from former replica hosts that lost theirs. Call it on each host
+    /// that reports stranded rights, once that host is ready.
     ///
-    /// The units of a document move after all its keepers have agreed. A takeover that waits at the end of the limit
-    /// continues while the host runs. The call also covers resting documents, if the host knows their type: from
-    /// [`keep_all_as`](crate::HostBuilder::keep_all_as), or because the program has opened them since the start.
+    /// A document's rights move after all its replica hosts have completed a stability round. A takeover that is
+    /// pending after `limit` continues while the host runs. The call also covers evicted documents if the host knows
+    /// their type: from [`keep_all_as`](crate::HostBuilder::keep_all_as), or because the program has opened them since
+    /// startup.
     ///
-    /// [`GoneForGood`] confirms that the lost stores never start again. A sale that only such a store had is sold again.
+    /// [`GoneForGood`] confirms that the lost stores will never be used again. If only such a store recorded a
+    /// decrement, its rights can be spent twice.
     ///
     /// # Errors
     /// If this host was shut down, or its store cannot be read.
@@ -121,7 +131,7 @@ impl Host {
         stock::reclaim(self.hub(), limit).await
     }
 
-    /// Retires a member that has stopped for good: see [`Node::retire`].
+    /// Retires a member that has stopped permanently: see [`Node::retire`].
     ///
     /// # Errors
     /// As [`Node::retire`].

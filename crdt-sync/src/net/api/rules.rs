@@ -1,4 +1,4 @@
-//! Writes that a rule of the application must accept.
+//! Writes that are validated by an application-defined rule.
 
 use crdt_core::{Delta, Doc, Observed, Offered};
 
@@ -8,12 +8,12 @@ use crate::net::replicated::Replicated;
 use crate::proto::Written;
 
 /// # Checked writes
-/// Writes for users, with the same rule as for the changes of guests: see [`Offered`].
+/// Writes on behalf of users, validated by the same rule as changes from client replicas: see [`Offered`].
 impl<T: Replicated> Node<T> {
     /// Edits the document like [`try_update`](Node::try_update), if a rule accepts the change.
     ///
-    /// The rule gets the change and the document before it. No other change comes between the rule and the write. An edit that
-    /// fails or changes nothing does not reach the rule.
+    /// The rule receives the change and the document's prior state. Validation and write are atomic. The rule is not
+    /// called for an edit that fails or changes nothing.
     ///
     /// ```
     /// use crdt_core::{Doc, Offered, OrSet};

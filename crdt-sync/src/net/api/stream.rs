@@ -1,7 +1,7 @@
-//! A pipe over a stream of bytes.
+//! Runs a pipe over a byte stream.
 //!
-//! Each message follows its length, in four little-endian bytes. An empty message keeps the link alive. If the top bit of
-//! the length is set, the message is the last one, and has the reason as text.
+//! Each message has a four-byte little-endian length prefix. An empty message is a keep-alive. If the top bit of the
+//! prefix is set, the message closes the link and contains the reason as text.
 
 use std::io::{self, ErrorKind};
 use std::pin::{Pin, pin};
@@ -21,11 +21,13 @@ impl<S: AsyncRead + AsyncWrite + Send> Stream for S {}
 impl Pipe {
     /// Carries this link over a stream, such as TCP, TLS or a Unix socket, until one side ends it.
     ///
-    /// The node at the other end [attaches](crate::Node::attach) this one, and calls `run` too. After a break, a new link sends
-    /// the missing updates. The program authenticates the peer, encrypts the stream and connects again.
+    /// The node at the other end [attaches](crate::Node::attach) this one, and also calls `run`. After a disconnect, a
+    /// new link sends the missing updates. The application is responsible for authentication, encryption and
+    /// reconnecting.
     ///
-    /// Each node is a guest of the other. So no stock rights move, [`replicated`](crate::Node::replicated) and
-    /// [`shutdown`](crate::Node::shutdown) do not wait for the peer, and removed keys keep their memory.
+    /// Each node treats the other as a client replica. Therefore no escrow rights move,
+    /// [`replicated`](crate::Node::replicated) and [`shutdown`](crate::Node::shutdown) do not wait for the peer, and
+    /// removed keys are not garbage-collected.
     ///
     /// ```no_run
     /// # async fn link(laptop: crdt_sync::Node<crdt_core::GCounter>) -> Result<(), Box<dyn std::error::Error>> {
@@ -40,8 +42,8 @@ impl Pipe {
     ///
     /// | kind | cause |
     /// |---|---|
-    /// | `Other`, with a [`PipeError`] inside | This node has refused the peer, or has stopped. |
-    /// | `ConnectionAborted` | The peer has done so. The text has its reason. |
+    /// | `Other`, with a [`PipeError`] inside | This node rejected the peer, or has stopped. |
+    /// | `ConnectionAborted` | The peer rejected this node, or has stopped. The message contains its reason. |
     /// | `TimedOut` | No byte has arrived for [`idle_timeout`](crate::NetConfig::idle_timeout). Use the same value at both ends. |
     /// | `InvalidData` | A message exceeds [`max_message_bytes`](Pipe::max_message_bytes). |
     #[doc(alias("tcp", "link", "transport"))]
@@ -49,7 +51,7 @@ impl Pipe {
         self.exchange(pin!(stream)).await
     }
 
-    /// Reads and writes concurrently, because both sides can have full buffers.
+    /// Reads and writes concurrently, to avoid a deadlock when both sides have full buffers.
     #[inline(never)]
     fn exchange<'a>(&'a self, stream: Pin<&'a mut dyn Stream>) -> Boxed<'a, io::Result<()>> {
         self.hub.boxed(async move {
@@ -61,7 +63,7 @@ impl Pipe {
                 sent = &mut send => return sent,
             };
             if self.check().is_err() {
-                // Tells the peer the reason. A slow peer gets as much time for it as for any other message.
+                // Send the close reason. A slow peer gets the same timeout as for any other message.
                 let _ = timeout(self.hub.net.idle_timeout, send).await;
             }
             received
@@ -70,11 +72,13 @@ impl Pipe {
 
     async fn send_all(&self, mut to: impl AsyncWrite + Unpin) -> io::Result<()> {
         let error: PipeError = loop {
+            // If no message is ready within `keep_alive`, send an empty one.
             match timeout(self.hub.net.keep_alive, self.next()).await.unwrap_or(Ok(Vec::new())) {
                 Ok(message) => write_message(&mut to, 0, &message).await?,
                 Err(error) => break error,
             }
         };
+        // Best effort: the pipe's error matters more than a failure to send it.
         let _ = write_message(&mut to, LAST, error.to_string().as_bytes()).await;
         Err(io::Error::other(error))
     }
@@ -104,7 +108,7 @@ impl Pipe {
         Ok(())
     }
 
-    /// Allocates only for bytes that have arrived.
+    /// Reads `len` bytes. The buffer grows only as data arrives, so a forged length cannot force a large allocation.
     async fn read_exact(
         &self,
         from: &mut BufReader<impl AsyncRead + Unpin>,
@@ -123,7 +127,7 @@ impl Pipe {
         Ok(bytes)
     }
 
-    /// Returns the next bytes, or none at the end of the stream.
+    /// Waits for buffered bytes. Returns an empty slice at the end of the stream.
     async fn fill<'a>(&self, from: &'a mut BufReader<impl AsyncRead + Unpin>) -> io::Result<&'a [u8]> {
         let arrived = timeout(self.hub.net.idle_timeout, from.fill_buf()).await;
         arrived
@@ -133,7 +137,7 @@ impl Pipe {
 
 async fn write_message(to: &mut (impl AsyncWrite + Unpin), flag: u32, message: &[u8]) -> io::Result<()> {
     let head = u32::try_from(message.len()).map_err(io::Error::other)? | flag;
-    // With two writes, TCP would delay the second one.
+    // Use a single write, because Nagle's algorithm would delay a second one.
     to.write_all(&[&head.to_le_bytes(), message].concat()).await?;
     to.flush().await
 }

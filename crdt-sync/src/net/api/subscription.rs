@@ -18,9 +18,9 @@ use crate::proto::machine::Machine;
 /// A bounded stream of a node's events, from [`Node::subscribe`](crate::Node::subscribe).
 pub struct Subscription<T: Replicated> {
     notices: Receiver<Notice>,
-    /// Sees the end of the host.
+    /// Becomes `true` when the host has stopped.
     ended: watch::Receiver<bool>,
-    /// Sees the end of the last handle of the document.
+    /// Closes when the last handle of the document is dropped.
     dropped: watch::Receiver<()>,
     deleted: watch::Receiver<bool>,
     document: Weak<Loaded>,
@@ -47,17 +47,16 @@ impl<T: Replicated> Subscription<T> {
     /// Safe to cancel: no event is lost.
     pub async fn next(&mut self) -> Option<Notice> {
         let told = tokio::select! {
-            // Events from before the end are still delivered.
+            // Deliver events that were queued before the shutdown.
             biased;
             told = self.notices.recv() => told,
-            // The end is a separate signal, because the subscriber may hold a handle that keeps the node
-            // alive.
+            // Shutdown needs a separate signal, because the subscriber may hold a handle that keeps the channel open.
             _ = self.ended.wait_for(|ended| *ended) => return None,
             _ = self.deleted.wait_for(|deleted| *deleted) => return None,
             _ = self.dropped.changed() => return None,
         };
         let missed = match told {
-            // The engine had more events at once than it keeps.
+            // The engine's event queue overflowed.
             Ok(Notice::Event(Event::Lost { events })) => events,
             Ok(notice) => return Some(notice),
             Err(RecvError::Lagged(missed)) => missed,
@@ -111,7 +110,7 @@ impl<T: Replicated> Subscription<T> {
         true
     }
 
-    /// Returns whether the host has ended, or the last handle of the document is gone.
+    /// Returns whether the host has stopped, or the last handle of the document was dropped.
     pub(super) fn has_ended(&self) -> bool {
         *self.ended.borrow() || self.dropped.has_changed().is_err()
     }

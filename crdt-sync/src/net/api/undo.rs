@@ -10,9 +10,9 @@ use crate::proto::Written;
 /// # Undo
 /// Undo and redo of a user's own changes: see [`UndoLog`].
 impl<T: Replicated> Node<T> {
-    /// Edits the document like [`update`](Node::update), and keeps the change in `log`.
+    /// Edits the document like [`update`](Node::update), and records the change in `log`.
     ///
-    /// A program has one log for each user or window. It can keep all of them for one node.
+    /// Use one log per user or window. Several logs can share a node.
     ///
     /// ```
     /// use crdt_core::{Text, UndoLog};
@@ -43,8 +43,8 @@ impl<T: Replicated> Node<T> {
         self.write(|engine, now| engine.update_undoable(now, log, edit))?.map_err(NodeError::Update)
     }
 
-    /// Takes back the last change of `log`, and leaves the changes of all others. Returns `None` if there is nothing
-    /// to take back.
+    /// Undoes the last change in `log`, and preserves all other writers' changes. Returns `None` if there is nothing to
+    /// undo.
     ///
     /// # Errors
     /// As [`update`](Node::update), and [`UnitsElsewhere`](crate::proto::UpdateError::UnitsElsewhere). The change can then be
@@ -53,10 +53,10 @@ impl<T: Replicated> Node<T> {
         self.write(|engine, now| engine.undo(now, log))?.map_err(NodeError::Update)
     }
 
-    /// Makes the last undone change of `log` again. Returns `None` if no change was undone.
+    /// Redoes the last undone change in `log`. Returns `None` if there is nothing to redo.
     ///
     /// # Errors
-    /// As [`update`](Node::update). The change can then be made again later.
+    /// As [`update`](Node::update). The change can then be redone later.
     pub fn redo(&self, log: &mut UndoLog<T>) -> Result<Option<Written<()>>, NodeError> {
         self.write(|engine, now| engine.redo(now, log))?.map_err(NodeError::Update)
     }

@@ -17,8 +17,9 @@ use crate::proto::document::Watcher;
 
 /// Reports the keys, items and pieces of text that change on a node, from [`Node::watch`].
 ///
-/// The first report has the whole document as added, so no change falls between a read and the watch. Each further one has the
-/// net changes since the last, by this node and by its peers. A slow reader loses nothing: it gets fewer and larger reports.
+/// The first report lists the whole document as added, so no change is missed between a read and the watch. Each later
+/// report contains the net local and remote changes since the previous one. A slow reader loses nothing: it gets fewer,
+/// larger reports.
 ///
 /// A watch does not keep its node running. Keep a handle of the node.
 pub struct Watch<T: Replicated> {
@@ -73,11 +74,12 @@ impl<T: Replicated> Node<T> {
 }
 
 impl<T: Replicated> Watch<T> {
-    /// Waits for changes, and calls `see` with the present document and these changes. Returns `None` after the node was shut
-    /// down or dropped, or its document was deleted.
+    /// Waits for changes, and calls `on_change` with the current document and those changes. Returns `None` after the
+    /// node was shut down or dropped, or its document was deleted.
     ///
-    /// `see` runs like the closure of [`Node::read`], so keep it short, and do not call the node in it. Safe to cancel: the next
-    /// call reports the changes. If `see` panics, its report is lost, so build your copy again with a new watch.
+    /// `on_change` runs like the closure of [`Node::read`], so keep it short and do not call the node from it.
+    /// Cancel-safe: the next call reports the changes. If `on_change` panics, its report is lost, so rebuild your copy
+    /// with a new watch.
     pub async fn next<R>(&mut self, see: impl FnOnce(&Doc<T>, &Changes<T>) -> R) -> Option<R> {
         let mut see = Some(see);
         loop {
@@ -111,7 +113,7 @@ impl<T: Replicated> Watch<T> {
         let document = self.document.upgrade().ok_or(NodeError::Stopped)?;
         let _inside = Inside::enter(&document.loaded)?;
         document.loaded.check_present()?;
-        // A change can come before the end, but not after it.
+        // Check for shutdown before taking the changes. No change can follow the shutdown, so none is missed.
         let has_ended = self.subscription.has_ended() || *self.is_shut_down.borrow();
         let mut engine = document.loaded.write_lock(&document.engine);
         let journal = engine.take_watched(&self.watcher);

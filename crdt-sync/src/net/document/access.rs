@@ -1,16 +1,16 @@
-//! The rights of peers for documents.
+//! Per-document access control for peers.
 
-/// The rights of a peer for a document, from the rule of [`HostBuilder::access`](crate::HostBuilder::access).
+/// A peer's permission for a document, as returned by the rule of [`HostBuilder::access`](crate::HostBuilder::access).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Access {
     /// The peer gets neither the document nor its name.
     None,
-    /// The peer gets the document. This host refuses its writes.
+    /// The peer receives the document, but this host rejects its writes.
     Read,
     /// The peer exchanges the document with this host.
     Write,
 }
 
-/// Returns the rights of a peer for a document. Both are given by name.
+/// Maps a peer name and a document name to the peer's permission.
 pub(in crate::net) type Rule = Box<dyn Fn(&str, &str) -> Access + Send + Sync>;

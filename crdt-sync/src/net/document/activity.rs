@@ -1,7 +1,7 @@
-//! Tells the loaded documents that periodic tasks must visit from those that they can skip.
+//! Tracks which loaded documents periodic tasks must visit, and which they can skip.
 //!
-//! A *dormant* document has nothing to do, and its peers have stored the same updates. Its figures are kept here, until a use, a
-//! frame or its deadline wakes it.
+//! A *dormant* document has no pending work, and its peers have stored the same updates. Its metrics are cached here
+//! until an access, a frame or its deadline wakes it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -13,10 +13,10 @@ use tokio::time::Instant;
 use crate::net::status::totals::Figures;
 use crate::proto::digest::Key;
 
-/// The keys of the documents whose alarm has rung. No other lock is taken under this one.
+/// The keys of the documents whose trigger has fired. No other lock is taken under this one.
 type Rung = Arc<Mutex<BTreeSet<Key>>>;
 
-/// Reports the next use of one document.
+/// A one-shot trigger that wakes a dormant document on its next use.
 #[derive(Default)]
 pub(in crate::net) struct Alarm {
     is_set: AtomicBool,
@@ -24,12 +24,12 @@ pub(in crate::net) struct Alarm {
 }
 
 impl Alarm {
-    /// Call it before you examine the document, so that no later change is missed.
+    /// Arms the trigger. Call it before examining the document, so that no later change is missed.
     pub(in crate::net) fn set(&self) {
         self.is_set.swap(true, Ordering::AcqRel);
     }
 
-    /// Call it after a change, or under the lock that protects the change.
+    /// Fires the trigger if it is armed. Call it after a change, or under the lock that protects the change.
     pub(in crate::net) fn ring(&self) {
         if self.is_set.swap(false, Ordering::AcqRel)
             && let Some((key, rung)) = self.to.get()
@@ -45,7 +45,8 @@ pub(in crate::net) struct Dormant {
     pub(in crate::net) until: Option<Instant>,
 }
 
-/// The dormant documents whose keys have the same first byte. A maximum cannot be subtracted, so a change sums them again.
+/// The dormant documents whose keys share a first byte. The metrics include maxima, which cannot be subtracted, so a
+/// change recomputes the bucket's aggregate.
 #[derive(Default)]
 struct Bucket {
     documents: BTreeMap<Key, Dormant>,
@@ -59,7 +60,7 @@ pub(super) struct Activity {
     active: BTreeSet<Key>,
     dormant: BTreeMap<u8, Bucket>,
     deadlines: BTreeSet<(Instant, Key)>,
-    /// The figures of all dormant documents, unless one has come or gone since.
+    /// The cached aggregate over all dormant documents. Cleared whenever that set changes.
     sum: Option<Figures>,
 }
 
@@ -70,7 +71,7 @@ impl Activity {
         self.active.insert(key);
     }
 
-    /// Returns whether the document was known.
+    /// Stops tracking a document. Returns whether it was tracked.
     pub(super) fn remove(&mut self, key: &Key) -> bool {
         let Some(bucket) = self.dormant.get_mut(&key[0]) else { return self.active.remove(key) };
         let Some(dormant) = bucket.documents.remove(key) else { return self.active.remove(key) };
@@ -82,7 +83,7 @@ impl Activity {
         true
     }
 
-    /// Makes a document dormant, unless its alarm has rung since it was set.
+    /// Makes a document dormant, unless its trigger has fired since it was armed.
     pub(super) fn suspend(&mut self, alarm: &Alarm, dormant: Dormant) {
         let Some((key, _)) = alarm.to.get() else { return };
         if !alarm.is_set.load(Ordering::Acquire) || !self.active.remove(key) {
@@ -113,7 +114,7 @@ impl Activity {
         self.sum = None;
     }
 
-    /// Returns the figures of the dormant documents.
+    /// Returns the aggregated metrics of the dormant documents.
     pub(super) fn figures(&mut self) -> &Figures {
         self.sum.get_or_insert_with(|| {
             Figures::sum(self.dormant.values_mut().map(|Bucket { documents, sum }| {

@@ -1,4 +1,4 @@
-//! The named documents that wait for the store.
+//! Tracks named documents with uncommitted changes, and batches them for group commit.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -13,13 +13,13 @@ use crate::net::env;
 
 /// The largest number of documents in one batch.
 const DOCUMENTS: usize = 4_096;
-/// The longest time for which changes gather while a reader of the feed waits.
+/// The maximum batching delay while a change feed reader is waiting.
 const HURRIED: Duration = Duration::from_millis(50);
 
 /// How soon the store must get the changes of a document.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(in crate::net) enum Urgency {
-    /// Further changes may gather, so that they share one commit.
+    /// The commit may be delayed, so that later changes can share it.
     MayGather,
     /// A caller, a peer or a task waits for the commit.
     Urgent,
@@ -34,13 +34,14 @@ impl Urgency {
 /// The names of documents with something to write.
 #[derive(Default)]
 pub(in crate::net) struct DirtySet {
+    /// The dirty names, and whether any of them is urgent.
     names: Mutex<(BTreeSet<String>, bool)>,
     news: Notify,
     /// The number of waiting readers of the feed.
     readers: AtomicUsize,
 }
 
-/// Shortens the time for which changes gather, until this value is dropped.
+/// A guard that caps the batching delay until it is dropped.
 pub(in crate::net) struct Hurry<'a>(&'a DirtySet);
 
 impl Drop for Hurry<'_> {
@@ -66,13 +67,13 @@ impl DirtySet {
         self.news.notify_one();
     }
 
-    /// Starts a round of writes for the sake of tombstones. No document has the empty name.
+    /// Triggers a commit for pending tombstones. The empty name is a placeholder that matches no named document.
     pub(in crate::net) fn wake(&self) {
         self.put_back(String::new());
         self.news.notify_one();
     }
 
-    /// Waits until there is something to write, and then for more, unless it is urgent.
+    /// Waits until a document is dirty, then for the batching delay, unless a commit is urgent.
     pub(in crate::net) async fn due(&self, wait: Duration) {
         while self.names().0.is_empty() {
             self.news.notified().await;
@@ -85,7 +86,7 @@ impl DirtySet {
         }
     }
 
-    /// Returns for how long changes may gather, if the store allows `wait`.
+    /// Returns the batching delay, given the store's `max_delay`.
     fn gather_time(&self, wait: Duration) -> Duration {
         if self.readers.load(Ordering::Relaxed) > 0 { wait.min(HURRIED) } else { wait }
     }
@@ -96,11 +97,12 @@ impl DirtySet {
         Hurry(self)
     }
 
-    /// Returns a document that did not fit into a batch.
+    /// Requeues a document that did not fit into a batch.
     pub(in crate::net) fn put_back(&self, name: String) {
         self.names().0.insert(name);
     }
 
+    /// Removes and returns the names for one batch, and clears the urgent flag.
     pub(in crate::net) fn take(&self) -> BTreeSet<String> {
         let mut names = self.names();
         names.1 = false;

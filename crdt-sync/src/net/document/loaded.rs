@@ -28,18 +28,18 @@ use crate::proto::{PeerError, PeerId, Token, UpdateError};
 /// An engine that is locked for a change.
 pub(in crate::net) type WriteLock<'a> = RwLockWriteGuard<'a, Machine<dyn Document + Send + Sync>>;
 
-/// The other end of one peer of an engine, such as a QUIC link.
+/// The engine's handle to one peer's transport, such as a QUIC link.
 pub(in crate::net) trait PeerSink: Send + Sync {
-    /// The engine may have a frame or a datagram for the peer.
+    /// Signals that the engine may have a frame or datagram for the peer.
     fn wake(&self);
 
-    /// The engine refuses the peer. Returns the name and the address of a member, if the refusal is new.
+    /// Signals that the engine rejected the peer. Returns a member's name and address if the rejection is new.
     fn refuse(&self, error: &PeerError) -> Option<(String, SocketAddr)>;
 }
 
-/// A document in memory. It does not depend on the type of the document.
+/// A type-erased document in memory.
 ///
-/// Its locks are held only for a moment, and never two at once.
+/// Its locks are held only briefly, and never two at once.
 pub(in crate::net) struct Loaded {
     /// The name of the document. It is empty for the document of [`Node::builder`](crate::Node::builder).
     pub(in crate::net) name: String,
@@ -47,17 +47,17 @@ pub(in crate::net) struct Loaded {
     pub(in crate::net) is_struct: bool,
     pub(in crate::net) conflicts: Arc<ConflictWatch>,
     pub(in crate::net) engine: Arc<SharedMachine>,
-    /// Rings at each input, access and end of a handle.
+    /// Fires on every input, access and handle drop.
     pub(in crate::net) alarm: Alarm,
-    /// The number of uses that keep the document in memory: handles, substreams and tasks.
+    /// The number of handles, substreams and tasks that pin the document in memory.
     uses: AtomicUsize,
     /// The number of handles that the application has, without their clones.
     handles: AtomicUsize,
-    /// The number of these handles since the document is in memory.
+    /// The total number of handles opened since the document was loaded.
     opened: AtomicU64,
-    /// That number at the end of the last single use.
+    /// The value of `open_count` when the last single use ended.
     opened_once: AtomicU64,
-    /// The state hash at the last time when a peer had the same document, or 0.
+    /// The last state hash that matched a peer's, or 0.
     compared: AtomicU64,
     /// Whether a peer that has the document may have no substream for it. The next change then opens one.
     pub(in crate::net) is_quiet: AtomicBool,
@@ -65,49 +65,49 @@ pub(in crate::net) struct Loaded {
     pub(in crate::net) is_draft: AtomicBool,
     /// Whether it was loaded for a peer, with the type that the host assumes for all documents.
     pub(in crate::net) is_type_assumed: AtomicBool,
-    /// The last refusal of this named document and its time, by the name of the peer.
+    /// The last rejection of this named document and its time, by peer name.
     pub(in crate::net) refusals: Mutex<BTreeMap<String, (LinkError, Instant)>>,
-    /// Whether the document waits for the store.
+    /// Whether the document is queued for a commit.
     pub(in crate::net) is_dirty: AtomicBool,
-    /// Whether the last commit has succeeded, if the engine was busy then and does not know it yet.
+    /// The outcome of the last commit, if the engine was locked at the time and has yet to receive it.
     pub(in crate::net) late_result: Mutex<Option<bool>>,
     pub(in crate::net) waits: LockWaits,
-    /// The number of updates that the backlogs of the peers include.
+    /// The number of updates that the peers' backlogs account for.
     pub(in crate::net) tracked: Mutex<u64>,
-    /// The updates that the host hands over. It is set during its stop.
+    /// The updates that the host must hand off. Set during graceful shutdown.
     pub(in crate::net) at_stop: OnceLock<Token>,
-    /// The figures at the last time when the engine could be read, and since when it cannot.
+    /// The metrics from the last successful read of the engine, and the time since which it has been found locked.
     totals: Mutex<(Totals, Option<Instant>)>,
     /// Counts the peers that have sent their hello.
     pub(in crate::net) greeted: AtomicU64,
-    /// The last known activity, and its time.
+    /// The last sample of (accesses, updates, attached peers), and when it last changed.
     active: Mutex<((u64, u64, u64), Instant)>,
     /// Counts the peers that were connected.
     pub(in crate::net) attached: AtomicU64,
     pub(in crate::net) weight: Weight,
-    /// Whether the application had a handle since the document is in memory.
+    /// Whether the application has opened a handle since the document was loaded.
     was_used: AtomicBool,
-    /// Whether a use has opened substreams with all peers since then.
+    /// Whether the document has been offered to all peers since it was loaded.
     was_offered: AtomicBool,
-    /// Whether each peer that answered lets this host write, by name.
+    /// Whether each peer that has responded grants this host write access, by peer name.
     grants: Mutex<BTreeMap<String, bool>>,
     /// Whether the document was shut down and not opened since.
     pub(in crate::net) is_closed: AtomicBool,
-    /// Whether the shutdown of this document alone has ended.
+    /// Whether a shutdown of only this document has finished.
     pub(in crate::net) is_shut_down: watch::Sender<bool>,
     /// Whether the document was deleted. It is set under the lock of the engine.
     deleted: watch::Sender<bool>,
-    /// Whether the host checks the document against a new deletion. No substream begins meanwhile.
+    /// Whether the host is checking the document against a new deletion. No substream opens meanwhile.
     pub(in crate::net) is_suspended: AtomicBool,
     /// The peers of the engine.
     sinks: Mutex<BTreeMap<PeerId, Arc<dyn PeerSink>>>,
     /// The number of times the user has accessed the engine.
     visits: AtomicU64,
-    /// Counts the inputs of the engine. Tasks that wait for an update or a report watch it.
+    /// Counts the engine's inputs. Tasks that wait for an update or an ack watch it.
     progress: watch::Sender<u64>,
-    /// The latest time for the next call of the engine.
+    /// The engine's next timer deadline.
     pub(in crate::net) timer: watch::Sender<Option<Instant>>,
-    /// Exists from the first subscription on, because it allocates room for all its events.
+    /// Created on the first subscription, because the channel preallocates its full capacity.
     notices: OnceLock<broadcast::Sender<Notice>>,
 }
 
@@ -163,12 +163,12 @@ impl Loaded {
         }
     }
 
-    /// Returns whether this is the document of the empty name.
+    /// Returns whether this is the root document, whose name is empty.
     pub(in crate::net) fn is_root(&self) -> bool {
         self.name.is_empty()
     }
 
-    /// Counts a use. The document stays in memory until [`unused`](Loaded::unused).
+    /// Pins the document in memory until the matching [`unpin`](Loaded::unpin).
     pub(in crate::net) fn used(&self) {
         self.uses.fetch_add(1, Ordering::AcqRel);
     }
@@ -181,13 +181,13 @@ impl Loaded {
         self.uses.load(Ordering::Acquire) > 0
     }
 
-    /// Counts a handle of the application.
+    /// Records a new application handle.
     pub(in crate::net) fn taken(&self) {
         self.handles.fetch_add(1, Ordering::AcqRel);
         self.opened.fetch_add(1, Ordering::AcqRel);
     }
 
-    /// Returns the number of handles so far.
+    /// Returns the total number of handles opened since the document was loaded.
     pub(in crate::net) fn opened(&self) -> u64 {
         self.opened.load(Ordering::Acquire)
     }
@@ -203,17 +203,17 @@ impl Loaded {
         self.opened_once.load(Ordering::Acquire) == self.opened()
     }
 
-    /// Returns whether this is the first handle since the document is in memory.
+    /// Marks the document as used. Returns `true` only for the first call since it was loaded.
     pub(in crate::net) fn is_first_use(&self) -> bool {
         !self.was_used.swap(true, Ordering::AcqRel)
     }
 
-    /// Returns whether this is the first use that needs all peers since the document is in memory.
+    /// Marks the document as offered to all peers. Returns `true` only for the first call since it was loaded.
     pub(in crate::net) fn is_first_offer(&self) -> bool {
         !self.was_offered.swap(true, Ordering::AcqRel)
     }
 
-    /// Counts the end of a handle.
+    /// Records that an application handle was dropped.
     pub(in crate::net) fn dropped(&self) {
         self.weight.touch();
         self.handles.fetch_sub(1, Ordering::AcqRel);
@@ -229,8 +229,8 @@ impl Loaded {
         self.handles.load(Ordering::Acquire) > 0
     }
 
-    /// Returns how long there was no access of the application, no new update and no new peer, as far as this method
-    /// was called.
+    /// Returns the time since the last application access, new update or new peer. Activity is sampled only when this
+    /// method is called.
     pub(in crate::net) fn idle(&self) -> Duration {
         let updates = self.read(|engine| engine.vector().len());
         let activity = (self.visits(), updates, self.attached.load(Ordering::Relaxed));
@@ -241,12 +241,12 @@ impl Loaded {
         active.1.elapsed()
     }
 
-    /// Updates the memory that the host counts for this document.
+    /// Refreshes the estimate of this document's memory use.
     pub(in crate::net) fn measure(&self) {
         self.read(|engine| self.weight.measure(engine));
     }
 
-    /// Notes that a substream for the document has ended, and that the peer may lack the next update.
+    /// Records that a substream has closed, so that the next change offers the document again.
     pub(in crate::net) fn quiet(&self) {
         self.is_quiet.store(true, Ordering::SeqCst);
     }
@@ -258,18 +258,18 @@ impl Loaded {
         self.progressed();
     }
 
-    /// Returns whether a peer had the same document since it is in memory.
+    /// Returns whether the state has matched a peer's at any time since the document was loaded.
     pub(in crate::net) fn was_shared(&self) -> bool {
         self.compared.load(Ordering::Relaxed) != 0
     }
 
-    /// Returns whether the document has not changed since a peer had the same.
+    /// Returns whether the document is unchanged since it last matched a peer's.
     pub(in crate::net) fn is_shared(&self) -> bool {
         self.compared.load(Ordering::Relaxed) == self.read(Machine::state_hash)
     }
 
-    /// Removes the right to write from an unused engine and returns it with the state hash. Returns `None` if
-    /// the engine has to stay.
+    /// Prepares an unused engine for eviction. Returns its state hash and its detached writer, or `None` if it must
+    /// stay loaded.
     pub(in crate::net) fn evict(&self) -> Option<(u64, Option<ParkedWriter>)> {
         let mut engine = self.engine.try_write()?;
         let engine: &mut Machine = &mut *engine;
@@ -280,12 +280,12 @@ impl Loaded {
         Some((engine.state_hash(), engine.park_writer()))
     }
 
-    /// Refuses writes from now on.
+    /// Rejects writes from now on.
     pub(in crate::net) fn close(&self) {
         self.is_closed.store(true, Ordering::Release);
     }
 
-    /// Ends the document for its handles, waiting calls and guests. Call it under the lock of the engine.
+    /// Signals the deletion to handles, waiting calls and clients. Call it under the engine's lock.
     pub(in crate::net) fn mark_deleted(&self) {
         self.deleted.send_replace(true);
         self.progressed();
@@ -300,7 +300,7 @@ impl Loaded {
         self.is_suspended.load(Ordering::SeqCst) || self.is_deleted()
     }
 
-    /// Returns a receiver that sees the deletion.
+    /// Returns a receiver that becomes `true` when the document is deleted.
     pub(in crate::net) fn deleted(&self) -> watch::Receiver<bool> {
         self.deleted.subscribe()
     }
@@ -321,10 +321,10 @@ impl Loaded {
         if self.is_closed.load(Ordering::Acquire) { Err(NodeError::Stopped) } else { Ok(()) }
     }
 
-    /// Returns an error if all peers that answered let this host read only.
+    /// Returns an error if every peer that has responded grants this host only read access.
     pub(in crate::net) fn check_writable(&self) -> Result<(), NodeError> {
         if self.is_root() {
-            // All members may write it.
+            // All members may write the root document.
             return Ok(());
         }
         let grants = self.grants.lock();
@@ -341,7 +341,7 @@ impl Loaded {
         read(&*self.read_lock(&self.engine))
     }
 
-    /// Locks the engine of this document for a read. The argument has the type that the caller needs.
+    /// Read-locks this document's engine. The caller passes the engine, so that it can be typed or type-erased.
     pub(in crate::net) fn read_lock<'a, M: ?Sized>(&'a self, engine: &'a RwLock<M>) -> ReadLock<'a, M> {
         self.waits.read(engine)
     }
@@ -351,8 +351,8 @@ impl Loaded {
         self.waits.lock(|patience| engine.try_write_for(patience), || engine.write())
     }
 
-    /// Locks the engine for a change, or returns `None` if another change does not end within a moment. It waits for
-    /// readers, because they can overlap without an end.
+    /// Write-locks the engine, or returns `None` if another writer holds it beyond `SHORT_WAIT`. It does wait for
+    /// readers, because overlapping reads could otherwise starve it.
     pub(in crate::net) fn write_lock_unless_busy(&self) -> Option<WriteLock<'_>> {
         let shared = || self.engine.try_upgradable_read_for(MOMENT);
         let upgrade_within = |patience| match shared() {
@@ -373,8 +373,8 @@ impl Loaded {
         engine.map(|engine| read(&*engine))
     }
 
-    /// Returns the figures of the document, and its status if the engine is free within the limit. Otherwise the figures
-    /// are those of the last call. So one blocked document does not block the status of a host.
+    /// Returns the document's metrics, and its status if the lock is acquired within `limit`. Otherwise returns the
+    /// cached metrics, so that one blocked document cannot block the host's status.
     pub(in crate::net) fn survey(&self, limit: Duration, now: Duration) -> (Totals, Option<Status>) {
         let (status, warnings) =
             self.try_read(limit, |engine| (engine.status_at(now), warnings_of(&self.name, engine))).unzip();
@@ -388,12 +388,12 @@ impl Loaded {
         (last.0.clone(), status)
     }
 
-    /// Returns for how long each [`survey`](Self::survey) has found the engine locked.
+    /// Returns how long [`sample_status`](Self::sample_status) has continuously found the engine locked.
     pub(in crate::net) fn blocked_for(&self) -> Duration {
         self.totals.lock().1.map_or(Duration::ZERO, |since| since.elapsed())
     }
 
-    /// Counts an access of the user to the engine, for a write or a read.
+    /// Records a read or write by the application.
     pub(in crate::net) fn visited(&self) {
         self.visits.fetch_add(1, Ordering::Relaxed);
         self.alarm.ring();
@@ -404,7 +404,7 @@ impl Loaded {
         self.visits.load(Ordering::Relaxed)
     }
 
-    /// Returns a receiver for the time of the next call of the engine.
+    /// Returns a receiver for the engine's next timer deadline.
     pub(in crate::net) fn timer(&self) -> watch::Receiver<Option<Instant>> {
         self.timer.subscribe()
     }
@@ -424,17 +424,17 @@ impl Loaded {
     /// Sends a notice to all subscribers.
     pub(in crate::net) fn notify(&self, notice: Notice) {
         if let Some(notices) = self.notices.get() {
-            // It is no error if there are no subscribers.
+            // Sending fails only if there are no subscribers.
             let _ = notices.send(notice);
         }
     }
 
-    /// Returns how many notices the slowest subscriber has not taken, and one more for the notice that it handles.
+    /// Returns the slowest subscriber's backlog, plus one for the notice that it is processing.
     pub(in crate::net) fn unread_notices(&self) -> usize {
         self.notices.get().map_or(0, |notices| notices.len() + 1)
     }
 
-    /// Returns a receiver that can be this many notices behind.
+    /// Subscribes to notices. The first call sets the channel's capacity.
     pub(in crate::net) fn subscribe(&self, room: usize) -> broadcast::Receiver<Notice> {
         self.notices.get_or_init(|| broadcast::Sender::new(room)).subscribe()
     }

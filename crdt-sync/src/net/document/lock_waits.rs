@@ -1,4 +1,4 @@
-//! Waits for the lock of an engine, so that one slow closure of the application does not stall its whole runtime.
+//! Acquires an engine's lock so that one slow application closure cannot stall the whole runtime.
 //!
 //! | while a slow `read` holds the lock | harm | rule |
 //! |---|---|---|
@@ -12,7 +12,7 @@ use std::time::Duration;
 use parking_lot::{ReentrantMutex, ReentrantMutexGuard, RwLock, RwLockReadGuard};
 use tokio::runtime::{Handle, RuntimeFlavor};
 
-/// The time for which an ordinary change can lock an engine.
+/// How long an ordinary write may hold an engine's lock.
 pub(super) const MOMENT: Duration = Duration::from_millis(2);
 /// By default only a longer wait counts as a stall. Shorter ones are common on a busy machine, and each would cost a thread.
 pub(super) const STALL: Duration = Duration::from_millis(50);
@@ -26,11 +26,13 @@ pub(in crate::net) fn node_task<F: Future>(task: F) -> impl Future<Output = F::O
     NODE_TASK.scope((), task)
 }
 
+/// The contention state of one engine's lock.
 #[derive(Default)]
 pub(in crate::net) struct LockWaits {
     /// The value of [`NetConfig::block_in_place`](crate::NetConfig::block_in_place).
     pub(in crate::net) blocks_in_place: AtomicBool,
-    /// The threads that have run out of patience, and still wait. Further ones need not try as long.
+    /// The number of threads that have timed out and are still waiting. While it is nonzero, other threads skip the
+    /// timed attempt.
     stalled: AtomicUsize,
     /// Overtaking readers never overlap, so the writer gets the lock soon after the slow reader.
     overtaker: ReentrantMutex<()>,
@@ -38,7 +40,7 @@ pub(in crate::net) struct LockWaits {
 
 /// An engine that is locked for a read.
 pub(in crate::net) struct ReadLock<'a, M: ?Sized> {
-    // This field is dropped first.
+    // Declared first, so that the read lock is released before the next reader can overtake.
     engine: RwLockReadGuard<'a, M>,
     _overtaker: Option<ReentrantMutexGuard<'a, ()>>,
 }
@@ -52,13 +54,14 @@ impl LockWaits {
         )
     }
 
-    /// Joins the present readers, if there are any.
+    /// Takes a read lock ahead of waiting writers. Returns `None` if a writer holds the lock.
     fn overtake<'a, M: ?Sized>(&'a self, lock: &'a RwLock<M>) -> Option<ReadLock<'a, M>> {
         let overtaker = self.overtaker.lock();
         Some(ReadLock { engine: lock.try_read_recursive()?, _overtaker: Some(overtaker) })
     }
 
-    /// Takes a lock. After a stall, the runtime moves its other tasks to another thread, if the caller allows that.
+    /// Acquires a lock with `try_for`, and falls back to `wait` after a timeout. If allowed, `wait` runs in
+    /// `block_in_place`, so that other tasks move to another thread.
     pub(super) fn lock<G>(&self, try_for: impl FnOnce(Duration) -> Option<G>, wait: impl FnOnce() -> G) -> G {
         let is_configured = self.blocks_in_place.load(Ordering::Relaxed);
         let is_stalled = self.stalled.load(Ordering::Relaxed) > 0;
@@ -66,7 +69,8 @@ impl LockWaits {
         if let Some(guard) = try_for(if is_stalled { Duration::ZERO } else { patience }) {
             return guard;
         }
-        // If the further threads counted too, ordinary contention could keep the count above zero forever.
+        // Count only threads that waited the full timeout. Otherwise ordinary contention could keep the count above
+        // zero forever.
         let counted = usize::from(!is_stalled);
         self.stalled.fetch_add(counted, Ordering::Relaxed);
         let may_block = is_configured || NODE_TASK.try_with(|()| ()).is_ok();

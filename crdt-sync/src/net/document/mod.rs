@@ -1,18 +1,18 @@
 //! One loaded document, and the table of all documents. Nothing here uses a connection or starts a task.
 //!
-//! - `access`: the rights of peers for documents
-//! - `placed`: the placement of the host with its completeness
+//! - `access`: peers' permissions for documents
+//! - `placed`: the host's placement and completeness
 //! - `store`: the open store of a host
 //! - `activity`: the loaded documents that periodic tasks can skip
-//! - `weight`: the memory and the last use of a loaded document
-//! - `lock_waits`: long waits for the lock of an engine
+//! - `weight`: the memory use and last access of a loaded document
+//! - `lock_waits`: handling of contention on an engine's lock
 //! - `loaded`: an engine with its peers and signals
-//! - `dirty`: the documents that wait for the store
-//! - `tombstones`: the deleted names, and the deletions that wait for the store
-//! - `reentrancy`: calls from within a closure
+//! - `dirty`: the documents with uncommitted changes
+//! - `tombstones`: deleted names, and uncommitted deletions
+//! - `reentrancy`: detection of calls from within a closure
 //! - `typed`: a loaded document with its type
-//! - `summary`: the facts about a stored document that need its type
-//! - `presence`: the presence of guests in all documents
+//! - `summary`: type-dependent metadata of a stored document
+//! - `presence`: client presence in all documents
 //! - `registry`: all named documents, loaded or evicted
 
 pub(super) mod access;

@@ -1,4 +1,4 @@
-//! The placement of a host with its completeness, and the progress of its handover.
+//! A host's placement, its completeness, and the progress of handing off documents.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
@@ -14,15 +14,15 @@ use crate::proto::keepers::join::Join;
 #[derive(Default)]
 pub(in crate::net) struct Placed {
     pub(in crate::net) completeness: RwLock<Completeness>,
-    /// The join of the document without a name.
+    /// The progress of the root document's initial sync.
     pub(in crate::net) join: Mutex<Join>,
-    /// Signals a new setting, or news of a peer, to the task for the handover.
+    /// Wakes the handover task when the placement or a peer's state changes.
     pub(in crate::net) changed: Notify,
-    /// The same for the task that reviews the links.
+    /// Wakes the task that reviews the links, on the same events.
     pub(in crate::net) needs_review: Notify,
-    /// The number of documents that the host has and no longer holds.
+    /// The number of local documents that are no longer assigned to this host.
     pub(in crate::net) leaving: AtomicUsize,
-    /// The holders of such documents that have no link or another setting.
+    /// The replica hosts of those documents that are disconnected or have a different placement.
     pub(in crate::net) awaited: Mutex<Vec<String>>,
 }
 

@@ -1,7 +1,7 @@
-//! The presence of guests: short values that no store gets, and that end without their owner.
+//! Client presence: short values that are never persisted, and that expire unless refreshed.
 //!
-//! Only the host of a guest writes its record, and repeats it every [`REFRESH`]. Other hosts keep the record with the highest
-//! version for [`LIFETIME`], and pass it on. A record without a value says that the guest has left.
+//! Only a client's host writes its record, and republishes it every [`REFRESH`]. Other hosts keep the highest version
+//! for [`LIFETIME`], and forward it. A record without a value means that the client has left.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,16 +11,16 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-/// The interval in which a host repeats the records of its guests.
+/// How often a host republishes the records of its clients.
 pub(in crate::net) const REFRESH: Duration = Duration::from_secs(3);
-/// A record ends after this time without a newer version.
+/// A record expires after this time without a newer version.
 const LIFETIME: Duration = Duration::from_secs(10);
-/// The memory for all records, in bytes.
+/// The memory budget for all records, in bytes.
 const MAX_BYTES: usize = 64 << 20;
-/// About the memory of a record without its texts.
+/// The approximate size of a record in bytes, excluding its strings.
 const OVERHEAD: usize = 256;
 
-/// The presence of one guest in one document.
+/// The presence of one client in one document.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::net) struct Record {
     pub(in crate::net) document: String,
@@ -36,20 +36,21 @@ impl Record {
     }
 }
 
-/// The peer that has sent a record, and the peers that it has links to. They need no copy from this host.
+/// The sender of a record and its connected peers. This host need not forward the record to them.
 pub(in crate::net) type Reached = Arc<[String]>;
 
 struct Entry {
     record: Arc<Record>,
-    /// `None` for a guest of this host.
+    /// `None` for a local client.
     reached: Option<Reached>,
     received: Instant,
-    /// Its key in [`Table::changes`], and the key that it had when its value was new.
+    /// The entry's key in [`Table::changes`].
     change: u64,
+    /// The value of `change` when the record's value last changed. A refresh does not advance it.
     value_change: u64,
 }
 
-/// The guests of one document.
+/// The clients of one document.
 #[derive(Default)]
 struct Room {
     entries: BTreeMap<u64, Entry>,
@@ -65,7 +66,7 @@ pub(in crate::net) struct Presences {
 #[derive(Default)]
 pub(in crate::net) struct Table {
     rooms: BTreeMap<String, Room>,
-    /// All records in the order of their arrival. A link costs a position in it.
+    /// All records in arrival order. Each link needs only a cursor into this map.
     changes: BTreeMap<u64, (Arc<Record>, Option<Reached>)>,
     last_change: u64,
     bytes: usize,
@@ -79,17 +80,17 @@ impl Presences {
 }
 
 impl Table {
-    /// Sets the record of a guest of this host, under a new version. Returns whether there was room for it.
+    /// Publishes a new version of a local client's record. Returns `false` if the table is full.
     pub(in crate::net) fn publish(&mut self, record: Record, now: Instant) -> bool {
         self.insert(Record { version: self.last_change + 1, ..record }, None, now)
     }
 
-    /// Adds a record, unless it is old or there is no room for it. Returns whether it was added.
+    /// Adds a record, unless it is stale or the table is full. Returns whether it was added.
     pub(in crate::net) fn insert(&mut self, record: Record, reached: Option<Reached>, now: Instant) -> bool {
         let old = self.rooms.get(&record.document).and_then(|room| room.entries.get(&record.id));
         let bytes = self.bytes + record.bytes() - old.map_or(0, |old| old.record.bytes());
         let is_outdated = old.is_some_and(|old| old.record.version >= record.version);
-        // A peer cannot replace the record of a guest of this host.
+        // A peer must not overwrite a local client's record.
         let replaces_own_guest = reached.is_some() && old.is_some_and(|old| old.reached.is_none());
         if bytes > MAX_BYTES || is_outdated || replaces_own_guest {
             return false;
@@ -114,7 +115,7 @@ impl Table {
         true
     }
 
-    /// Repeats the records of this host's guests, and removes the records that have ended.
+    /// Republishes the records of local clients, and removes expired records.
     pub(in crate::net) fn refresh(&mut self, now: Instant) {
         let mut due = Vec::new();
         for room in self.rooms.values_mut() {
@@ -151,7 +152,7 @@ impl Table {
         self.changed.subscribe()
     }
 
-    /// Returns the next record that a peer may lack, and moves the position of the peer behind it.
+    /// Returns the next record that `peer` may lack, and advances `position` past it.
     pub(in crate::net) fn next_for(&self, peer: &str, position: &mut u64) -> Option<Arc<Record>> {
         for (change, (record, reached)) in self.changes.range(*position + 1..) {
             *position = *change;

@@ -1,4 +1,4 @@
-//! Detects a call to a document from within its own closure, which would wait for itself.
+//! Detects a call to a document from within its own closure, which would deadlock.
 
 use std::cell::RefCell;
 
@@ -7,11 +7,11 @@ use crate::net::error::NodeError;
 use crate::proto::machine::Machine;
 
 thread_local! {
-    /// The documents whose closures this thread is running.
+    /// The addresses of the documents whose closures this thread is running.
     static INSIDE: RefCell<Vec<usize>> = const { RefCell::new(Vec::new()) };
 }
 
-/// Marks that this thread runs a closure of a document.
+/// Marks this thread as running a document's closure, until dropped.
 pub(in crate::net) struct Inside;
 
 impl Inside {
@@ -34,13 +34,13 @@ impl Drop for Inside {
 }
 
 impl Loaded {
-    /// Reads the engine for the user.
+    /// Reads the engine for the application, and records the access. Fails on a reentrant call.
     pub(in crate::net) fn ask<R>(&self, read: impl FnOnce(&Machine) -> R) -> Result<R, NodeError> {
         self.visited();
         self.look(read)
     }
 
-    /// Reads the engine for a waiting call. The access was counted before.
+    /// Like `user_read`, but for a waiting call whose access is already recorded.
     pub(in crate::net) fn look<R>(&self, read: impl FnOnce(&Machine) -> R) -> Result<R, NodeError> {
         let _inside = Inside::enter(self)?;
         Ok(self.read(read))

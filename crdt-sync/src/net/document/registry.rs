@@ -1,4 +1,4 @@
-//! The named documents of a host: in memory, or at rest in its store.
+//! The registry of a host's named documents, each either loaded in memory or evicted to the store.
 
 use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -24,32 +24,33 @@ use crate::proto::multidoc::eviction::{FULL_IDLE, Overflow};
 use crate::proto::multidoc::mux::Terms;
 use crate::store::DocumentInfo;
 
-/// The memory for the conflict records of all evicted documents. Further records end with their engines.
+/// The memory budget for the conflict records of evicted documents. Records beyond it are dropped on eviction.
 const CONFLICT_BYTES: usize = 16 << 20;
 
 /// The named documents of a host.
 #[derive(Default)]
 pub(in crate::net) struct Documents {
     table: Mutex<Table>,
-    /// Tells that a document waits for the count of its conflicts, or a summary for the store.
+    /// Notified when a document needs its conflicts counted, or a summary needs to be stored.
     pub(in crate::net) has_uncounted: Notify,
-    /// One document is loaded at a time, because there is one store.
+    /// Serializes document loads, because there is only one store.
     pub(in crate::net) loading: Arc<tokio::sync::Mutex<()>>,
-    /// About how much memory the documents take, in bytes.
+    /// The estimated memory use of the loaded documents, in bytes.
     bytes: Arc<AtomicUsize>,
-    /// One caller at a time evicts documents for the limit of memory. The others wait, so that they cannot outrun it.
+    /// Serializes evictions under memory pressure. Other callers wait here, so that loading cannot outpace eviction.
     pub(in crate::net) room: tokio::sync::Mutex<Room>,
-    /// The documents that have expired or come back, until the feed lists them. Take this lock before all others.
+    /// The documents whose expiry state has changed and is not yet in the change feed. Take this lock before all
+    /// others.
     pub(in crate::net) expiry_changes: Mutex<BTreeSet<Key>>,
-    /// Whether a document was forgotten since the start. After an error, the store can still have it.
+    /// Whether a document was forgotten since startup. After an error, the store may still contain it.
     pub(in crate::net) has_forgotten: AtomicBool,
     /// Set if the host lists only documents with a value.
     pub(in crate::net) value_check: OnceLock<ValueCheck>,
-    /// Set if the host counts the conflicts of resting documents.
+    /// Set if the host counts the conflicts of evicted documents.
     pub(in crate::net) summaries: OnceLock<Summaries>,
 }
 
-/// The state of the evictions for the limit of memory.
+/// The state of eviction under memory pressure.
 #[derive(Default)]
 pub(in crate::net) struct Room {
     pub(in crate::net) overflow: Overflow,
@@ -57,7 +58,7 @@ pub(in crate::net) struct Room {
     pub(in crate::net) unmeasured: VecDeque<Key>,
 }
 
-/// All documents by their keys. A document is in one of the two maps.
+/// All documents by key. Each is in either `loaded` or `evicted`.
 #[derive(Default)]
 struct Table {
     loaded: BTreeMap<Key, Entry>,
@@ -69,40 +70,42 @@ struct Table {
     drafts: BTreeSet<Key>,
     /// The documents and drafts that are known to have no value.
     valueless: BTreeSet<Key>,
-    /// The keys whose deadline has passed, and those among them that would be listed otherwise.
+    /// The keys whose expiry time has passed.
     expired: BTreeSet<Key>,
+    /// The expired keys that would otherwise be listed.
     hidden: BTreeSet<Key>,
     /// The open conflicts of documents without a type, as of their last count. Most documents have none, and no entry.
     counted: BTreeMap<Key, usize>,
-    /// The documents that wait for this count, and whether the host counts at all.
+    /// The documents whose conflicts have yet to be counted.
     uncounted: BTreeSet<Key>,
     counts_conflicts: bool,
     /// The type for documents that only peers open, and whether it is a struct.
     kept_type: Option<(Make, bool)>,
-    /// The documents whose data did not fit that type.
+    /// The documents whose data did not match `kept_type`.
     foreign: BTreeSet<Key>,
-    /// The documents that are known to have a fragment of version 0.1.4.
+    /// The documents known to contain an incomplete state transfer that version 0.1.4 merged.
     partial: BTreeSet<Key>,
-    /// The figures of all engines that have left memory.
+    /// The accumulated metrics of all engines that have left memory.
     past: Totals,
-    /// About the size of the conflict records of evicted documents.
+    /// The estimated size of the conflict records of evicted documents.
     conflict_bytes: usize,
 }
 
-/// A document in the store.
+/// A document that exists only in the store.
 struct Evicted {
     name: Arc<str>,
     info: DocumentInfo,
-    /// The right to write under the last replica id of this start.
+    /// The detached writer, which lets this incarnation keep its replica id after a reload.
     parked: Option<Box<ParkedWriter>>,
     /// `None` until the program has opened the document with its type.
     make: Option<Make>,
     is_typed: bool,
-    /// `None` if the document was not loaded since the start.
+    /// `None` if the document has not been loaded since startup.
     share: Option<Box<Share>>,
 }
 
-/// The part of [`Table::past`] that an engine counts again when the document is loaded.
+/// An evicted document's contribution to [`Table::past_totals`]. It is subtracted on reload, because the new engine
+/// counts it again.
 struct Share {
     /// The time of the eviction, if the program has used the document.
     evicted_at: Option<Instant>,
@@ -154,14 +157,14 @@ impl Table {
         self.update_hidden(key);
     }
 
-    /// Adds the figures of a document that leaves memory.
+    /// Adds the metrics of a document that leaves memory to `past_totals`, and returns its contribution.
     fn add_past(&mut self, entry: &Entry) -> Share {
         let (totals, _) = entry.loaded.survey(Duration::ZERO, Duration::ZERO);
         let conflicts =
             entry.typed.park_conflicts().filter(|(_, bytes)| self.conflict_bytes + bytes <= CONFLICT_BYTES);
         self.conflict_bytes += conflicts.as_ref().map_or(0, |(_, bytes)| *bytes);
         self.past.add(&totals);
-        // Only the count of unreadable entries shows when the warning about an evicted document ends.
+        // Keep only this warning, because the `unreadable` count shows when it ends. Others could never be cleared.
         self.past.warnings.retain(|warning| matches!(warning, Reason::Unreadable { .. }));
         Share {
             evicted_at: (entry.loaded.opened() > 0).then(env::instant),
@@ -183,7 +186,7 @@ impl Table {
         }
     }
 
-    /// Subtracts the share of a document that is loaded again or forgotten. Returns the records of its conflicts.
+    /// Subtracts the contribution of a reloaded or forgotten document. Returns its conflict records.
     fn subtract(&mut self, share: Share) -> Option<Box<dyn Any + Send>> {
         self.past.updates -= share.updates;
         self.past.unreadable -= share.unreadable;
@@ -198,7 +201,7 @@ impl Table {
     }
 }
 
-/// A document that stays in memory as long as this value exists.
+/// Pins a document in memory until dropped.
 pub(in crate::net) struct DocumentGuard(Arc<Loaded>);
 
 impl DocumentGuard {
@@ -207,7 +210,7 @@ impl DocumentGuard {
         Self(document)
     }
 
-    /// Returns whether this is the same document in memory.
+    /// Returns whether both guards refer to the same loaded instance.
     pub(in crate::net) fn is(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.0, &other.0)
     }
@@ -238,7 +241,7 @@ impl Documents {
         self.table.lock()
     }
 
-    /// Notes the documents in the store.
+    /// Registers the documents found in the store at startup, all as evicted.
     pub(in crate::net) fn found(
         &self,
         cluster: &str,
@@ -247,7 +250,7 @@ impl Documents {
     ) {
         let evicted = documents.into_iter().map(|(name, mut info)| {
             if info.state == 0 {
-                // Not known, so it must differ from that of every peer.
+                // The hash is unknown. A random one differs from every peer's, which forces a sync.
                 info.state = u64::from_le_bytes(env::random());
             }
             let evicted = Evicted {
@@ -281,7 +284,7 @@ impl Documents {
         None
     }
 
-    /// Notes the result of a count, unless the document has changed or got a type meanwhile.
+    /// Records the result of a conflict count, unless the document has changed or acquired a type meanwhile.
     pub(in crate::net) fn counted(&self, key: Key, info: DocumentInfo, count: Count) {
         let mut table = self.table();
         if table.evicted.get(&key).is_some_and(|evicted| evicted.info == info && !evicted.is_typed) {
@@ -293,7 +296,7 @@ impl Documents {
         }
     }
 
-    /// Notes whether a loaded document has a fragment.
+    /// Records whether a loaded document contains an incomplete state transfer.
     pub(in crate::net) fn note_partial(&self, key: Key, is_partial: bool) {
         let mut table = self.table();
         if is_partial && table.contains(&key) {
@@ -303,13 +306,13 @@ impl Documents {
         }
     }
 
-    /// Returns the names of the documents with a fragment.
+    /// Returns the names of the documents that contain an incomplete state transfer.
     pub(in crate::net) fn partial(&self) -> Vec<String> {
         let keys = self.table().partial.clone();
         keys.iter().filter_map(|key| self.name_of(key)).collect()
     }
 
-    /// Takes a summary from the store instead of a count, if it is that of the stored state.
+    /// Applies a persisted summary in place of a recount, if it matches the stored state hash.
     pub(in crate::net) fn recall(&self, key: Key, summary: Summary) {
         let mut table = self.table();
         if table.evicted.get(&key).is_some_and(|evicted| evicted.info.state == summary.state) {
@@ -318,7 +321,7 @@ impl Documents {
         }
     }
 
-    /// Lets the store keep the summary of a loaded document.
+    /// Queues a loaded document's summary for the store.
     pub(in crate::net) fn summarize(&self, key: &Key) {
         let Some(summaries) = self.summaries.get() else { return };
         let Some((loaded, typed)) = self.find_typed(key) else { return };
@@ -326,7 +329,7 @@ impl Documents {
         self.has_uncounted.notify_one();
     }
 
-    /// Notes whether a loaded document has a value, if the host lists only such ones.
+    /// Re-evaluates whether a loaded document has a value, if the host lists only such documents.
     pub(in crate::net) fn check_value(&self, key: impl FnOnce() -> Key) {
         let Some(check) = self.value_check.get() else { return };
         let key = key();
@@ -343,13 +346,13 @@ impl Documents {
         self.bytes.load(Ordering::Relaxed)
     }
 
-    /// Returns whether a document has left memory a moment ago.
+    /// Returns whether a document that the application had opened was evicted within `FULL_IDLE`.
     pub(in crate::net) fn was_just_evicted(&self, key: &Key) -> bool {
         let evicted_at = self.table().evicted.get(key).and_then(|evicted| evicted.share.as_ref()?.evicted_at);
         evicted_at.is_some_and(|at| at.elapsed() < FULL_IDLE)
     }
 
-    /// Returns the time since the last use, the key and the size of each document that may make room for others.
+    /// Returns the idle time, key and size of each document that may be evicted under memory pressure.
     pub(in crate::net) fn displaceable(&self) -> Vec<(Duration, Key, usize)> {
         let table = self.table();
         let now = env::instant();
@@ -400,7 +403,7 @@ impl Documents {
     pub(in crate::net) fn keep(&self, key: &Key, document: &Loaded) -> bool {
         let mut table = self.table();
         if document.is_deleted() {
-            // The key can belong to the next document of the name.
+            // The key may already belong to a new document with the same name.
             return false;
         }
         table.drafts.remove(key);
@@ -419,14 +422,14 @@ impl Documents {
         let table = self.table();
         let loaded =
             table.drafts.union(&table.valueless).filter_map(|key| Some((key, table.loaded.get(key)?)));
-        // An unused draft only waits for the next sweep, for example after a refused write.
+        // Skip unused drafts, such as one left by a rejected write. The next sweep discards them.
         let open = loaded.filter(|(key, entry)| {
             entry.loaded.has_handles() || table.drafts.contains(*key) && entry.loaded.is_used()
         });
         open.map(|(_, entry)| entry.loaded.name.clone()).collect()
     }
 
-    /// Removes a draft that nobody uses.
+    /// Removes a draft if it is unused.
     pub(in crate::net) fn discard(&self, key: &Key) {
         let mut table = self.table();
         let is_unused = table.loaded.get(key).is_some_and(|entry| !entry.loaded.is_used());
@@ -439,7 +442,7 @@ impl Documents {
         }
     }
 
-    /// Takes the right to write of an evicted document.
+    /// Takes the detached writer of an evicted document.
     pub(in crate::net) fn take_parked(&self, key: &Key) -> Option<ParkedWriter> {
         self.table().evicted.get_mut(key)?.parked.take().map(|parked| *parked)
     }
@@ -456,13 +459,14 @@ impl Documents {
         self.table().kept_type.is_some()
     }
 
-    /// Notes that a document has another type than the assumed one. Returns whether that is news.
+    /// Records that a document does not have the assumed type. Returns whether this was newly recorded.
     pub(in crate::net) fn note_foreign(&self, key: Key) -> bool {
         let mut table = self.table();
         table.kept_type.is_some() && table.foreign.insert(key)
     }
 
-    /// Returns the function that loads a document for a peer, with its type if that is known. `is_struct` applies to a new one.
+    /// Returns the factory for loading a document on a peer's behalf, typed if possible. `is_struct` is used only for a
+    /// new document.
     pub(in crate::net) fn maker(&self, key: &Key, is_struct: bool) -> Make {
         let table = self.table();
         let evicted = table.evicted.get(key);
@@ -487,7 +491,7 @@ impl Documents {
         Some((DocumentGuard::new(entry.loaded.clone()), entry.typed.clone()))
     }
 
-    /// Returns the description of a document that is only in the store.
+    /// Returns the metadata of an evicted document.
     pub(in crate::net) fn at_rest(&self, key: &Key) -> Option<DocumentInfo> {
         self.table().evicted.get(key).map(|evicted| evicted.info)
     }
@@ -497,7 +501,8 @@ impl Documents {
         self.table().loaded.get(key).is_some_and(|entry| entry.is_untyped)
     }
 
-    /// Returns the keys and state hashes of the visible documents among these, sorted. `hash` reads a loaded one.
+    /// Returns the sorted keys and state hashes of the visible documents in `keys`. `hash` computes a loaded document's
+    /// hash.
     pub(in crate::net) fn digests(
         &self,
         keys: RangeInclusive<Key>,
@@ -513,6 +518,7 @@ impl Documents {
             .filter(|(key, entry)| !table.drafts.contains(*key) && is_visible(&entry.loaded.name));
         let loaded: Vec<_> =
             loaded.map(|(key, entry)| (*key, DocumentGuard::new(entry.loaded.clone()))).collect();
+        // Release the table first, because reading an engine can block.
         drop(table);
         digests.extend(loaded.into_iter().map(|(key, loaded)| (key, loaded.read(hash))));
         digests.sort_unstable();
@@ -544,7 +550,7 @@ impl Documents {
         self.table().is_listed(key)
     }
 
-    /// Notes whether the deadline of a document has passed. Returns whether that is a change.
+    /// Records whether a document has expired. Returns whether that state changed.
     pub(in crate::net) fn set_expired(&self, key: Key, is_expired: bool) -> bool {
         let mut table = self.table();
         let is_change = if is_expired { table.expired.insert(key) } else { table.expired.remove(&key) };
@@ -559,7 +565,8 @@ impl Documents {
         table.loaded.len() - table.drafts.len() + table.evicted.len() - valueless - table.hidden.len()
     }
 
-    /// Returns the first names with a prefix after a name, of the documents with a value that have not expired.
+    /// Returns up to `limit` names that start with `prefix` and sort after `after`. Omits drafts, and documents that
+    /// have expired or have no value.
     pub(in crate::net) fn listed(&self, (prefix, after): (&str, &str), limit: usize) -> Vec<String> {
         let table = self.table();
         let from = if after < prefix { Bound::Included(prefix) } else { Bound::Excluded(after) };
@@ -580,7 +587,7 @@ impl Documents {
         self.table().loaded.values().map(|entry| DocumentGuard::new(entry.loaded.clone())).collect()
     }
 
-    /// Returns the active documents, and the figures of all others at the same moment.
+    /// Returns the active documents, and a consistent snapshot of the metrics of all others.
     pub(in crate::net) fn survey(&self) -> (Vec<DocumentGuard>, Figures) {
         let mut table = self.table();
         table.activity.wake_due(env::instant());
@@ -599,7 +606,7 @@ impl Documents {
         activity.active().copied().collect()
     }
 
-    /// Lets periodic tasks skip a document, unless its alarm has rung.
+    /// Makes a document dormant, unless its wake trigger has fired.
     pub(in crate::net) fn suspend(&self, key: &Key, dormant: Dormant) {
         let table = &mut *self.table();
         if let Some(entry) = table.loaded.get(key) {
@@ -636,7 +643,7 @@ impl Documents {
         Some(Self::remove_from(table, key))
     }
 
-    /// Removes a loaded document if nothing uses it and the check holds. No use can begin in between.
+    /// Atomically removes a loaded document if it is unused and `check` passes.
     pub(in crate::net) fn remove_unused(&self, key: &Key, check: impl FnOnce(&Loaded) -> bool) -> bool {
         let table = self.table();
         let may_remove =
@@ -662,7 +669,7 @@ impl Documents {
         was_held
     }
 
-    /// Moves a document out of memory if it is unused and the store has all of it.
+    /// Evicts a document if it is unused and fully stored. Returns whether it was evicted.
     pub(in crate::net) fn evict(&self, key: &Key) -> bool {
         let mut table = self.table();
         let Some(entry) = table.loaded.get(key).filter(|entry| !entry.loaded.is_used()) else { return false };
@@ -683,7 +690,7 @@ impl Documents {
             .evicted
             .insert(*key, Evicted { name, info, parked: parked.map(Box::new), make, is_typed, share });
         drop(table);
-        // This frees the document without the lock.
+        // Deallocate the document outside the lock.
         drop(entry);
         true
     }

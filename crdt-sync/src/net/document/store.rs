@@ -24,22 +24,22 @@ pub(in crate::net) struct StoreHandle {
     /// `None` after it was closed.
     store: Mutex<Option<Box<dyn Store>>>,
     pub(in crate::net) place: String,
-    /// How long updates may gather for it.
+    /// How long updates may be batched before a commit.
     pub(in crate::net) wait: Duration,
     pub(in crate::net) is_volatile: bool,
-    /// Whether the program has set it. Otherwise it only holds resting documents.
+    /// Whether the application configured this store. Otherwise it is an in-memory store for evicted documents.
     pub(in crate::net) is_given: bool,
-    /// Whether it can hold named documents.
+    /// Whether the store supports named documents.
     pub(in crate::net) has_names: bool,
-    /// The id of this start in the store's list of changes.
+    /// The id of this incarnation in the store's change feed.
     pub(in crate::net) start: u64,
-    /// The last number in that list.
+    /// The latest sequence number in the change feed.
     pub(in crate::net) last_change: watch::Sender<u64>,
 }
 
 impl StoreHandle {
-    /// Returns the store, and its named documents. Without a store, resting documents stay
-    /// in memory, as bytes.
+    /// Opens the store and lists its named documents. Without a store, evicted documents are kept in memory in encoded
+    /// form.
     pub(in crate::net) async fn open(
         store: Option<Box<dyn Store>>,
     ) -> Result<(Arc<Self>, BTreeMap<String, DocumentInfo>), StoreError> {
@@ -78,7 +78,7 @@ impl StoreHandle {
         })
     }
 
-    /// Uses the store on a thread that may block. Returns `None` if the store is closed or has panicked.
+    /// Runs `work` on the blocking thread pool. Returns `None` if the store is closed or has panicked.
     pub(in crate::net) async fn with<R: Send + 'static>(
         self: &Arc<Self>,
         work: impl FnOnce(&mut dyn Store) -> R + Send + 'static,
@@ -95,7 +95,7 @@ impl StoreHandle {
         task.await.ok().flatten()
     }
 
-    /// Uses the store for the last time, and closes it. A concurrent call blocks until then.
+    /// Runs `finish` on the store, then closes it. A concurrent call blocks until then.
     pub(in crate::net) fn close(&self, last: impl FnOnce(&mut dyn Store)) {
         let Ok(mut slot) = self.store.lock() else { return };
         if let Some(mut store) = slot.take() {

@@ -1,4 +1,4 @@
-//! The results of a count of conflicts in the store, so that the next start need not read the document.
+//! Persisted conflict counts, which save reading every document after a restart.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use crate::net::replicated::Replicated;
 use crate::net::status::conflicts::count_open;
 use crate::proto::digest::{Key, key_of};
 
-/// The facts about one state of a document that only its type can tell.
+/// Metadata about one state of a document. Computing it requires the document's type.
 #[derive(Clone, Copy)]
 pub(in crate::net) struct Summary {
     /// The hash of that state.
@@ -20,22 +20,23 @@ pub(in crate::net) struct Summary {
     pub(in crate::net) has_value: bool,
 }
 
-/// The result of reading a resting document.
+/// The result of scanning an evicted document.
 #[derive(Clone, Copy)]
 pub(in crate::net) struct Count {
     pub(in crate::net) open_conflicts: usize,
     pub(in crate::net) has_value: bool,
-    /// A document with a fragment gets no summary, so each start finds it again.
+    /// Whether the document contains an incomplete state transfer. It then gets no summary, so each restart detects it
+    /// again.
     pub(in crate::net) is_partial: bool,
 }
 
-/// Makes the summaries for one type.
+/// Computes, encodes and decodes the summaries for one document type.
 pub(in crate::net) struct Summaries {
     pub(in crate::net) make: Make,
-    /// A hash of the type and of the version of this library. Summaries with another one do not count.
+    /// A hash of the type and the library version. Summaries with a different hash are ignored.
     reader: Key,
     count: fn(&dyn AnyDocument) -> Option<usize>,
-    /// The rows that wait for the store, by name.
+    /// The encoded summaries that are not yet stored, by document name.
     pub(in crate::net) unsaved: Mutex<BTreeMap<String, Vec<u8>>>,
 }
 
@@ -45,7 +46,7 @@ impl Summaries {
         Self { make: make::<T>, reader, count: count::<T>, unsaved: Mutex::default() }
     }
 
-    /// Notes the summary of a document in memory, if it has the type and does not change meanwhile.
+    /// Queues the summary of a loaded document, if it has this type and does not change during the count.
     pub(in crate::net) fn note(&self, loaded: &Loaded, typed: &dyn AnyDocument, check: Option<&ValueCheck>) {
         let Some(state) = try_state_hash(loaded) else { return };
         let Some(open) = (self.count)(typed) else { return };
@@ -60,7 +61,7 @@ impl Summaries {
         }
     }
 
-    /// Reads a row. Returns `None` if it is of another type, or lacks the result of a check for values.
+    /// Decodes a row. Returns `None` if it is for another type, or lacks a required `has_value` result.
     pub(in crate::net) fn read(&self, row: &[u8], checks_values: bool) -> Option<Summary> {
         let (state, rest) = row.strip_prefix(&self.reader[..])?.split_first_chunk()?;
         let (open, flags) = rest.split_first_chunk()?;
@@ -78,14 +79,14 @@ impl Summaries {
 const HAS_VALUE: u8 = 1;
 const HAS_NO_VALUE: u8 = 2;
 
-/// Returns the number of open conflicts, if the document has this type. It searches, because an import adds conflicts
-/// without an event.
+/// Returns the number of open conflicts, if the document has type `T`. Scans the document, because an import adds
+/// conflicts without an event.
 fn count<T: Replicated>(document: &dyn AnyDocument) -> Option<usize> {
     let document = (document as &dyn std::any::Any).downcast_ref::<Document<T>>()?;
     Some(count_open(document.loaded.read_lock(&document.engine).doc()))
 }
 
-/// Returns the state hash of a document, unless its engine is locked or has a fragment.
+/// Returns the state hash, unless the engine is locked or contains an incomplete state transfer.
 fn try_state_hash(loaded: &Loaded) -> Option<u64> {
     loaded.try_read(std::time::Duration::ZERO, |engine| {
         if engine.has_old_fragment() { None } else { Some(engine.state_hash()) }

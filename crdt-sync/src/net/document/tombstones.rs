@@ -1,4 +1,4 @@
-//! The tombstones of a host, and the deletions that wait for its store.
+//! A host's tombstones and its uncommitted deletions.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -12,22 +12,22 @@ use crate::proto::keepers::completeness::HISTORY;
 use crate::proto::tombstones::{HEAD, Tombstones};
 use crate::store::{DeletionBatch, StoreError, StoreFault};
 
-/// The tombstones of a host. No other lock is taken while that of `unsaved` is held, and only that one within `all`.
+/// A host's tombstones. Lock order: `all`, then `unsaved`. No other lock is taken under either.
 #[derive(Default)]
 pub(in crate::net) struct SharedTombstones {
     all: Mutex<Tombstones>,
-    /// The changes that the store lacks. A tombstone is in one batch with the removal of its document.
+    /// The uncommitted changes. A tombstone is committed in the same batch as the removal of its document.
     unsaved: Mutex<DeletionBatch>,
-    /// Callers wait here for the store, and not each on a thread of its own.
+    /// Serializes commits, so that waiting callers do not each occupy a blocking thread.
     pub(in crate::net) turn: tokio::sync::Mutex<()>,
-    /// The number of batches that were taken and are not stored yet.
+    /// The number of batches that are being committed.
     pub(in crate::net) saving: AtomicU64,
     /// The number of documents that the store has removed.
     pub(in crate::net) removed: AtomicU64,
 }
 
 impl SharedTombstones {
-    /// Also returns the history of the placement, which has a row among the tombstones.
+    /// Loads the tombstones. Also returns the placement history, which is stored as a row among them.
     pub(in crate::net) async fn open(
         store: &Arc<StoreHandle>,
         keep: Duration,
@@ -49,7 +49,7 @@ impl SharedTombstones {
         self.unsaved.lock()
     }
 
-    /// Changes the tombstones. If `change` returns true as its second result, the store gets the head with its next batch.
+    /// Edits the tombstones. If the second result of `change` is `true`, the header row is queued for the next batch.
     pub(in crate::net) fn edit<R>(&self, change: impl FnOnce(&mut Tombstones) -> (R, bool)) -> (R, bool) {
         let mut all = self.lock();
         let (result, has_new_head) = change(&mut all);
@@ -64,7 +64,7 @@ impl SharedTombstones {
         self.lock().record(key).deletions_hash()
     }
 
-    /// Lets the store write the present row of a key, and remove this document.
+    /// Queues the current row of `key` for the store, together with the removal of the document `removed`.
     pub(in crate::net) fn save(&self, key: Key, removed: Option<&str>) {
         let row = self.lock().row(&key);
         let mut unsaved = self.unsaved();
@@ -72,7 +72,7 @@ impl SharedTombstones {
         unsaved.documents.extend(removed.map(str::to_owned));
     }
 
-    /// Lets the store write the present row of a document that stays, and list the document as changed.
+    /// Queues the current row of a document whose expiry time has changed, together with a change feed entry.
     pub(in crate::net) fn save_deadline(&self, key: Key, name: &str) {
         let row = self.lock().row(&key);
         let mut unsaved = self.unsaved();

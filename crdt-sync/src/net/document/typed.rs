@@ -17,13 +17,13 @@ pub(in crate::net) struct Document<T: Replicated> {
     pub(in crate::net) loaded: Arc<Loaded>,
     /// The same engine as that of `loaded`.
     pub(in crate::net) engine: Arc<SharedMachine<Typed<T>>>,
-    /// The last conflicts.
+    /// The most recent conflicts.
     pub(in crate::net) journal: ConflictLog,
 }
 
-/// A [`Document`] of any type. The tasks use this trait, so that they are compiled once.
+/// A type-erased [`Document`]. Tasks use this trait to avoid monomorphization.
 pub(in crate::net) trait AnyDocument: Any + Send + Sync {
-    /// Examines some conflicts. Returns whether there are more.
+    /// Processes one batch of pending conflicts. Returns whether more remain.
     fn examine_conflicts(&self) -> bool;
 
     /// See [`ConflictLog::park`].
@@ -33,7 +33,7 @@ pub(in crate::net) trait AnyDocument: Any + Send + Sync {
     fn resume_conflicts(&self, parked: Box<dyn Any + Send>);
 }
 
-/// A named document in the table of loaded ones.
+/// The registry's entry for a loaded named document.
 pub(in crate::net) struct Entry {
     pub(in crate::net) loaded: Arc<Loaded>,
     pub(in crate::net) typed: Arc<dyn AnyDocument>,
@@ -42,10 +42,11 @@ pub(in crate::net) struct Entry {
     pub(in crate::net) is_untyped: bool,
 }
 
-/// Tells whether a document has a value, under the lock of its engine. It does nothing for a document of another type.
+/// Calls back with whether a document has a value, under its engine's lock. Does nothing for a document of another
+/// type.
 pub(in crate::net) type ValueCheck = Box<dyn Fn(&dyn AnyDocument, &mut dyn FnMut(bool)) + Send + Sync>;
 
-/// Makes an empty named document of one type.
+/// Creates an empty named document of one type.
 pub(in crate::net) type Make = fn(&str, Config, Now) -> Result<Entry, ConfigError>;
 
 impl<T: Replicated> Document<T> {
@@ -97,7 +98,7 @@ pub(in crate::net) fn value_check<T: Replicated>(has_value: fn(&T) -> bool) -> V
     })
 }
 
-/// Returns the function that makes a document without its type.
+/// Returns the factory for an untyped document.
 pub(in crate::net) fn make_untyped(is_struct: bool) -> Make {
     if is_struct { make::<UntypedStruct> } else { make::<UntypedBytes> }
 }

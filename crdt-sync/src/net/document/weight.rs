@@ -1,4 +1,4 @@
-//! The memory that a loaded document takes, and the time of its last use.
+//! The memory use and last access of a loaded document, for LRU eviction.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -11,14 +11,14 @@ use crate::net::env;
 use crate::proto::machine::Machine;
 use crate::proto::multidoc::eviction::FULL_IDLE;
 
-/// The share of one document in the memory of its host.
+/// One document's contribution to its host's memory use.
 #[derive(Default)]
 pub(in crate::net) struct Weight {
-    /// The bytes of all documents. It includes those of this one until it is dropped.
+    /// The host-wide byte count. It includes this document until this value is dropped.
     total: OnceLock<Arc<AtomicUsize>>,
     last: Mutex<Measurement>,
     used_at: Mutex<Option<Instant>>,
-    /// Whether the document was loaded again right after its eviction. The next eviction would not last either.
+    /// Whether the document was reloaded right after its eviction. Evicting it again would cause thrashing.
     pub(in crate::net) is_hot: AtomicBool,
 }
 
@@ -31,13 +31,13 @@ struct Measurement {
 }
 
 impl Weight {
-    /// Call it before the first measurement.
+    /// Attaches the host-wide byte count. Call it before the first measurement.
     pub(super) fn count_in(&self, total: Arc<AtomicUsize>) {
         self.total.get_or_init(|| total);
         self.touch();
     }
 
-    /// Measures the document again after many updates or a large one, because that reads the whole document.
+    /// Remeasures the document, but only after many updates or a large one, because measuring scans the whole document.
     pub(super) fn measure(&self, engine: &Machine) {
         let Some(total) = self.total.get() else { return };
         let updates = engine.vector().len();
@@ -55,7 +55,7 @@ impl Weight {
         self.last.lock().bytes
     }
 
-    /// Makes this document the last one to leave memory.
+    /// Marks this document as the most recently used.
     pub(in crate::net) fn touch(&self) {
         *self.used_at.lock() = Some(env::instant());
     }

@@ -1,6 +1,7 @@
-//! Keeps the backlog of each peer up to date, also while the peer is away.
+//! Maintains each peer's backlog, even while the peer is unreachable.
 //!
-//! No write touches a backlog. The search for idle documents counts the new updates of each loaded document.
+//! Backlogs are not updated on the write path. Instead, the periodic sweep for idle documents counts each loaded
+//! document's new updates.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -18,7 +19,7 @@ use crate::proto::multidoc::backlog::{Backlog, TotalLag};
 use crate::proto::multidoc::mux::CloseReason;
 use crate::proto::multidoc::policy;
 
-/// The largest number of absent peers with a backlog. Each can have one entry for each document.
+/// The maximum number of disconnected peers whose backlog is kept. Each backlog can have one entry per document.
 const MAX_ABSENT: usize = 16;
 
 impl Hub {
@@ -27,7 +28,7 @@ impl Hub {
         drop(self.track_locked(document));
     }
 
-    /// Like `track`. No other thread tracks the document while the result exists.
+    /// Like `track`, but returns a guard that keeps other threads from tracking the document.
     fn track_locked<'a>(&self, document: &'a Loaded) -> MutexGuard<'a, u64> {
         let mut tracked = document.tracked.lock();
         let name = document.name.as_str();
@@ -50,7 +51,7 @@ impl Hub {
         tracked
     }
 
-    /// Notes whether the store of a peer has a document. A host that stops needs no copy of later changes.
+    /// Records whether a peer has stored a document. During shutdown, only the updates up to the shutdown token count.
     pub(super) fn track_store(&self, link: &Link, document: &Loaded, peer: PeerId) {
         let is_stored = document.read(|engine| {
             if self.is_stopped() {
@@ -67,7 +68,7 @@ impl Hub {
     /// Notes that a peer has a document with this state hash.
     pub(super) fn confirm(&self, link: &Link, name: &str, state: u64) {
         let document = self.find(name);
-        // A change after the check below is tracked after the confirmation.
+        // Hold the guard, so that a change after the check below is tracked after the confirmation.
         let _tracked = document.as_ref().map(|document| self.track_locked(document));
         if let Some(document) = &document {
             document.compared(state);
@@ -77,7 +78,7 @@ impl Hub {
         }
     }
 
-    /// Ends the exchange of a document that this host no longer has.
+    /// Closes the substreams and clears the backlog entries of a document that this host no longer has.
     pub(in crate::net) fn forgotten(&self, name: &str) {
         let key = self.key_of(name);
         let now = self.started.elapsed();
@@ -99,7 +100,8 @@ impl Hub {
         }
     }
 
-    /// Keeps the backlog of a lost peer that keeps all documents. With few links, links to running peers end all the time.
+    /// Retains the backlog of a disconnected peer that keeps all documents. Skipped with `few_links`, where links to
+    /// healthy peers close routinely.
     pub(super) fn keep_backlog(&self, link: &Link) {
         // A link can end before the hello. The backlog is then that of an earlier link.
         let has_lag = link.substreams.backlog.lock().total(Duration::ZERO).documents > 0;
@@ -115,7 +117,7 @@ impl Hub {
         absent.insert(link.name.clone(), backlog);
     }
 
-    /// Continues with the lag that the store has for each peer.
+    /// Restores each peer's replication lag from the store.
     pub(in crate::net) fn recall_lags(&self) {
         if self.few_links {
             return;
@@ -130,8 +132,8 @@ impl Hub {
         *self.absent.lock() = backlogs.collect();
     }
 
-    /// Lets the store keep the lag of each peer that keeps all documents. A linked peer is about to catch up, so its lag
-    /// counts only at the stop.
+    /// Persists the replication lag of each peer that keeps all documents. A connected peer is about to catch up, so
+    /// its lag is recorded as zero except at shutdown.
     pub(in crate::net) fn store_lags(&self) {
         if self.few_links || !self.store_handle.is_given {
             return;

@@ -1,4 +1,4 @@
-//! Finds documents by their names, as far as a peer may see them.
+//! Document lookup by name, filtered by each peer's permissions.
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
@@ -31,7 +31,7 @@ impl Hub {
         known.is_due(key, known.early(now))
     }
 
-    /// Tells the table of documents which deadlines have passed. Returns the changes that the feed lacks.
+    /// Updates the expiry state in the registry. Returns the changes that are not yet in the change feed.
     pub(in crate::net) fn update_expired(&self) -> MutexGuard<'_, BTreeSet<Key>> {
         let mut unreported = self.documents.expiry_changes.lock();
         let now = self.now();
@@ -47,7 +47,8 @@ impl Hub {
         unreported
     }
 
-    /// Returns whether both hosts keep all documents, or neither does. A server and a device do not share stock evenly.
+    /// Returns whether both hosts keep all documents, or neither does. A server and a device do not split escrow rights
+    /// evenly.
     pub(in crate::net) fn is_equal(&self, link: &Link) -> bool {
         link.substreams.mux().peer_keeps_all() == Some(self.keeps_all)
     }
@@ -57,9 +58,10 @@ impl Hub {
         self.documents.find(&self.key_of(name))
     }
 
-    /// Returns the digests of the documents among these that this host exchanges with the peer, sorted.
+    /// Returns the sorted digests of the documents in `keys` that the peer may see.
     pub(in crate::net) fn digests(&self, peer: &str, keys: RangeInclusive<Key>) -> Vec<Digest> {
-        // A peer takes an equal hash for a stored copy. Another hash opens a substream, in which the store reports.
+        // A peer treats a matching hash as proof of a durable copy, so invert the hash until the document is stored.
+        // The mismatch opens a substream, which later carries the durability ack.
         let hash =
             |engine: &Machine| if engine.is_stored() { engine.state_hash() } else { !engine.state_hash() };
         self.documents.digests(keys, |name| self.may_see(peer, name), hash)
@@ -71,7 +73,7 @@ impl Hub {
         self.terms_with(self.access(peer, name), name)
     }
 
-    /// Like `terms`, for a peer with these rights.
+    /// Like `terms`, for a peer with the permission `access`.
     pub(in crate::net) fn terms_with(&self, access: Access, name: &str) -> Option<Terms> {
         let key = self.key_of(name);
         let terms = self.documents.terms(&key)?;

@@ -41,11 +41,11 @@ struct Effects {
     timeout: Option<Duration>,
     /// Whether an update or a state transfer was applied.
     is_changed: bool,
-    /// The members that are no peers of the engine, although it waits for an agreement of all members (I35).
+    /// The members that are not connected to the engine, although its stability round needs all members (I35).
     missing_members: Vec<String>,
     /// Set if a named document has data that its store lacks.
     store_request: Option<Urgency>,
-    /// Whether a write to a named document lacked more rights of a bounded counter than the engine's peers could give.
+    /// Whether a write to a named document needed more escrow rights than the engine's current peers could supply.
     lacks_peers: bool,
 }
 
@@ -80,7 +80,7 @@ impl Loaded {
         unlock: Unlock,
         input: impl FnOnce(&mut Machine<D>, Now) -> R,
     ) -> R {
-        // Periodic tasks skip an idle document until its alarm rings, and any input may give them work.
+        // Periodic tasks skip a dormant document until its trigger fires, and any input may give them work.
         self.alarm.ring();
         // A time from before the wait for the lock could be earlier than that of the previous input.
         let now = hub.now();
@@ -141,7 +141,7 @@ impl Loaded {
         if !self.is_draft.load(Ordering::Acquire) {
             return;
         }
-        // The table decides under its lock, because another thread may keep or delete the draft at the same time.
+        // The registry decides under its lock, because another thread may promote or delete the draft concurrently.
         if hub.documents.keep(&hub.key_of(&self.name), self) {
             hub.dirty.add(self, Urgency::MayGather);
             hub.offer(&self.name);
@@ -155,7 +155,7 @@ impl Loaded {
         let refused_peers = std::iter::from_fn(|| engine.poll_refused()).collect();
         // The root needs no request, because its own task for the store watches all its inputs.
         let store_request = if self.is_root() { None } else { engine.wants_store().map(Urgency::urgent_if) };
-        // Each link is a peer of the root already, so the host has no further ones for it.
+        // Every link is already a peer of the root, so there are no more peers to connect.
         let lacks_peers = engine.take_lack_of_peers() && !self.is_root();
         let ready_peers = engine.ready(now);
         let timeout = engine.poll_timeout();
@@ -173,7 +173,8 @@ impl Loaded {
     /// Performs the requested actions. The engine's lock must be released.
     fn perform(&self, hub: &Hub, effects: &Effects) {
         for (peer, error) in &effects.refused_peers {
-            // A *sink* is the sending side of a peer. Their table must be unlocked for the refusal, which takes other locks.
+            // A *sink* is the sending side of a peer. Unlock the sink table before the rejection, which takes other
+            // locks.
             let sink = self.sinks().get(peer).cloned();
             if let Some(sink) = sink {
                 hub.refuse(self, &*sink, error);
@@ -186,7 +187,7 @@ impl Loaded {
             hub.documents.check_value(|| hub.key_of(&self.name));
             self.keep(hub);
         }
-        // A draft stays out of the store. Its first change has ended that state just above, and so is stored.
+        // Drafts are not stored. A draft's first change has promoted it just above, so that change is stored.
         if let Some(urgency) = effects.store_request
             && !self.is_draft.load(Ordering::Acquire)
         {
@@ -201,15 +202,15 @@ impl Loaded {
 
     /// Opens substreams, if the engine needs peers that it does not have.
     fn open_substreams(&self, hub: &Hub, effects: &Effects) {
-        // An agreement needs all members, so substreams help only if each missing member has a link.
+        // A stability round needs all members, so substreams help only if every missing member has a link.
         let lacks_members = !effects.missing_members.is_empty() && !self.is_root();
         let can_reach_members = lacks_members && hub.are_linked(&effects.missing_members);
         if lacks_members && !can_reach_members && hub.few_links {
             request_links(hub, &effects.missing_members);
         }
 
-        // The document is *quiet* while a *holder*, a peer that has it, may have no substream. The first change opens the missing
-        // substreams, and later changes use them. The end of a substream makes the document quiet again.
+        // `needs_offer` is set while a peer that has the document may lack a substream. The first change opens the
+        // missing substreams, and later changes reuse them. Closing a substream sets the flag again.
         let ends_quiet = effects.is_changed && self.is_quiet.swap(false, Ordering::SeqCst);
         match Reach::of(ends_quiet, can_reach_members, effects.lacks_peers) {
             Reach::Nobody => {}
@@ -336,9 +337,9 @@ impl Loaded {
     }
 }
 
-/// Makes a host that links only to its neighbours link to these members for a while.
+/// Requests temporary links to these members, on a host that normally connects only to its neighbours.
 fn request_links(hub: &Hub, missing_members: &[String]) {
-    // The agreement cannot end while one of them is away. Each host that waits for it would dial the others in vain.
+    // The stability round cannot finish while one of them is unreachable, so dialling the others would be wasted.
     let is_any_away = hub.read(Machine::away).iter().any(|name| missing_members.contains(name));
     if !is_any_away {
         hub.input(|root, now| root.seek_members(missing_members, now));

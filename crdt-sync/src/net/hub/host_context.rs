@@ -1,4 +1,4 @@
-//! The whole host, as the decisions in `proto` about all its links see it.
+//! Implements `HostContext`, through which the sans-I/O logic in `proto` accesses the host and all its links.
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use crate::proto::multidoc::backlog::Backlog;
 use crate::proto::tombstones::Tombstones;
 use crate::proto::{MemberState, Now};
 
-/// Call these methods without the lock of a document.
+/// Do not call these methods while holding a document's lock.
 impl Hub {
     pub(in crate::net) fn view(&self) -> ClusterView {
         ClusterView::of(&mut &*self)
@@ -28,7 +28,8 @@ impl Hub {
         review(&mut &*self)
     }
 
-    /// Returns whether the host knows that it has lost no data of a document, so that it may admit checked guests.
+    /// Returns whether the local copy of a document is known to be complete, which is required to admit validated
+    /// clients.
     pub(in crate::net) fn check_sure_of(&self, document: &str) -> bool {
         let is_sure = || {
             let ours = self.placed.completeness.read();
@@ -37,16 +38,17 @@ impl Hub {
         if is_sure() {
             return true;
         }
+        // The cached state may be stale, so re-evaluate it before giving up.
         self.review();
         is_sure()
     }
 
-    /// Notes that a peer has found the store older than the tombstones of the cluster.
+    /// Records that a peer rejected the local store as older than the cluster's tombstones.
     pub(super) fn note_refused_store(&self) {
         HostContext::completeness(&mut &*self, Completeness::refuse);
     }
 
-    /// Changes the tombstones, and lets the store write their head if necessary.
+    /// Edits the tombstones, and schedules a commit if their header has changed.
     pub(in crate::net) fn edit_tombstones<R>(&self, change: impl FnOnce(&mut Tombstones) -> R) -> R {
         let has_documents = self.keeps_all || self.documents.len() > 0;
         let (result, is_unsaved) =
@@ -116,7 +118,7 @@ impl<H: Deref<Target = Hub>> HostContext for H {
     }
 
     fn dialling(&self) -> Dialling {
-        // A dead member gives no answer, so the wait has an end.
+        // Bound the startup wait, because a dead member never responds.
         let is_starting = self.keeps_all && self.started.elapsed() < self.net.handshake_timeout;
         let members =
             if is_starting && self.net.dial_members { self.read(Machine::members) } else { Vec::new() };
@@ -126,7 +128,7 @@ impl<H: Deref<Target = Hub>> HostContext for H {
             || links.peers.targets().filter(|target| target.phase != Phase::Own && !links.reach(target));
         let was_linked = |name: &String| links.peers.met().get(name).is_some_and(|met| met.made > 0);
         let unreached = unlinked().filter(|target| !target.name.as_ref().is_some_and(was_linked));
-        // A peer can refuse a new host for a moment, while it still has a link to the former one of this name.
+        // A peer may briefly reject a new host while it still has a link to the previous incarnation with that name.
         let has_untried_peer = is_starting && unlinked().any(|target| is_empty || target.failure.is_none());
         // `members` is empty unless the host is starting.
         let awaits_member = members

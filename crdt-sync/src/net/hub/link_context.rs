@@ -1,4 +1,4 @@
-//! Opens and ends substreams on behalf of the whole host.
+//! Opens and closes substreams across all links, and implements `LinkContext` for one link.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -37,7 +37,7 @@ impl Hub {
 
     /// Opens the substreams that a document needs when a program begins to use it.
     pub(in crate::net) fn offer_for_use(&self, document: &Loaded) {
-        // Without a lasting store, a document leaves memory only after a peer has confirmed its copy.
+        // Without a persistent store, a document is evicted only after a peer has confirmed its copy.
         if self.store_handle.is_volatile || document.read(needs_peers_at_once) {
             self.offer_once(document);
         } else {
@@ -47,13 +47,13 @@ impl Hub {
 
     /// Opens substreams with all peers, for a caller that wants their writes at once. Later calls do nothing.
     pub(in crate::net) fn offer_once(&self, document: &Loaded) {
-        // The caller can hold the lock of the document. The next change then opens the substreams.
+        // Skip the offer if the caller holds the document's lock. The next change then opens the substreams.
         if !document.is_root() && Inside::enter(document).is_ok() && document.is_first_offer() {
             self.offer(&document.name);
         }
     }
 
-    /// Opens substreams with all peers, for a caller that waits for copies.
+    /// Opens substreams with all peers, for a caller that is waiting for replication.
     pub(in crate::net) fn offer_for_copy(&self, name: &str) {
         self.each_link(|link| {
             policy::open_for_copy(&mut self.link_context(link), name, |_| self.early_data(name))
@@ -86,7 +86,7 @@ impl Hub {
         self.each_link(|link| policy::changed(&mut self.link_context(link), name));
     }
 
-    /// Ends a substream, and ignores further data of the peer in it.
+    /// Closes a substream, and ignores any further data that the peer sends on it.
     pub(in crate::net) fn release(&self, link: &Link, name: &str, reason: CloseReason<'_>) {
         let substream = link.substreams.mux().release(name, reason);
         link.substreams.wake.notify_one();

@@ -1,13 +1,13 @@
 //! The shared state of a host: its connections, its documents, and the signals for waiting tasks.
 //!
 //! - `catalog`: finds documents by name
-//! - `placement`: the consequences of the placement for the links
+//! - `placement`: applies the placement to the links
 //! - `backlogs`: the documents that each peer lacks
 //! - `engine`: calls an engine, and performs the actions that it requests
 //! - `peers`: connects peers to an engine, and disconnects them
-//! - `link_context`: one link as the policy sees it; opens and ends substreams
-//! - `host_context`: the whole host as the rule for keepers sees it
-//! - `store_task`: lets the last handle cancel the task of the store
+//! - `link_context`: exposes one link to the replication policy; opens and closes substreams
+//! - `host_context`: exposes the host to the rules for replica hosts
+//! - `store_task`: lets the last handle cancel the store's task
 
 mod backlogs;
 mod catalog;
@@ -62,8 +62,7 @@ use crate::proto::machine::Machine;
 use crate::proto::multidoc::backlog::Backlog;
 use crate::proto::{Now, PeerId};
 
-/// The largest number of events that a subscriber can be behind. The first subscription allocates room for all
-/// of them.
+/// The maximum number of events by which a subscriber may lag. The first subscription preallocates the whole buffer.
 const SUBSCRIBER_EVENTS: usize = 1 << 20;
 
 /// The state that all tasks of one host share. It does not depend on the types of the documents.
@@ -73,7 +72,7 @@ const SUBSCRIBER_EVENTS: usize = 1 << 20;
 pub(super) struct Hub {
     pub(super) name: String,
     pub(super) cluster: String,
-    /// A random value from the start. It tells a restarted peer from a peer that dials twice.
+    /// A random id chosen at startup. It distinguishes a restarted peer from one that dials twice.
     pub(super) incarnation: [u8; 16],
     pub(super) net: NetConfig,
     pub(super) endpoint: quinn::Endpoint,
@@ -88,9 +87,9 @@ pub(super) struct Hub {
     pub(super) socket_lost: AtomicBool,
     /// The validity of the current certificate.
     validity: Mutex<Option<Validity>>,
-    /// The document of the empty name. Its engine also keeps the member list.
+    /// The root document, whose name is empty. Its engine also maintains the member list.
     pub(super) root: Arc<Loaded>,
-    /// Whether the program has a document of the empty name.
+    /// Whether the application uses the root document.
     pub(super) has_root: bool,
     /// The documents with a name.
     pub(super) documents: Documents,
@@ -101,7 +100,7 @@ pub(super) struct Hub {
     pub(super) tombstones: SharedTombstones,
     pub(super) store_handle: Arc<StoreHandle>,
     pub(super) store_task: Arc<StoreTask>,
-    /// The place where volatile documents rest.
+    /// The in-memory store for evicted volatile documents.
     pub(super) volatile_store: Arc<StoreHandle>,
     /// Whether the host also keeps documents that it never opened.
     pub(super) keeps_all: bool,
@@ -109,14 +108,14 @@ pub(super) struct Hub {
     pub(super) few_links: bool,
     access: Option<Rule>,
     pub(super) placed: Placed,
-    /// Whether a peer has refused this node as retired.
+    /// Whether a peer has rejected this node as retired.
     pub(super) is_called_retired: AtomicBool,
-    /// Whether an operator has confirmed that all earlier starts of this node have ended.
+    /// Whether an operator has confirmed that all earlier incarnations of this node have stopped.
     pub(super) reclaims_rights: AtomicBool,
     pub(super) is_stop_announced: AtomicBool,
     pub(super) had_checked_guests: AtomicBool,
     links: Mutex<Links>,
-    /// The backlogs of former peers, by name.
+    /// The backlogs of disconnected peers, by name.
     pub(super) absent: Mutex<BTreeMap<String, Backlog>>,
     pub(super) started: Instant,
     next_peer: AtomicU64,
@@ -126,14 +125,14 @@ pub(super) struct Hub {
     ended: watch::Sender<bool>,
     /// Counts the changes of the table of links. Dialling tasks watch it.
     link_changes: watch::Sender<u64>,
-    /// Ends the pauses between attempts to dial.
+    /// Interrupts the backoff of all dial tasks.
     retry_now: watch::Sender<()>,
 }
 
 /// The parts of a host that its builder makes. The fields are those of [`Hub`].
 pub(super) struct Parts {
     pub(super) name: String,
-    /// The engine of the document of the empty name.
+    /// The root document's engine.
     pub(super) engine: Arc<SharedMachine>,
     pub(super) has_root: bool,
     pub(super) net: NetConfig,
@@ -221,17 +220,17 @@ impl Hub {
         now
     }
 
-    /// Returns a function that counts bytes as the progress of a link.
+    /// Returns a callback that records transferred bytes as progress on a link.
     pub(super) fn counter(&self, flow: &Flow) -> impl Fn(usize) {
         |bytes| flow.add(bytes, || self.started.elapsed())
     }
 
-    /// Reads the engine of the document of the empty name.
+    /// Reads the root document's engine.
     pub(super) fn read<R>(&self, read: impl FnOnce(&Machine) -> R) -> R {
         self.root.read(read)
     }
 
-    /// Passes an input to the engine of the document of the empty name.
+    /// Passes an input to the root document's engine.
     pub(super) fn input<R>(&self, input: impl FnOnce(&mut Machine, Now) -> R) -> R {
         self.root.input(self, input)
     }
@@ -246,12 +245,12 @@ impl Hub {
         names.iter().all(|name| links.live.contains_key(name))
     }
 
-    /// Returns whether the loaded documents take all memory that they may.
+    /// Returns whether the loaded documents exceed the memory budget.
     pub(super) fn is_full(&self) -> bool {
         self.documents.bytes() > self.net.awake_bytes
     }
 
-    /// Closes a link whose peer broke a rule, unless it is closed already.
+    /// Closes a link after a protocol violation by its peer, unless it is already closed.
     pub(super) fn refuse_link(&self, link: &Link, error: LinkError) {
         let (close, error) = match error {
             LinkError::Protocol(PeerError::OutdatedStore { is_ours: true }) => {
@@ -271,7 +270,7 @@ impl Hub {
             return;
         }
         let address = link.connection.remote_address();
-        // Another thread removes a closed link at once. The status must have the cause by then.
+        // Record the cause first, because another thread removes a closed link immediately.
         self.links().fail(&link.name, address, error.clone());
         link.close(close, &error.to_string());
         self.announce(&link.name, address, error);
@@ -287,15 +286,15 @@ impl Hub {
     /// Closes all links whose peers are no longer acceptable.
     pub(super) fn recheck_all(&self) {
         let links: Vec<_> = self.links().live.values().cloned().collect();
-        // New links are checked again in `keep`.
+        // A link that is established after this snapshot is rechecked when it is registered.
         for link in links {
             let _ = self.recheck(&link);
         }
     }
 
-    /// Records an error between this node and a member. Notifies subscribers if a person should look.
+    /// Records a link error for a member. Notifies subscribers if the error needs an operator's attention.
     pub(super) fn report(&self, name: &str, address: SocketAddr, error: LinkError) {
-        // A reader that finds this error in the status also finds the node retired.
+        // Set the flag first, so that a reader who sees this error in the status also sees the node as retired.
         if matches!(error, LinkError::Retired { .. }) {
             self.links().retired_by.insert(name.to_owned());
             self.is_called_retired.store(true, Ordering::Release);
@@ -322,14 +321,14 @@ impl Hub {
         }
     }
 
-    /// Records that a document is not exchanged with a peer. The link and its other documents continue.
+    /// Records that a document cannot be replicated with a peer. The link and its other documents are unaffected.
     pub(super) fn fault(&self, document: &Loaded, (name, address): (String, SocketAddr), error: LinkError) {
         tracing::warn!(document = %document.name, peer = %name, %address, %error, "document refused");
         document.refusals.lock().insert(name.clone(), (error.clone(), env::instant()));
         document.notify(Notice::Refused { name, address, error });
     }
 
-    /// Ends the exchange of a document with a peer that its engine refuses.
+    /// Stops replicating a document with a peer that its engine has rejected.
     pub(in crate::net) fn refuse(&self, document: &Loaded, sink: &dyn PeerSink, error: &PeerError) {
         if !document.is_root() && matches!(error, PeerError::Undecodable { .. }) {
             self.documents.note_foreign(self.key_of(&document.name));
@@ -355,23 +354,23 @@ impl Hub {
         self.placed.needs_review.notify_one();
     }
 
-    /// Returns a receiver that sees every request to dial at once from now on.
+    /// Returns a receiver for future requests to redial immediately.
     pub(super) fn retries(&self) -> watch::Receiver<()> {
         self.retry_now.subscribe()
     }
 
-    /// Ends all pauses between attempts to dial, because the cause of earlier failures may be gone.
+    /// Interrupts all dial backoffs, because the cause of earlier failures may be gone.
     pub(super) fn retry_now(&self) {
         self.retry_now.send_replace(());
         self.links_changed();
     }
 
-    /// Returns the rights of a peer for a named document. Only a holder has any.
+    /// Returns a peer's permission for a named document. Only the document's replica hosts have access.
     pub(super) fn access(&self, peer: &str, document: &str) -> Access {
         if self.placed.holds(peer, document) { self.rule(peer, document) } else { Access::None }
     }
 
-    /// Returns the rights of a peer in a substream. A former holder keeps them for its handover.
+    /// Returns a peer's permission in a substream. A former replica host retains access for its handoff.
     pub(super) fn substream_access(&self, link: &Link, document: &str) -> Access {
         if self.exchanges(link, document) { self.rule(&link.name, document) } else { Access::None }
     }
@@ -380,7 +379,8 @@ impl Hub {
         self.access.as_ref().map_or(Access::Write, |rule| rule(peer, document))
     }
 
-    /// Returns whether a peer may delete a document. Without its name, the rule cannot tell.
+    /// Returns whether a peer may delete a document. An access rule needs the name, so it denies the deletion of an
+    /// unknown name.
     pub(super) fn may_delete(&self, peer: &str, document: Option<&str>) -> bool {
         document.map_or(self.access.is_none(), |document| self.rule(peer, document) == Access::Write)
     }
@@ -419,7 +419,7 @@ impl Hub {
         PeerId(self.next_peer.fetch_add(1, Ordering::Relaxed))
     }
 
-    /// Returns whether the node refuses new work: it was shut down, or its runtime is gone.
+    /// Returns whether the node rejects new work, because it was shut down or its runtime is gone.
     pub(super) fn is_stopping(&self) -> bool {
         self.is_stopped() || self.is_orphaned()
     }
@@ -432,8 +432,10 @@ impl Hub {
         self.orphaned.load(Ordering::Acquire)
     }
 
-    /// Returns whether the cluster has retired this node. Members refuse such a node at once. So each lasting link outweighs the
-    /// word of one peer: no single peer can stop the writes of a linked node, and retired nodes cannot vouch for each other.
+    /// Returns whether the cluster has retired this node.
+    ///
+    /// Members reject a retired node immediately, so each stable link cancels out one peer's rejection. Thus no single
+    /// peer can block a connected node's writes, and retired nodes cannot vouch for each other.
     pub(in crate::net) fn is_retired(&self) -> bool {
         if !self.is_called_retired.load(Ordering::Acquire) {
             return false;
@@ -448,7 +450,7 @@ impl Hub {
         self.endpoint.local_addr().unwrap_or(unspecified)
     }
 
-    /// Returns an error if the node refuses new work.
+    /// Returns an error if the node rejects new work.
     pub(super) fn check_running(&self) -> Result<(), NodeError> {
         match (self.is_stopped(), self.is_orphaned()) {
             (true, _) => Err(NodeError::Stopped),
@@ -457,8 +459,8 @@ impl Hub {
         }
     }
 
-    /// Records that the runtime dropped the tasks of the node. If the node has not ended, it refuses new work
-    /// from now on.
+    /// Records that the runtime dropped the node's tasks. If the node was still running, it rejects new work from now
+    /// on.
     pub(super) fn orphan(&self) {
         if *self.ended.borrow() {
             return;
@@ -479,7 +481,7 @@ impl Hub {
         *self.validity.lock() = validity;
     }
 
-    /// Refuses writes and new links from now on. Existing links stay.
+    /// Rejects writes and new links from now on. Existing links stay open.
     pub(super) fn stop(&self) {
         self.stopping.store(true, Ordering::Release);
         for link in self.links().live.values() {
@@ -500,7 +502,7 @@ impl Hub {
         }
     }
 
-    /// Returns a receiver that sees the end of the node.
+    /// Returns a receiver that becomes `true` when the node has terminated.
     pub(super) fn ended(&self) -> watch::Receiver<bool> {
         self.ended.subscribe()
     }
@@ -525,7 +527,7 @@ impl Hub {
 
 /// The futures of the public API. Callers can await them on any executor.
 impl Hub {
-    /// Lends the runtime of the node to a future, if its caller has none. Timers and the store need one.
+    /// Polls a future in the node's runtime context if the caller has none. Timers and the store need a runtime.
     pub(super) async fn enter<F: Future>(&self, future: F) -> F::Output {
         let mut future = std::pin::pin!(future);
         std::future::poll_fn(|context| {
@@ -535,7 +537,7 @@ impl Hub {
         .await
     }
 
-    /// Does the same for a future that is compiled once.
+    /// Like `enter`, but boxes the future so that it is compiled only once.
     pub(super) fn boxed<'a, T: 'a>(
         &'a self,
         future: impl Future<Output = T> + Send + 'a,
@@ -544,7 +546,7 @@ impl Hub {
     }
 }
 
-/// Runs a task until the node ends. A task that slept longer would keep the node's port in use.
+/// Spawns a task that is cancelled when the node terminates. A task that outlived the node would keep its port bound.
 ///
 /// The task runs on the runtime that started the node, because users call from any thread. Its log messages
 /// name the node.
@@ -559,7 +561,7 @@ pub(super) fn spawn(hub: &Arc<Hub>, task: impl Future<Output = ()> + Send + 'sta
     hub.runtime.spawn(node_task(until_end.instrument(hub.span())));
 }
 
-/// Ends the host when its last handle is gone, and waits until the store has the last writes.
+/// A guard that all handles share. Dropping it terminates the host, and waits until the store has the last writes.
 pub(in crate::net) struct Running(pub(in crate::net) Arc<Hub>);
 
 impl Drop for Running {

@@ -9,8 +9,8 @@ use crate::proto::machine::Machine;
 use crate::proto::{DeletionMark, Now, PeerId};
 
 impl Loaded {
-    /// Adds a peer, which `connect` connects to the engine. From now on, the engine wakes the outlet when it has data
-    /// for the peer. The caller takes this data with [`output`](Loaded::output) and passes received frames to
+    /// Adds a peer, which `connect` connects to the engine. From now on, the engine wakes `sink` when it has data for
+    /// the peer. The caller takes this data with [`output`](Loaded::output) and passes received frames to
     /// [`input`](Loaded::input).
     pub(in crate::net) fn attach(
         &self,
@@ -30,8 +30,11 @@ impl Loaded {
         });
     }
 
-    /// Checks the copy of a peer that gets no tombstones. Call it under the lock of the engine, after each input of the peer,
-    /// until it gives an answer. Returns whether the copy is deleted, and then disconnects the peer.
+    /// Returns whether a peer's copy belongs to a deleted document, and disconnects the peer if so. This check is for
+    /// peers that receive no tombstones.
+    ///
+    /// Returns `None` while the peer's lineage is unknown. Until then, call it under the engine's lock after each input
+    /// from the peer.
     pub(in crate::net) fn screen(
         &self,
         hub: &Hub,

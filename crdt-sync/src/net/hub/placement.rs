@@ -1,6 +1,7 @@
-//! The consequences of the placement for the links of a host.
+//! Applies the placement to a host's links.
 //!
-//! A link has one setting on each side. A host that gets another one closes its links, and the new ones compare all documents.
+//! Each side's placement is fixed for the lifetime of a link. When its placement changes, a host closes its links, and
+//! the new links compare all documents.
 
 use super::Hub;
 use crate::net::link::connection::Link;
@@ -8,7 +9,7 @@ use crate::net::transport::link_error::Close;
 use crate::proto::Placement;
 
 impl Hub {
-    /// Returns whether this host holds a name.
+    /// Returns whether the placement assigns `name` to this host.
     pub(in crate::net) fn holds(&self, name: &str) -> bool {
         self.placed.holds(&self.name, name)
     }
@@ -20,12 +21,12 @@ impl Hub {
         self.placed.completeness.read().exchanges(&link.name, &mux.notes, name, has_document)
     }
 
-    /// Replaces the setting.
+    /// Replaces the placement, and reconnects if it has changed.
     pub(in crate::net) fn place(&self, placement: Placement) {
         let is_new = self.placed.completeness.write().place(placement);
         if is_new {
             tracing::info!(node = %self.name, "placement changed");
-            // The comparisons have left out the names that a peer did not hold.
+            // Earlier comparisons skipped the names that were not assigned to the peer, so they must be repeated.
             self.each_link(|link| {
                 link.close(Close::Redundant, "the placement has changed");
                 link.substreams.backlog.lock().restart();

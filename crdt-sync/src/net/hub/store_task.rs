@@ -1,7 +1,7 @@
-//! The task of the store, which any thread can cancel.
+//! The store's task, which any thread can cancel.
 //!
-//! The task makes its last commits when it is cancelled. The last handle of a host cannot leave that to the runtime: a
-//! runtime in a static never ends, and one without workers may never run again.
+//! The task performs its final commits when it is cancelled. A host's last handle cannot rely on the runtime for this:
+//! a runtime in a static is never dropped, and one without workers may never run again.
 
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use crate::net::env::Boxed;
 
 /// Owns the future of the task. The runtime only polls it.
 pub(in crate::net) struct StoreTask {
-    /// The lock keeps a poll from taking a batch of the last commits.
+    /// The lock prevents a concurrent poll from taking a batch during the final commits.
     future: Mutex<Option<Boxed<'static, ()>>>,
     cancelled: Notify,
     /// How long a thread waits for the last commits.
@@ -42,7 +42,7 @@ impl StoreTask {
 
     /// Drops the future on this thread. A concurrent call waits for that.
     pub(super) fn cancel(&self) {
-        // A poll can wait for a document that the calling thread has locked.
+        // Use a timeout, because a poll may be blocked on a document that this thread has locked.
         if let Some(mut future) = self.future.try_lock_for(self.limit) {
             *future = None;
             self.cancelled.notify_one();

@@ -1,4 +1,4 @@
-//! One connection to a peer, and the test whether the peer still answers.
+//! One connection to a peer, with liveness probing.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -22,11 +22,12 @@ use crate::net::transport::trust::chain_of;
 use crate::proto::activity::{Activity, STEP};
 use crate::proto::{PeerError, PeerId};
 
-/// An old connection has this long to answer, plus three round trips, before a new one replaces it.
+/// An existing connection has this long, plus three round trips, to respond before a new one replaces it.
 pub(in crate::net) const PROBE: Duration = Duration::from_millis(1_000);
 /// The number of probes in that time, since datagrams can be lost.
 const PROBES: u32 = 4;
-/// A link may be silent for this many round trips, even beyond its idle timeout. QUIC allows about as many for its repeats.
+/// A link may be silent for this many round trips, even beyond its idle timeout. QUIC allows about as many for
+/// retransmissions.
 const SILENT_ROUND_TRIPS: u32 = 9;
 /// The first byte of the driver's datagrams. The engine's datagrams begin with its protocol version, which
 /// differs.
@@ -38,12 +39,12 @@ const PONG: u8 = 1;
 pub(in crate::net) struct Link {
     pub(in crate::net) peer: PeerId,
     pub(in crate::net) name: String,
-    /// Identifies one start of the peer.
+    /// Identifies the peer's incarnation, which changes on every restart.
     pub(in crate::net) incarnation: [u8; 16],
     pub(in crate::net) connection: Connection,
     /// Whether this node dialled it.
     pub(in crate::net) dialled: bool,
-    /// The time at which both sides agreed.
+    /// When both sides agreed to keep the connection.
     pub(in crate::net) since: Instant,
     /// Wakes the writer when there may be something to send.
     pub(in crate::net) wake: Notify,
@@ -54,11 +55,12 @@ pub(in crate::net) struct Link {
     /// The substreams for named documents.
     pub(in crate::net) substreams: Arc<Substreams>,
     pub(in crate::net) activity: Arc<Activity>,
-    /// The time in which the certificates of the peer are valid.
+    /// The validity period of the peer's certificate chain.
     pub(in crate::net) validity: Option<Validity>,
     heard: Mutex<Heard>,
-    /// The number of the last probe. `answered` has the number of the last probe that the peer answered.
+    /// The sequence number of the last probe sent.
     asked: AtomicU64,
+    /// The sequence number in the peer's last probe response.
     answered: watch::Sender<u64>,
 }
 
@@ -69,13 +71,13 @@ struct Heard {
     packets: u64,
 }
 
-/// The link is a peer of the document of the empty name.
+/// Each link is a peer of the root document.
 impl PeerSink for Link {
     fn wake(&self) {
         self.wake.notify_one();
     }
 
-    /// The hub closes the link, because it must record the cause first.
+    /// Leaves the link open, because the hub must record the cause before closing it.
     fn refuse(&self, _: &PeerError) -> Option<(String, SocketAddr)> {
         self.connection.close_reason().is_none().then(|| (self.name.clone(), self.address()))
     }
@@ -145,10 +147,10 @@ impl Link {
         heard.at
     }
 
-    /// Checks each second for received packets, and measures the link. Returns when the peer has been silent for too long.
+    /// Samples the link's statistics every second. Returns when the peer has been silent for too long.
     ///
-    /// QUIC begins its idle timeout again with the first unanswered packet. A dead link could so last 17 seconds instead of ten,
-    /// and a host would count itself as linked while its peers count it as away.
+    /// QUIC restarts its idle timer at the first unacknowledged packet, so a dead link could last 17 seconds instead of
+    /// ten. The host would then consider itself connected while its peers consider it unreachable.
     pub(in crate::net) async fn listen(self: Arc<Self>, started: Instant, idle_timeout: Duration) {
         let mut before = self.connection.stats();
         let mut checked = started.elapsed();
@@ -159,7 +161,8 @@ impl Link {
                 return;
             }
             self.activity.set_round_trip(stats.path.rtt);
-            // Data behind a lost packet reaches no reader until the repeat has passed the queues of the network.
+            // Count packets as progress too. After a loss, head-of-line blocking hides data from the reader until the
+            // retransmission arrives.
             if stats.frame_rx.stream > before.frame_rx.stream
                 && stats.udp_rx.bytes - before.udp_rx.bytes >= STEP
             {
@@ -186,8 +189,8 @@ impl Link {
         }
     }
 
-    /// Returns whether the peer answers on this connection now. Received packets do not prove that: the
-    /// process that sent them may have died since.
+    /// Pings the peer, and returns whether it responds. Earlier packets do not prove liveness, because their sender may
+    /// have died since.
     pub(in crate::net) async fn answers(&self) -> bool {
         let question = self.asked.fetch_add(1, Ordering::Relaxed) + 1;
         let mut answered = self.answered.subscribe();

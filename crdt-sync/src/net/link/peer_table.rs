@@ -16,10 +16,10 @@ use crate::proto::PeerError;
 /// The maximum number of known peers. A new one replaces the unlinked peer whose entry is the oldest.
 const REMEMBERED: usize = 1024;
 
-/// The number of addresses of one host name that the node dials.
+/// The maximum number of addresses to dial per host name.
 const ADDRESSES: usize = 64;
 
-/// The node refuses new links from a flooding peer for this long.
+/// How long the node rejects new links from a peer that flooded it.
 const BANISHED: Duration = Duration::from_secs(10);
 
 /// The addresses to dial, and the known peers.
@@ -31,7 +31,7 @@ pub(in crate::net) struct PeerTable {
     /// Peers that the application removed, each with the number of the next target at that time. The node dials
     /// them again when a later target leads to them.
     removed: BTreeMap<String, u64>,
-    /// The peers that showed a certificate, by the name in it.
+    /// The peers that have presented a certificate, by certified name.
     met: BTreeMap<String, Met>,
     /// Test addresses of host names. They replace a lookup by the system.
     #[cfg(test)]
@@ -47,11 +47,11 @@ pub(in crate::net) struct DialTarget {
     pub(in crate::net) expected: Option<String>,
     /// The address of the host. It is unknown until the first lookup.
     pub(in crate::net) address: Option<SocketAddr>,
-    /// The configured target, if this one is a further address of the same host.
+    /// The number of the configured target, if this one is an additional address of the same host.
     further: Option<u64>,
     /// Whether a node with few links should dial this target once.
     is_visited: bool,
-    /// Ends the pause between attempts if the address has changed or the target was removed.
+    /// Interrupts the backoff when the address changes, the target is removed or a dial is requested.
     pub(in crate::net) moved: Arc<Notify>,
     /// The name of the peer at this address, if known.
     pub(in crate::net) name: Option<String>,
@@ -70,11 +70,11 @@ pub(in crate::net) enum Phase {
     Dialling,
     /// The node waits before the next attempt.
     Pausing,
-    /// The address is this node's own.
+    /// The address leads to this node.
     Own,
 }
 
-/// A peer that has shown its certificate.
+/// The connection history of a peer that has presented its certificate.
 #[derive(Clone, Debug)]
 pub(in crate::net) struct Met {
     /// The last known address.
@@ -157,10 +157,10 @@ impl PeerTable {
         number
     }
 
-    /// Replaces the addresses of a target's host by the found ones. Each address gets a target of its own.
-    /// Returns the targets that no task dials yet.
+    /// Applies a DNS result to a configured target, creating one target per address. Returns the targets that need a
+    /// new dial task.
     ///
-    /// An address that stays keeps its target. A new address takes over the target of one that is gone.
+    /// An unchanged address keeps its target. A new address reuses the target of one that has disappeared.
     pub(in crate::net) fn locate(&mut self, target: u64, found: &[SocketAddr]) -> Vec<u64> {
         let Some(configured) = self.targets.get(&target).cloned() else { return Vec::new() };
         let mut free = Vec::new();
@@ -288,12 +288,12 @@ impl PeerTable {
         self.targets.iter().map(|(number, target)| (*number, target))
     }
 
-    /// Returns whether this target is a further address of a host.
+    /// Returns whether this target is an additional address of a configured host.
     pub(in crate::net) fn is_further(&self, target: u64) -> bool {
         self.targets.get(&target).is_some_and(|target| target.further.is_some())
     }
 
-    /// Makes the task of this target dial once.
+    /// Requests one dial attempt from this target's task.
     pub(in crate::net) fn visit(&mut self, target: u64) {
         if let Some(target) = self.targets.get_mut(&target) {
             target.is_visited = true;
@@ -301,7 +301,7 @@ impl PeerTable {
         }
     }
 
-    /// Returns whether to dial this target once. The answer is `true` only one time.
+    /// Returns whether a dial attempt was requested, and clears the request.
     pub(in crate::net) fn take_visit(&mut self, target: u64) -> bool {
         self.targets.get_mut(&target).is_some_and(|target| std::mem::take(&mut target.is_visited))
     }
@@ -314,8 +314,8 @@ impl PeerTable {
         self.targets.get_mut(&target)
     }
 
-    /// Records which peer answered at this target. Another peer may now be at the address where this one was found
-    /// before.
+    /// Records which peer responded at this target. Marks the name as stale at the peer's previous addresses, because
+    /// another peer may be there now.
     pub(in crate::net) fn found(&mut self, target: u64, name: &str) {
         let configured = self.targets.get(&target).map_or(0, |found| found.further.unwrap_or(target));
         if self.removed.get(name).is_some_and(|removed| configured >= *removed) {
@@ -344,7 +344,7 @@ impl PeerTable {
         &self.met
     }
 
-    /// Returns whether the peer flooded this node within the last [`BANISHED`].
+    /// Returns whether the peer flooded this node within the last [`BAN_DURATION`].
     pub(in crate::net) fn is_banished(&self, name: &str) -> bool {
         let failure = self.met.get(name).and_then(|met| met.failure.as_ref());
         failure.is_some_and(|Failure { error, at }| {
@@ -352,7 +352,7 @@ impl PeerTable {
         })
     }
 
-    /// Returns the entry of a peer. Adds the entry if it is missing. Entries of linked peers stay.
+    /// Returns a peer's entry, and inserts it if missing. A full table evicts its oldest entry of a disconnected peer.
     fn meet(&mut self, name: &str, address: SocketAddr, is_linked: impl Fn(&str) -> bool) -> &mut Met {
         if !self.met.contains_key(name) && self.met.len() >= REMEMBERED {
             let others = self.met.iter().filter(|(name, _)| !is_linked(name));
@@ -386,7 +386,7 @@ impl PeerTable {
         }
     }
 
-    /// Records that a connection was lost or refused.
+    /// Records that a connection was lost or rejected.
     pub(in crate::net) fn failed(
         &mut self,
         name: &str,

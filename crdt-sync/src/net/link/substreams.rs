@@ -23,19 +23,19 @@ pub(in crate::net) struct Substreams {
     name: String,
     connection: Connection,
     mux: Mutex<Mux<Arc<Substream>>>,
-    /// It can be locked while the mux is, and not the other way round.
+    /// Lock order: `mux`, then `backlog`.
     pub(in crate::net) backlog: Mutex<Backlog>,
     pub(in crate::net) wake: Notify,
     /// Bytes that the stream has not accepted yet.
     pub(in crate::net) waiting: AtomicUsize,
     /// Whether a task will open deferred substreams.
     pub(in crate::net) is_resuming: AtomicBool,
-    /// The number of the peer's last *sync* without an answer, or 0.
+    /// The number of the peer's latest pending *sync* request, or 0.
     pub(in crate::net) sync: AtomicU64,
     /// Lets one document of this link at a time queue for the host's loading lock. That lock is fair, so a local read would
     /// otherwise wait behind thousands of them.
     pub(in crate::net) loading: tokio::sync::Mutex<()>,
-    /// The documents that wait for that turn, with the terms of the peer. It can be locked while the mux is.
+    /// The documents that are waiting to be loaded, with the peer's terms. Lock order: `mux`, then this queue.
     pub(in crate::net) unloaded: Mutex<VecDeque<(Arc<str>, Terms)>>,
 }
 
@@ -44,11 +44,11 @@ pub(crate) struct Substream {
     pub(in crate::net) owner: Weak<Substreams>,
     pub(in crate::net) document: DocumentGuard,
     pub(in crate::net) peer: PeerId,
-    /// The rights of the peer for the document.
+    /// The peer's permission for the document.
     pub(in crate::net) access: Access,
     /// Whether one side may only read.
     pub(in crate::net) is_restricted: bool,
-    /// Whether the peer is known to have no deleted copy. One of version 0.1.1 shows that with its hello.
+    /// Whether the peer's copy is known not to be deleted. For a peer of version 0.1.1, its hello establishes this.
     pub(in crate::net) is_screened: AtomicBool,
 }
 
@@ -74,7 +74,7 @@ impl Substreams {
         })
     }
 
-    /// Returns the next document to load. One that a caller waits for goes first.
+    /// Pops the next document to load. Documents that a caller is waiting for take priority.
     pub(in crate::net) fn next_unloaded(&self) -> Option<(Arc<str>, Terms)> {
         let mux = self.mux();
         let mut unloaded = self.unloaded.lock();

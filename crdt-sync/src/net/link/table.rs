@@ -14,7 +14,7 @@ use crate::net::status::report::{Connections, Traffic};
 use crate::net::transport::link_error::LinkError;
 use crate::net::transport::socket;
 
-/// The interval between two warnings about failed handshakes of strangers.
+/// The minimum interval between warnings about failed handshakes from unauthenticated peers.
 const WARNING_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The connections of a node.
@@ -22,15 +22,15 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(1);
 pub(in crate::net) struct Links {
     /// The current links by the name of the peer.
     pub(in crate::net) live: BTreeMap<String, Arc<Link>>,
-    /// Names whose links are cut for a test.
+    /// The peers that are blocked by a simulated partition.
     pub(in crate::net) cut: BTreeSet<String>,
-    /// Whether all links are cut.
+    /// Whether a simulated partition blocks all peers.
     pub(in crate::net) all_cut: bool,
-    /// The addresses of the peers whose links were cut.
+    /// The addresses of the peers that a simulated partition has disconnected.
     pub(in crate::net) cut_off: BTreeMap<String, SocketAddr>,
-    /// Names with a connection that is being settled.
+    /// The peers for which the node is currently deciding which connection to keep.
     pub(in crate::net) resolving: BTreeSet<String>,
-    /// The members that have refused this node as retired.
+    /// The members that have rejected this node as retired.
     pub(in crate::net) retired_by: BTreeSet<String>,
     /// For each peer, the last time at which a link failed because one side has retired the other.
     pub(in crate::net) split_from: BTreeMap<String, Instant>,
@@ -41,7 +41,7 @@ pub(in crate::net) struct Links {
     /// The traffic of closed links.
     pub(in crate::net) past: Traffic,
     pub(in crate::net) socket: Arc<socket::Shared>,
-    /// The numbers of links that calls need at the moment.
+    /// The number of links that each pending call requires.
     pub(in crate::net) demands: Vec<usize>,
     /// The time of the last warning about a failed handshake.
     told: Option<Instant>,
@@ -57,8 +57,8 @@ impl Links {
         old
     }
 
-    /// Counts a failed incoming handshake. Returns whether to log a warning. The warnings are limited,
-    /// because strangers can cause any number of failures.
+    /// Counts a failed incoming handshake. Returns whether to log a warning. Warnings are rate-limited, because
+    /// unauthenticated peers can cause any number of failures.
     pub(in crate::net) fn incoming_failed(&mut self) -> bool {
         self.counts.incoming_failed += 1;
         let tell = self.told.is_none_or(|told| told.elapsed() >= WARNING_INTERVAL);
@@ -100,7 +100,7 @@ impl Links {
         })
     }
 
-    /// Makes the node dial one of the targets without a link.
+    /// Requests a dial of one random idle target without a link.
     pub(in crate::net) fn visit(&mut self, random: u64) {
         let unlinked =
             self.peers.numbered().filter(|(_, target)| target.phase == Phase::Idle && !self.reach(target));
@@ -116,7 +116,7 @@ impl Links {
     }
 }
 
-/// After a link that lasted at least this long, dialling starts again with the shortest pause.
+/// A link that lasts this long counts as stable, and resets the dial backoff.
 pub(in crate::net) const GOOD_LINK: Duration = Duration::from_secs(5);
 
 fn is_rejection(failure: Option<&Failure>) -> bool {

@@ -1,4 +1,4 @@
-//! Notices that the clock of the machine is wrong.
+//! Detects jumps of the local wall clock, and clock skew between writers.
 
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
@@ -9,11 +9,11 @@ use tokio::time::Instant;
 use crate::net::env;
 use crate::proto::Now;
 
-/// Remembers the last problem of this machine's clock, and of the clocks of other writers.
+/// Records the latest anomaly of the local clock, and of other writers' clocks.
 pub(in crate::net) struct ClockWatch {
-    /// A change of the difference between wall clock and monotonic time beyond this is a step.
+    /// A larger change of `offset` counts as a clock step.
     tolerance_ms: i64,
-    /// Wall clock less monotonic time, in milliseconds.
+    /// Wall-clock time minus monotonic time, in milliseconds.
     offset: AtomicI64,
     noticed: Mutex<Noticed>,
 }
@@ -22,7 +22,7 @@ pub(in crate::net) struct ClockWatch {
 pub(in crate::net) struct Noticed {
     /// The last step of this machine's clock: by how many milliseconds, and when.
     pub(in crate::net) step: Option<(i64, Instant)>,
-    /// How far the last stamp was ahead that was too far ahead, and when it came.
+    /// The skew of the last timestamp that was too far in the future, and when it arrived.
     pub(in crate::net) ahead: Option<(Duration, Instant)>,
 }
 
@@ -32,11 +32,12 @@ impl ClockWatch {
         Self { tolerance_ms, offset: AtomicI64::new(offset(now)), noticed: Mutex::default() }
     }
 
-    /// Compares the two clocks. Slow corrections pass; a step is noted and returned, in milliseconds.
+    /// Compares wall-clock and monotonic time. Records a step and returns it in milliseconds, but tolerates gradual
+    /// slewing.
     pub(in crate::net) fn compare(&self, now: Now) -> Option<i64> {
         let new = offset(now);
         let old = self.offset.load(Ordering::Relaxed);
-        // Rounding changes the offset twice in each millisecond, and all threads read it.
+        // Rounding changes the offset twice per millisecond. Skip those stores, because all threads read this atomic.
         if new.abs_diff(old) <= 1 {
             return None;
         }
@@ -49,7 +50,7 @@ impl ClockWatch {
         Some(by)
     }
 
-    /// A stamp came that is too far ahead.
+    /// Records a timestamp that is too far in the future.
     pub(in crate::net) fn stamp_ahead(&self, ahead: Duration) {
         let mut noticed = self.noticed.lock();
         noticed.ahead = Some((ahead, env::instant()));

@@ -1,4 +1,4 @@
-//! Conflicts that a node saw: counted by kind, and the last ones in full.
+//! Conflict statistics by kind, and a bounded log of the most recent conflicts.
 
 use std::any::{Any, TypeId};
 use std::collections::{BTreeSet, VecDeque};
@@ -13,78 +13,77 @@ use tokio::time::{Instant, timeout};
 use crate::net::env;
 use crate::net::replicated::Replicated;
 
-/// Conflicts that are kept in full.
+/// The maximum number of records in the conflict log.
 const KEPT: usize = 256;
-/// The most bytes that the encoded values of all listed conflicts may take.
+/// The maximum total size of the encoded values in the conflict log.
 const KEPT_BYTES: usize = 1 << 20;
-/// Conflicts that may wait to be looked at. Those beyond it are only counted.
+/// The maximum number of conflicts queued for inspection. Further ones are only counted.
 const WAITING: usize = 4_096;
-/// Conflicts that are looked at while others wait for the document.
+/// The number of conflicts inspected per acquisition of the document's lock.
 const AT_ONCE: usize = 32;
-/// How often it is looked whether a conflict is settled.
+/// How often open conflicts are checked for resolution.
 const EVERY: Duration = Duration::from_secs(1);
 
 /// How a conflict was decided, from the point of view of the node that had one write and received another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum ConflictKind {
-    /// The write that arrived shows now. The one that showed here before lost.
+    /// The incoming write won, and replaced the visible value.
     Replaced,
-    /// The write that arrived lost. The earlier one still shows.
+    /// The incoming write lost. The previous value is still visible.
     Outdone,
-    /// The type shows all of them, as [`MvRegister`](crdt_core::MvRegister) does, so that somebody can choose.
+    /// All siblings are visible, as in an [`MvRegister`](crdt_core::MvRegister), so that the application can choose.
     AllShown,
-    /// A later write had settled it before the node looked, or too many came at once.
+    /// The conflict was not inspected, because a later write had already resolved it or the queue was full.
     Unseen,
 }
 
-/// A write of a peer that contradicts another one: neither writer knew of the other's.
+/// A peer's write that conflicts with a concurrent write.
 ///
 /// `E` is the entry of the document's type: a path and a value.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct ConflictRecord<E> {
-    /// When it was noticed, by the clock of this machine.
+    /// When the conflict was detected, by the local clock.
     pub at: SystemTime,
     /// The update that brought the write. If the write came from the store or with a state transfer, this is `dot`.
     pub update: Dot,
     /// The write that arrived.
     pub dot: Dot,
-    /// How it was decided.
+    /// The outcome.
     pub kind: ConflictKind,
-    /// All writes at that place as they were then, the losers too. Nothing if the kind is
-    /// [`Unseen`](ConflictKind::Unseen), or if they take more than a mebibyte.
+    /// All conflicting writes at the time of detection, including the losers. `None` if the kind is
+    /// [`Unseen`](ConflictKind::Unseen), or if they exceed 1 MiB.
     pub writes: Option<Conflict<E>>,
-    /// How long it took until a later write had seen all of them and replaced them. Nothing while they
-    /// contradict each other.
+    /// The time until a causally later write replaced all conflicting writes. `None` while the conflict is open.
     pub settled_after: Option<Duration>,
 }
 
-/// How many conflicts a node saw since its start, in [`NodeStatus`](crate::NodeStatus).
+/// The conflicts that a node has detected since startup, in [`NodeStatus`](crate::NodeStatus).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ConflictCounts {
-    /// The write that arrived shows now.
+    /// Conflicts that the incoming write won.
     pub replaced: u64,
-    /// The write that arrived lost.
+    /// Conflicts that the incoming write lost.
     pub outdone: u64,
-    /// All writes are shown.
+    /// Conflicts in which all siblings are visible.
     pub all_shown: u64,
-    /// They were settled before the node looked, or too many came at once.
+    /// Conflicts that were not inspected, because they were already resolved or the queue was full.
     pub unseen: u64,
     /// The number of unsettled conflicts in [`Node::conflicts`](crate::Node::conflicts). It includes those from before
     /// the start. For documents that no program has opened, see
     /// [`HostBuilder::count_conflicts`](crate::HostBuilder::count_conflicts).
     pub open: usize,
-    /// How many listed ones were settled by a later write.
+    /// The number of logged conflicts that a later write resolved.
     pub settled: u64,
-    /// How long these were open, all together.
+    /// The total time for which those resolved conflicts were open.
     pub settled_after: Duration,
     /// The largest number of writes in one unsettled conflict.
     pub most_siblings: usize,
 }
 
-/// Conflicts that wait to be looked at, and their counts, for a document of any type.
+/// A document's conflict counts, and its queue of conflicts to inspect. Independent of the document's type.
 #[derive(Default)]
 pub(in crate::net) struct ConflictWatch {
     state: Mutex<Waiting>,
@@ -93,9 +92,9 @@ pub(in crate::net) struct ConflictWatch {
 
 #[derive(Default)]
 struct Waiting {
-    /// The update and the write of each conflict that was not looked at yet.
+    /// The update id and the write's dot of each conflict that awaits inspection.
     found: VecDeque<(Dot, Dot)>,
-    /// Whether the document has entries that did not come as updates, and that were not searched yet.
+    /// Whether a full scan is due, because entries have arrived outside of updates.
     needs_search: bool,
     counts: ConflictCounts,
 }
@@ -122,13 +121,13 @@ impl ConflictWatch {
         self.news.notify_one();
     }
 
-    /// Returns whether the counts lack conflicts that wait.
+    /// Returns whether the counts are stale, because an inspection or a scan is pending.
     pub(in crate::net) fn is_behind(&self) -> bool {
         let state = self.state();
         state.needs_search || !state.found.is_empty()
     }
 
-    /// Wakes the task that looks at conflicts. It ends if the document is gone.
+    /// Wakes the inspection task, which exits if the document is gone.
     pub(in crate::net) fn wake(&self) {
         self.news.notify_one();
     }
@@ -175,7 +174,7 @@ impl ConflictLog {
         self.entries().iter().map(Record::typed).collect()
     }
 
-    /// Returns the records for the time in which the document is evicted, and about their size in bytes.
+    /// Takes the records so that they survive eviction. Also returns their approximate size in bytes.
     pub(in crate::net) fn park(&self) -> Option<(Box<dyn Any + Send>, usize)> {
         let records = std::mem::take(&mut *self.entries());
         let bytes = records.iter().map(|record| size_of_val(record) + record.bytes).sum();
@@ -185,7 +184,7 @@ impl ConflictLog {
         Some((Box::new((self.document_type, records)), bytes))
     }
 
-    /// Continues with the records from [`park`](Self::park), if they are of this type.
+    /// Restores the records from [`park`](Self::park), if the document type matches.
     pub(in crate::net) fn resume(&self, parked: Box<dyn Any + Send>) {
         if let Ok(parked) = parked.downcast::<(TypeId, VecDeque<Record>)>()
             && parked.0 == self.document_type
@@ -194,7 +193,7 @@ impl ConflictLog {
         }
     }
 
-    /// Adds a line. The oldest give way if there are too many, or they are too large.
+    /// Appends a record, and drops the oldest ones while the log exceeds its count or size limit.
     fn add(&self, entry: Record) {
         let mut entries = self.entries();
         entries.push_back(entry);
@@ -203,7 +202,7 @@ impl ConflictLog {
         }
     }
 
-    /// Adds the conflicts of the document that are not listed, up to the length of the list.
+    /// Scans the document and logs up to `MAX_RECORDS` conflicts that are not logged yet.
     fn add_unlisted(&self, doc: &dyn Conflicts) {
         let listed: BTreeSet<Dot> = self.entries().iter().map(|entry| entry.record.dot).collect();
         let conflicts = doc.dots();
@@ -213,7 +212,7 @@ impl ConflictLog {
         }
     }
 
-    /// Notes which conflicts are settled, given whether a write still takes part in one.
+    /// Marks resolved conflicts and updates `counts`. `is_open` returns whether a write is still part of a conflict.
     fn resolve_duplicates(&self, counts: &mut ConflictCounts, is_open: impl Fn(Dot) -> bool) {
         counts.open = 0;
         counts.most_siblings = 0;
@@ -242,7 +241,7 @@ impl ConflictWatch {
     }
 }
 
-/// Examines new conflicts, and the unsettled ones again. Returns whether there are more.
+/// Inspects one batch of new conflicts and rechecks the open ones. Returns whether more may be pending.
 pub(in crate::net) fn look_at_some(
     watch: &ConflictWatch,
     doc: &dyn Conflicts,
@@ -256,7 +255,7 @@ pub(in crate::net) fn look_at_some(
         counts.count(entry.record.kind);
         journal.add(entry);
     }
-    // No conflict is reported while the engine is locked, so the search lists none that an event lists too.
+    // Scan only once the queue is empty. No conflict is queued while the engine is locked, so none is logged twice.
     let searches = {
         let state = watch.state();
         state.needs_search && state.found.is_empty()
@@ -267,7 +266,7 @@ pub(in crate::net) fn look_at_some(
     journal.resolve_duplicates(&mut counts, |dot| doc.is_open(dot));
     let mut state = watch.state();
     state.needs_search &= !searches;
-    // Conflicts without room in the queue were only counted.
+    // Include the conflicts that overflowed the queue in the meantime.
     counts.unseen += state.counts.unseen - before;
     state.counts = counts;
     found.len() == AT_ONCE
@@ -349,7 +348,7 @@ impl<T: Replicated> Conflicts for Doc<T> {
 impl Record {
     /// Returns a record without writes. Each conflict has at least two.
     fn new(update: Dot, dot: Dot, kind: ConflictKind) -> Self {
-        // A conflict that is settled already was open for less than a moment.
+        // A conflict that was resolved before inspection counts as open for zero time.
         let settled_after = (kind == ConflictKind::Unseen).then_some(Duration::ZERO);
         let record = ConflictRecord { at: env::wall(), update, dot, kind, writes: None, settled_after };
         Self { record, writes: None, siblings: 2, since: env::instant(), bytes: 0 }
@@ -363,11 +362,11 @@ impl Record {
     }
 }
 
-/// Returns the bytes of all writes of a conflict.
+/// Returns the encoded size of all writes in a conflict.
 fn size<T: Replicated>(conflict: &Conflict<T::Entry>) -> usize {
     let mut bytes = Writer::default();
     for (_, entry) in std::iter::once(&conflict.shown).chain(&conflict.others) {
-        // An entry of a document can be encoded: it came in bytes, or was checked when it was written.
+        // Encoding cannot fail: the entry was either decoded from bytes or validated when it was written.
         let _ = T::encode_entry(entry, &mut bytes);
     }
     bytes.len()

@@ -1,4 +1,4 @@
-//! Measures the queue of frames that wait for the document.
+//! Measures the queue of inputs that are waiting for a document's lock.
 
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
@@ -7,20 +7,20 @@ use tokio::time::Instant;
 
 use crate::net::env;
 
-/// The frames of peers that wait until the document is free, in [`NodeStatus`](crate::NodeStatus).
+/// Statistics on peers' frames that are waiting for a document's lock, in [`NodeStatus`](crate::NodeStatus).
 ///
-/// This queue has a bound: one frame of each connection waits here. QUIC takes up to 4 MiB
-/// more of each peer. The rest stays with the peer, which shows it as
-/// [`lag_bytes`](crate::PeerStatus::lag_bytes).
+/// The queue is bounded to one frame per connection. QUIC buffers up to 4 MiB more per peer. Backpressure keeps the
+/// rest at the peer, which reports it as [`lag_bytes`](crate::PeerStatus::lag_bytes).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct InboundStatus {
-    /// Frames, datagrams and timers that wait now.
+    /// The number of frames, datagrams and timers that are currently waiting.
     pub waiting: usize,
-    /// The most that waited at the same time, since the start.
+    /// The peak queue length since startup.
+    #[doc(alias = "peak")]
     pub most: usize,
-    /// How long all of them waited together, since the start. If it grows by more than a second each second,
-    /// peers send more than this node can apply.
+    /// The cumulative waiting time since startup. If it grows by more than one second per second, peers are sending
+    /// more than this node can apply.
     pub waited: Duration,
 }
 
@@ -31,7 +31,7 @@ pub(in crate::net) struct Inbound {
     waited_us: AtomicU64,
 }
 
-/// Something that waits, until this is dropped.
+/// Counts one input as waiting, until dropped.
 pub(in crate::net) struct Waits<'a> {
     inbound: &'a Inbound,
     since: Instant,

@@ -1,4 +1,4 @@
-//! The values that a node reports. Other layers fill them.
+//! The status types that a node reports. Other layers populate them.
 //!
 //! - `clock`: steps of the clock, and timestamps from the future
 //! - `inbound`: frames that wait for a document

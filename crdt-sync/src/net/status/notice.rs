@@ -12,9 +12,9 @@ use crate::proto::{Event, Token};
 pub enum Notice {
     /// An event of the protocol.
     Event(Event),
-    /// A member is refused, or refuses this node. Two live processes have one name, an unexpected node
-    /// answers, or a node breaks the protocol. A person should look. The notice comes again with each
-    /// attempt. [`NodeStatus::peers`](crate::NodeStatus::peers) keeps the last error of each peer.
+    /// This node rejected a member, or was rejected by one: two live processes share a name, an unexpected node
+    /// responded, or a node violated the protocol. An operator should investigate. The notice repeats with each
+    /// attempt. [`NodeStatus::peers`](crate::NodeStatus::peers) keeps each peer's last error.
     Refused {
         /// The peer's name, from its certificate.
         name: String,
@@ -23,7 +23,7 @@ pub enum Notice {
         /// The reason.
         error: LinkError,
     },
-    /// The store began to fail, fails with another error than before, or works again.
+    /// The store started failing, failed with a different error, or recovered.
     Health(Health),
     /// The subscriber was slower than the node, and older events are lost. If the subscriber builds its own
     /// state from events, it should read the document now. The document contains at least the updates of

@@ -1,4 +1,4 @@
-//! One answer to "is this node well?".
+//! Health checks: readiness, liveness and warnings.
 
 use std::fmt;
 use std::time::Duration;
@@ -10,15 +10,14 @@ use crate::store::StoreError;
 /// Whether a node can do its work, and everything that is wrong with it, from
 /// [`Node::readiness`](crate::Node::readiness).
 ///
-/// Three readers need three answers:
-/// - **A load balancer** asks whether to send requests here: [`is_ready`](Readiness::is_ready). A node is not
-///   ready if it refuses writes, shows an incomplete document, or cannot store new data. It *is* ready if it has lost
-///   its peers: a node reads and writes while it is alone, and the others get its writes when they meet again. A
-///   rule that took such nodes out of service would stop a whole cluster if its network fails, or on the day on
-///   which its certificates end.
-/// - **A supervisor** asks whether to restart the process: [`needs_restart`](Readiness::needs_restart). A restart
-///   mends neither a network nor a disk, and costs a node without a store its document.
-/// - **A person, or an alert,** reads [`reasons`](Readiness::reasons), the warnings too.
+/// It serves three consumers:
+/// - **A load balancer** uses [`is_ready`](Readiness::is_ready) to decide whether to route requests here. A node is not
+///   ready if it rejects writes, has an incomplete document, or cannot store new data. It *is* ready if it has lost its
+///   peers, because it stays available during a partition and replicates its writes afterwards. Otherwise a network
+///   failure or a certificate expiry would take the whole cluster out of service.
+/// - **A supervisor** uses [`needs_restart`](Readiness::needs_restart) as a liveness check. A restart fixes neither a
+///   network nor a disk, and a node without a store would lose its document.
+/// - **An operator or an alert** reads [`reasons`](Readiness::reasons), which includes warnings.
 ///
 /// It prints as one line: `ready`, `ready, but …` or `not ready: …`.
 ///
@@ -43,42 +42,42 @@ use crate::store::StoreError;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Readiness {
-    /// Everything that is wrong. Those that make the node not ready come first.
+    /// All problems. Those that make the node not ready come first.
     pub reasons: Vec<Reason>,
 }
 
-/// Something that is wrong with a node.
+/// A problem or warning in a node's health check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Reason {
-    /// The node was shut down, or is being shut down. It refuses writes. **Not ready.**
+    /// The node has shut down or is shutting down, and rejects writes. **Not ready.**
     Stopped,
-    /// The tokio runtime on which the node was started is gone. It refuses writes, stores nothing and has no
-    /// links. **Not ready, and needs a restart.**
+    /// The tokio runtime that started the node is gone. The node rejects writes, stores nothing and has no links. **Not
+    /// ready, and needs a restart.**
     NoRuntime,
-    /// The document could not be read for a second: a closure of `update` or `read` does not return. This is
-    /// also the answer if the call comes from within such a closure. **Not ready, and needs a restart** if it
-    /// stays. A named document counts after 30 seconds.
+    /// The document has been locked for a second, because a closure of `update` or `read` has not returned. Also
+    /// reported if the call comes from within such a closure. **Not ready, and needs a restart** if it persists. For a
+    /// named document, the threshold is 30 seconds.
     Busy,
-    /// The node is [frozen](crate::Node::freeze) and refuses writes. **Not ready.**
+    /// The node is [frozen](crate::Node::freeze) and rejects writes. **Not ready.**
     Frozen {
-        /// Updates of peers that wait until it thaws.
+        /// The number of peers' updates that are deferred until the node thaws.
         held: usize,
     },
-    /// The node started without data. It waits for one dial of each configured address, and for the data of each linked member.
-    /// If no peer with data answers, it continues without them. A refusal is an answer. **Not ready.**
-    Joining,
-    /// The store refuses to write. New data is lost with the process if no peer has it. **Not
+    /// The node started empty, and is waiting for one dial attempt per configured address and for each connected
+    /// member's data. If no peer with data responds, it proceeds alone. A rejection counts as a response. **Not
     /// ready.**
+    Joining,
+    /// Writes to the store are failing. New data is lost when the process exits, unless a peer has it. **Not ready.**
     StoreFailing {
-        /// For how long it has failed.
+        /// How long the store has been failing.
         since: Duration,
-        /// How it failed last.
+        /// The latest error.
         error: StoreError,
     },
     /// The store has not returned from a write: the disk hangs. **Not ready.**
     StoreBlocked {
-        /// For how long the write has taken.
+        /// How long the write has been pending.
         since: Duration,
     },
     /// There is no link to any peer, although peers are configured or were linked before. Reads and writes
@@ -89,53 +88,53 @@ pub enum Reason {
         /// The last error of a link, if there was one.
         error: Option<LinkError>,
     },
-    /// The node's own certificate has ended. Peers refuse it: the node has no links, or loses them now. Reads
-    /// and writes continue. Show it a new one with [`Node::reload`](crate::Node::reload).
+    /// The node's certificate has expired, so peers reject it and close its links. Reads and writes continue. Install a
+    /// new certificate with [`Node::reload`](crate::Node::reload).
     CertificateEnded {
-        /// For how long it has been over.
+        /// The time since expiry.
         since: Duration,
     },
-    /// The node's own certificate begins later, by the clock of this machine, which may be wrong.
+    /// The node's certificate is not yet valid according to the local clock, which may be wrong.
     CertificateNotYetValid {
-        /// How long until it begins.
+        /// The time until the certificate becomes valid.
         begins_in: Duration,
     },
-    /// The node's own certificate ends within 30 days.
+    /// The node's certificate expires within 30 days.
     CertificateEnds {
-        /// How long it is still valid.
+        /// The time until expiry.
         ends_in: Duration,
     },
     /// The UDP socket of the node does not work any more. There are no links.
     SocketDead,
-    /// A state transfer brings data that this node lacked, or named documents arrive after a new link. Until this ends,
-    /// reads may show old values.
+    /// The node is receiving missing data through a state transfer, or syncing named documents after a new link. Reads
+    /// may be stale until this finishes.
     CatchingUp,
-    /// The clock of this machine was set, within the last hour, by more than
-    /// [`Config::max_drift`](crate::Config::max_drift). A machine that was asleep looks the same. Writes from the
-    /// time when the clock was ahead win against later writes.
+    /// The local clock jumped by more than [`Config::max_drift`](crate::Config::max_drift) within the last hour.
+    /// Resuming from sleep looks the same. Writes made while the clock was ahead win against later writes.
     ClockStepped {
-        /// Whether it was set to a later time.
+        /// Whether the clock jumped forward.
         forward: bool,
-        /// By how much.
+        /// The size of the jump.
         by: Duration,
-        /// How long ago.
+        /// The time since the jump.
         ago: Duration,
     },
-    /// A write with a stamp from the future arrived within the last hour: the clock of its writer is ahead, or the
-    /// one of this machine is behind.
+    /// Clock skew: a write with a future timestamp arrived within the last hour. The writer's clock is ahead, or the
+    /// local clock is behind.
     StampAhead {
-        /// How far the stamp was ahead of this clock.
+        /// How far the timestamp was ahead of the local clock.
         ahead: Duration,
         /// How long ago it arrived.
         ago: Duration,
     },
-    /// Another process has continued from a copy of this node's store: its disk was cloned, or restored from an image
-    /// of the whole disk. Both took over the same rights of a [`BoundedCounter`](crdt_core::BoundedCounter), so units
-    /// may have been sold twice. One of the two has given its rights back. Stop one process. Start the other one with
-    /// [`RedbOptions::moved`](crate::store::RedbOptions::moved), so that it takes over the rest.
+    /// Another process has started from a copy of this node's store, because the disk was cloned or restored from a
+    /// full image. Both took over the same [`BoundedCounter`](crdt_core::BoundedCounter) escrow rights, which may have
+    /// been spent twice. One of the two has returned its rights. Stop one process, and start the other with
+    /// [`RedbOptions::moved`](crate::store::RedbOptions::moved) so that it takes over the rest.
     StoreCloned,
-    /// The node started from an empty or copied store, so the changes of its [checked guests](crate::Node::attach_checked)
-    /// wait. It needs the data of one member that has lost nothing, or of all members. Retire those that do not return.
+    /// The node started from an empty or copied store, so it defers changes from [validated
+    /// clients](crate::Node::attach_checked). It needs the data of one member that has lost nothing, or of all members.
+    /// Retire members that will not rejoin.
     GuestsWait,
     /// At least 80 % of a limit of [`Config`](crate::Config) are used.
     LimitNear {
@@ -146,60 +145,63 @@ pub enum Reason {
         /// How much is allowed.
         allowed: u64,
     },
-    /// A peer has a lower limit than the data of this node needs. It gets nothing newer until its limit is raised.
+    /// This node's data exceeds a peer's size limit. The peer receives nothing newer until its limit is raised.
     TooLargeForPeer {
-        /// Who it is.
+        /// The peer's name.
         peer: String,
-        /// How many bytes it would have to take at once.
+        /// The size in bytes that the peer would have to accept.
         bytes: u64,
     },
-    /// An operator has [retired](crate::Node::retire) this node, and a peer has told it so. It refuses writes.
-    /// **Not ready.**
+    /// A peer has notified this node that an operator [retired](crate::Node::retire) it. The node rejects writes. **Not
+    /// ready.**
     Retired,
-    /// A host that keeps all documents has started with data, and lacks changes that its peers have. If no peer answers,
-    /// the host continues without them. Its name is `catching_up`, too. **Not ready.**
+    /// A host that keeps all documents has restarted with data, and lacks changes that its peers have. If no peer
+    /// responds, the host proceeds without them. This reason shares the label `catching_up`. **Not ready.**
     Behind {
         /// The documents that have not arrived yet, as far as they are known.
         documents: usize,
     },
-    /// Earlier starts of this node have rights of a [`BoundedCounter`](crdt_core::BoundedCounter) that no node can use,
-    /// because the store was lost or restored. The first holder of a document also reports those of former holders.
-    /// [`Host::reclaim`](crate::Host::reclaim) returns them.
+    /// Earlier incarnations of this node hold [`BoundedCounter`](crdt_core::BoundedCounter) escrow rights that no node
+    /// can spend, because the store was lost or restored. A document's first replica host also reports the rights of
+    /// former replica hosts. [`Host::reclaim`](crate::Host::reclaim) recovers them.
     RightsStranded {
         /// Their sum over all counters. A named document counts after the program has opened it, or soon after the start if
         /// the host keeps it as [`Json`](crdt_core::Json).
         rights: u64,
     },
-    /// The program has [announced](crate::Host::announce_stop) its stop. The node still works. **Not ready.**
+    /// The program has [announced](crate::Host::announce_stop) its shutdown. The node still works. **Not ready.**
     Stopping,
-    /// Linked hosts have another [placement](crate::HostBuilder::placement). A document passes only between hosts that both
-    /// settings name as its holders, and from former holders to them.
+    /// Connected hosts have a different [placement](crate::HostBuilder::placement). A document replicates only between
+    /// hosts that both placements assign it to, and from its former replica hosts to those.
     PlacementDiffers {
-        /// Their names.
+        /// The names of those hosts.
         peers: Vec<String>,
     },
-    /// The host has documents that its placement gives to other hosts. It drops each one when all its holders have stored it.
+    /// The host has documents that its placement assigns to other hosts. It drops each one once all its replica hosts
+    /// have stored it.
     HandingOver {
-        /// Their number.
+        /// The number of such documents.
         documents: usize,
-        /// The holders that have no link or another placement.
+        /// The replica hosts that are disconnected or have a different placement.
         awaited: Vec<String>,
     },
-    /// The host may lack documents that it holds, because its store was empty or restored, or because of a new placement. It
-    /// needs the data of one holder that has lost nothing, or of all members. Retire those that do not return.
+    /// The host may lack documents that are assigned to it, because its store was empty or restored, or the placement
+    /// has changed. It needs the data of one replica host that has lost nothing, or of all members. Retire members that
+    /// will not rejoin.
     AwaitsKeepers {
         /// The prefixes of these documents in the placement. The empty one stands for all other names.
         prefixes: Vec<String>,
         /// The members whose data is missing.
         silent: Silent,
     },
-    /// The store is older than the tombstones of the cluster, so peers refuse it. It can have deleted documents. Start the host
-    /// with an empty store. **Not ready.**
+    /// Peers reject the store, because it predates the cluster's tombstones and may contain deleted documents. Start
+    /// the host with an empty store. **Not ready.**
     StoreRefused,
-    /// Documents have a [fragment](crate::proto::Engine::is_partial) from version 0.1.4 or earlier, and can show half an update.
-    /// A member with the rest completes them.
+    /// Documents contain an [incomplete state transfer](crate::proto::Engine::is_partial) from version 0.1.4 or
+    /// earlier, and may show part of an update. A member with the remaining data completes them.
     Partial {
-        /// Their names, sorted. A resting document counts once it was loaded, or once the host has counted its conflicts.
+        /// Their names, sorted. An evicted document is included once it has been loaded or its conflicts have been
+        /// counted.
         documents: Vec<String>,
     },
     /// The host lacks data of a linked peer, because their exchange has failed, for example at
@@ -208,10 +210,11 @@ pub enum Reason {
         /// The names of the documents, sorted.
         documents: Vec<String>,
     },
-    /// [`Config::retire_after`](crate::Config::retire_after) cannot act, because too few members are present to rule out a cut.
-    /// Start the absent members, or [retire](crate::Node::retire) those that are gone for good.
+    /// [`Config::retire_after`](crate::Config::retire_after) cannot act, because too few members are reachable to rule
+    /// out a network partition. Start the unreachable members, or [retire](crate::Node::retire) those that are
+    /// permanently gone.
     RetirementBlocked {
-        /// The names of the absent members, sorted.
+        /// The names of the unreachable members, sorted.
         members: Vec<String>,
     },
     /// Running nodes cannot link to this one, because one side has retired the other. Both sides may accept writes, which the other
@@ -315,8 +318,8 @@ impl Reason {
         }
     }
 
-    /// Returns whether it may pass within seconds, as at every start. It is no news for a log before it has
-    /// lasted.
+    /// Returns whether this reason often clears within seconds, for example at startup. It is logged only if it
+    /// persists.
     pub(in crate::net) fn may_pass(&self) -> bool {
         matches!(
             self,
@@ -384,7 +387,7 @@ fn awaits_keepers(f: &mut fmt::Formatter<'_>, prefixes: &[String], silent: &Sile
     write!(f, ", and {silent}; start them, or retire those that are gone for good")
 }
 
-/// Returns the words that name a document, unless it is that of a node.
+/// Returns a suffix that names the document, or an empty string for the root document.
 fn inside(document: &str) -> String {
     if document.is_empty() { String::new() } else { format!(" in {document:?}") }
 }
@@ -409,7 +412,7 @@ fn gc_blocked(
     write!(f, "about {tombstones} tombstones{} wait for garbage collection: {causes}", inside(document))
 }
 
-/// Writes a text, and the first names.
+/// Writes `text`, followed by up to 20 names.
 fn with_names(f: &mut fmt::Formatter<'_>, text: &str, documents: &[String]) -> fmt::Result {
     let (shown, others) = documents.split_at(documents.len().min(20));
     write!(f, "{text}: {shown:?}")?;
@@ -524,7 +527,7 @@ impl fmt::Display for Reason {
     }
 }
 
-/// A time in its largest unit, for people.
+/// Displays a duration in one human-readable unit.
 struct Rough(Duration);
 
 impl fmt::Display for Rough {

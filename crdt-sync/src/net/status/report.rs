@@ -18,7 +18,8 @@ pub struct NodeStatus {
     pub name: String,
     /// The address that the node listens on.
     pub address: SocketAddr,
-    /// Whether the host may answer from its own data. `None` unless it [keeps all documents](crate::HostBuilder::keep_all).
+    /// Whether the host may serve requests from local data. `None` unless it [keeps all
+    /// documents](crate::HostBuilder::keep_all).
     pub state: Option<HostState>,
     /// Whether the store works.
     pub health: Health,
@@ -27,14 +28,13 @@ pub struct NodeStatus {
     pub engine: Status,
     /// The open connections.
     pub links: Vec<LinkStatus>,
-    /// All configured peers, and those met since the start. Of the peers that are neither configured nor
-    /// linked, the list has at most 1,024.
+    /// All configured peers, and those seen since startup. At most 1,024 entries are neither configured nor connected.
     pub peers: Vec<KnownPeer>,
     /// The known members of the cluster, linked or not, except this node and the retired ones.
     pub members: Vec<Member>,
-    /// Names that are refused, see [`Node::revoke`](crate::Node::revoke).
+    /// The revoked names: see [`Node::revoke`](crate::Node::revoke).
     pub revoked: Vec<String>,
-    /// How many connections were opened, attempted and refused.
+    /// How many connections were opened, attempted and rejected.
     pub connections: Connections,
     /// All traffic since the start, including closed connections and failed attempts to dial.
     pub traffic: Traffic,
@@ -52,14 +52,14 @@ pub struct NodeStatus {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct DocumentCounts {
-    /// All documents, in memory or at rest.
+    /// All documents, loaded or evicted.
     pub total: usize,
     /// The documents in memory.
     pub loaded: usize,
-    /// Documents of which a peer had more when it was linked, and that have not arrived yet. It is the highest number
-    /// of one peer.
+    /// The documents for which a peer had newer data when it connected, and which have not arrived yet. This is the
+    /// maximum over all peers.
     pub missing: usize,
-    /// These documents, and those of the same peer that have arrived. It is 0 if none is missing.
+    /// `missing`, plus the documents already received from the same peer. It is 0 if none is missing.
     pub expected: usize,
 }
 
@@ -67,17 +67,21 @@ pub struct DocumentCounts {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct DrainReport {
-    /// Whether the store and all linked peers had everything in time, or nothing is only here.
-    /// [`Host::shutdown`](crate::Host::shutdown) returns this.
+    /// Whether the store and all connected peers received everything in time, or no data exists only on this host.
+    /// [`Host::shutdown`](crate::Host::shutdown) returns this value.
     pub is_complete: bool,
-    /// Documents with data, a deletion or a deadline that no peer has reported as stored since the start of this host.
-    /// Changes that arrive during the stop do not count. Without other members, a deletion counts only if the host has a lasting store.
+    /// The number of documents with data, a deletion or an expiry time that no peer has acknowledged as stored since
+    /// this host started. Changes that arrive during shutdown are excluded. Without other members, a deletion counts
+    /// only if the host has a persistent store.
+    #[doc(alias = "unreplicated")]
     pub only_here: usize,
-    /// Those of them that are not in a lasting store either. Their data ends with the process.
+    /// How many of those documents are not in a persistent store either. Their data is lost when the process exits.
     pub unsaved: usize,
-    /// JSON documents whose stock no other member has taken in time. A host without other members reports none.
+    /// The number of JSON documents whose escrow rights no other member took over in time. A host without other members
+    /// reports 0.
     pub stock_documents: usize,
-    /// The units in them, as far as the host has counted. Only the next start from this store can sell them.
+    /// The escrow rights in those documents, as far as the host has counted them. Only the next incarnation on this
+    /// store can spend them.
     pub stock_units: u64,
 }
 
@@ -85,21 +89,21 @@ pub struct DrainReport {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ReclaimReport {
-    /// The units that can be sold again.
+    /// The escrow rights that can be spent again.
     pub units: u64,
-    /// The documents that have them.
+    /// The number of documents that contain those rights.
     pub documents: usize,
-    /// The documents that may still have stranded units. The call has succeeded if no such document remains.
+    /// The number of documents that may still have stranded rights. The call has succeeded if this is 0.
     pub unfinished: usize,
-    /// The members that have not agreed in time, sorted.
+    /// The members that did not complete the stability round in time, sorted.
     pub silent: Vec<String>,
 }
 
 impl NodeStatus {
     /// Returns whether this is the name of the node itself, or of a member that others can reach.
     ///
-    /// Use it for presence: store the activity of each user in the document, by the name of the node, and
-    /// hide the values of members that are away.
+    /// Use it for presence: store each user's activity in the document under the node's name, and hide the values of
+    /// unreachable members.
     #[doc(alias("online", "presence"))]
     #[must_use]
     pub fn is_here(&self, name: &str) -> bool {
@@ -131,7 +135,7 @@ pub struct LinkStatus {
     pub traffic: Traffic,
 }
 
-/// A peer that is configured, or was met since the start.
+/// A peer that is configured, or has been seen since startup.
 ///
 /// A peer that is configured at two addresses has two entries.
 #[derive(Clone, Debug)]
@@ -147,16 +151,16 @@ pub struct KnownPeer {
     pub state: LinkState,
     /// The number of connections after the first one.
     pub reconnects: u64,
-    /// The last error with this peer. The peer may work again since then.
+    /// The last error with this peer, which may have recovered since.
     ///
-    /// In the status of a named document, it can also be a refusal of only that document.
+    /// In a named document's status, it can also be a rejection of only that document.
     pub last_error: Option<LinkError>,
     /// The time since the last error.
     pub since_error: Option<Duration>,
     /// The time since the last packet from the peer, or `None` if there was none.
     pub since_heard: Option<Duration>,
-    /// The number of updates that this node has and the peer has not reported, or `None` while it is unknown.
-    /// It continues to grow while there is no link.
+    /// The number of updates that this node has and the peer has not acknowledged, or `None` while unknown. It keeps
+    /// growing while the peer is disconnected.
     pub lag_updates: Option<u64>,
     /// The number of named documents with data that the peer has not confirmed. It continues to grow while there is no
     /// link, if the peer keeps all documents. The store keeps the number for such a peer: after a restart, it is a lower
@@ -174,16 +178,16 @@ pub enum LinkState {
     Up,
     /// Not connected. An attempt is under way.
     Dialling,
-    /// Not connected. The next attempt follows after a pause.
+    /// Not connected. The node is backing off before the next attempt.
     Pausing,
     /// Not connected. The peer has to dial.
     Down,
-    /// Cut for a drill, on this node.
+    /// Blocked by a simulated network partition on this node.
     Cut,
     /// The name is revoked on this node. The connection is closed or closing.
     Revoked,
-    /// Only this node itself answered at the configured address. The node dials the address again after the
-    /// longest pause, because addresses can move to other machines.
+    /// The configured address leads to this node itself. The node redials it after the maximum backoff, because
+    /// addresses can move to other machines.
     Own,
 }
 
@@ -193,7 +197,7 @@ pub enum LinkState {
 pub struct Connections {
     /// Connections that are open now.
     pub open: usize,
-    /// Connections that were made known to the protocol.
+    /// Connections that were established and handed to the protocol.
     pub made: u64,
     /// Attempts to dial.
     pub dialled: u64,
@@ -205,13 +209,13 @@ pub struct Connections {
     pub incoming: u64,
     /// Incoming handshakes that were not completed between members.
     pub incoming_failed: u64,
-    /// Senders that had to prove their address before their handshake.
+    /// Attempts that had to validate their source address with a QUIC Retry before the handshake.
     pub asked_for_proof: u64,
-    /// Attempts that were refused before a handshake, because too many were under way or had just failed.
+    /// Attempts rejected before the handshake, because too many handshakes were in progress or had just failed.
     pub turned_away: u64,
-    /// Connections with members that one side refused, at the start or later.
+    /// Connections with members that either side rejected, during the handshake or later.
     pub refused: u64,
-    /// Refused connections because another live process has the same name.
+    /// Connections rejected because another live process has the same name.
     pub duplicate_names: u64,
 }
 

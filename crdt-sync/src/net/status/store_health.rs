@@ -1,4 +1,4 @@
-//! Whether the store works.
+//! Tracks store failures, data loss and hung writes.
 
 use std::fmt;
 use std::time::Duration;
@@ -45,12 +45,12 @@ pub(in crate::net) struct StoreHealth {
     failing: watch::Sender<Option<(Instant, StoreError)>>,
     /// Whether the store has lost data that it had acknowledged.
     has_lost_data: watch::Sender<bool>,
-    /// Asks for a check whether the lost data is back.
+    /// Requests a check of whether the lost data has been restored.
     pub(in crate::net) recheck: Notify,
     open: watch::Sender<bool>,
-    /// Since when the writer of the named documents, and that of the other one, has waited for a commit.
+    /// When each writer's pending commit began. Index 0 is for named documents, and index 1 for the root.
     writing: Mutex<[Option<Instant>; 2]>,
-    /// The updates of each document at the last failure, until the store has them.
+    /// Each document's updates at the time of the last failure, until the store has them.
     pub(in crate::net) owed: Mutex<Vec<(String, Token)>>,
 }
 
@@ -83,18 +83,18 @@ impl StoreHealth {
         *self.has_lost_data.borrow()
     }
 
-    /// Records that the lost data is back.
+    /// Records that the lost data has been restored.
     pub(in crate::net) fn end_loss(&self) {
         self.has_lost_data.send_replace(false);
     }
 
     /// Waits until the store has its acknowledged data again.
     pub(in crate::net) async fn regained(&self) {
-        // The sender is this very value.
+        // This cannot fail, because `self` owns the sender.
         let _ = self.has_lost_data.subscribe().wait_for(|is_lost| !is_lost).await;
     }
 
-    /// Records whether one of the two writers waits for a commit from now on.
+    /// Records that one of the two writers has started or finished a commit.
     pub(in crate::net) fn set_writing(&self, is_root: bool, is_writing: bool) {
         self.writing.lock()[usize::from(is_root)] = is_writing.then(env::instant);
     }
@@ -110,7 +110,7 @@ impl StoreHealth {
 
     /// Waits until there is no open store.
     pub(in crate::net) async fn closed(&self) {
-        // The sender is this very value.
+        // This cannot fail, because `self` owns the sender.
         let _ = self.open.subscribe().wait_for(|open| !open).await;
     }
 }

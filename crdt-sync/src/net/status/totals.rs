@@ -1,11 +1,11 @@
-//! Sums over the documents of a host.
+//! Metrics aggregated over a host's documents.
 
 use super::conflicts::ConflictCounts;
 use super::readiness::Reason;
 use crate::proto::machine::Machine;
 use crate::proto::{Counters, LimitUse, PeerState, PeerStatus, Status};
 
-/// The figures of documents that do not depend on a connection.
+/// The document metrics that do not depend on a connection.
 #[derive(Clone, Debug, Default)]
 pub(in crate::net) struct Totals {
     pub(in crate::net) counters: Counters,
@@ -90,7 +90,7 @@ impl Totals {
     }
 }
 
-/// The figures of loaded documents that have nothing to do, and nothing to exchange with a peer.
+/// The metrics of idle documents, which have no pending work and nothing to replicate.
 #[derive(Clone, Debug, Default)]
 pub(in crate::net) struct Figures {
     pub(in crate::net) totals: Totals,
@@ -100,7 +100,7 @@ pub(in crate::net) struct Figures {
 }
 
 impl Figures {
-    /// Returns `None` if these figures would lack a part of the status.
+    /// Returns `None` unless the document is idle, because these metrics would then omit part of its status.
     pub(in crate::net) fn of(totals: Totals, status: &Status) -> Option<Self> {
         let Status { replicas, log_len, log_bytes, .. } = *status;
         let is_busy = status.partial || status.frozen || status.held > 0 || status.donor_walks > 0;
@@ -121,7 +121,7 @@ impl Figures {
         sum
     }
 
-    /// Does the same as [`add_loaded`].
+    /// The equivalent of [`add_loaded`] for idle documents.
     pub(in crate::net) fn add_to(&self, sum: &mut Status) {
         sum.replicas = sum.replicas.max(self.replicas);
         sum.log_len += self.log_len;
@@ -129,7 +129,7 @@ impl Figures {
     }
 }
 
-/// Adds the figures of a loaded document that end with its engine.
+/// Adds the metrics of a document that exist only while it is loaded.
 pub(in crate::net) fn add_loaded(sum: &mut Status, document: Status) {
     sum.replicas = sum.replicas.max(document.replicas);
     sum.log_len += document.log_len;

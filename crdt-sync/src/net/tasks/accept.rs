@@ -21,8 +21,7 @@ pub(in crate::net) async fn accept(hub: Arc<Hub>) {
         hub.links().counts.count_answer(&answer);
         match answer {
             Answer::Shake(shaking) => spawn(&hub, handle_incoming(hub.clone(), incoming, shaking)),
-            // The answer is `Validate` only if the address is not validated. In that case a retry is always
-            // allowed.
+            // `retry` cannot fail here, because `Validate` is returned only for an unvalidated address.
             Answer::Validate => drop(incoming.retry()),
             Answer::Refuse => incoming.refuse(),
             Answer::Ignore => incoming.ignore(),
@@ -52,6 +51,7 @@ async fn handle_incoming(hub: Arc<Hub>, incoming: Incoming, mut shaking: Shaking
         }
         Err(failed) => {
             if is_stranger(&hub, address, failed) {
+                // Hold the slot for a while, to limit the rate of failed handshakes as well as their concurrency.
                 shaking.fail();
                 sleep(COOLING).await;
             }
@@ -59,7 +59,7 @@ async fn handle_incoming(hub: Arc<Hub>, incoming: Incoming, mut shaking: Shaking
     }
 }
 
-/// Records a failed handshake. Returns whether the peer is no member.
+/// Counts and logs a failed handshake. Returns `true` if the peer did not authenticate as a member.
 fn is_stranger(
     hub: &Hub,
     address: std::net::SocketAddr,

@@ -1,4 +1,4 @@
-//! The actions of operators: peers, drills, certificates and revocation.
+//! Operator actions: peers, simulated partitions, certificates and revocation.
 
 use std::sync::Arc;
 
@@ -41,6 +41,7 @@ pub(in crate::net) fn cut(hub: &Hub, peer: Option<&str>) {
     }
     let gone: Vec<_> =
         links.live.values().filter(|link| peer.is_none_or(|peer| peer == link.name)).cloned().collect();
+    // Remember the addresses, so that `heal` can also redial peers that are not configured.
     let places = gone.iter().map(|link| (link.name.clone(), link.connection.remote_address()));
     links.cut_off.extend(places);
     drop(links);

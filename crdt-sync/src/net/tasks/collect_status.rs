@@ -58,7 +58,7 @@ pub(in crate::net) fn collect_status(hub: &Hub, engine: Status, conflicts: Confl
     }
 }
 
-/// Makes the refusals of a named document the last errors of their peers, unless a link has a later one.
+/// Reports each rejection of a named document as its peer's last error, unless the link has a more recent one.
 pub(in crate::net) fn with_refusals(mut status: NodeStatus, document: &Loaded) -> NodeStatus {
     let refusals = document.refusals.lock();
     for peer in &mut status.peers {
@@ -100,7 +100,7 @@ impl Links {
         Some(&link.name)
     }
 
-    /// Adds a member from the store that was not linked since the start. A target with its address gets its name.
+    /// Adds a member that is known only from the store. If an unnamed target has its address, that entry is reused.
     fn add_recalled(&self, peers: &mut Vec<KnownPeer>, member: &Member, engine: &Status, is_revoked: bool) {
         let name = Some(member.name.as_str());
         if peers.iter().any(|peer| peer.name.as_deref() == name) {
@@ -125,6 +125,7 @@ impl Links {
         }
     }
 
+    /// Builds a peer's status from its dial target and its connection history.
     fn known(&self, target: Option<&DialTarget>, met: Option<(&str, &Met)>, engine: &Status) -> KnownPeer {
         let name = target.and_then(|target| target.name.as_deref()).or(met.map(|(name, _)| name));
         let link = name.and_then(|name| self.live.get(name));
@@ -188,7 +189,7 @@ pub(in crate::net) fn status(hub: &Hub) -> NodeStatus {
         hub.review();
     }
     let mut engine = hub.read(|engine| engine.status_at(hub.now().mono));
-    // A host without this document keeps its engine frozen. Operators must not see this as a freeze.
+    // A host without a root document keeps the root engine frozen. Do not report that as a freeze.
     engine.frozen &= hub.has_root;
     let conflicts = add_named(hub, &mut engine).0.conflicts;
     for (name, lag) in hub.lags() {
@@ -206,8 +207,8 @@ pub(in crate::net) fn status(hub: &Hub) -> NodeStatus {
     collect_status(hub, engine, conflicts)
 }
 
-/// Adds the named documents to the status of the document without a name. Returns the sums over all documents, and
-/// for how long a document has been locked.
+/// Adds the named documents to the root document's status. Returns the totals over all documents, and the longest time
+/// for which a document has been locked.
 pub(super) fn add_named(hub: &Hub, sum: &mut Status) -> (Totals, Duration) {
     let (loaded, others) = hub.documents.survey();
     others.add_to(sum);

@@ -1,7 +1,7 @@
-//! Counts the open conflicts of resting documents that no program has opened.
+//! Counts the open conflicts of evicted documents that the application has not opened.
 //!
-//! Only a type can tell which entries conflict. So the task reads a copy of the stored document with the type that the
-//! program has named. The document itself stays at rest. The store keeps the result, so a start reads changed documents only.
+//! Detecting conflicts requires the document's type, so this task decodes a copy with the type that the application
+//! configured. The document itself stays evicted. Results are persisted, so a restart scans only changed documents.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,12 +18,12 @@ use crate::proto::multidoc::eviction::named_config;
 use crate::proto::{Now, Stored};
 use crate::store::Store;
 
-/// The pause after a document, as a multiple of the time for its count.
+/// The sleep after each document, as a multiple of its scan time. This limits the task to a tenth of a core.
 const PAUSE: u32 = 9;
-/// The time for which summaries gather for one commit.
+/// How long summaries are batched before a commit.
 const GATHER: Duration = Duration::from_secs(5);
 
-/// Takes the counts of unchanged documents from the store. After an error, all documents are counted.
+/// Restores the persisted counts of unchanged documents. If that fails, all documents are rescanned.
 pub(in crate::net) async fn recall(hub: &Hub) {
     let Some(summaries) = hub.documents.summaries.get() else { return };
     let Some(Ok(rows)) = hub.store_handle.with(|store| store.summaries()).await else { return };
@@ -55,18 +55,18 @@ fn commit_summaries(hub: &Hub, store: &mut dyn Store) {
     let mut rows = std::mem::take(&mut *summaries.unsaved.lock());
     rows.retain(|name, _| hub.documents.contains(&hub.key_of(name)));
     if !rows.is_empty() {
-        // After an error, the next start counts these documents again.
+        // The summaries are only a cache. After an error, the next incarnation rescans these documents.
         let _ = store.commit_summaries(&rows);
     }
 }
 
-/// Counts each document that has no summary at the start, or that has left memory without its type.
+/// Scans each document that had no summary at startup, or that was evicted while untyped.
 pub(in crate::net) async fn count_conflicts(hub: Arc<Hub>, make: Make) {
     let mut saved = env::instant();
     loop {
         while let Some((key, name, info)) = hub.documents.next_uncounted() {
             let begun = env::instant();
-            // A document of another type has no conflicts of this one.
+            // A document that cannot be read as this type counts as conflict-free.
             let unknown = Count { open_conflicts: 0, has_value: true, is_partial: false };
             let found = count(&hub, name, info.is_struct, make).await.unwrap_or(unknown);
             hub.documents.counted(key, info, found);

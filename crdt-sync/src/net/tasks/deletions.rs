@@ -1,4 +1,4 @@
-//! Checks the calls that delete named documents, and answers the *syncs* of peers.
+//! Validates calls that delete named documents, and responds to peers' *sync* requests.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -20,7 +20,7 @@ use crate::proto::tombstones::MemberFlags;
 /// Decides under the lock of the engine whether to delete a document, and marks it as deleted if so.
 pub(in crate::net) type Verdict<'a> = Box<dyn FnOnce(&Loaded) -> bool + Send + 'a>;
 
-/// Deletes a document if this host has it and the verdict agrees. Returns whether it was deleted.
+/// Deletes a document if this host has it and `condition` holds. Returns whether it was deleted.
 #[inline(never)]
 pub(in crate::net) fn delete<'a>(
     hub: &'a Arc<Hub>,
@@ -35,14 +35,14 @@ pub(in crate::net) fn delete<'a>(
     })
 }
 
-/// The verdict without a condition.
+/// The condition for an unconditional deletion.
 pub(in crate::net) fn always(document: &Loaded) -> bool {
     let _engine = document.write_lock(&document.engine);
     document.mark_deleted();
     true
 }
 
-/// Sets the deadline of a document that this host has. Returns whether it has one whose deadline can still change.
+/// Sets a document's expiry time. Returns `false` if this host lacks the document, or its expiry can no longer change.
 #[inline(never)]
 pub(in crate::net) fn expire<'a>(
     hub: &'a Arc<Hub>,
@@ -58,7 +58,7 @@ pub(in crate::net) fn expire<'a>(
     })
 }
 
-/// Checks that the host can set a deadline.
+/// Checks that the local clock is not behind, so that the host can set an expiry time.
 pub(in crate::net) fn check_clock(hub: &Hub) -> Result<(), DeleteError> {
     let now = hub.now();
     if hub.tombstones.lock().is_behind(now) { Err(DeleteError::ClockBehind) } else { Ok(()) }
@@ -88,8 +88,9 @@ fn check_allowed(hub: &Hub, name: &str) -> Result<(), DeleteError> {
     if names.is_empty() { Ok(()) } else { Err(DeleteError::OldMembers { names }) }
 }
 
-/// Answers a *sync* when the store has all tombstones. One task for each link waits for the store.
+/// Responds to a *sync* request once all tombstones are stored. At most one task per link waits for the store.
 pub(in crate::net) fn answer_sync(hub: &Arc<Hub>, link: &Arc<Link>, number: u64) {
+    // If a task is already running, it picks up the new number.
     if number == 0 || link.substreams.sync.swap(number, Ordering::SeqCst) != 0 {
         return;
     }

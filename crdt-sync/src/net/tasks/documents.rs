@@ -42,6 +42,7 @@ pub(in crate::net) fn open<'a>(
             return Ok(document);
         }
         let loading = hub.documents.loading.lock().await;
+        // Check again, because another task may have loaded the document while this one waited for the lock.
         if let Some(document) = opened(hub, name) {
             return Ok(document);
         }
@@ -65,14 +66,14 @@ pub(super) fn check_name(name: &str) -> Result<(), OpenError> {
 fn opened(hub: &Hub, name: &str) -> Option<Opened> {
     let (guard, typed) = hub.documents.find_typed(&hub.key_of(name))?;
     if guard.is_unsettled() {
-        // The deletion is complete when the lock for loading is free.
+        // The caller then takes the loading lock, which waits for the deletion to finish.
         return None;
     }
     guard.reopen(hub);
     Some((guard, typed))
 }
 
-/// Moves a document out of memory that is held without its type, so that it can be loaded with the type.
+/// Evicts a document that is loaded untyped, so that it can be reloaded with its type.
 async fn unload_untyped(hub: &Hub, name: &str) -> Result<(), OpenError> {
     if !hub.documents.is_untyped(&hub.key_of(name)) {
         return Ok(());
@@ -99,11 +100,11 @@ async fn unload_untyped(hub: &Hub, name: &str) -> Result<(), OpenError> {
     Ok(())
 }
 
-/// Returns a document, and loads it if it rests. A host that keeps all documents adds those that a peer opens.
-/// `is_wanted` decides last, when no deletion can come in between.
+/// Returns a document, loading it if it is evicted. A host that keeps all documents also creates those that a peer
+/// opens. `is_wanted` is evaluated under the loading lock, so it cannot race with a deletion.
 ///
 /// # Errors
-/// The answer for the peer, if this host does not have the document or has no memory for it.
+/// The close reason to send to the peer, if this host lacks the document or the memory for it.
 pub(in crate::net) async fn find_or_load(
     hub: &Arc<Hub>,
     name: &str,
@@ -133,7 +134,8 @@ pub(in crate::net) async fn find_or_load(
     })
 }
 
-/// Loads a document with its type if that is known. `is_struct` applies to a new one. The caller has the lock for loading.
+/// Loads a document, typed if possible. `is_struct` is used only for a new document. The caller must hold the loading
+/// lock.
 pub(super) async fn load_any(
     hub: &Arc<Hub>,
     name: &str,
@@ -143,6 +145,7 @@ pub(super) async fn load_any(
     let attempt =
         || load(hub, name, (hub.documents.maker(&key, is_struct), hub.documents.assumes_type()), false);
     match attempt().await {
+        // The data may not match the assumed type, so retry once untyped.
         Err(OpenError::Recover { .. }) if hub.documents.note_foreign(key) => attempt().await,
         loaded => loaded,
     }
@@ -190,8 +193,8 @@ async fn load(
     Ok(document)
 }
 
-/// Returns whether the store can have data of a document, or must list its start. Otherwise the document does not wait for
-/// the running commit.
+/// Returns whether the store may have data for a document, or must record this incarnation for it. Otherwise loading
+/// skips the store, and need not wait for a running commit.
 fn needs_store(hub: &Hub, key: &Key, entry: &Entry) -> bool {
     hub.documents.contains(key)
         || hub.documents.has_forgotten.load(Ordering::SeqCst)
@@ -218,7 +221,7 @@ pub(in crate::net) fn forget<'a>(hub: &'a Arc<Hub>, name: &'a str) -> Boxed<'a, 
     })
 }
 
-/// Gives the rights in a document to a peer before the document is forgotten.
+/// Transfers this host's escrow rights in a document to a peer, before the document is forgotten.
 async fn give_up_rights(hub: &Arc<Hub>, name: &str) -> Result<(), OpenError> {
     let holds_rights = || OpenError::HoldsRights { name: name.to_owned() };
     if hub.state_of(name).is_none() {
@@ -243,12 +246,12 @@ async fn give_up_rights(hub: &Arc<Hub>, name: &str) -> Result<(), OpenError> {
     Err(holds_rights())
 }
 
-/// Returns whether this host may have rights in a document that is loaded without its type.
+/// Returns whether this host may hold escrow rights in a document that is loaded untyped.
 pub(super) async fn has_untyped_rights(hub: &Hub, name: &str) -> bool {
     if !hub.documents.is_untyped(&hub.key_of(name)) {
         return false;
     }
-    // Only documents with rights have a list of starts.
+    // Only documents with escrow rights have a list of incarnations.
     let called = name.to_owned();
     let starts = hub.store_of(name).with(move |store| store.begin_start(&called, &[])).await;
     matches!(starts, Some(Ok(Some(starts))) if !starts.is_empty())
@@ -258,7 +261,8 @@ fn refused(name: &str, error: RecoverError) -> OpenError {
     OpenError::Recover { name: name.to_owned(), error }
 }
 
-/// Loads the content of a document into its new engine, and gives the engine its right to write.
+/// Loads a document's content into its new engine. Resumes the parked writer if possible, and otherwise inherits the
+/// escrow rights of earlier incarnations.
 fn recover(
     hub: &Hub,
     entry: &Entry,

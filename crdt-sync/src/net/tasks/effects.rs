@@ -1,4 +1,4 @@
-//! The I/O and the locks for the duties in `proto`.
+//! Implements `HostEffects`, which provides I/O and locking to the sans-I/O duties in `proto`.
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -31,12 +31,12 @@ use crate::proto::multidoc::mux::{CloseReason, Terms};
 use crate::proto::multidoc::policy::LinkContext;
 use crate::proto::{Now, Placement, Token};
 
-/// The pause between two polls of a duty that waits for peers.
+/// The polling interval of a duty that is waiting for peers.
 pub(super) const POLL: Duration = Duration::from_millis(20);
-/// The number of checks whether the last task has let go of a document.
+/// How many times to try removing a document while other tasks release it.
 const REMOVALS: usize = 10;
 
-/// A host, as its duties see it.
+/// The handle through which duties access the host.
 pub(super) struct Driver(pub(super) Arc<Hub>);
 
 impl Deref for Driver {
@@ -216,7 +216,7 @@ impl HostEffects for Driver {
                 self.documents.has_forgotten.store(true, Ordering::SeqCst);
                 self.forgotten(&name);
                 match self.store_of(&name).with(move |store| store.forget_document(&name)).await {
-                    // The next start finds the document, and hands it over again.
+                    // The next incarnation finds the document, and hands it off again.
                     Some(Err(error)) => {
                         tracing::warn!(document = loaded.name, %error, "document not removed from the store")
                     }
@@ -253,7 +253,7 @@ impl HostEffects for Driver {
     async fn flushed(&self, document: &DocumentGuard) -> bool {
         document.flushed(self).await;
         if document.is_root() {
-            // No backlog has this document.
+            // Backlogs do not track the root document, so wait for its replication here.
             document.copied(self).await;
         }
         true
@@ -281,7 +281,8 @@ impl Loaded {
         let mut flushed_at = None;
         loop {
             progress.mark_unchanged();
-            // The list of members is in the same file. Named documents write theirs after the end, too.
+            // The root also waits for the membership list, which is in the same file. Named documents can still write
+            // theirs after the host terminates.
             let needs_roster = self.is_root() && hub.store_handle.is_given;
             let (updates, is_stored, is_flushed) = self.read(|engine| {
                 let updates = engine.status().updates;
@@ -289,7 +290,8 @@ impl Loaded {
                 (updates, is_stored, is_flushed(engine))
             });
             if !is_stored && flushed_at != Some(updates) {
-                // Makes the store write at once. Giving away rights may have added an update.
+                // Force a commit for each new update count, because transferring escrow rights may have added an
+                // update.
                 flushed_at = Some(updates);
                 self.input(hub, |engine, now| engine.flush_store(&engine.token(), now));
             }
@@ -300,7 +302,8 @@ impl Loaded {
         }
     }
 
-    /// Waits until a peer has stored the owed updates, as long as one has received them.
+    /// Waits until a peer has stored the updates that this node must hand off. Returns early if no peer has received
+    /// them.
     pub(super) async fn copied(&self, hub: &Hub) {
         let mut progress = self.progress();
         let token = self.read(Machine::owed_and_applied);

@@ -1,4 +1,4 @@
-//! Ends idle substreams, and moves unused documents out of memory.
+//! Closes idle substreams, and evicts unused documents from memory.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -19,16 +19,17 @@ use crate::proto::duties::idle;
 use crate::proto::machine::Machine;
 use crate::proto::multidoc::eviction::{Overflow, SWEEP, Usage};
 
-/// The pause for each active document, if the sum is longer than [`SWEEP`]. The search then takes a small share of one core.
+/// The sweep interval per active document, used if the total exceeds [`SWEEP`]. This limits the sweep to a small share
+/// of one core.
 const SWEEP_EACH: Duration = Duration::from_micros(30);
 /// A document becomes dormant after this time without a use.
 const DORMANT_AFTER: Duration = Duration::from_secs(1);
-/// The keepers of a dormant document are named again after this time, because the rule of access can change.
+/// How often a dormant document's replica hosts are recomputed, because the access rule can change.
 const KEEPERS_AGAIN: Duration = Duration::from_secs(10);
-/// The pauses in milliseconds after which a program that needs room tries again, while the store and the peers catch up.
+/// The backoff between eviction attempts under memory pressure, while the store and the peers catch up.
 const ROOM_PAUSES_MS: [u64; 8] = [1, 2, 4, 8, 16, 32, 64, 128];
 
-/// Ends substreams in which both sides are silent, and moves unused documents out of memory.
+/// Periodically closes substreams that are idle in both directions, and evicts unused documents.
 pub(in crate::net) async fn sweep(hub: Arc<Hub>) {
     let rest_after = hub.net.rest_after;
     let mut hub = Driver(hub);
@@ -45,6 +46,7 @@ pub(in crate::net) async fn sweep(hub: Arc<Hub>) {
                 document.alarm.ring();
             }
         }
+        // A membership change can affect any document, so it wakes all dormant ones.
         let active = hub.documents.wake(members != known);
         known = members;
         for key in &active {
@@ -58,12 +60,13 @@ pub(in crate::net) async fn sweep(hub: Arc<Hub>) {
     }
 }
 
-/// Evicts other documents if the memory is full. Call it when the program has opened a document that was not in use.
+/// Evicts other documents if the memory budget is exceeded. Call it after the application opens a document that was not
+/// in use.
 #[inline(never)]
 pub(in crate::net) fn make_room<'a>(hub: &'a Arc<Hub>, opened: &'a str) -> Boxed<'a, ()> {
     hub.boxed(async move {
         let mut room = hub.documents.room.lock().await;
-        // Two for each new one, so that the queue shrinks.
+        // Process two entries for each one added, so that the queue shrinks.
         for _ in 0..2 {
             let Some(key) = room.unmeasured.pop_front() else { break };
             match hub.documents.find(&key) {
@@ -98,14 +101,15 @@ fn victims(hub: &Hub) -> Vec<Key> {
     Overflow::victims(hub.documents.displaceable(), hub.documents.bytes(), hub.net.awake_bytes)
 }
 
-/// Evicts a document without a handle at once, or hurries its stores. Returns whether another try can succeed.
+/// Evicts a document without handles immediately, or else requests urgent local and remote commits. Returns whether a
+/// retry may succeed.
 fn displace(hub: &mut Driver, key: &Key) -> bool {
     let Some(document) = hub.documents.find(key).filter(|document| !document.has_handles()) else {
         return false;
     };
     evict_if_idle(hub, document, Duration::ZERO);
     let Some(document) = hub.documents.find(key) else { return false };
-    // If it must stay, the next attempt takes other documents.
+    // Mark it as recently used, so that the next round picks other victims.
     document.weight.touch();
     document.input(hub, |engine, now| {
         engine.flush_store(&engine.token(), now);
@@ -157,7 +161,7 @@ fn evict_if_idle(hub: &mut Driver, document: DocumentGuard, rest_after: Duration
     }
 }
 
-/// Returns the facts about a document that stays in memory, if nothing changes them before its next use.
+/// Returns the dormant state for a loaded document, if its metrics cannot change before its next use.
 fn as_dormant(hub: &Hub, document: &DocumentGuard, usage: &Usage) -> Option<Dormant> {
     if usage.idle < DORMANT_AFTER || document.has_peers() && !usage.has_silent_peers() {
         return None;

@@ -1,4 +1,4 @@
-//! Runs expiry and purge, and lets the store shrink.
+//! Expires documents, purges tombstones, and shrinks the store.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -14,10 +14,10 @@ use crate::net::hub::Hub;
 use crate::proto::duties::expiry::{ANSWERS, ExpiredNameWait, ExpiryTask};
 use crate::proto::keepers::barrier::POLL;
 
-/// The store may shrink after this many ticks with deletions, even if they do not pause.
+/// Shrink the store after this many ticks with deletions, even if deletions are still ongoing.
 const BUSY_TICKS: u32 = 600;
 
-/// Waits for a pause of the deletions.
+/// Defers shrinking the store until deletions have paused.
 #[derive(Default)]
 struct Shrinking {
     removed: u64,
@@ -36,7 +36,7 @@ impl Shrinking {
     }
 }
 
-/// Polls the [`ExpiryTask`] until the host ends.
+/// Polls the [`ExpiryTask`] until the host stops.
 pub(in crate::net) async fn run(hub: Arc<Hub>) {
     let mut host = Driver(hub.clone());
     let mut task = ExpiryTask::default();
@@ -52,7 +52,8 @@ pub(in crate::net) async fn run(hub: Arc<Hub>) {
     }
 }
 
-/// Returns when a name is not expired: its document is deleted, or a keeper has brought a later deadline.
+/// Waits until a name is no longer expired, because its document was deleted or a replica host supplied a later expiry
+/// time.
 #[inline(never)]
 pub(in crate::net) fn clear<'a>(hub: &'a Arc<Hub>, name: &'a str) -> Boxed<'a, Result<(), OpenError>> {
     hub.boxed(async move {
@@ -74,11 +75,11 @@ pub(in crate::net) fn clear<'a>(hub: &'a Arc<Hub>, name: &'a str) -> Boxed<'a, R
     })
 }
 
-/// Tells the feed of the documents that have expired since the last call, or that a step of a clock has brought back.
+/// Adds change feed entries for documents that have expired since the last call, or that a clock step has revived.
 async fn report_expired(hub: &Hub) {
     let changed = std::mem::take(&mut *hub.update_expired());
     for key in changed {
-        // Each change of a tombstone has this lock, so the saved row is the newest one.
+        // Every tombstone change holds this lock, so the saved row is the latest.
         let _loading = hub.documents.loading.lock().await;
         if let Some(name) = hub.documents.name_of(&key) {
             hub.tombstones.save_deadline(key, &name);

@@ -1,4 +1,4 @@
-//! Reads the store's list of changed documents, and copies of these documents.
+//! Reads the store's change feed, and stored copies of the changed documents.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,26 +20,27 @@ use crate::proto::multidoc::eviction::named_config;
 use crate::proto::{Config, Now, Stored, Token};
 use crate::store::{ChangeKind, Store, StoreError, StoreFault, StoredChanges};
 
-/// The number of rows of one read. Commits wait meanwhile.
+/// The number of rows per store read. Commits are blocked during a read.
 const STEP: usize = 2048;
-/// The time for the commit of the values of a page. The page has the older, stored values afterwards.
+/// How long a page waits for its values to be committed. It then falls back to the older, stored values.
 const COMMIT: Duration = Duration::from_secs(2);
 
-/// A place in the feed of one store.
+/// A cursor into one store's change feed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[doc(alias = "cursor")]
 pub struct FeedPosition {
-    /// The start of the host that made the position.
+    /// The incarnation of the host that issued this position.
     start: u64,
-    /// The number of the last handled change.
+    /// The sequence number of the last processed change.
     pub(in crate::net) after: u64,
-    /// The last number at the time of the first page. The reader needs no earlier removal.
+    /// The latest sequence number when the first page was read. Earlier removals are irrelevant to this reader.
     since: u64,
-    /// The last number that the reader's values can include.
+    /// The highest sequence number that the reader's values may reflect.
     pub(in crate::net) seen: u64,
 }
 
 impl FeedPosition {
-    /// Reads the result of [`to_bytes`](Self::to_bytes). Other bytes give a position that the feed refuses.
+    /// Decodes the result of [`to_bytes`](Self::to_bytes). Other bytes yield a position that the feed rejects.
     #[must_use]
     pub fn from_bytes(bytes: [u8; 32]) -> Self {
         let (numbers, _) = bytes.as_chunks();
@@ -66,8 +67,9 @@ impl FeedPosition {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum FeedError {
-    /// The position is from another store, or is too old. The store is another one after a restore, and after a run of version
-    /// 0.1.1. Start again without a position. Documents that the new pages do not name are not on this host.
+    /// The position belongs to another store, or is too old. A store counts as different after a restore, or after
+    /// version 0.1.1 has run on it. Start again without a position. Documents that the new pages omit are not on this
+    /// host.
     #[error("the position is from another host or store, or is too old; start again without a position")]
     Restart,
     /// The store keeps no [list of changes](crate::store::Store::changes).
@@ -84,7 +86,7 @@ pub enum FeedError {
 /// The rows of a page, the position after them, and whether more can follow.
 pub(in crate::net) type Rows = (Vec<(u64, String, ChangeKind)>, FeedPosition, bool);
 
-/// Returns up to `limit` wanted rows. Waits for the first one.
+/// Returns up to `limit` rows that match `is_wanted`. Waits up to `wait` for the first one.
 #[inline(never)]
 pub(in crate::net) fn rows<'a>(
     hub: &'a Arc<Hub>,
@@ -131,7 +133,7 @@ pub(in crate::net) fn rows<'a>(
                 break (now, false);
             }
         };
-        // A document can change between two reads of the list.
+        // Keep only each name's last row, because a document can change between two reads of the list.
         let mut names = BTreeSet::new();
         rows.reverse();
         rows.retain(|(_, name, _)| names.insert(name.clone()));
@@ -141,8 +143,8 @@ pub(in crate::net) fn rows<'a>(
     })
 }
 
-/// Reports expired and deleted documents as deleted, also if the store still lists them. The deletion of an expired one can
-/// wait for an absent member, and then for its commit. Meanwhile, the feed must not show the document again.
+/// Reports expired and deleted documents as deleted, even if the store still lists them. Deleting an expired document
+/// may wait for an unreachable member and then for a commit. The feed must not show the document meanwhile.
 async fn mark_ended(hub: &Arc<Hub>, rows: &mut [(u64, String, ChangeKind)]) -> Result<(), StoreError> {
     let mut has_ended = false;
     for (_, name, kind) in rows {
@@ -151,7 +153,7 @@ async fn mark_ended(hub: &Arc<Hub>, rows: &mut [(u64, String, ChangeKind)]) -> R
             has_ended = true;
         }
     }
-    // A crash must not take the deadline or the deletion back.
+    // Commit first, so that a crash cannot undo an expiry or deletion that the feed has reported.
     if has_ended { persist::deletions::write(hub).await } else { Ok(()) }
 }
 
@@ -163,7 +165,7 @@ async fn is_ended(hub: &Hub, name: &str) -> bool {
     if hub.tombstones.hash(&key) == 0 || !hub.placed.completeness.read().holds(name) {
         return false;
     }
-    // A deletion holds this lock from the end of the deadline to the removal of the document.
+    // A deletion holds this lock from clearing the expiry time until the document is removed.
     let _loading = hub.documents.loading.lock().await;
     !hub.documents.contains(&key)
 }
@@ -185,7 +187,8 @@ pub(in crate::net) async fn end(hub: &Hub) -> Result<FeedPosition, FeedError> {
     Ok(FeedPosition { start: hub.store_handle.start, after: last, since: last, seen: last })
 }
 
-/// Waits until the store has these states. Returns the places and numbers of those that it still lacks.
+/// Waits until these states are durable. Returns the page index and sequence number of each one that is not durable in
+/// time.
 pub(in crate::net) async fn await_store(
     hub: &Hub,
     states: Vec<(usize, u64, DocumentGuard, Token)>,
@@ -210,8 +213,8 @@ pub(in crate::net) enum StoredCopy {
     Replaced,
 }
 
-/// Reads copies of the documents of the first rows, at least one, by their numbers. The documents themselves stay at rest.
-/// They share one turn at the store, because each turn can wait for a commit.
+/// Reads stored copies for a non-empty prefix of `rows`, keyed by sequence number. The documents stay evicted. The
+/// reads share one store access, because each access may wait for a commit.
 #[inline(never)]
 pub(in crate::net) fn copies(
     hub: &Hub,
@@ -254,6 +257,7 @@ fn load(store: &mut dyn Store, start: u64, rows: Vec<(u64, String)>) -> Result<V
             Err(StoreError { fault: StoreFault::Damaged { .. }, .. }) => Err(StoredCopy::Unreadable),
             Err(error) => return Err(error),
             Ok(stored) if stored.state.is_empty() && stored.records.is_empty() => {
+                // An empty result is either an empty document or a removed one. Only the former still has its row.
                 let rows = store.changes(start, number - 1, 1)?.unwrap_or_default().rows;
                 if rows.first().is_some_and(|row| row.0 == number) {
                     Ok(stored)

@@ -1,4 +1,4 @@
-//! Hands over and drops the documents that the host no longer holds.
+//! Hands off and drops the documents that are no longer assigned to this host.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -11,11 +11,11 @@ use super::wait::within;
 use crate::net::hub::Hub;
 use crate::proto::duties::moves::{MoveTask, NextPoll};
 
-/// The pauses between two rounds: after news, and the longest one.
+/// The initial backoff between rounds. Any change resets the backoff to this value.
 const SHORT_PAUSE: Duration = Duration::from_millis(50);
 const LONG_PAUSE: Duration = Duration::from_secs(5);
 
-/// Polls the [`MoveTask`] until the host ends. `stored` is the history in the store.
+/// Polls the [`MoveTask`] until the host stops. `history` is the persisted placement history.
 pub(in crate::net) async fn run(hub: Arc<Hub>, stored: Vec<u8>) {
     let mut host = Driver(hub);
     let mut task = MoveTask::new(stored);

@@ -1,12 +1,12 @@
-//! From a handshake to the one connection that both sides keep.
+//! The connection handshake, and the deduplication that leaves one connection per peer.
 //!
-//! The dialler opens the stream. Each side sends its preface: the version of the framing, and 16 random bytes
-//! that identify this start of the node. Then **the node with the lower name decides**. It sends one byte if
-//! it keeps the connection, and closes the connection otherwise. If both nodes dial at the same time, this
-//! one decision leaves one connection. Neither engine learns of the other one, so links do not flap.
+//! The dialler opens the stream. Each side sends its preface: the framing version, and 16 random bytes that identify
+//! its incarnation. Then **the node with the lower name decides**. It sends one byte if it keeps the connection, and
+//! closes the connection otherwise. If both nodes dial simultaneously, this single decision leaves one connection.
+//! Neither engine sees the discarded one, so links do not flap.
 //!
-//! An older connection to the same name stays as long as the peer answers on it. A node therefore refuses a
-//! second process with the name of a linked peer. A restarted process replaces its own dead connection.
+//! An existing connection to the same name is kept while the peer responds on it. A node therefore rejects a second
+//! process with a connected peer's name. A restarted process replaces its own dead connection.
 
 use std::sync::Arc;
 
@@ -24,6 +24,7 @@ use crate::net::transport::trust::chain_of;
 
 const PREFACE: usize = 17;
 const FRAMING: u8 = 1;
+/// The byte that the deciding node sends to keep a connection.
 const KEEP: u8 = 1;
 
 /// A connection whose two sides have exchanged their prefaces.
@@ -41,7 +42,7 @@ pub(in crate::net) struct Greeted {
 pub(in crate::net) enum ExpectedPeer<'a> {
     /// Any member.
     Anybody,
-    /// The member that was configured for this address. If another one answers, that is an error.
+    /// The member that was configured for this address. A different peer is an error.
     Configured(&'a str),
     /// The member that was at this address before. Another one may have the address now.
     Member(&'a str),
@@ -86,8 +87,8 @@ async fn greet(
     Ok(Greeted { name, incarnation, connection, send, receive, pending })
 }
 
-/// Closes a connection that was given up before the decision, because it took too long or another one was
-/// first. Without this, the transport would close it with the code of a node that stops.
+/// Closes a connection that is abandoned before the decision, because it timed out or lost a race. Without this guard,
+/// the transport would close it with the code for a node shutdown.
 struct Pending(Option<Connection>);
 
 impl Pending {
@@ -141,7 +142,7 @@ fn peer_name(connection: &Connection) -> Option<String> {
     node_of(chain_of(connection)?.first()?).map(|(_, name)| name)
 }
 
-/// A connection in the table of links that the engine knows. Dropping this value removes it from both.
+/// A connection that is registered in the link table and with the engine. Dropping it deregisters both.
 pub(in crate::net) struct Kept {
     hub: Arc<Hub>,
     pub(in crate::net) link: Arc<Link>,
@@ -165,7 +166,7 @@ impl Drop for Kept {
     }
 }
 
-/// A connection that is not kept.
+/// The reason why a connection was discarded.
 struct Unkept {
     close: Close,
     /// The error that the peer or the transport reported.
@@ -187,7 +188,7 @@ impl Unkept {
     }
 }
 
-/// The right to settle a connection to this name. Only one connection per name is settled at a time.
+/// A per-peer lock that allows only one connection at a time to be deduplicated.
 struct NameGuard<'a> {
     hub: &'a Hub,
     name: &'a str,
@@ -206,7 +207,7 @@ pub(in crate::net) async fn resolve_duplicates(
 ) -> Result<(Kept, SendStream, RecvStream), Close> {
     let name = greeted.name.clone();
     let connection = greeted.connection.clone();
-    // Each side may probe an older connection.
+    // Allow extra time, because each side may probe an older connection.
     let limit = hub.net.handshake_timeout + PROBE + 6 * connection.rtt();
     let decided = timeout(limit, decide(hub, greeted)).await;
     let unkept = match decided {
@@ -269,7 +270,7 @@ fn lock_name<'a>(hub: &'a Hub, name: &'a str) -> Result<NameGuard<'a>, Close> {
     Ok(NameGuard { hub, name })
 }
 
-/// Makes this the only connection to its peer.
+/// Registers `link` as the only connection to its peer, and closes the previous one.
 fn keep(hub: &Arc<Hub>, link: Arc<Link>) -> Result<Kept, Close> {
     let mut links = hub.links();
     if hub.is_stopping() {
@@ -314,7 +315,7 @@ async fn objection(old: &Link, new: &Link, decides: bool) -> Option<Close> {
     Some(if same_start { Close::Redundant } else { Close::DuplicateName })
 }
 
-/// Completes the TLS handshake, and exchanges the prefaces. An authenticated peer gets new time for these.
+/// Completes the TLS handshake, and exchanges the prefaces. The timeout restarts once the peer is authenticated.
 pub(in crate::net) async fn establish(
     hub: &Hub,
     connecting: Connecting,
@@ -326,8 +327,7 @@ pub(in crate::net) async fn establish(
     timeout(limit, greet(connection, hub.incarnation, expected_peer)).await.map_err(|_| LinkError::Timeout)?
 }
 
-/// Settles which connection to keep, and serves this one while it lasts. If it is not kept, returns the
-/// reason.
+/// Decides whether to keep this connection, and serves it until it closes. If it is discarded, returns the reason.
 pub(in crate::net) async fn serve(
     hub: &Arc<Hub>,
     greeted: Greeted,

@@ -1,4 +1,4 @@
-//! Gives the facts about dials to the [join](crate::proto::keepers::join) of the document without a name.
+//! Feeds the dial state into the root document's [join](crate::proto::keepers::join), its initial sync.
 
 use std::time::Duration;
 
@@ -11,10 +11,10 @@ use crate::net::link::peer_table::{DialTarget, Phase};
 use crate::net::link::table::Links;
 use crate::proto::keepers::join::{Dials, Untried};
 
-/// The longest time for which a start waits for a replica id. The node still takes one that arrives later.
+/// How long startup waits for a replica id handoff. The node still accepts an id that arrives later.
 const MAX_ID_WAIT: Duration = Duration::from_secs(2);
 
-/// Waits until the first write can continue a spare replica id, if the cluster has one.
+/// Waits until the first write can reuse a spare replica id, if the cluster has one.
 pub(in crate::net) fn await_id(hub: &Hub) -> Boxed<'_, ()> {
     Box::pin(async {
         let connections = || {
@@ -32,7 +32,7 @@ pub(in crate::net) fn await_id(hub: &Hub) -> Boxed<'_, ()> {
     })
 }
 
-/// Advances the join. Returns whether the node waits.
+/// Advances the join. Returns whether the node is still waiting for data.
 pub(super) fn advance(hub: &Hub) -> bool {
     let Some(dials) = dials(hub) else { return false };
     hub.read(|engine| hub.placed.join.lock().advance(engine, dials, hub.started.elapsed()))
@@ -43,7 +43,7 @@ pub(super) fn publish(hub: &Hub) {
     hub.input(|engine, _| hub.placed.join.lock().publish(engine));
 }
 
-/// Returns the facts for the join, unless it has ended.
+/// Returns the current dial state, or `None` once the join has finished.
 pub(super) fn dials(hub: &Hub) -> Option<Dials> {
     if hub.placed.join.lock().has_ended() {
         return None;
@@ -58,7 +58,8 @@ pub(super) fn dials(hub: &Hub) -> Option<Dials> {
 }
 
 impl Links {
-    /// Looks at each address of each configured host, because one name can lead to old and new nodes.
+    /// Returns whether any address is still untried. Checks every address of each configured host, because one name can
+    /// resolve to both established and new nodes.
     fn untried(&self) -> Untried {
         self.peers.numbered().map(|(_, target)| self.untried_state(target)).max().unwrap_or_default()
     }

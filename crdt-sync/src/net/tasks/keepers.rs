@@ -1,4 +1,5 @@
-//! Reviews the links, and waits for the answers of keepers. `proto::keepers` has the rule.
+//! Periodically re-evaluates the host's completeness, and waits for responses from replica hosts. The rules are in
+//! `proto::keepers`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +15,8 @@ use crate::proto::Silent;
 use crate::proto::duties::links::{FEW_PEERS, ReviewTask, TICK};
 use crate::proto::keepers::barrier::POLL;
 
-/// Reviews the links until the host ends: often after news while it is in doubt, and otherwise once a second.
+/// Reviews the links until the host stops. While completeness is unknown, it polls quickly after each change and then
+/// backs off. Otherwise it runs once a second.
 pub(in crate::net) async fn run(hub: Arc<Hub>) {
     let mut host = Driver(hub.clone());
     let mut task = ReviewTask::default();
@@ -38,7 +40,7 @@ pub(in crate::net) async fn run(hub: Arc<Hub>) {
             (ours.is_sure() && !ours.awaits_admission(), ours.is_in_doubt())
         };
         if std::mem::replace(&mut was_in_doubt, is_in_doubt) && !is_in_doubt {
-            // The store gets the shorter history of the placement.
+            // Wake the handover task, which persists the now shorter placement history.
             hub.placed.changed.notify_one();
         }
         let limit = if is_sure && !is_in_doubt { env::until_tick(hub.started) } else { pause };
@@ -50,7 +52,7 @@ pub(in crate::net) async fn run(hub: Arc<Hub>) {
     }
 }
 
-/// Calls `check` until it succeeds. Returns its last error after the limit.
+/// Polls `check` until it succeeds. Returns its last error after `limit`.
 pub(in crate::net) async fn until<R>(
     hub: &Hub,
     limit: Duration,

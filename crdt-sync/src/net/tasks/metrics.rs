@@ -25,16 +25,16 @@ use crate::net::status::report::{LinkState, NodeStatus};
 use crate::net::status::store_health::Health;
 use crate::proto::{MemberState, PeerState};
 
-/// The number of nodes whose sums are kept. Beyond it, a new node replaces another.
+/// The maximum number of node names whose totals are kept. Beyond it, a new name evicts another.
 const REMEMBERED: usize = 1_024;
 
 /// Sums by the name of the counter.
 type Sums = BTreeMap<&'static str, u64>;
 
-/// The sums of all nodes with one name. The key is the address of the recorder and the name.
+/// The exported totals of all incarnations of each node, keyed by recorder address and node name.
 static GIVEN: Mutex<BTreeMap<(usize, String), Sums>> = Mutex::new(BTreeMap::new());
 
-/// Exports the metrics each second until the node ends, and once more after that.
+/// Exports the metrics every second, and once more after the node has stopped.
 pub(in crate::net) fn spawn(hub: &Arc<Hub>) {
     let hub = hub.clone();
     let mut ended = hub.ended();
@@ -154,7 +154,7 @@ fn gauges(status: &NodeStatus, readiness: &Readiness) {
 #[rustfmt::skip]
 fn measured(status: &NodeStatus, readiness: &Readiness) -> impl IntoIterator<Item = (&'static str, &'static str, f64)> {
     let engine = &status.engine;
-    // A revoked peer never comes back.
+    // Exclude revoked peers, whose lag would grow forever.
     let absent = || engine.absent.iter().filter(|peer| !status.revoked.contains(&peer.name));
     let updates = engine.peers.iter().filter_map(|peer| peer.lag_updates);
     let updates = updates.chain(absent().map(|peer| peer.lag_updates)).max();

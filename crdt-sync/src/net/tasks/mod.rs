@@ -1,31 +1,31 @@
-//! Everything that runs or waits. Each function takes the `Hub`.
+//! Background tasks and asynchronous operations. Each function takes the `Hub`.
 //!
 //! - `timers`: the timer and the conflicts of one loaded document
 //! - `wait`: the calls that wait for updates, peers or the store
 //! - `count_conflicts`: counts the conflicts of documents without a type
 //! - `persist`: writes to the store
-//! - `resting`: reads copies of resting documents
-//! - `feed`: reads the list of changed documents
+//! - `resting`: reads copies of evicted documents
+//! - `feed`: reads the change feed
 //! - `documents`: opens, loads and forgets named documents
-//! - `effects`: the I/O and the locks for the duties in `proto`
-//! - `join`: advances the join of the document without a name
-//! - `keepers`: reviews the links, and waits for the answers of other members
-//! - `handover`: hands over and drops the documents that the host no longer holds
-//! - `deletions`: checks the calls that delete, and answers *syncs*
-//! - `expiry`: runs expiry and purge, and shrinks the store
-//! - `named_stream`: moves the frames of named documents
-//! - `presence`: exchanges the presence of guests
-//! - `stream`: moves the frames of the document without a name
-//! - `handshake`: from a handshake to the one connection that both sides keep
+//! - `effects`: provides I/O and locking for the duties in `proto`
+//! - `join`: drives the root document's initial sync
+//! - `keepers`: reviews the links, and waits for responses from other members
+//! - `handover`: hands off and drops documents that are no longer assigned to the host
+//! - `deletions`: validates deletion calls, and responds to *sync* requests
+//! - `expiry`: expires documents, purges tombstones, and shrinks the store
+//! - `named_stream`: sends and receives the frames of named documents
+//! - `presence`: replicates client presence
+//! - `stream`: sends and receives the root document's frames
+//! - `handshake`: authenticates a peer, and picks the one connection that both sides keep
 //! - `accept`: incoming connections
 //! - `dial`: outgoing connections
-//! - `admin`: the actions of operators
-//! - `evict`: ends idle substreams and evicts documents
-//! - `stock`: visits the documents with stock, for their shares, their handover and stranded units
-//! - `shutdown`: the orderly stop
+//! - `admin`: operator actions
+//! - `evict`: closes idle substreams and evicts documents
+//! - `stock`: rebalances, hands off and reclaims escrow rights
+//! - `shutdown`: graceful shutdown
 //! - `collect_status`: builds the status
-//! - `readiness`: finds problems
-//! - `monitor`: logs problems, and looks after certificates and the socket
+//! - `readiness`: runs the health checks
+//! - `monitor`: logs problems, and monitors certificates and the socket
 //! - `metrics`: exports the metrics
 
 pub(super) mod accept;

@@ -1,5 +1,5 @@
-//! Looks after a running node: logs problems, checks certificates, replaces a lost socket, and notices that its
-//! runtime is gone.
+//! Monitors a running node: logs problems, checks certificates, replaces a lost socket, and detects the loss of its
+//! runtime.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -17,14 +17,14 @@ use crate::net::transport::socket::Replacement;
 use crate::proto::keepers::review;
 use crate::proto::multidoc::policy;
 
-/// The number of seconds between two complete checks.
+/// The interval between full health checks.
 const LOOK: u32 = 5;
-/// The time that a reason must last before it is logged, if it may pass without help.
+/// How long a transient problem must persist before it is logged.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// The time after which a remaining reason is logged again.
+/// How often a persistent problem is logged again.
 const AGAIN: Duration = Duration::from_secs(24 * 3600);
 
-/// Tells the node when its runtime drops the task that holds this.
+/// Marks the node as orphaned when the runtime drops the task that owns this guard.
 struct Lifeline(Weak<Hub>);
 
 impl Drop for Lifeline {
@@ -35,7 +35,7 @@ impl Drop for Lifeline {
     }
 }
 
-/// Checks the node regularly until the node or its runtime ends.
+/// Spawns the periodic health check, which runs until the node or its runtime stops.
 pub(in crate::net) fn spawn(hub: &Arc<Hub>) {
     let lifeline = Lifeline(Arc::downgrade(hub));
     let watched = hub.clone();
@@ -55,7 +55,7 @@ async fn look_after(hub: &Hub) {
         told.tell(hub, &readiness::readiness(hub));
         for _ in 0..LOOK {
             sleep(env::until_tick(hub.started)).await;
-            // This call runs each second, so that it also notices short steps of the clock.
+            // Tick every second, so that short clock steps are detected too.
             let resumed = review::tick(&mut &*hub);
             hub.each_link(|link| {
                 policy::tick(&mut hub.link_context(link));
@@ -66,10 +66,10 @@ async fn look_after(hub: &Hub) {
     }
 }
 
-/// The reasons that were logged already.
+/// Deduplicates the log messages about health problems.
 #[derive(Default)]
 struct Told {
-    /// For each reason, the time of its start and of its last log message.
+    /// For each reason, when it first appeared and when it was last logged.
     reasons: BTreeMap<&'static str, (Instant, Option<Instant>)>,
 }
 
@@ -85,11 +85,11 @@ impl Told {
             stays
         });
         for reason in &readiness.reasons {
-            // Events report each limit separately, and an orderly stop needs no attention.
+            // Events report each limit separately, and a graceful shutdown needs no attention.
             if matches!(reason, Reason::LimitNear { .. } | Reason::TooLargeForPeer { .. } | Reason::Stopped) {
                 continue;
             }
-            // An event reports the unreadable entries of the document without a name.
+            // An event already reports the root document's unreadable entries.
             if matches!(reason, Reason::Unreadable { document, .. } if document.is_empty()) {
                 continue;
             }
@@ -103,7 +103,7 @@ impl Told {
     }
 }
 
-/// Closes the links whose certificates have expired. A revocation or a new authority checks all links by itself.
+/// Closes links whose peer certificates have expired. Revocations and CA changes trigger their own recheck.
 pub(in crate::net) async fn expire(hub: Arc<Hub>) {
     loop {
         sleep(env::until_tick(hub.started)).await;

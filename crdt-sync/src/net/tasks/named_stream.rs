@@ -30,9 +30,9 @@ use crate::proto::multidoc::policy::{self, Action, News, Payload, RESUME_AFTER, 
 
 /// The largest number of bytes that a substream adds to a frame of its engine.
 const ENVELOPE: usize = 16;
-/// The limit for frames is at least this, whatever the limit of the engines is. It holds any tombstone.
+/// The lower bound of the frame size limit, regardless of the engines' limit. Any tombstone fits in it.
 const LEAST_FRAME: usize = 64 << 10;
-/// The refusal for a host of version 0.1.1 that has a deleted copy.
+/// The rejection message for a host of version 0.1.1 that has a copy of a deleted document.
 const DELETED: &str = "the document was deleted; upgrade this host";
 
 /// Exchanges the named documents with a peer until the connection ends. Waits forever if the peer has none.
@@ -76,7 +76,7 @@ fn add_next(hub: &Hub, link: &Link, budget: usize, batch: &mut Batch) -> bool {
     })
 }
 
-/// Reads frames until one breaks a rule of the link, or the stream ends.
+/// Reads frames until the peer violates the protocol or the stream ends.
 async fn read_substreams(hub: &Arc<Hub>, link: &Arc<Link>, mut receive: RecvStream) -> Result<(), LinkError> {
     let encoding = Encoding::of(&link.connection);
     let mut frame = Vec::new();
@@ -98,16 +98,16 @@ async fn read_substreams(hub: &Arc<Hub>, link: &Arc<Link>, mut receive: RecvStre
     }
 }
 
-/// Does the work that the policy leaves to the driver. Returns how long not to read from the peer.
+/// Performs an action that the policy has requested. Returns how long to pause reading from the peer, for backpressure.
 async fn perform(hub: &Arc<Hub>, link: &Arc<Link>, action: Action<'_, Arc<Substream>>) -> Option<Duration> {
     match action {
         Action::Nothing | Action::Learn(News::Tombstone(_)) => {}
         Action::Attach(name, theirs) => {
             if link.substreams.mux().is_open(&name) || hub.find(&name).is_some() {
-                // The peer may send frames of its engine now.
+                // Attach inline, because the peer may send engine frames immediately.
                 take_part(hub, link, &name, theirs).await;
             } else {
-                // The peer waits for this document. Others need not.
+                // Load in the background, so that this document does not block the others on the link.
                 let here = hub.clone();
                 let link = link.clone();
                 link.substreams.unloaded.lock().push_back((name, theirs));
@@ -147,7 +147,7 @@ async fn perform(hub: &Arc<Hub>, link: &Arc<Link>, action: Action<'_, Arc<Substr
     None
 }
 
-/// Passes data of the peer to an engine. Returns how long not to read from the peer.
+/// Passes a peer's payload to an engine. Returns how long to pause reading from the peer.
 fn deliver(hub: &Hub, link: &Link, substream: &Substream, payload: &Payload<'_>) -> Option<Duration> {
     let document = &substream.document;
     let peer = substream.peer;
@@ -165,13 +165,13 @@ fn deliver(hub: &Hub, link: &Link, substream: &Substream, payload: &Payload<'_>)
     if is_deleted {
         hub.release(link, &document.name, CloseReason::Fault(DELETED));
     } else if let Err(error) = taken {
-        // Frames that were under way find an engine that has refused the peer before.
+        // Frames that were in flight may reach an engine that has already rejected the peer.
         hub.refuse(document, substream, &error);
     }
     pause
 }
 
-/// Opens the deferred substreams after a pause, unless a task does so already.
+/// Opens the deferred substreams after a delay, unless that is already scheduled.
 fn resume_later(hub: &Arc<Hub>, link: &Link) {
     if link.substreams.is_resuming.swap(true, Ordering::AcqRel) {
         return;
@@ -187,12 +187,12 @@ fn resume_later(hub: &Arc<Hub>, link: &Link) {
     });
 }
 
-/// Takes part in a substream of the peer, or declines it.
+/// Accepts or declines a substream that the peer has opened.
 async fn take_part(hub: &Arc<Hub>, link: &Arc<Link>, name: &str, theirs: Terms) {
     let agrees = || deletion::agrees(&mut hub.link_context(link), name, theirs);
     let may_see = hub.substream_access(link, name) != Access::None;
     if !hub.exchanges(link, name) {
-        // The settings differ. The readiness must not wait for this document.
+        // The placements differ, so readiness must not wait for this document.
         link.substreams.backlog.lock().forget(&hub.key_of(name), hub.started.elapsed());
     }
     let document = if may_see {
@@ -221,14 +221,14 @@ fn begin(hub: &Hub, link: &Arc<Link>, document: DocumentGuard, theirs: Terms) {
     let peer = hub.next_peer();
     let owner = Arc::downgrade(&link.substreams);
     let is_screened = link.substreams.mux().shares_deletions();
-    // A deletion since the check of the terms has changed the hash.
+    // Remember the expected hash, to detect a deletion that has happened since the terms were checked.
     let expected = if is_screened { theirs.deletions } else { ours.deletions };
     let is_screened = AtomicBool::new(is_screened);
     let substream = Arc::new(Substream { owner, document, peer, access, is_restricted, is_screened });
     let document = &substream.document;
     let takes_share = hub.is_equal(link) && hub.placed.holds(&link.name, &document.name);
     let connect = policy::connect(&mut hub.link_context(link), &document.name, (peer, &link.name), ours);
-    // The engine knows the peer before the mux can pass on a frame of it, or end the substream.
+    // Attach the peer to the engine before the mux can deliver its frames or close the substream.
     document.attach(hub, peer, substream.clone(), |engine, now| {
         connect(engine, now);
         if !takes_share {

@@ -1,4 +1,4 @@
-//! Exchanges the presence of guests with peers.
+//! Replicates client presence between peers.
 //!
 //! Each side opens one unidirectional stream when it has its first record. Nodes up to version 0.1.1 allow no such stream, so
 //! they get nothing. A frame is a kind and its fields. Numbers are little-endian, and a text follows its length of two bytes.
@@ -27,13 +27,14 @@ use crate::proto::FrameError;
 
 const PEERS: u8 = 0;
 const RECORD: u8 = 1;
-/// The most names in a frame of peers. Further peers can get a record twice.
+/// The maximum number of names in a `PEERS` frame. Peers beyond it may receive a record twice.
 const MAX_PEERS: usize = 128;
 const MAX_FRAME: usize = 64 << 10;
-/// The pause after the last waiting record. Of several values in this time, a peer gets the last one.
+/// The delay after the send queue drains. If a value changes several times meanwhile, the peer receives only the
+/// latest.
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// Repeats and ends records, while there are any.
+/// Periodically republishes local records and expires stale ones. Sleeps while the table is empty.
 pub(in crate::net) async fn refresh(hub: Arc<Hub>) {
     let mut changed = hub.presences.lock().watch();
     while changed.changed().await.is_ok() {
@@ -77,7 +78,7 @@ async fn write(hub: &Hub, link: &Link) -> Option<()> {
             told = peers;
         }
         while batch.bytes() < BATCH {
-            // The rule of the application runs without the lock.
+            // Release the lock before `may_see`, which runs the application's access rule.
             let Some(record) = hub.presences.lock().next_for(&link.name, &mut position) else { break };
             if may_see(hub, link, &record) {
                 batch.push(encode(&record));
@@ -116,7 +117,7 @@ async fn read(hub: &Hub, link: &Link, mut stream: RecvStream) -> Result<(), Link
     }
 }
 
-/// Every member has the document of the empty name.
+/// Returns whether `record` may be exchanged on `link`. Every member has access to the root document.
 fn may_see(hub: &Hub, link: &Link, record: &Record) -> bool {
     record.document.is_empty() || hub.may_see(&link.name, &record.document) && hub.holds(&record.document)
 }
@@ -136,7 +137,7 @@ fn decode(fields: &[u8]) -> Option<Record> {
     Some(Record { document, id: u64::from_le_bytes(*id), version: u64::from_le_bytes(*version), user, value })
 }
 
-/// Appends texts. None is longer than a frame.
+/// Appends length-prefixed strings. Each is shorter than a frame, so its length fits in two bytes.
 fn with_texts<'a>(mut frame: Vec<u8>, texts: impl IntoIterator<Item = &'a String>) -> Vec<u8> {
     for text in texts {
         frame.extend_from_slice(&(text.len() as u16).to_le_bytes());
@@ -156,7 +157,7 @@ fn texts(mut bytes: &[u8]) -> Option<Vec<String>> {
     Some(texts)
 }
 
-/// Reads the fields of a record for the fuzzer. A host must read each record that it passes on.
+/// Fuzz target: every record that a host decodes must survive re-encoding, because the host forwards it.
 #[cfg(fuzzing)]
 pub fn fuzz_presence(fields: &[u8]) {
     if let Some(record) = decode(fields) {

@@ -1,4 +1,4 @@
-//! Finds the problems of a running node.
+//! Runs the health checks behind `Node::readiness`.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -24,16 +24,17 @@ use crate::proto::keepers::review::Review;
 /// The time limit for reading the document during a readiness check.
 const BUSY: Duration = Duration::from_secs(1);
 
-/// The time for which a named document must stay locked. A long edit of one document is no reason to restart a host.
+/// How long a named document must stay locked to count as stuck. One long edit should not restart the whole host.
 const NAMED_BUSY: Duration = Duration::from_secs(30);
 
 /// The remaining validity of a certificate that causes a warning.
 const ENDS_SOON: Duration = Duration::from_secs(30 * 24 * 3600);
 
-/// The time for which a wrong clock is reported.
+/// How long a clock anomaly is reported.
 const REMEMBERED: Duration = Duration::from_secs(3600);
 
-/// A split is reported for this many of the longest pauses between dials. A retired node that still runs dials again by then.
+/// A split is reported for this multiple of the maximum dial backoff. A retired node that is still running redials
+/// within that time.
 const SPLIT_PAUSES: u32 = 4;
 
 /// Returns all problems of the node.
@@ -95,7 +96,7 @@ pub(in crate::net) fn readiness(hub: &Hub) -> Readiness {
     Readiness::new(reasons)
 }
 
-/// The facts about the document without a name, from one look at its engine.
+/// The root document's state, read under a single lock.
 struct Root {
     status: Status,
     is_partial: bool,
@@ -104,7 +105,7 @@ struct Root {
     warnings: Vec<Reason>,
 }
 
-/// Returns `None` if the engine stays locked, also by the caller.
+/// Returns `None` if the lock times out, or if the caller itself holds it.
 fn read_root(hub: &Hub) -> Option<Root> {
     let _inside = Inside::enter(&hub.root).ok()?;
     let dials = join::dials(hub);

@@ -1,4 +1,4 @@
-//! Reads copies of resting documents from the store. The documents themselves stay at rest.
+//! Reads copies of evicted documents from the store, without loading the documents.
 
 use std::sync::Arc;
 
@@ -11,10 +11,10 @@ use crate::proto::machine::Machine;
 use crate::proto::multidoc::eviction::named_config;
 use crate::store::{DocumentInfo, Store};
 
-/// One turn at the store reads documents until they have this many bytes.
+/// One store access stops reading documents once they exceed this size.
 pub(super) const COPY_BYTES: usize = 256 << 10;
 
-/// The stored bytes of a document, and its description at the time of the read.
+/// A document's stored bytes, and its metadata at the time of the read.
 pub(in crate::net) struct Content {
     pub(in crate::net) name: String,
     info: DocumentInfo,
@@ -22,7 +22,7 @@ pub(in crate::net) struct Content {
     members: Vec<u8>,
 }
 
-/// Returns the contents of the first names, at least one. `None` is a document that is not at rest, or cannot be read.
+/// Reads a non-empty prefix of `names`. An entry is `None` if its document is not evicted or cannot be read.
 #[inline(never)]
 pub(in crate::net) fn contents(hub: &Hub, names: Vec<String>) -> Boxed<'_, Vec<Option<Content>>> {
     hub.boxed(async move {
@@ -35,10 +35,10 @@ pub(in crate::net) fn contents(hub: &Hub, names: Vec<String>) -> Boxed<'_, Vec<O
     })
 }
 
-/// Returns the name and the description of a document, if it rests in the host's store.
+/// Returns a document's name and metadata, if it is evicted to the host's main store.
 fn find_in_store(hub: &Hub, name: String) -> Option<(String, DocumentInfo)> {
     let info = hub.documents.at_rest(&hub.key_of(&name))?;
-    // The other store has the volatile documents.
+    // Volatile documents are in a separate in-memory store.
     (!is_volatile(&name)).then_some((name, info))
 }
 
@@ -60,7 +60,7 @@ fn load(store: &mut dyn Store, resting: Vec<Option<(String, DocumentInfo)>>) -> 
     contents
 }
 
-/// Returns the size of the pieces and the records.
+/// Returns the total size of the snapshot pieces and log records.
 pub(super) fn bytes_of(stored: &Stored) -> usize {
     let records = stored.records.iter().map(|record| record.bytes.len());
     stored.state.iter().map(Vec::len).chain(records).sum()
@@ -71,11 +71,12 @@ impl Content {
         bytes_of(&self.stored)
     }
 
-    /// Returns a private document, or `None` in each case that needs the document itself or an error message.
+    /// Decodes a private copy. Returns `None` if the copy is stale, partial or unreadable. The caller then opens the
+    /// document to get its content or the error.
     pub(in crate::net) fn decode(self, hub: &Hub, make: Make) -> Option<Arc<dyn AnyDocument>> {
         hub.check_running().ok()?;
         let key = hub.key_of(&self.name);
-        // After a change or a deletion, the bytes are outdated, or those of an unfinished commit or of another document.
+        // After a change or deletion, the bytes may be stale, or belong to an unfinished commit or to another document.
         if hub.documents.at_rest(&key) != Some(self.info) || hub.is_expired(&key) {
             return None;
         }
@@ -83,7 +84,7 @@ impl Content {
         let copy = make(&self.name, hub.read(|engine| named_config(engine.config())), now).ok()?;
         let engine: &mut Machine = &mut *copy.loaded.engine.write();
         engine.recover_from(now, self.stored).ok()?;
-        // The roster has the recorded type.
+        // This also checks the type, which is recorded with the membership list.
         engine.keep_roster(&hub.name, &self.members, copy.is_untyped, now).ok()?;
         (!engine.has_old_fragment()).then_some(copy.typed)
     }

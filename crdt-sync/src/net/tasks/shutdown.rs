@@ -1,4 +1,4 @@
-//! The orderly stop of one document, or of a whole host.
+//! Graceful shutdown of one document or a whole host.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -22,13 +22,13 @@ use crate::proto::duties::effects::HostEffects;
 use crate::proto::duties::links::record_end_of_join;
 use crate::proto::machine::Machine;
 
-/// The minimum time for a shutdown if peers or the store do not answer.
+/// The minimum time that a shutdown step waits for unresponsive peers or the store.
 const MIN_SHUTDOWN_TIME: Duration = Duration::from_millis(250);
 
 /// The longest wait for the peers to confirm a departure, or the handoff of replica ids.
 const MAX_DEPARTURE_TIME: Duration = Duration::from_secs(1);
 
-/// Stops the host and all its documents.
+/// Gracefully shuts down the host and all its documents.
 #[inline(never)]
 pub(in crate::net) fn drain(hub: &Arc<Hub>) -> Boxed<'_, DrainReport> {
     hub.boxed(async move {
@@ -50,7 +50,7 @@ pub(in crate::net) fn drain(hub: &Arc<Hub>) -> Boxed<'_, DrainReport> {
         })
         .await;
         let mut has_tombstones = false;
-        // After an error, the end of the host tries it again, and the health of the store reports it.
+        // After an error, the final commit retries the write, and the store's health reports the failure.
         let write = async { has_tombstones = persist::deletions::write(hub).await.is_ok() };
         let flush = async {
             while !drain.flush(host).await {
@@ -69,12 +69,13 @@ pub(in crate::net) fn drain(hub: &Arc<Hub>) -> Boxed<'_, DrainReport> {
         }
         let left = limit.saturating_sub(begun.elapsed());
         within(left.clamp(MIN_SHUTDOWN_TIME, MAX_DEPARTURE_TIME), ids_handed_off(hub)).await;
-        // A peer that has just crashed keeps the flush from ending. One copy of the data is enough for a departure.
+        // Do not require `flushed`, which one crashed peer can prevent. One remote copy of the data is enough to
+        // depart.
         if !hub.store_handle.is_given && report.only_here + report.stock_documents == 0 {
             let left = limit.saturating_sub(begun.elapsed());
             within(left.clamp(MIN_SHUTDOWN_TIME, MAX_DEPARTURE_TIME), depart(hub)).await;
         }
-        // The regular review can come too late for a join that has just ended.
+        // Review now, because the periodic review may miss a join that has just finished.
         hub.review();
         join::advance(hub);
         join::publish(hub);
@@ -82,7 +83,7 @@ pub(in crate::net) fn drain(hub: &Arc<Hub>) -> Boxed<'_, DrainReport> {
         hub.store_lags();
         within(MIN_SHUTDOWN_TIME, roster_stored(hub)).await;
         hub.end("shut down");
-        // Peers that did not finish in time may hang. That must not shorten the time of the store.
+        // Wait concurrently, so that hung peers do not use up the store's time.
         let notified = within(if flushed { limit } else { MIN_SHUTDOWN_TIME }, hub.endpoint.wait_idle());
         tokio::join!(notified, within(limit.saturating_add(BLOCKED), hub.store_health.closed()));
         report
@@ -95,7 +96,8 @@ async fn ids_handed_off(hub: &Hub) {
     }
 }
 
-/// Tells the peers that they need not wait for this host, which has no store and has delivered all data.
+/// Announces that peers need not wait for this host, which has no store and has delivered all data. Does nothing while
+/// the host holds or expects escrow rights.
 async fn depart(hub: &Hub) {
     if hub
         .loaded()
@@ -109,7 +111,7 @@ async fn depart(hub: &Hub) {
     }
 }
 
-/// Logs the members that have no link, or do not answer on it.
+/// Logs the members that are disconnected or unresponsive.
 async fn name_silent(hub: &Arc<Hub>) {
     let mut limit = MIN_SHUTDOWN_TIME;
     hub.each_link(|link| limit = limit.max(MIN_SHUTDOWN_TIME + link.activity.allowance().min(PROBE)));
@@ -130,7 +132,7 @@ async fn roster_stored(hub: &Hub) {
     }
 }
 
-/// Counts the documents that depend on this host. `has_tombstones` tells that the store has written all tombstones.
+/// Counts the documents that still depend on this host. `tombstones_saved` is true if all tombstones were committed.
 fn report(hub: &Arc<Hub>, drain: &mut Drain<Driver>, flushed: bool, has_tombstones: bool) -> DrainReport {
     let (documents, units) = drain.stock_left;
     if documents > 0 {
@@ -142,7 +144,7 @@ fn report(hub: &Arc<Hub>, drain: &mut Drain<Driver>, flushed: bool, has_tombston
         );
     }
     let mut left = drain.report(&mut Driver(hub.clone()), |hub, key| standing(hub, key, has_tombstones));
-    // Updates of peers can arrive after the wait for a copy.
+    // Peers' updates may have arrived after the wait for replication.
     if !hub.read(|engine| is_elsewhere(engine) || flushed && is_received(engine)) {
         left.only_here += 1;
         left.unsaved += usize::from(!hub.read(is_stored) || hub.store_health.has_lost_data());
@@ -151,7 +153,7 @@ fn report(hub: &Arc<Hub>, drain: &mut Drain<Driver>, flushed: bool, has_tombston
     if loses_rights {
         tracing::warn!(node = %hub.name, "stock rights lost: the store does not list starts, and no peer took them");
     }
-    // A peer that has just crashed keeps the flush from ending, although other peers have stored all data.
+    // One crashed peer prevents the flush from finishing, even if other peers have stored all data.
     let is_delivered = flushed || left.only_here + documents == 0;
     DrainReport {
         is_complete: is_delivered && left.unsaved == 0 && !loses_rights,
@@ -162,6 +164,7 @@ fn report(hub: &Arc<Hub>, drain: &mut Drain<Driver>, flushed: bool, has_tombston
     }
 }
 
+/// Returns where a document and its tombstone are stored, or `None` for a volatile document.
 fn standing(hub: &Hub, key: &Key, has_tombstones: bool) -> Option<CopyStatus> {
     let name = hub.documents.name_of(key);
     let is_lasting = !hub.store_handle.is_volatile;
@@ -173,7 +176,7 @@ fn standing(hub: &Hub, key: &Key, has_tombstones: bool) -> Option<CopyStatus> {
             let had_stored = document.at_stop.get().is_some_and(|token| engine.covers_durably(token));
             (is_elsewhere(engine), is_stored(engine) || had_stored)
         }),
-        // Without a lasting store, only a document that a peer has leaves memory.
+        // Without a persistent store, a document is evicted only if a peer has it.
         None => (name.is_none() || !is_lasting, true),
     };
     let is_waiting = hub.tombstones.unsaved().tombstones.contains_key(key)
@@ -190,7 +193,7 @@ fn standing(hub: &Hub, key: &Key, has_tombstones: bool) -> Option<CopyStatus> {
 }
 
 impl Loaded {
-    /// Shuts down one document of a host that continues.
+    /// Shuts down one document while its host keeps running.
     #[inline(never)]
     pub(in crate::net) fn shutdown_document<'a>(&'a self, hub: &'a Hub) -> Boxed<'a, bool> {
         hub.boxed(async move {

@@ -1,4 +1,4 @@
-//! Runs the visits to the documents with stock.
+//! Drives the periodic review and the reclamation of escrow rights in named documents.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,10 +14,10 @@ use crate::net::hub::Hub;
 use crate::net::status::report::ReclaimReport;
 use crate::proto::duties::stock::{Reclaim, StockReview};
 
-/// The interval between two looks at the linked hosts.
+/// How often an idle review checks the connected hosts.
 const WATCH: Duration = Duration::from_millis(500);
 
-/// Polls the [`StockReview`] until the host ends.
+/// Polls the [`StockReview`] until the host stops.
 pub(in crate::net) async fn review(hub: Arc<Hub>) {
     let mut host = Driver(hub);
     let mut review = StockReview::default();
@@ -26,7 +26,7 @@ pub(in crate::net) async fn review(hub: Arc<Hub>) {
     }
 }
 
-/// Takes over the stranded rights of all documents.
+/// Takes over the stranded escrow rights of all documents.
 #[inline(never)]
 pub(in crate::net) fn reclaim(
     hub: &Arc<Hub>,

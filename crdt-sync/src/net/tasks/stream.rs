@@ -1,14 +1,14 @@
 //! Moves frames and datagrams between the engine and one connection.
 //!
-//! A *link* is the one QUIC connection to a peer. This file serves the document without a name. Its frames travel in order on one
-//! stream, and its digests for anti-entropy in datagrams, which may be lost. The engine decides what to send. This file decides
-//! when, and keeps these rules:
+//! A *link* is the one QUIC connection to a peer. This file serves the root document. Its frames travel in order on one
+//! stream, and its anti-entropy digests in datagrams, which may be lost. The engine decides what to send. This file
+//! decides when, and keeps these rules:
 //!
 //! - The engine counts a frame as sent when it returns it. So each frame that is taken goes to the stream, or the link ends.
 //! - The next batch is taken only after the stream has accepted the previous one. A slow peer therefore costs a position in the
 //!   engine's log, and no queue.
 //! - The application shares the engine's lock with all links. A link holds it only for a moment, and never across an await.
-//! - The engine gets no further frame from the stream after it has refused one. The link is closed instead.
+//! - The engine gets no further frame from the stream after it has rejected one. The link is closed instead.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -50,7 +50,8 @@ const FEW_CALLS: u64 = 32;
 pub(in crate::net) async fn run(hub: &Arc<Hub>, link: &Arc<Link>, send: SendStream, receive: RecvStream) {
     let span = tracing::info_span!("link", node = %hub.name, peer = %link.name);
     let mut tasks = JoinSet::new();
-    // Sending and receiving are separate tasks, so a peer that sends without pause cannot keep this node from answering.
+    // Sending and receiving are separate tasks, so a peer that sends continuously cannot keep this node from
+    // responding.
     tasks.spawn(node_task(send_batches(hub.clone(), link.clone(), send).instrument(span.clone())));
     tasks.spawn(node_task(receive_frames(hub.clone(), link.clone(), receive).instrument(span.clone())));
     tasks.spawn(node_task(receive_datagrams(hub.clone(), link.clone()).instrument(span.clone())));
@@ -146,7 +147,7 @@ fn take_outgoing(hub: &Hub, link: &Link, batch_limit: usize) -> Outgoing {
 enum BatchProgress {
     /// The batch is full, or the engine has no further frame.
     Complete,
-    /// The batch has room, but the link has held the lock for [`MAX_LOCK_TIME`].
+    /// The batch is not full, but the link has held the lock for [`MAX_LOCK_TIME`].
     Interrupted,
 }
 
@@ -173,14 +174,14 @@ fn take_frames(
     BatchProgress::Complete
 }
 
-/// Passes the peer's frames to the engine. After an error, it closes the link and tells the peer the reason.
+/// Passes the peer's frames to the engine. After an error, closes the link and sends the peer the reason.
 async fn receive_frames(hub: Arc<Hub>, link: Arc<Link>, stream: RecvStream) {
     if let Err(error) = handle_frames(&hub, &link, stream).await {
         hub.refuse_link(&link, error);
     }
 }
 
-/// Reads and handles frames in their order, until one is refused or the stream ends.
+/// Reads and handles frames in order, until one is rejected or the stream ends.
 async fn handle_frames(hub: &Hub, link: &Link, mut stream: RecvStream) -> Result<(), LinkError> {
     let encoding = Encoding::of(&link.connection);
     let mut frame = Vec::new();
@@ -204,10 +205,10 @@ async fn handle_frames(hub: &Hub, link: &Link, mut stream: RecvStream) -> Result
     }
 }
 
-/// Passes the peer's datagrams to the engine, until one is refused or the connection ends.
+/// Passes the peer's datagrams to the engine, until one is rejected or the connection closes.
 async fn receive_datagrams(hub: Arc<Hub>, link: Arc<Link>) {
     while let Ok(datagram) = link.connection.read_datagram().await {
-        // An empty datagram means nothing. The link itself handles the probes that test whether an old connection still answers.
+        // An empty datagram is ignored. The link itself handles liveness probes.
         let bypasses_engine = datagram.is_empty() || link.handle_datagram(&datagram);
         if bypasses_engine {
             // The engine's rate limit does not see these, so this pause limits them. A correct peer sends only a few.
@@ -230,7 +231,8 @@ async fn receive_datagrams(hub: Arc<Hub>, link: Arc<Link>) {
     }
 }
 
-/// Decides whether a sender pauses after a batch: to gather small updates, or to leave the engine's lock to the application.
+/// Decides whether a sender pauses after a batch: to coalesce small updates, or to yield the engine's lock to the
+/// application.
 struct Pace {
     /// The start of the current [`COALESCE_WINDOW`].
     window_start: Instant,
@@ -258,8 +260,8 @@ impl Pace {
             return lock_time >= LONG_LOCK_TIME && has_occasional_calls;
         }
 
-        // The first small batches of a window go at once, so a single write has no delay. Later ones gather, because a busy link
-        // cannot afford a packet, two wake-ups and a lock for each update.
+        // The first small batches of a window are sent immediately, so a single write has no added latency. Later ones
+        // are coalesced, because a busy link cannot afford a packet, two wake-ups and a lock per update.
         if self.window_start.elapsed() > COALESCE_WINDOW {
             self.window_start = env::instant();
             self.small_batches = 0;

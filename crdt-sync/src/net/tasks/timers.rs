@@ -1,4 +1,4 @@
-//! The two tasks of a loaded document: its timer, and the examination of its conflicts.
+//! The two background tasks of a loaded document: its timer and its conflict inspection.
 
 use std::sync::{Arc, Weak};
 
@@ -10,9 +10,10 @@ use crate::net::document::typed::AnyDocument;
 use crate::net::hub::{Hub, spawn};
 use crate::net::status::conflicts::ConflictWatch;
 
-/// Starts the tasks of a document that is in memory from now on.
+/// Spawns the tasks of a newly loaded document.
 pub(in crate::net) fn start(hub: &Arc<Hub>, document: &Arc<Loaded>, typed: Weak<dyn AnyDocument>) {
     start_timer(hub, document);
+    // Conflicts in recovered data raise no events, so scan for them.
     if !document.read(|engine| engine.vector().is_empty()) {
         document.conflicts.search();
     }
@@ -44,7 +45,7 @@ async fn keep_time(hub: Arc<Hub>, document: Weak<Loaded>, mut timer: watch::Rece
     }
 }
 
-/// Examines conflicts as they come, until the document leaves memory.
+/// Inspects new conflicts until the document is evicted.
 async fn watch_conflicts(conflicts: Arc<ConflictWatch>, document: Weak<dyn AnyDocument>) {
     loop {
         conflicts.due().await;

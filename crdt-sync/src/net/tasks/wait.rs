@@ -1,4 +1,4 @@
-//! The calls that wait for updates, for the store or for peers.
+//! Waiting for updates to be applied, durable or replicated.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -14,16 +14,17 @@ use crate::proto::Token;
 use crate::proto::machine::Machine;
 use crate::proto::multidoc::policy;
 
-/// A node with few links makes twice as many after each such time in which a call has not found enough replicas.
+/// With `few_links`, a call doubles its demand for links after each such interval without enough replicas.
 const MORE_LINKS: Duration = Duration::from_secs(2);
-/// The interval between two requests to store updates for which a caller waits.
+/// How often a waiting caller repeats its request that peers commit its updates.
 const ASK_AGAIN: Duration = Duration::from_secs(1);
 
-/// After this time, a reader takes its document for queued behind others.
+/// After this delay, a reader assumes that its document is queued behind others.
 const QUEUED: Duration = Duration::from_millis(250);
 
 impl Hub {
-    /// Waits for data of a document. If that takes long, asks the peers to send it before other documents.
+    /// Awaits `wait`, which needs data of the document `name`. If it is slow, requests that the peers prioritize that
+    /// document.
     pub(in crate::net) async fn expedited<R>(&self, name: &str, wait: impl Future<Output = R>) -> R {
         let mut wait = std::pin::pin!(wait);
         if let Some(result) = within(QUEUED, &mut wait).await {
@@ -91,11 +92,11 @@ impl Loaded {
                 return Err(WaitError::TooManyReplicas { wanted: count, most });
             }
             let begun = env::instant();
-            // Only linked nodes report their updates. A node with few links makes more for this call.
+            // Only connected peers send acks, so a node with `few_links` opens more links for this call.
             let mut links = count;
             loop {
                 let _demand = Demand::new(hub, links);
-                // Silent peers report their updates in a new conversation.
+                // A peer without a substream acknowledges its updates only in a new one.
                 hub.offer_for_copy(&self.name);
                 let left = limit.saturating_sub(begun.elapsed());
                 if self.have_copies(hub, token, count, left.min(MORE_LINKS)).await? {
@@ -104,7 +105,7 @@ impl Loaded {
                 if left <= MORE_LINKS {
                     break;
                 }
-                // Some members may not answer, or may not have this document.
+                // Some members may be unresponsive, or may not have this document.
                 links = links.saturating_mul(2);
             }
             let replicas = self.ask(|engine| engine.replicas_covering(token))?;
@@ -113,7 +114,7 @@ impl Loaded {
         })
     }
 
-    /// Waits until this many other nodes have the updates. Asks them to store the updates at once.
+    /// Waits until `count` other nodes have the updates, and requests that they commit them immediately.
     async fn have_copies(
         &self,
         hub: &Hub,
@@ -124,7 +125,7 @@ impl Loaded {
         let have = |engine: &Machine| engine.replicas_covering(token) >= count;
         let begun = env::instant();
         while !self.look(have)? {
-            // A peer gets the request only after its hello. So each new peer ends the pause.
+            // A peer can receive the request only after its hello, so repeat it for each new peer.
             let greeted = self.greeted.load(Ordering::Relaxed);
             self.input(hub, |engine, now| engine.ask_to_save(token, now));
             let left = limit.saturating_sub(begun.elapsed());
@@ -136,6 +137,7 @@ impl Loaded {
         Ok(true)
     }
 
+    /// Waits until this node has received all data of one peer. Returns `false` on timeout.
     #[inline(never)]
     pub(in crate::net) fn asked<'a>(
         &'a self,
@@ -171,7 +173,7 @@ impl Loaded {
     }
 }
 
-/// Returns the result, or `None` after the limit. A limit beyond the range of the clock never passes.
+/// Awaits `future`, or returns `None` after `limit`. A limit that overflows the clock never expires.
 pub(in crate::net) async fn within<R>(limit: Duration, result: impl Future<Output = R>) -> Option<R> {
     match env::instant().checked_add(limit) {
         Some(deadline) => timeout_at(deadline, result).await.ok(),
@@ -179,7 +181,7 @@ pub(in crate::net) async fn within<R>(limit: Duration, result: impl Future<Outpu
     }
 }
 
-/// A number of links that a call needs, until this value is dropped.
+/// Registers a call's required number of links, until dropped.
 struct Demand<'a> {
     hub: &'a Hub,
     links: usize,
@@ -188,7 +190,7 @@ struct Demand<'a> {
 impl<'a> Demand<'a> {
     fn new(hub: &'a Hub, links: usize) -> Self {
         hub.links().demands.push(links);
-        // Any other node already dials all members.
+        // Without `few_links`, the node already dials all members.
         if hub.few_links {
             hub.links_changed();
         }
@@ -205,7 +207,7 @@ impl Drop for Demand<'_> {
     }
 }
 
-/// Lets the store commit all present updates before a backup. Returns whether it has done so in time.
+/// Commits all current updates before a backup. Returns `false` on timeout.
 pub(in crate::net) async fn flush_store(hub: &Hub) -> bool {
     let mut waiting = Vec::new();
     for document in hub.loaded() {

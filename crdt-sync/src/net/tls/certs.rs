@@ -15,11 +15,11 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 use super::validity::{Validity, nameable};
 use crate::net::env;
 
-/// The validity of a certificate authority that is made here.
+/// The validity period of a generated certificate authority.
 const CA_LIFE: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
-/// The validity of a node certificate that is made here. Issue a new one before it ends; the name stays.
+/// The validity period of a generated node certificate. It can be renewed under the same name.
 const NODE_LIFE: Duration = Duration::from_secs(365 * 24 * 3600);
-/// Certificates begin this much earlier, because the clocks of new machines differ.
+/// Certificates are backdated by this much, to tolerate clock skew on new machines.
 const SKEW: Duration = Duration::from_secs(3600);
 
 /// A certificate authority for one cluster.
@@ -54,7 +54,7 @@ pub struct Identity {
     key_pem: String,
 }
 
-/// The reason why there is no certificate or identity.
+/// An error from creating, loading or saving a certificate or identity.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum CertError {
@@ -243,9 +243,9 @@ impl Identity {
         &self.key_pem
     }
 
-    /// Returns the time when the node's certificate expires, or the first certificate of its chain. Peers
-    /// refuse it from then on. Give the node a new one before, with [`Node::reload`](crate::Node::reload).
-    /// Returns `None` if the time in a certificate cannot be read.
+    /// Returns the earliest expiry time in the node's certificate chain. Peers reject the node from then on, so install
+    /// a new certificate beforehand with [`Node::reload`](crate::Node::reload). Returns `None` if a certificate's dates
+    /// cannot be parsed.
     ///
     /// ```
     /// use crdt_sync::certs::Ca;
@@ -264,7 +264,7 @@ impl Identity {
         self.validity().map(|validity| validity.until)
     }
 
-    /// Returns whether the certificate is valid except for its dates: peers have accepted it, or will.
+    /// Returns whether the certificate has expired or is not yet valid, but would otherwise be accepted.
     pub(in crate::net) fn is_out_of_time(&self) -> bool {
         let Some(validity) = self.validity() else { return false };
         !validity.contains(env::wall()) && validity.allows(&self.chain, &self.authorities)

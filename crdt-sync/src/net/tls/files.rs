@@ -1,4 +1,4 @@
-//! Certificates and keys as files of one directory.
+//! Loads and saves certificates and keys as PEM files in one directory.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Write};

@@ -1,6 +1,6 @@
 //! Certificates and their verification. Nothing here opens a socket.
 //!
-//! - `validity`: from when to when a certificate is valid
+//! - `validity`: the validity period of a certificate chain
 //! - `certs`: the authority of a cluster, and the identities of its nodes
 //! - `files`: certificates and keys in a folder
 //! - `secret`: identities from a shared secret

@@ -13,9 +13,9 @@ const KEY_HEAD: [u8; 16] = [0x30, 0x2e, 2, 1, 0, 0x30, 5, 6, 3, 0x2b, 0x65, 0x70
 impl Identity {
     /// Returns an identity for the node `name`, without any file. It links to all nodes with the same cluster name and secret.
     ///
-    /// The secret gives the key of a certificate authority, with which each node signs its own certificate. So links use mutual
-    /// TLS as usual. Each owner of the secret can take any name, and only a new secret on all other nodes excludes it. If that
-    /// matters, issue [certificates](Ca) instead.
+    /// The key of a certificate authority is derived from the secret, and each node uses it to sign its own
+    /// certificate. Links therefore use mutual TLS as usual. Anyone with the secret can assume any name, and can be
+    /// excluded only by changing the secret on all other nodes. If that matters, issue [certificates](Ca) instead.
     ///
     /// ```
     /// use crdt_sync::Identity;
@@ -28,8 +28,8 @@ impl Identity {
     /// ```
     ///
     /// # Errors
-    /// If a name does not fit into a URI, or the secret is not 64 hexadecimal digits. A password is refused, because anybody who
-    /// gets a certificate could guess it offline. White space around the digits is allowed.
+    /// If a name does not fit into a URI, or the secret is not 64 hexadecimal digits. Passwords are rejected, because
+    /// anyone who obtains a certificate could brute-force them offline. Whitespace around the digits is allowed.
     #[doc(alias("password", "psk", "pre-shared key"))]
     pub fn from_secret(cluster: &str, name: &str, secret: &str) -> Result<Self, CertError> {
         let digits = secret.trim_start_matches('\u{feff}').trim().to_ascii_lowercase();
@@ -43,7 +43,8 @@ impl Identity {
         let der = PrivatePkcs8KeyDer::from([&KEY_HEAD[..], &seed[..]].concat());
         let key =
             KeyPair::from_pkcs8_der_and_sign_algo(&der, &PKCS_ED25519).map_err(|error| signing(&error))?;
-        // An end would protect nothing. The dates ignore the clock, because a board can start before its clock is set.
+        // Expiry would protect nothing, because the secret can sign a new certificate. The dates ignore the clock,
+        // because an embedded device may start before its clock is set.
         Ca::with_key(cluster, key)?.issue_for(name, std::time::UNIX_EPOCH, std::time::Duration::MAX)
     }
 

@@ -1,4 +1,4 @@
-//! From when to when certificates are valid.
+//! The validity period of certificate chains.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -9,10 +9,10 @@ use x509_parser::prelude::FromDer;
 
 use super::provider;
 
-/// The last second that a certificate can name: the end of the year 9999.
+/// The latest time that X.509 can represent: the end of the year 9999.
 const LAST: Duration = Duration::from_secs(253_402_300_799);
 
-/// The time in which all certificates of a chain are valid.
+/// The period in which all certificates of a chain are valid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::net) struct Validity {
     pub(in crate::net) from: SystemTime,
@@ -20,7 +20,7 @@ pub(in crate::net) struct Validity {
 }
 
 impl Validity {
-    /// Nothing if a certificate cannot be read.
+    /// Returns the intersection of the chain's validity periods, or `None` if a certificate cannot be parsed.
     pub(in crate::net) fn of(chain: &[CertificateDer<'_>]) -> Option<Self> {
         let times = chain.iter().map(|cert| {
             let (_, cert) = X509Certificate::from_der(cert).ok()?;
@@ -37,8 +37,8 @@ impl Validity {
         (self.from..=self.until).contains(&time)
     }
 
-    /// Returns whether a peer with these authorities accepts the chain in this time, as a client's and a
-    /// server's.
+    /// Returns whether a peer with these authorities would accept the chain during this period, for both client and
+    /// server authentication.
     pub(in crate::net) fn allows(
         &self,
         chain: &[CertificateDer<'_>],
@@ -60,7 +60,7 @@ fn at(unix: i64) -> SystemTime {
     UNIX_EPOCH + Duration::from_secs(u64::try_from(unix).unwrap_or(0)).min(LAST)
 }
 
-/// This time, or the nearest one that a certificate can name.
+/// Clamps a time to the range from the Unix epoch to the year 9999. `None` means overflow, and yields the maximum.
 pub(in crate::net) fn nameable(time: Option<SystemTime>) -> SystemTime {
     let since = time.map_or(LAST, |time| time.duration_since(UNIX_EPOCH).unwrap_or_default());
     UNIX_EPOCH + since.min(LAST)

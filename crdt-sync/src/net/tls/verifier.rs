@@ -28,7 +28,7 @@ const ALPN: &[u8] = b"crdt-sync/1";
 /// The same protocol with compressed frames. Nodes up to version 0.1.4 do not offer it.
 pub(in crate::net) const ALPN_DEFLATE: &[u8] = b"crdt-sync/1+deflate";
 
-/// Names that the node refuses even with a valid certificate.
+/// Names that the node rejects even with a valid certificate.
 pub(in crate::net) type Revoked = Arc<RwLock<BTreeSet<String>>>;
 
 /// The TLS configuration of a node, as server and as client.
@@ -97,7 +97,7 @@ fn client(
     Ok(config)
 }
 
-/// Returns the names to offer, with the preferred one first.
+/// Returns the ALPN protocols to offer, in order of preference.
 fn protocols(compression: bool) -> Vec<Vec<u8>> {
     if compression { vec![ALPN_DEFLATE.to_vec(), ALPN.to_vec()] } else { vec![ALPN.to_vec()] }
 }

@@ -1,13 +1,12 @@
-//! Decides which addresses may begin a handshake.
+//! Admission control for incoming handshakes.
 //!
-//! A handshake costs signatures, so its number is limited per address and in total. Handshakes from an
-//! unvalidated address get only half of each limit. Beyond that, the node asks the sender to validate its
-//! address with a *retry*, which takes one round trip and no cryptography. An attacker with forged addresses
-//! therefore cannot block their real owners.
+//! Handshakes require expensive signatures, so their concurrency is limited per address and in total. Unvalidated
+//! addresses may use only half of each limit. Beyond that, the node sends a QUIC *Retry* to validate the address, which
+//! costs one round trip and no signature. An attacker who spoofs addresses therefore cannot lock out their real owners.
 //!
-//! A limit on concurrent handshakes does not limit their rate. A failed handshake therefore keeps its slot
-//! for one second. If an address has used all its slots and some of them failed, the node ignores it. A
-//! refused client can retry at once, but a client without an answer waits for its timeout.
+//! A limit on concurrent handshakes does not limit their rate. A failed handshake therefore keeps its slot for one
+//! second. If an address has used all its slots and some of them failed, the node ignores it: a rejected client can
+//! retry immediately, but an ignored one has to wait for its timeout.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr};
@@ -16,13 +15,13 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-/// The limit for all addresses together.
+/// The maximum number of concurrent handshakes across all addresses.
 const ALL: usize = 256;
 
 /// How long a failed handshake keeps its slot.
 pub(in crate::net) const COOLING: Duration = Duration::from_secs(1);
 
-/// Counts the handshakes under way.
+/// Counts and limits the handshakes in progress.
 pub(in crate::net) struct HandshakeLimits {
     per_address: usize,
     counts: Arc<Mutex<Counts>>,
@@ -38,11 +37,11 @@ struct Counts {
 #[derive(Clone, Copy, Default)]
 struct Taken {
     all: usize,
-    /// The slots of failed handshakes among them.
+    /// How many of those slots belong to failed handshakes.
     failed: usize,
 }
 
-/// The answer to an incoming connection.
+/// The decision on an incoming connection.
 pub(in crate::net) enum Answer {
     /// The handshake begins.
     Shake(Shaking),
@@ -89,7 +88,7 @@ impl HandshakeLimits {
 }
 
 impl Shaking {
-    /// Marks the handshake as failed. The caller keeps this value, and with it the slot, for [`COOLING`].
+    /// Marks the handshake as failed. The caller must then hold the permit for [`FAILURE_COOLDOWN`].
     pub(in crate::net) fn fail(&mut self) {
         let mut counts = self.counts.lock();
         if let Some(taken) = counts.by_address.get_mut(&self.address)

@@ -1,4 +1,4 @@
-//! The addresses from which peers may come.
+//! An allowlist of source networks for incoming connections.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -6,10 +6,10 @@ use std::str::FromStr;
 
 use super::admission::{Answer, HandshakeLimits};
 
-/// The addresses that begin with the same bits: `10.0.0.0/8`, `2001:db8::/32`, or one address alone.
+/// A CIDR block such as `10.0.0.0/8` or `2001:db8::/32`, or a single address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::net) struct Network {
-    /// IPv4 addresses as IPv6 maps them.
+    /// The network address. IPv4 is stored in its IPv4-mapped IPv6 form.
     begin: u128,
     bits: u32,
 }
@@ -53,9 +53,9 @@ fn number(address: IpAddr) -> u128 {
     .into()
 }
 
-/// Decides which connections may begin a handshake: first by address, then by number.
+/// Admits incoming connections: first by the allowlist, then by the handshake limits.
 pub(in crate::net) struct HandshakeGate {
-    /// Without networks, all addresses are allowed.
+    /// An empty list allows all addresses.
     allowed: Vec<Network>,
     limits: HandshakeLimits,
 }
@@ -65,7 +65,8 @@ impl HandshakeGate {
         Self { allowed, limits }
     }
 
-    /// An address that is not allowed gets no answer, as if no program used the port.
+    /// Decides on an incoming connection. An address outside the allowlist gets no response, as if the port were
+    /// unused.
     pub(in crate::net) fn ask(&self, address: IpAddr, validated: bool) -> Answer {
         let is_allowed =
             self.allowed.is_empty() || self.allowed.iter().any(|network| network.contains(address));

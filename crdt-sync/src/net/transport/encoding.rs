@@ -1,14 +1,14 @@
-//! Frames as the bytes of a stream.
+//! The wire encoding of frames on a stream.
 //!
-//! | form | bytes |
+//! | format | bytes |
 //! |---|---|
-//! | plain | the length, the frame |
-//! | compressed | a zero, the length of the frame, the length of the rest, the frame as DEFLATE (RFC 1951) |
+//! | plain | frame length, frame |
+//! | compressed | zero, frame length, compressed length, frame as DEFLATE (RFC 1951) |
 //!
-//! A length has seven bits in each byte, in its shortest form. No frame is empty, so the zero is free.
+//! Lengths are minimal LEB128 varints. No frame is empty, so a zero length can mark compression.
 //!
-//! Each frame is compressed alone. With a shared dictionary, a writer of one document could guess a secret of another one
-//! from the sizes of the packets.
+//! Each frame is compressed independently. With a shared dictionary, a writer of one document could infer a secret in
+//! another from packet sizes, as in the CRIME attack.
 
 use std::cell::RefCell;
 
@@ -22,7 +22,7 @@ use crate::net::tls::verifier::ALPN_DEFLATE;
 use crate::proto::FrameError;
 use crate::proto::wire::put_frame;
 
-/// A shorter frame fits one packet, and is not worth the start of a compressor.
+/// A shorter frame fits in one packet, and is not worth the compressor's setup cost.
 const LEAST_COMPRESSED: usize = 1 << 10;
 /// The capacity that a reader keeps between frames.
 const KEPT_BUFFER: usize = 64 << 10;
@@ -32,7 +32,7 @@ thread_local! {
     static COMPRESSOR: RefCell<Compress> = RefCell::new(Compress::new(level(), false));
 }
 
-/// The forms that a stream allows.
+/// The frame formats that a stream allows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::net) enum Encoding {
     Plain,
@@ -40,7 +40,7 @@ pub(in crate::net) enum Encoding {
 }
 
 impl Encoding {
-    /// Returns the encoding that both sides have offered in the handshake.
+    /// Returns the encoding that was negotiated through ALPN.
     pub(in crate::net) fn of(connection: &Connection) -> Self {
         let data = connection.handshake_data().and_then(|data| data.downcast::<HandshakeData>().ok());
         match data.and_then(|data| data.protocol).as_deref() {
@@ -49,7 +49,7 @@ impl Encoding {
         }
     }
 
-    /// Returns the bytes of these frames. Hold no lock of an engine, because compression is slow.
+    /// Encodes `frames`. Do not hold an engine's lock, because compression is slow.
     pub(super) fn encode(self, frames: &[Vec<u8>]) -> Vec<u8> {
         let mut bytes = Vec::new();
         for frame in frames {
@@ -67,8 +67,8 @@ impl Encoding {
         bytes
     }
 
-    /// Reads a whole frame of at most `max` plain bytes. While it waits, the buffer grows with the received bytes, not with
-    /// an announced length. `count` gets the size of each received piece.
+    /// Reads one frame of at most `max` uncompressed bytes. While it waits, the buffer grows with the received bytes,
+    /// not with the announced length. `on_read` is called with the size of each received chunk.
     pub(in crate::net) async fn next_frame(
         self,
         stream: &mut (impl AsyncRead + Unpin),
@@ -84,7 +84,7 @@ impl Encoding {
         }
         let plain_len = next_len(stream, max).await?;
         let compressed_len = next_len(stream, max).await?;
-        // The rate limit counts plain bytes, so a short frame must not cause long work.
+        // The rate limit counts uncompressed bytes, so a small frame must not be expensive to decompress.
         if plain_len < LEAST_COMPRESSED || compressed_len >= plain_len {
             return Err(LinkError::InvalidCompression);
         }
@@ -94,8 +94,9 @@ impl Encoding {
     }
 }
 
-/// Returns the fastest level that fits its Huffman codes to the data, which saves a third on ids and numbers. Any crate of
-/// the program can choose the backend of flate2, and zlib-rs and zlib-ng use fixed codes at level 1.
+/// Returns the fastest level that uses dynamic Huffman codes, which save a third on ids and numbers. It probes at
+/// runtime, because any crate in the program can select flate2's backend, and zlib-rs and zlib-ng use fixed codes at
+/// level 1.
 fn level() -> Compression {
     const BLOCK_TYPE: u8 = 0b110;
     const DYNAMIC_CODES: u8 = 0b100;
@@ -109,7 +110,7 @@ fn level() -> Compression {
     Compression::new(if status.is_ok() && block[0] & BLOCK_TYPE == DYNAMIC_CODES { 1 } else { 2 })
 }
 
-/// Returns the compressed form of a long frame, if that saves an eighth.
+/// Compresses a frame. Returns `None` if it is short, or would shrink by less than one eighth.
 fn deflate(frame: &[u8]) -> Option<Vec<u8>> {
     if frame.len() < LEAST_COMPRESSED {
         return None;
@@ -160,14 +161,15 @@ fn put_len(mut len: usize, bytes: &mut Vec<u8>) {
 async fn next_len(stream: &mut (impl AsyncRead + Unpin), max: usize) -> Result<usize, LinkError> {
     let mut len = 0u64;
     for shift in (0..u32::BITS).step_by(7) {
-        // If the connection is lost, the transport reports the cause. This error is for a stream that ends
-        // alone.
+        // If the connection is lost, the transport reports the cause. This error covers a stream that ends while its
+        // connection stays open.
         let byte = stream.read_u8().await.map_err(|_| LinkError::StreamEnded)?;
         len |= u64::from(byte & 0x7f) << shift;
         if len > max as u64 {
             return Err(LinkError::FrameTooLong { len, allowed: max as u64 });
         }
         match byte {
+            // A trailing zero byte is not the minimal encoding.
             0 if shift > 0 => break,
             0x80.. => {}
             _ => return Ok(len as usize),

@@ -16,10 +16,10 @@ use crate::net::env;
 /// receives a million entries in half the time, but a concurrent edit waits twice as long.
 pub(in crate::net) const BATCH: usize = 32 << 10;
 
-/// A batch on a slow link has the bytes of this time, because no small write can pass it.
+/// On a slow link, a batch is sized to this transmission time, because a small write cannot overtake it.
 const BATCH_TIME: Duration = Duration::from_millis(25);
 const MIN_BATCH: usize = 4 << 10;
-/// A longer batch takes milliseconds to compress, so it gets a thread that may block.
+/// A larger batch takes milliseconds to compress, so it is compressed on the blocking thread pool.
 const LONG_BATCH: usize = 256 << 10;
 
 /// The frames for one write.
@@ -48,13 +48,13 @@ impl Batch {
     }
 }
 
-/// The sending side of a stream. It gives the transport little more than that can send at once. The engines keep the rest,
-/// because they send urgent data first.
+/// The sending side of a stream. It buffers little more in QUIC than the congestion window allows. The remaining data
+/// stays in the engines, which can prioritize urgent frames.
 pub(in crate::net) struct Sender<'a> {
     connection: &'a Connection,
     stream: SendStream,
     encoding: Encoding,
-    /// The number of bytes for the next write, up to [`BATCH`].
+    /// The target size of the next batch in bytes, at most [`BATCH`].
     pub(in crate::net) batch: usize,
     /// The number of lost packets, and the time until which the last one may leave a gap in the stream.
     loss: (u64, Instant),
@@ -74,20 +74,21 @@ impl<'a> Sender<'a> {
         }
     }
 
-    /// Ends the ramp if it is no longer needed, because it would take an idle link for a slow one.
+    /// Drops the ramp once it is no longer needed, because it would mistake an idle link for a slow one.
     pub(in crate::net) fn keep_ramp_if(&mut self, is_needed: impl FnOnce() -> bool) {
         self.ramp.take_if(|_| !is_needed());
     }
 
-    /// Writes all frames, and counts the remaining bytes in `waiting`. `count` gets the size of each written piece.
+    /// Writes all frames, and tracks the unwritten bytes in `queued_bytes`. `on_write` is called with the size of each
+    /// written chunk.
     pub(in crate::net) async fn write_all(
         &mut self,
         batch: Batch,
         waiting: &AtomicUsize,
         count: impl Fn(usize),
     ) -> Result<(), WriteError> {
-        // All streams share the send window. A short write has room although another stream has filled it.
-        // The plain size decides, so that compressed bulk does not take this room.
+        // All streams share the send window, so reserve extra capacity for a small write in case another stream has
+        // filled it. Use the uncompressed size, so that compressed bulk data cannot claim the reserve.
         let reserve = if batch.bytes < MIN_BATCH { MIN_BATCH } else { 0 };
         waiting.store(batch.bytes, Ordering::Relaxed);
         let encoded = batch.encode(self.encoding).await?;
@@ -96,7 +97,7 @@ impl<'a> Sender<'a> {
             let path = self.connection.stats().path;
             self.connection.set_send_window((self.window(&path) + reserve as u64).min(SEND_WINDOW));
             waiting.store(bytes.len(), Ordering::Relaxed);
-            // Neither a loss nor a larger congestion window wakes a blocked write.
+            // Retry on a timer, because neither a loss nor a larger congestion window wakes a blocked write.
             if let Ok(written) = timeout((path.rtt / 8).max(BATCH_TIME), self.stream.write(bytes)).await {
                 let written = written?;
                 count(written);
@@ -110,7 +111,7 @@ impl<'a> Sender<'a> {
         Ok(())
     }
 
-    /// Returns how many bytes the transport may hold.
+    /// Returns the send window for the current path, and adapts the batch size to it.
     fn window(&mut self, path: &PathStats) -> u64 {
         self.batch =
             ((path.cwnd as f64 * BATCH_TIME.div_duration_f64(path.rtt)) as usize).clamp(MIN_BATCH, BATCH);
@@ -118,7 +119,7 @@ impl<'a> Sender<'a> {
         if path.lost_packets != self.loss.0 {
             self.loss = (path.lost_packets, now + path.rtt);
         }
-        // quinn also counts the acknowledged bytes behind a gap.
+        // Allow more after a loss, because quinn still counts acknowledged bytes behind a gap against the window.
         let ahead = if now < self.loss.1 { path.cwnd } else { path.cwnd / 8 };
         let window = path.cwnd.saturating_add(ahead).min(SEND_WINDOW) + self.batch as u64;
         let Some(limit) = self.ramp.as_ref().and_then(|ramp| ramp.limit(now - ramp.begun)) else {

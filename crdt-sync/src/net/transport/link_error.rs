@@ -1,10 +1,10 @@
-//! The reasons why there is no connection to a peer.
+//! Connection errors and QUIC close codes.
 
 use quinn::VarInt;
 
 use crate::proto::{Fault, PeerError};
 
-/// The number of characters of a peer's message that are kept.
+/// A peer's close message is truncated to this many characters.
 const WORDS: usize = 200;
 
 /// The reason why a connection to a peer failed or ended. Other connections are not affected, and no applied
@@ -15,8 +15,8 @@ pub enum LinkError {
     /// The host name of the peer has no address. The node continues to dial.
     #[error("the host name of the peer has no address; check the name and DNS")]
     Unresolved,
-    /// The handshake failed: nobody answers at the address, or one side does not accept the other's
-    /// certificate, cluster or protocol. The node continues to dial.
+    /// The handshake failed: the address does not respond, or one side rejects the other's certificate, cluster or
+    /// protocol. The node keeps dialling.
     #[error("handshake failed: {reason}")]
     Handshake {
         /// The error of the transport.
@@ -26,8 +26,8 @@ pub enum LinkError {
     /// to dial.
     #[error("timed out during the handshake; check that the peer runs at this address, and that UDP passes")]
     Timeout,
-    /// Another node than the expected one answers at this address, according to its certificate. Nothing was
-    /// sent to it. The node continues to dial.
+    /// The certificate at this address names a different node than expected. Nothing was sent to it. The node keeps
+    /// dialling.
     #[error("expected {expected:?} at this address, but {found:?} answered")]
     WrongName {
         /// The name that was given to [`Builder::peer`](crate::Builder::peer).
@@ -35,11 +35,11 @@ pub enum LinkError {
         /// The name in the certificate.
         found: String,
     },
-    /// Two live processes have this name. Both refuse the connection of the second one until one of them
-    /// stops. Give each its own name.
+    /// Two live processes share this name. Both sides reject the second one's connection until one of them stops. Give
+    /// each a unique name.
     #[error("two running nodes have the name {name:?}; the first one keeps its link")]
     DuplicateName {
-        /// The name that both have: the peer's, or this node's own if the peer knows another.
+        /// The duplicated name. It is the peer's, or this node's if the peer knows another node with that name.
         name: String,
     },
     /// The peer was accepted earlier, and is not acceptable any more. Its name was revoked, its certificate
@@ -60,20 +60,19 @@ pub enum LinkError {
     /// The peer ended its stream, perhaps inside a frame. A healthy peer never does this.
     #[error("the peer ended its stream")]
     StreamEnded,
-    /// The peer broke a rule of the protocol, or has a different value for a setting that must be equal on
-    /// all nodes.
+    /// The peer violated the protocol, or has a different value for a setting that must match on all nodes.
     #[error("{0}")]
     Protocol(#[source] PeerError),
-    /// The peer refuses this node.
+    /// The peer rejected this node.
     #[error("the peer refuses this node: {reason}")]
     RefusedByPeer {
         /// The message of the peer.
         reason: String,
     },
-    /// The link is cut for a test, by this node or by the peer.
+    /// This node or the peer is simulating a network partition.
     #[error("links to this peer are blocked by `Node::cut`")]
     Cut,
-    /// The peer was stopped, and announced it.
+    /// The peer announced its shutdown.
     #[error("the peer was stopped")]
     Stopped,
     /// The connection was lost.
@@ -82,7 +81,7 @@ pub enum LinkError {
         /// The error of the transport.
         reason: String,
     },
-    /// The peer refuses this node, because an operator has retired its name or its store.
+    /// The peer rejected this node, because an operator has retired its name or its store.
     #[error("the peer refuses this node: {reason}")]
     Retired {
         /// The message of the peer.
@@ -100,8 +99,8 @@ pub enum LinkError {
     /// The peer sent a compressed frame that is damaged, or has a wrong length. The frame was not applied.
     #[error("the peer sent a compressed frame that is damaged or has a wrong length")]
     InvalidCompression,
-    /// No peer has answered, and none on another machine can: the node [listens](crate::Builder::listen) on loopback, or has
-    /// another version of IP than the peer. The node continues to dial.
+    /// The peer did not respond, and is unreachable from this socket: the node [listens](crate::Builder::listen) on
+    /// loopback, or on a different IP version than the peer. The node keeps dialling.
     #[error(
         "this node listens on {listen}, from where it cannot reach the peer; listen on [::], or for IPv4 on 0.0.0.0"
     )]
@@ -129,8 +128,8 @@ impl LinkError {
         }
     }
 
-    /// Returns whether a member is refused, so that a person should look. Other errors pass without help, or
-    /// come from strangers, which can cause them often.
+    /// Returns whether the error is the rejection of a member, which an operator should investigate. Other errors are
+    /// transient, or can be triggered at will by unauthenticated peers.
     pub(in crate::net) fn is_refusal(&self) -> bool {
         match self {
             Self::WrongName { .. } | Self::DuplicateName { .. } | Self::Protocol(_) => true,
@@ -147,16 +146,17 @@ impl LinkError {
         matches!(self, Self::Retired { .. }) || matches!(Close::refusal(self), Close::Retired)
     }
 
-    /// Returns whether a node answered, and one side did not accept the other.
+    /// Returns whether the peer responded, and one side rejected the other.
     pub(in crate::net) fn is_rejection(&self) -> bool {
-        // The transport tells a rejected certificate from silence only in its error text.
+        // Only the transport's error text distinguishes a rejected certificate from a missing response.
         self.is_refusal()
             || matches!(self, Self::Handshake { reason } if reason.contains("cryptographic handshake"))
     }
 
     pub(in crate::net) fn handshake(reason: &impl ToString) -> Self {
         let mut reason = reason.to_string();
-        // Usually each node has its own authority. The transport reports this only in its error text.
+        // The usual cause is that each node has generated its own authority. The transport reports this only in its
+        // error text.
         if ["BadSignature", "UnknownIssuer"].iter().any(|words| reason.contains(words)) {
             reason.push_str(" (signed by an authority that this node does not trust)");
             reason.push_str("; the peer has another secret, cluster name or ca.pem");
@@ -164,8 +164,8 @@ impl LinkError {
         Self::Handshake { reason }
     }
 
-    /// Returns the reason why the transport closed an open connection. Returns `None` if this node closed it,
-    /// or if another connection replaces it. `own` is this node's name.
+    /// Converts the transport's close reason. Returns `None` if this node closed the connection, or if another
+    /// connection replaces it.
     pub(in crate::net) fn of(error: &quinn::ConnectionError, own: &str) -> Option<Self> {
         let quinn::ConnectionError::ApplicationClosed(close) = error else {
             let ours = matches!(error, quinn::ConnectionError::LocallyClosed);
@@ -183,7 +183,7 @@ impl LinkError {
     }
 }
 
-/// Returns a message of a peer, escaped so that it cannot forge a log line.
+/// Escapes and truncates a peer's message, so that it cannot forge or flood log lines.
 pub(in crate::net) fn readable(words: &[u8]) -> String {
     let mut text = String::new();
     for c in String::from_utf8_lossy(words).chars().take(WORDS) {
@@ -198,15 +198,15 @@ pub(in crate::net) fn readable(words: &[u8]) -> String {
 /// The reason for closing a connection, sent as its error code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::net) enum Close {
-    /// The node has sent everything and stops.
+    /// The node is shutting down.
     Bye = 0,
-    /// The peer broke a rule of the protocol.
+    /// The peer violated the protocol.
     Refused = 1,
     /// There are two connections to this peer, and the other one stays.
     Redundant = 2,
     /// Another live process has the same name.
     DuplicateName = 3,
-    /// The link is cut for a test.
+    /// A network partition is being simulated.
     Cut = 4,
     /// The connection leads back to the node that dialled it.
     Own = 5,
@@ -218,7 +218,7 @@ pub(in crate::net) enum Close {
     Retired = 8,
     /// The store of the peer is older than the tombstones of the cluster.
     StoreOutdated = 9,
-    /// The same for the store of this node.
+    /// The sender's own store is older than the tombstones of the cluster.
     OwnStoreOutdated = 10,
 }
 
@@ -237,7 +237,7 @@ impl Close {
         Self::OwnStoreOutdated,
     ];
 
-    /// Returns the reason to give to a peer that is refused with this error.
+    /// Returns the close code for a peer that is rejected with `error`.
     pub(in crate::net) fn refusal(error: &LinkError) -> Self {
         match error {
             LinkError::Protocol(PeerError::Retired { .. } | PeerError::RetiredStore { .. }) => Self::Retired,
@@ -258,8 +258,7 @@ impl Close {
         Self::ALL.into_iter().find(|reason| reason.code() == close.error_code)
     }
 
-    /// Returns the error to report for a connection that has ended, if there is one. `own` is the name of
-    /// this node.
+    /// Returns the error to report for a closed connection, if any.
     pub(in crate::net) fn explain(error: &quinn::ConnectionError, own: &str) -> Option<LinkError> {
         if is_dropped(error) {
             return Some(LinkError::Lost { reason: "the peer dropped the connection".to_owned() });
@@ -268,8 +267,8 @@ impl Close {
     }
 }
 
-/// Returns whether the peer's transport closed the connection because the program dropped it. The code is
-/// that of [`Close::Bye`], but a node that stops always gives a reason.
+/// Returns whether the peer's transport closed the connection because its program dropped it. The code equals that of
+/// [`Close::Shutdown`], but a real shutdown always includes a reason.
 fn is_dropped(error: &quinn::ConnectionError) -> bool {
     let quinn::ConnectionError::ApplicationClosed(close) = error else { return false };
     close.error_code == Close::Bye.code() && close.reason.is_empty()

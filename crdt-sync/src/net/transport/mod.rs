@@ -2,14 +2,14 @@
 //!
 //! - `link_error`: why a connection failed or ended
 //! - `socket`: the UDP socket, and its replacement
-//! - `stateless_reset`: ends the connections of an earlier start
+//! - `stateless_reset`: resets the connections of an earlier incarnation
 //! - `slow_start`: the default congestion controller
 //! - `quic`: the settings of QUIC
 //! - `encoding`: frames as bytes, plain or compressed
 //! - `framing`: sends batches of frames
-//! - `trust`: the trusted peers, and the own certificate
+//! - `trust`: the trusted peers and the local certificate
 //! - `admission`: limits on concurrent handshakes
-//! - `allowlist`: the networks from which peers may come
+//! - `allowlist`: the networks from which peers may connect
 
 pub(super) mod admission;
 pub(super) mod allowlist;

@@ -12,7 +12,7 @@ use crate::net::tls::verifier::Tls;
 
 /// Unread bytes that a peer may send to this node, on all streams together. QUIC has no limit by default.
 const RECEIVE_WINDOW: u32 = 16 << 20;
-/// The same for one stream. It allows 220 Mbit/s at a round trip of 300 ms.
+/// The receive window per stream. It allows 220 Mbit/s at a round-trip time of 300 ms.
 const STREAM_WINDOW: u32 = 8 << 20;
 /// Bytes that wait for a peer's acknowledgement. Beyond this, the stream accepts no more. Updates for a slow
 /// peer stay in the shared log.
@@ -22,8 +22,9 @@ const STREAMS: u32 = 8;
 /// The buffer for datagrams. Digests are sent one at a time. If one does not fit, it is dropped and sent
 /// again later.
 pub(in crate::net) const DATAGRAM_BUFFER: usize = 64 << 10;
-/// The number of handshakes that may wait for the node, and the bytes that they may have sent.
+/// The maximum number of handshakes that are waiting to be accepted.
 const MAX_INCOMING: usize = 1024;
+/// The buffer limit per waiting handshake, in bytes.
 const INCOMING_BUFFER: u64 = 8 << 10;
 const INCOMING_BUFFER_TOTAL: u64 = 8 << 20;
 
@@ -57,12 +58,13 @@ fn transport(net: &NetConfig) -> TransportConfig {
         .stream_receive_window(STREAM_WINDOW.into())
         .send_window(SEND_WINDOW)
         .max_concurrent_bidi_streams(STREAMS.into())
-        // The stream for the presence of guests.
+        // The stream for client presence.
         .max_concurrent_uni_streams(VarInt::from_u32(1))
         .datagram_receive_buffer_size(Some(DATAGRAM_BUFFER))
         .datagram_send_buffer_size(DATAGRAM_BUFFER)
         .send_fairness(true)
-        // Only time declares a packet lost. A count would take reordering for loss, and quinn never undoes that.
+        // Detect loss by time only. A packet threshold would mistake reordering for loss, and quinn never undoes a
+        // spurious loss.
         .packet_threshold(u32::MAX)
         .max_idle_timeout(IdleTimeout::try_from(net.idle_timeout).ok());
     config.congestion_controller_factory(match net.congestion {

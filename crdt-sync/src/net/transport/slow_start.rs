@@ -1,7 +1,7 @@
 //! CUBIC with a slow start that eases off when a queue grows, after the idea of HyStart++ (RFC 9406).
 //!
-//! The CUBIC of quinn doubles its window until a packet is lost. It then loses a whole window, and a small write waits until
-//! all of that is repaired.
+//! Quinn's CUBIC doubles its window until a packet is lost. It then loses a whole window, and a small write waits until
+//! all of it has been retransmitted.
 
 use std::any::Any;
 use std::sync::Arc;
@@ -10,25 +10,26 @@ use std::time::{Duration, Instant};
 use quinn::congestion::{Controller, ControllerFactory, CubicConfig};
 use quinn_proto::RttEstimator;
 
-/// The first window, in bytes. Packets are paced, so they do not leave at once.
+/// The initial congestion window in bytes. Pacing keeps it from being sent as one burst.
 const INITIAL_WINDOW: u64 = 32 * 1_200;
-/// A shorter rise of the round trip can be the noise of a busy machine.
+/// A smaller increase in round-trip time may be scheduling noise on a busy machine.
 const NOISE: Duration = Duration::from_millis(16);
-/// The window stops growing at a queue of this length. Some slow links queue for many seconds before they drop a packet.
+/// The window stops growing at this queueing delay. Links with bufferbloat queue for many seconds before they drop a
+/// packet.
 const BLOAT: Duration = Duration::from_secs(1);
 
 /// A [`Ramp`] begins with this many bytes, half a second at 128 kbit/s.
 const RAMP_FROM: u64 = 8 << 10;
-/// After this time, the congestion window fits the link.
+/// A ramp ends after this time, when the congestion window has adapted to the link.
 const RAMP_TIME: Duration = Duration::from_secs(10);
-/// A ramp allows the bytes of this time, and of three round trips.
+/// A ramp allows this much data in flight, measured as transmission time, plus three round trips.
 const RAMP_QUEUE: Duration = Duration::from_millis(250);
 
-/// Limits the unacknowledged bytes of a new stream by its throughput so far. At 128 kbit/s, the first window and the repair of
-/// its losses take six seconds, and no urgent frame can overtake them.
+/// Limits a new stream's unacknowledged bytes based on its throughput so far. Otherwise, at 128 kbit/s, the initial
+/// window and its retransmissions take six seconds, and no urgent frame can overtake them.
 pub(super) struct Ramp {
     pub(super) begun: tokio::time::Instant,
-    /// As the handshake has measured it, without a queue.
+    /// The round-trip time from the handshake, before any queueing.
     pub(super) round_trip: Duration,
     pub(super) written: u64,
 }
@@ -36,8 +37,8 @@ pub(super) struct Ramp {
 impl Ramp {
     /// Returns the limit, or `None` if the congestion window suffices from now on.
     pub(super) fn limit(&self, elapsed: Duration) -> Option<u64> {
-        // The transport does not count acknowledged bytes. If the limit blocks the stream, they are `written - limit`. So this
-        // solves `limit = RAMP_FROM + horizon * (written - limit) / elapsed`.
+        // The transport does not count acknowledged bytes. If the limit blocks the stream, they are `written - limit`.
+        // So this solves `limit = RAMP_START + horizon * (written - limit) / elapsed`.
         let horizon = RAMP_QUEUE + 3 * self.round_trip;
         let share = horizon.div_duration_f64(horizon + elapsed);
         let limit = RAMP_FROM + (self.written.saturating_sub(RAMP_FROM) as f64 * share) as u64;
@@ -60,7 +61,7 @@ impl ControllerFactory for Factory {
 impl Controller for Cubic {
     fn on_ack(&mut self, now: Instant, sent: Instant, bytes: u64, is_idle: bool, rtt: &RttEstimator) {
         let is_bloated = rtt.get() > rtt.min() + BLOAT && self.window() >= INITIAL_WINDOW;
-        // Only the slow start reads the number of bytes.
+        // Report fewer bytes to slow the window's growth. Only slow start uses the byte count.
         let is_queueing = rtt.get() > rtt.min() + NOISE.max(rtt.min() / 8);
         self.0.on_ack(now, sent, if is_queueing { bytes / 8 } else { bytes }, is_idle || is_bloated, rtt);
     }

@@ -21,16 +21,16 @@ use tokio::net::UdpSocket;
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
-/// The requested buffer of the system for received packets. A full one drops packets, which the sender takes for congestion.
-/// Linux grants at most `net.core.rmem_max`.
+/// The requested kernel receive buffer. A full buffer drops packets, which the sender mistakes for congestion. Linux
+/// grants at most `net.core.rmem_max`.
 const RECEIVE_BUFFER: usize = 4 << 20;
 /// A socket counts as lost if it reports data this many times in a row and each read fails.
 const VAIN: u32 = 32;
-/// How often the node tries to get its address back before it takes another port.
+/// The number of attempts to rebind the same address before falling back to another port.
 const TRIES: u32 = 5;
-/// The pause between these attempts. A connection may still use the old socket.
+/// The delay between those attempts. A connection may still be using the old socket.
 const PAUSE: Duration = Duration::from_millis(50);
-/// How often a node without its configured port tries to get it back.
+/// How often a node on a fallback port tries to rebind its configured one.
 const RETURN: Duration = Duration::from_secs(10);
 
 /// Opens an endpoint at this address. The second value replaces its socket when that is lost.
@@ -42,7 +42,7 @@ pub(in crate::net) fn open(
     with(bind(listen)?, listen.port() != 0, config, server)
 }
 
-/// Binds a socket. One on `[::]` also takes IPv4, which is not the default of Windows and of some other systems.
+/// Binds a socket. On `[::]` it enables dual-stack mode, which is off by default on Windows and some other systems.
 fn bind(address: SocketAddr) -> io::Result<std::net::UdpSocket> {
     let socket = socket2::Socket::new(Domain::for_address(address), Type::DGRAM, None)?;
     if address.is_ipv6()
@@ -54,7 +54,7 @@ fn bind(address: SocketAddr) -> io::Result<std::net::UdpSocket> {
     Ok(socket.into())
 }
 
-/// Returns whether a socket at `own` cannot send to `peer`.
+/// Returns whether a socket bound to `local` cannot send to `peer`.
 pub(in crate::net) fn is_out_of_reach(own: SocketAddr, peer: SocketAddr) -> bool {
     let own = canonical(own).ip();
     let peer = canonical(peer).ip();
@@ -63,7 +63,7 @@ pub(in crate::net) fn is_out_of_reach(own: SocketAddr, peer: SocketAddr) -> bool
     if is_other_family {
         return true;
     }
-    // A socket on loopback reaches each address of its own machine, and only those can be bound.
+    // A loopback socket reaches only this machine's addresses. A trial bind detects whether `peer` is one of them.
     own.is_loopback() && !peer.is_loopback() && std::net::UdpSocket::bind((peer, 0)).is_err()
 }
 
@@ -80,11 +80,11 @@ fn with(
     Ok((endpoint, Replacement { home, is_configured, is_home: true, shared }))
 }
 
-/// The state that outlasts one socket.
+/// The state that is shared across socket replacements.
 #[derive(Default)]
 pub(in crate::net) struct Shared {
     lost: Notify,
-    /// All UDP payload. The figures of connections lack the handshakes that have failed.
+    /// All UDP payload sent. Per-connection statistics omit failed handshakes.
     pub(in crate::net) bytes_sent: AtomicU64,
 }
 
@@ -99,8 +99,8 @@ pub(in crate::net) struct Replacement {
 }
 
 impl Replacement {
-    /// Binds a new socket each time the endpoint has lost one. Calls `is_without` when the socket is lost and
-    /// when it is replaced.
+    /// Binds a new socket whenever the endpoint loses one. Calls `set_lost` with `true` on a loss, and with `false`
+    /// after the replacement.
     pub(in crate::net) async fn run(mut self, endpoint: &Endpoint, is_without: impl Fn(bool)) {
         let mut is_lost = false;
         loop {
@@ -203,7 +203,7 @@ impl Socket {
     }
 }
 
-/// Returns whether a socket that sends to any address reports this error only after it was closed.
+/// Returns whether an unconnected socket reports this error only after it has been closed.
 fn is_final(error: &io::Error) -> bool {
     matches!(error.kind(), ErrorKind::NotConnected | ErrorKind::BrokenPipe)
 }
@@ -303,7 +303,7 @@ impl UdpPoller for Writable {
     }
 }
 
-/// Returns an IPv4 address in its usual form. A socket that takes both families shows it as an IPv6 address.
+/// Converts an IPv4-mapped IPv6 address, as reported by a dual-stack socket, back to IPv4.
 pub(in crate::net) fn canonical(address: SocketAddr) -> SocketAddr {
     match address.ip().to_canonical() {
         ip if ip.is_ipv4() => SocketAddr::new(ip, address.port()),

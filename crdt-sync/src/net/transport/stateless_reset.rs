@@ -1,8 +1,9 @@
-//! Ends the connections of an earlier start at the same address.
+//! Resets the connections of an earlier incarnation at the same address.
 //!
-//! A killed process closes no connection. Its peers would notice this only when the idle timeout ends. If a new process
-//! with the same key runs at this address, it answers their next packet with a stateless reset (RFC 9000, section 10.3).
-//! The peer accepts the reset only if its token is right. So the token follows from the node's private key.
+//! A killed process does not close its connections, so its peers would notice only at the idle timeout. A new process
+//! with the same key and address responds to their next packet with a stateless reset (RFC 9000, section 10.3). A peer
+//! accepts the reset only with the correct token, so tokens are derived from the node's private key, which survives
+//! restarts.
 
 use std::hash::Hasher;
 use std::sync::Arc;
@@ -13,7 +14,7 @@ use siphasher::sip128::{Hasher128, SipHasher24};
 
 use crate::net::env;
 
-/// Signs the ids of connections. A peer sees only signatures of random ids.
+/// Derives reset tokens from connection ids. A peer sees only the tokens of random ids.
 struct Signer([u8; 16]);
 
 impl Signer {
@@ -38,7 +39,8 @@ impl HmacKey for Signer {
     }
 }
 
-/// Draws random ids. The default generator accepts only ids of its own process.
+/// Generates random connection ids. The default generator would reject an earlier process's ids, so no reset would be
+/// sent.
 struct Ids;
 
 impl ConnectionIdGenerator for Ids {

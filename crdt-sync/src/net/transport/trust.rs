@@ -62,7 +62,7 @@ impl Trust {
         self.current().client.clone()
     }
 
-    /// Checks the peer's certificate again, with the present authorities and revoked names.
+    /// Revalidates the peer's certificate against the current authorities and revocations.
     pub(in crate::net) fn allows(&self, connection: &Connection) -> Result<(), Error> {
         let check = self.current().check.clone();
         let chain = chain_of(connection).ok_or(Error::NoCertificatesPresented)?;
@@ -98,8 +98,8 @@ fn believed(identity: &Identity, revoked: &Revoked, net: &NetConfig) -> Result<T
     Ok(tls)
 }
 
-/// Explains to an operator why an identity cannot be used. Some messages of the library speak of a peer,
-/// which would mislead here.
+/// Explains to an operator why an identity cannot be used. Some rustls messages mention a peer, which would be
+/// misleading here.
 pub(in crate::net) fn explain(error: &Error) -> String {
     match error {
         Error::InconsistentKeys(_) => "the key is not that of the certificate".to_owned(),
@@ -111,7 +111,7 @@ pub(in crate::net) fn explain(error: &Error) -> String {
     }
 }
 
-/// Returns the certificate chain of the peer. Its own certificate comes first.
+/// Returns the peer's certificate chain, leaf first.
 pub(in crate::net) fn chain_of(connection: &Connection) -> Option<Vec<CertificateDer<'static>>> {
     let chain = connection.peer_identity()?.downcast::<Vec<CertificateDer<'static>>>().ok()?;
     (!chain.is_empty()).then_some(*chain)

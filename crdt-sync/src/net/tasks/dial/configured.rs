@@ -48,13 +48,13 @@ pub(in crate::net) async fn dial(hub: Arc<Hub>, target: u64) {
         if begun.elapsed() >= GOOD_LINK.min(hub.net.dial_backoff_max) {
             backoff.reset();
         }
-        // The own address can belong to another node later, so the node tries again, but rarely.
+        // This node's address may later belong to another node, so keep retrying at the maximum backoff.
         let pause = if own { hub.net.dial_backoff_max } else { backoff.failed() };
         if own && known.phase != Phase::Own {
             tracing::info!(peer = %known.host, %address, "peer address leads to this node");
         }
         set_phase(&hub, target, if own { Phase::Own } else { Phase::Pausing });
-        // Also ends the pause for changes that came during the attempt.
+        // Signals that arrived during the attempt also interrupt the backoff.
         let retry_now = async {
             tokio::select! {
                 _ = retries.changed() => {}
@@ -113,6 +113,7 @@ async fn attempt(
     }
 }
 
+/// Connects to `address` and performs the handshake.
 pub(in crate::net) async fn reach(
     hub: &Hub,
     address: SocketAddr,
@@ -131,7 +132,7 @@ pub(in crate::net) async fn reach(
     })
 }
 
-/// An attempt to dial. It is counted until this value is dropped.
+/// Counts a dial attempt as in progress, until dropped.
 pub(in crate::net) struct UnderWay<'a>(&'a Hub);
 
 impl<'a> UnderWay<'a> {
@@ -156,8 +157,8 @@ fn locate(hub: &Hub, target: u64) -> Option<(DialTarget, SocketAddr)> {
     Some((target, address))
 }
 
-/// Returns whether the node should dial a target. With few links, it needs only one to find all members. It visits the
-/// others now and then.
+/// Returns whether the node should dial a target. With `few_links`, one link is enough to discover all members, so
+/// other targets are dialled only on request.
 fn wants(hub: &Hub, number: u64, target: &DialTarget) -> bool {
     if hub.is_barred(target.name.as_deref()) {
         return false;
@@ -173,6 +174,7 @@ pub(in crate::net) fn set_phase(hub: &Hub, target: u64, phase: Phase) {
     }
 }
 
+/// Records a failed dial. A repeated error is logged only at debug level.
 pub(in crate::net) fn dial_failed(
     hub: &Hub,
     target: u64,

@@ -1,4 +1,4 @@
-//! Follows host names to all their addresses that the socket can reach. The addresses change over time.
+//! Periodically resolves host names, and dials all resulting addresses that the socket can reach.
 
 use std::io;
 use std::net::SocketAddr;
@@ -16,7 +16,7 @@ use crate::net::transport::link_error::LinkError;
 use crate::net::transport::socket::canonical;
 use crate::proto::backoff::Backoff;
 
-/// Looks up the host of a target again and again, and dials each address.
+/// Resolves a target's host name in a loop, and spawns a dial task for each new address.
 ///
 /// If a lookup fails, the node continues to dial the known addresses.
 pub(in crate::net) async fn follow(hub: Arc<Hub>, target: u64, host: String) {
@@ -43,7 +43,7 @@ pub(in crate::net) async fn follow(hub: Arc<Hub>, target: u64, host: String) {
             let is_over = tokio::select! {
                 () = sleep_until(due) => true,
                 _ = retries.changed() => true,
-                // A lost peer may return at another address.
+                // A disconnected peer may come back at another address.
                 changed = changes.changed() => {
                     changed.is_err() || hub.is_stopping() || was_complete != hub.links().reach_all(target)
                 }
@@ -68,8 +68,8 @@ pub(in crate::net) async fn look_up(hub: &Hub, host: &str) -> io::Result<Vec<Soc
     Ok(lookup_host(host).await?.collect())
 }
 
-/// Returns the addresses that a socket at `own` can send to. If no address is usable, returns all addresses,
-/// so that the attempt to dial reports the cause.
+/// Returns the addresses that a socket bound to `local` can send to. If none is usable, returns all of them, so that
+/// the dial attempt reports the cause.
 pub(in crate::net) fn usable(found: &[SocketAddr], own: SocketAddr) -> Vec<SocketAddr> {
     let own = canonical(own);
     let takes_both = own.is_ipv6() && own.ip().is_unspecified();
@@ -139,7 +139,7 @@ mod tests {
         assert!(timeout(LIMIT, entry).await.is_ok(), "in vain: {what}");
     }
 
-    /// Returns an address without a node.
+    /// Returns a bound socket that never responds, and its address.
     fn nobody() -> (std::net::UdpSocket, SocketAddr) {
         let socket = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
         let address = socket.local_addr().unwrap();
@@ -224,7 +224,7 @@ mod tests {
         until("linked", || linked(&both) == ["four"]).await;
         assert_eq!(both.status().unwrap().links[0].address, four.local_addr());
         both.add_peer(four.local_addr()).unwrap();
-        // Wait several times as long as the longest pause.
+        // Wait for several times the maximum backoff.
         sleep(Duration::from_secs(1)).await;
         assert_eq!(both.status().unwrap().connections.dialled, 0, "the peer is linked");
     }

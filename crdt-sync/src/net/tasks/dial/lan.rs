@@ -1,7 +1,7 @@
 //! Finds the nodes of a cluster on the local network, with multicast DNS (RFC 6762 and 6763).
 //!
-//! Anybody can announce an address. So an address is only a hint: the node dials it a few times, and TLS decides. It does not
-//! become a configured peer, for which an empty node would wait.
+//! Announcements are unauthenticated, so an address is only a hint: the node dials it a few times, and TLS verifies the
+//! peer. A hint never becomes a configured peer, because an empty node would wait for it.
 
 use std::io;
 use std::net::{SocketAddr, SocketAddrV6};
@@ -22,15 +22,16 @@ use crate::net::tasks::handshake::{ExpectedPeer, serve};
 use crate::net::transport::link_error::LinkError;
 
 const SERVICE: &str = "_crdt-sync._udp.local.";
-/// The property with a hash of the cluster's name.
+/// The TXT property that contains a hash of the cluster name.
 const CLUSTER: &str = "cluster";
-/// The most hints that the node follows at once, and the most addresses of one.
+/// The maximum number of hints that are dialled concurrently.
 const MAX_HINTS: usize = 64;
+/// The maximum number of addresses per hint.
 const MAX_ADDRESSES: usize = 8;
-/// The pauses before the attempts to dial a hint.
+/// The delay before each attempt to dial a hint.
 const PAUSES: [Duration; 3] = [Duration::ZERO, Duration::from_secs(1), Duration::from_secs(5)];
 
-/// The announcement of this node, and its search. Both end with this value.
+/// This node's mDNS registration and browser. Dropping it stops both.
 pub(in crate::net) struct Lan {
     daemon: ServiceDaemon,
     events: Receiver<ServiceEvent>,
@@ -48,7 +49,7 @@ impl Lan {
         joined.map(|(own, events)| Self { daemon, events, own }).map_err(failed)
     }
 
-    /// Dials each node of the cluster that appears, until the host ends.
+    /// Dials each discovered node of the cluster, until the host stops.
     pub(in crate::net) async fn search(self, hub: Arc<Hub>) {
         let mut hints = JoinSet::new();
         let mut has_warned = false;
@@ -62,7 +63,7 @@ impl Lan {
                     Err(_) => return,
                 },
                 Some(ended) = hints.join_next() => {
-                    // A stranger can cause any number of these.
+                    // Warn only once, because an unauthenticated sender can cause any number of failures.
                     if let Ok(Err((address, error))) = ended && !std::mem::replace(&mut has_warned, true) {
                         tracing::warn!(%address, %error, "node on the local network not linked");
                     }
@@ -115,7 +116,7 @@ fn failed(error: mdns_sd::Error) -> io::Error {
 
 fn addresses(found: &ResolvedService) -> Vec<SocketAddr> {
     let mut all: Vec<SocketAddr> = found.addresses.iter().map(|ip| socket_address(ip, found.port)).collect();
-    // Other members learn the address of a link, and only this machine can use one of loopback.
+    // Try loopback last. A link's address is gossiped to other members, which could not use a loopback address.
     all.sort_unstable_by_key(|address| (address.ip().is_loopback(), *address));
     all.truncate(MAX_ADDRESSES);
     all
@@ -131,7 +132,7 @@ fn socket_address(ip: &ScopedIp, port: u16) -> SocketAddr {
     }
 }
 
-/// Dials the addresses of one node until it answers. Returns the last failure.
+/// Dials one node's addresses until it responds. The error is the last failure.
 async fn follow(hub: Arc<Hub>, addresses: Vec<SocketAddr>) -> Result<(), (SocketAddr, LinkError)> {
     let mut result = Ok(());
     for pause in PAUSES {

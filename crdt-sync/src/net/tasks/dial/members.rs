@@ -1,6 +1,6 @@
-//! Links to all members, also to those that the configuration does not name.
+//! Connects to all members, including those that are not configured.
 //!
-//! The engine keeps the member list and the schedule of calls. This task makes the calls.
+//! The engine maintains the member list and the dial schedule. This task performs the dials.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -27,12 +27,12 @@ use crate::proto::{Member, PeerId};
 
 /// The number of concurrent handshakes with members.
 const HANDSHAKES: usize = 16;
-/// Changes of links are gathered for this long.
+/// The debounce interval for link changes.
 const GATHER: Duration = Duration::from_millis(10);
-/// The delay between two addresses of one member.
+/// The delay between dials to successive addresses of one member, as in Happy Eyeballs.
 const NEXT_ADDRESS: Duration = Duration::from_millis(250);
 
-/// Tells the engine the addresses of the nodes, and dials members until all are linked.
+/// Keeps the engine's addresses up to date, and dials members until all are connected.
 pub(in crate::net) async fn link_members(hub: Arc<Hub>) {
     let mut changes = hub.link_changes();
     let mut retries = hub.retries();
@@ -85,7 +85,7 @@ fn with_calls<R>(hub: &Hub, action: impl FnOnce(&mut Calls, Duration) -> R) -> R
     hub.root.output(hub, |engine, now| action(engine.calls(backoff), now.mono))
 }
 
-/// The addresses that the engine was told.
+/// The addresses that were last passed to the engine.
 #[derive(Default)]
 struct Places {
     own: Option<SocketAddr>,
@@ -93,6 +93,7 @@ struct Places {
 }
 
 impl Places {
+    /// Passes changed local and peer addresses to the engine.
     fn tell(&mut self, hub: &Hub) {
         let own = hub.address();
         if self.own != Some(own) {
@@ -113,7 +114,7 @@ impl Places {
     }
 }
 
-/// Dials a member, and serves the link while it lasts. Returns the name and whether there was a link.
+/// Dials a member, and serves the link until it closes. Returns the member's name and whether the link was stable.
 async fn call(hub: Arc<Hub>, member: Member, handshakes: Arc<Semaphore>) -> (String, bool) {
     let permit = handshakes.acquire_owned().await;
     if hub.is_linked(Some(&member.name), None) {
@@ -128,7 +129,7 @@ async fn call(hub: Arc<Hub>, member: Member, handshakes: Arc<Semaphore>) -> (Str
         Ok(greeted) => {
             let begun = env::instant();
             let was_linked = serve(&hub, greeted, None).await.is_ok();
-            // A member that refuses this node does so at once.
+            // A short-lived link counts as a failure, because a member that rejects this node closes it immediately.
             (member.name, was_linked && begun.elapsed() >= GOOD_LINK.min(hub.net.dial_backoff_max))
         }
         Err(failed) => {
@@ -139,7 +140,7 @@ async fn call(hub: Arc<Hub>, member: Member, handshakes: Arc<Semaphore>) -> (Str
     }
 }
 
-/// Dials all addresses of a member, one shortly after the other. Returns the first connection.
+/// Dials all addresses of a member with staggered starts. Returns the first successful connection.
 async fn dial_all(hub: &Arc<Hub>, member: &Member) -> Result<Greeted, HandshakeError> {
     let mut found = Vec::new();
     for address in &member.addresses {

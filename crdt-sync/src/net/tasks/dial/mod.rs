@@ -1,10 +1,10 @@
 //! Outgoing connections.
 //!
-//! - `configured`: the peers of the configuration
-//! - `dns`: host names and their addresses
-//! - `overlay`: spare links and visits of a node with few links
-//! - `members`: the members that the node has learned of
-//! - `lan`: the nodes that multicast DNS finds
+//! - `configured`: the configured peers
+//! - `dns`: resolution of host names
+//! - `overlay`: maintenance of the partial mesh under `few_links`
+//! - `members`: members learned through gossip
+//! - `lan`: discovery through multicast DNS
 
 pub(in crate::net) mod configured;
 pub(in crate::net) mod dns;
@@ -20,7 +20,7 @@ use self::dns::follow;
 use crate::net::hub::{Hub, spawn};
 use crate::net::link::peer_table::DialTarget;
 
-/// Starts to dial this peer. Returns false if the node dials it already.
+/// Adds a target and spawns its dial task. Returns `false` if the target already exists.
 pub(in crate::net) fn dial_too(hub: &Arc<Hub>, target: DialTarget) -> bool {
     let host = target.host.clone();
     let is_literal = target.address.is_some();

@@ -1,4 +1,4 @@
-//! Nodes with few links: when links end, and visits to configured peers.
+//! Maintains the partial mesh under `few_links`: closes spare links, and occasionally probes configured peers.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,14 +14,15 @@ use crate::proto::PeerId;
 use crate::proto::backoff::Backoff;
 use crate::proto::membership::dial_plan::spare_link_ends;
 
-/// The longest interval between visits. A visit finds other members if two parts of a cluster have never met.
+/// The maximum interval between probe dials. A probe discovers members if two parts of a cluster have never been
+/// connected.
 const VISIT_EVERY: Duration = Duration::from_secs(300);
-/// The first visit. Each later one takes twice as long, because most parts meet while a cluster starts.
+/// The delay before the first probe dial. It then doubles, because most parts find each other while the cluster starts.
 const FIRST_VISIT: Duration = Duration::from_secs(1);
 
-/// The upkeep of a node with few links.
+/// The state of partial mesh maintenance.
 pub(in crate::net) struct Upkeep {
-    /// Since when each link is spare.
+    /// The time at which each spare link became unneeded.
     spare: BTreeMap<PeerId, Duration>,
     visit: Instant,
     interval: Backoff,
@@ -34,7 +35,8 @@ impl Upkeep {
         Self { spare: BTreeMap::new(), visit, interval }
     }
 
-    /// Ends spare links, and visits a configured peer if it is time. Returns when the next spare link is due.
+    /// Closes spare links, and dials a configured peer if a probe is due. Returns when the next spare link should
+    /// close.
     pub(in crate::net) fn run(&mut self, hub: &Hub) -> Option<Duration> {
         let now = env::instant();
         if self.visit <= now {

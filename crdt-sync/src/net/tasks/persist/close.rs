@@ -1,4 +1,4 @@
-//! The last commits of a host. They need no runtime, because `main` may have returned.
+//! A host's final commits. They must work without a runtime, because `main` may have returned.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, mpsc};
@@ -31,9 +31,10 @@ impl Drop for CloseGuard {
         let Some(hub) = self.0.take().filter(|hub| hub.store_handle.is_given) else { return };
         let limit = hub.store_task.limit;
         let (done, wait) = mpsc::sync_channel(1);
-        // An ending runtime starts no more threads, and a blocked disk must not block this one.
+        // Use a dedicated thread: a runtime that is shutting down spawns no blocking tasks, and a hung disk must not
+        // block this thread forever.
         let closing = thread::Builder::new().spawn(move || {
-            // A store of the application finds the runtime here, as in its other calls.
+            // Enter the runtime, because a custom store may rely on it as in its other calls.
             let entered = hub.runtime.enter();
             close(&hub);
             drop(entered);
@@ -91,7 +92,8 @@ fn write_named(hub: &Hub, store: &mut dyn Store) -> Result<(), StoreError> {
     }
 }
 
-/// Lets an engine repeat a batch whose task was cancelled (I20), and lists a start that has got its first rights.
+/// Makes an engine resubmit a batch whose task was cancelled (I20). Also records this incarnation in the store, if it
+/// has just acquired escrow rights.
 fn prepare(hub: &Hub, document: &Loaded, store: &mut dyn Store) {
     let engine: &mut Machine = &mut *document.engine.write();
     engine.persist_failed(hub.now());
@@ -102,7 +104,7 @@ fn prepare(hub: &Hub, document: &Loaded, store: &mut dyn Store) {
     }
 }
 
-/// Returns the next batch, and the state hash if the store then has everything, or 0.
+/// Returns the next batch, with the state hash if that batch completes the stored state, or else 0.
 fn next_batch(hub: &Hub, document: &Loaded) -> Option<(Batch, u64)> {
     let engine: &mut Machine = &mut *document.engine.write();
     let is_roster_only = document.is_root() && !hub.has_root;

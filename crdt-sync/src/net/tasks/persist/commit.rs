@@ -1,4 +1,4 @@
-//! One commit: its batches, its result for the engines, and the health of the store.
+//! Runs one commit: builds its batches, reports the result to the engines, and updates the store's health.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,13 +15,13 @@ use crate::proto::backoff::Backoff;
 use crate::proto::machine::Machine;
 use crate::store::{Store, StoreError, inherit};
 
-/// The pauses between attempts to write to a failing store.
+/// The backoff between attempts to write to a failing store.
 pub(super) const PAUSES: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(5));
 
-/// A long change holds the engine of a named document. The store serves the other documents meanwhile.
+/// A long write holds a named document's lock. The store serves other documents meanwhile.
 pub(super) struct Busy;
 
-/// Locks an engine for the store. Only the root and the last commits of a host wait for a long change.
+/// Locks an engine for the store. Waits for a long write only for the root, or during the host's final commits.
 fn lock<'a>(hub: &Hub, document: &'a Loaded) -> Result<WriteLock<'a>, Busy> {
     match document.write_lock_unless_busy() {
         Some(engine) => Ok(engine),
@@ -30,8 +30,8 @@ fn lock<'a>(hub: &Hub, document: &'a Loaded) -> Result<WriteLock<'a>, Busy> {
     }
 }
 
-/// Returns the next batch of a document, and its state hash if the store then has everything, or 0. Releases the engine's
-/// lock between two pieces of a state.
+/// Returns a document's next batch, with the state hash if that batch completes the stored state, or else 0. Releases
+/// the engine's lock between the pieces of a snapshot.
 pub(super) async fn next_batch(hub: &Arc<Hub>, document: &Arc<Loaded>) -> Result<Option<(Batch, u64)>, Busy> {
     let late_result = document.late_result.lock().take();
     if let Some(is_written) = late_result {
@@ -66,7 +66,7 @@ fn hash_to_store(document: &Loaded, engine: &mut Machine) -> u64 {
     if document.is_root() { 0 } else { engine.hash_in_flight().unwrap_or(0) }
 }
 
-/// Lists this start in the store, for a document that has got its first rights.
+/// Records this incarnation in the store, for a document that has just acquired escrow rights.
 async fn list_start(hub: &Arc<Hub>, document: &Arc<Loaded>) -> Result<(), Busy> {
     let here = hub.clone();
     let loaded = document.clone();
@@ -82,7 +82,7 @@ async fn list_start(hub: &Arc<Hub>, document: &Arc<Loaded>) -> Result<(), Busy> 
     Ok(())
 }
 
-/// Tells an engine the result of its commit. A busy engine gets it before its next batch.
+/// Passes a commit's result to an engine. If the engine is busy, the result is deferred until its next batch.
 fn report(hub: &Hub, document: &Loaded, is_written: bool) -> Result<(), Busy> {
     let Ok(engine) = lock(hub, document) else {
         *document.late_result.lock() = Some(is_written);
@@ -94,7 +94,7 @@ fn report(hub: &Hub, document: &Loaded, is_written: bool) -> Result<(), Busy> {
     Ok(())
 }
 
-/// Runs a commit for documents of one store, and tells their engines the result.
+/// Runs a commit for documents of one store, and passes the result to their engines.
 pub(super) async fn commit(
     hub: &Arc<Hub>,
     documents: Vec<DocumentGuard>,
@@ -105,7 +105,7 @@ pub(super) async fn commit(
     let is_lasting = !is_volatile(&first.name);
     let is_root = first.is_root();
     let here = hub.clone();
-    // The thread of the store tells the engines itself. So a waiting caller needs one wake-up less.
+    // Notify the engines from the store's thread, which saves a waiting caller one wake-up.
     let write = move |store: &mut dyn Store| {
         let result = write(store);
         for document in documents {
@@ -117,7 +117,7 @@ pub(super) async fn commit(
     };
     hub.store_health.set_writing(is_root, is_lasting);
     let result = store.with(write).await;
-    // An ending runtime cancels the commit. That is no fault of the store, and `close` repeats the batch.
+    // A runtime shutdown cancels the commit. That is not a store failure, and `close` retries the batch.
     let is_cancelled = result.is_none() && *hub.ended().borrow();
     let result = result.unwrap_or_else(|| Err(panicked(&store.place)));
     hub.store_health.set_writing(is_root, false);
@@ -127,11 +127,11 @@ pub(super) async fn commit(
     result
 }
 
-/// Updates the health of the store. It fails until it has all data that waited at the last failure, because a full disk
-/// can still take a small commit.
+/// Updates the store's health. The store counts as failing until it has all data that was pending at the last failure,
+/// because a full disk can still accept a small commit.
 pub(super) fn note(hub: &Hub, failure: Option<StoreError>) {
     let mut owed = hub.store_health.owed.lock();
-    // A success can be reported late, and be older than the loss. So only a new check of the store ends a loss.
+    // A success may be reported late and predate the data loss, so only a fresh check of the store clears the loss.
     if failure.is_none() && hub.store_health.has_lost_data() {
         hub.store_health.recheck.notify_one();
         return;
@@ -155,7 +155,7 @@ pub(super) fn note(hub: &Hub, failure: Option<StoreError>) {
     }
 }
 
-/// Logs and reports a change: the store works again, or fails with another error.
+/// Logs a change of the store's health, and notifies subscribers.
 fn announce(hub: &Hub, failure: Option<StoreError>) {
     if !hub.store_health.set(failure) {
         return;

@@ -8,7 +8,7 @@ use crate::net::document::store::{is_volatile, panicked};
 use crate::net::hub::Hub;
 use crate::store::{Store, StoreError};
 
-/// Returns when the store has all deletions so far. Concurrent calls share a transaction.
+/// Commits all pending deletions. Concurrent calls share a transaction.
 pub(in crate::net) async fn write(hub: &Arc<Hub>) -> Result<(), StoreError> {
     let _turn = hub.tombstones.turn.lock().await;
     let is_saved = hub.tombstones.unsaved().tombstones.is_empty();
@@ -22,14 +22,14 @@ pub(in crate::net) async fn write(hub: &Arc<Hub>) -> Result<(), StoreError> {
     written
 }
 
-/// Removes a deleted document from its store before the next one of the name is loaded.
+/// Removes a deleted document from its store before a new document with the same name is loaded.
 pub(in crate::net) fn remove_predecessor(
     hub: &Hub,
     store: &mut dyn Store,
     name: &str,
 ) -> Result<(), StoreError> {
     if is_volatile(name) {
-        // The deletion can have been cancelled before it removed the content.
+        // The deletion may have been cancelled before it removed the content.
         let is_new = !hub.documents.contains(&hub.key_of(name));
         return if is_new { store.forget_document(name) } else { Ok(()) };
     }
@@ -37,7 +37,7 @@ pub(in crate::net) fn remove_predecessor(
     if is_waiting { commit(hub, store) } else { Ok(()) }
 }
 
-/// Lets the store return the space of deleted documents.
+/// Reclaims the disk space of deleted documents.
 pub(in crate::net) async fn shrink(hub: &Hub) {
     if hub.tombstones.removed.load(Ordering::Relaxed) > 0
         && let Some(Err(error)) = hub.store_handle.with(|store| store.shrink()).await
@@ -46,6 +46,7 @@ pub(in crate::net) async fn shrink(hub: &Hub) {
     }
 }
 
+/// Commits the pending deletions, and requeues them on failure. It blocks.
 pub(super) fn commit(hub: &Hub, store: &mut dyn Store) -> Result<(), StoreError> {
     let tombstones = &hub.tombstones;
     tombstones.saving.fetch_add(1, Ordering::SeqCst);
@@ -54,7 +55,7 @@ pub(super) fn commit(hub: &Hub, store: &mut dyn Store) -> Result<(), StoreError>
     if written.is_ok() {
         tombstones.removed.fetch_add(batch.documents.len() as u64, Ordering::Relaxed);
     } else {
-        // Newer rows replace those of the batch.
+        // Rows queued during the commit are newer, so they override those of the failed batch.
         let mut unsaved = tombstones.unsaved();
         batch.tombstones.append(&mut unsaved.tombstones);
         batch.documents.append(&mut unsaved.documents);

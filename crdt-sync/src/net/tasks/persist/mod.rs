@@ -1,11 +1,11 @@
 //! Writes to the store, on threads that may block.
 //!
 //! - `commit`: one commit, and the health of the store
-//! - `presence`: notices a store that has lost its data
+//! - `data_loss`: detects a store that has lost its data
 //! - `deletions`: tombstones, and the removal of deleted documents
-//! - `named`: named documents, many in one transaction
-//! - `close`: the last commits, also without a runtime
-//! - `root`: the document without a name, and the roster
+//! - `named`: group commit of named documents
+//! - `close`: the final commits, even without a runtime
+//! - `root`: the root document and the membership list
 
 mod close;
 mod commit;

@@ -1,4 +1,4 @@
-//! Writes the named documents to the store, many in one batch.
+//! Group commit: writes many named documents to the store in one transaction.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -16,16 +16,16 @@ use crate::net::hub::Hub;
 use crate::proto::Batch;
 use crate::store::{DocumentInfo, NamedBatch, Store, StoreError};
 
-/// The bytes of a batch after which no further document is added.
+/// No further document is added once a batch exceeds this size.
 const BYTES: usize = 4 << 20;
 
-/// The pause while only busy documents wait.
+/// The retry delay when all remaining dirty documents are locked.
 const BUSY_PAUSE: Duration = Duration::from_millis(10);
 
 /// The interval of [`Store::checkpoint`].
 const CHECKPOINTS: Duration = Duration::from_secs(1);
 
-/// Writes all changes until the host ends.
+/// Runs the commit loop, checkpoints and data loss checks until the host stops.
 pub(in crate::net) async fn keep(hub: &Arc<Hub>) {
     let commits = Notify::new();
     tokio::select! {
@@ -35,7 +35,7 @@ pub(in crate::net) async fn keep(hub: &Arc<Hub>) {
     }
 }
 
-/// Asks the store for checkpoints while it commits. It never ends.
+/// Requests periodic checkpoints while there are commits. Never returns.
 async fn checkpoint(hub: &Hub, commits: &Notify) {
     let mut continues = false;
     let mut has_failed = false;
@@ -60,7 +60,7 @@ async fn write_until_end(hub: &Arc<Hub>, commits: &Notify) {
             () = hub.dirty.due(hub.store_handle.wait) => {}
             _ = ended.wait_for(|ended| *ended) => {}
         }
-        // Also writes the changes from before the end.
+        // Write before checking for shutdown, so that earlier changes are not left behind.
         let has_failed = write(hub, commits).await.is_err();
         if *ended.borrow() {
             return;
@@ -76,7 +76,7 @@ async fn write_until_end(hub: &Arc<Hub>, commits: &Notify) {
     }
 }
 
-/// Writes the waiting documents.
+/// Commits the dirty documents until none is left.
 async fn write(hub: &Arc<Hub>, commits: &Notify) -> Result<(), StoreError> {
     loop {
         let mut durable = Vec::new();

@@ -1,4 +1,4 @@
-//! Notices a store that has lost its data, also while the node commits nothing.
+//! Detects a store that has lost its data, even while the node commits nothing.
 
 use tokio::time::sleep;
 
@@ -9,14 +9,15 @@ use crate::net::hub::Hub;
 /// The number of seconds between two checks.
 const INTERVAL: u32 = 5;
 
-/// Checks the store regularly. It never ends.
+/// Checks the store periodically. Never returns.
 pub(super) async fn watch(hub: &Hub) {
     loop {
         tokio::select! {
             () = pause(hub) => {}
             () = hub.store_health.recheck.notified() => {}
         }
-        // A loss that a commit reports during the check is newer than its result, and must stay.
+        // Read the flag first. A loss that a commit reports during the check is newer than the check's result, and must
+        // not be cleared.
         let was_lost = hub.store_health.has_lost_data();
         if !check(hub).await && was_lost {
             hub.store_health.end_loss();
@@ -25,7 +26,7 @@ pub(super) async fn watch(hub: &Hub) {
     }
 }
 
-/// Waits for the next check. An idle node wakes at its ticks anyway.
+/// Sleeps until the next check. It uses the shared one-second ticks, so an idle node has no extra wake-ups.
 async fn pause(hub: &Hub) {
     for _ in 0..INTERVAL {
         sleep(env::until_tick(hub.started)).await;

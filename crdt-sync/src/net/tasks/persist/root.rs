@@ -1,4 +1,4 @@
-//! Loads the root from the store at the start, and writes it until the node ends.
+//! Loads the root from the store at startup, and persists it until the node stops.
 //!
 //! The *root* is the document without a name. Its engine also has the *roster*, the list of all members that were ever linked. A
 //! host with only named documents stores nothing of the root except the roster.
@@ -7,10 +7,10 @@
 //!
 //! - The store writes one batch at a time, on a thread that may block. No edit waits for it (I18). The updates that the node
 //!   applies meanwhile go into the next batch.
-//! - Updates gather for a while, so that they share a commit. They stop gathering if a caller waits for them.
-//! - A failed batch is written again, after a pause that grows (I20).
-//! - The store gets the remaining updates and is closed, even if the task is cancelled. But a disk that does not respond delays
-//!   the end of the node only for a limited time.
+//! - Updates are batched for a while, so that they share a commit (group commit). A waiting caller ends the delay.
+//! - A failed batch is retried with exponential backoff (I20).
+//! - The store receives the remaining updates and is closed, even if the task is cancelled. However, a hung disk delays
+//!   shutdown only for a limited time.
 
 use std::panic::resume_unwind;
 use std::sync::Arc;
@@ -33,7 +33,7 @@ use crate::proto::Now;
 use crate::proto::machine::Machine;
 use crate::store::{Store, StoreError, inherit};
 
-/// The number of inputs after which the task checks again whether the gathered updates fill a batch. That check reads all of them.
+/// The number of inputs between checks of whether the buffered updates fill a batch. Each check reads all of them.
 const INPUTS_PER_SIZE_CHECK: u32 = 64;
 /// The pause after that many inputs. Without it, each input of a busy node would wake the task.
 const BUSY_PAUSE: Duration = Duration::from_millis(5);
@@ -104,11 +104,12 @@ async fn write_root(hub: &Arc<Hub>) {
         }
 
         tokio::select! {
-            // After a failure, only the pause counts. The failure is itself an input, and must not cause a retry at once.
+            // After a failure, wait only for the backoff. The failure is itself an input, and must not trigger an
+            // immediate retry.
             () = sleep(spread_below(backoff.failed())), if has_failed => {}
             input = inputs.changed(), if !has_failed => {
-                // The store works, so its next failure starts with the shortest pause. The reset must come after `failed` above,
-                // which `select!` calls even if that branch is disabled.
+                // The store works, so reset the backoff. The reset must come after `failed` above, which `select!`
+                // calls even if that branch is disabled.
                 backoff.reset();
                 if input.is_err() {
                     break;
@@ -119,7 +120,7 @@ async fn write_root(hub: &Arc<Hub>) {
     }
 }
 
-/// Lets updates gather until the deadline. Returns earlier if they fill a batch, if a caller waits for them, or if the node stops.
+/// Buffers updates until the deadline. Returns early if they fill a batch, a caller waits for them, or the node stops.
 async fn gather(hub: &Hub, deadline: Instant) {
     let mut inputs = hub.root.progress();
     while !hub.is_stopping() && hub.read(Machine::may_gather) {
@@ -137,17 +138,17 @@ async fn gather(hub: &Hub, deadline: Instant) {
     }
 }
 
-/// Writes batches until nothing is left, or only updates that may gather. Returns the number of batches.
+/// Writes batches until the remaining updates, if any, can be deferred. Returns the number of batches.
 async fn write_batches(hub: &Arc<Hub>) -> Result<usize, StoreError> {
     let mut batches = 0;
     // `next_batch` cannot fail here, because it waits for the lock of the root. Only named documents are stored with a hash.
     while let Ok(Some((batch, _state_hash))) = next_batch(hub, &hub.root).await {
-        // `commit` tells the engine the result. After a failure, the engine returns the same data again.
+        // `commit` passes the result to the engine. After a failure, the engine returns the same data again.
         let documents = vec![DocumentGuard::new(hub.root.clone())];
         commit(hub, documents, move |store| store.commit(&batch)).await?;
         batches += 1;
-        // A busy node has new updates after each commit. Without this exit, they would never gather, and the disk would write all
-        // the time.
+        // A busy node has new updates after every commit. Without this exit, they would never be batched, and the disk
+        // would write continuously.
         if hub.read(Machine::may_gather) {
             break;
         }
@@ -155,7 +156,7 @@ async fn write_batches(hub: &Arc<Hub>) -> Result<usize, StoreError> {
     Ok(batches)
 }
 
-/// Returns when a node that stops has no time left for its store. It never returns while the node runs.
+/// Completes when a stopping node's time for its store has run out. Never completes while the node runs.
 async fn shutdown_deadline(hub: &Hub) {
     // The start of a shutdown is signalled as a change of the links. Subscribe before the check, so that it cannot be missed.
     let mut link_changes = hub.link_changes();
@@ -202,7 +203,7 @@ fn load(engine: &mut Machine, store: &mut dyn Store, has_root: bool, now: Now) -
         Ok(())
     };
     let roster = store.members().map_err(StartError::Store)?;
-    // Invalid data ends the start here, before the node writes anything to this store (I23).
+    // Invalid data aborts startup here, before the node writes anything to this store (I23).
     document_result
         .and_then(|()| engine.recall_roster(&roster))
         .map_err(|error| StartError::Recover { place: store.place(), error })?;
@@ -214,8 +215,8 @@ fn load(engine: &mut Machine, store: &mut dyn Store, has_root: bool, now: Now) -
     if store.is_volatile() {
         engine.assume_volatile();
     }
-    // Each start writes under a new replica id (I7), so it must take over the rights that earlier starts had in bounded counters.
-    // The node also works without these rights, so a failure does not end the start.
+    // Each incarnation writes under a new replica id (I7), so it must take over the escrow rights of earlier ones. The
+    // node also works without these rights, so a failure does not abort startup.
     let root_name = "";
     let is_struct = false;
     if let Err(error) = inherit(engine, store, (root_name, is_struct), now) {
